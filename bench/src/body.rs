@@ -28,30 +28,12 @@ pub const ALLOWED: CheckedArguments = CheckedArguments {
 
 /// Calls that each fail one condition.
 pub const DENIED: [CheckedArguments; 6] = [
-    CheckedArguments {
-        url: "https://evil.example/v1/reports",
-        ..ALLOWED
-    },
-    CheckedArguments {
-        url: "https://api.acme.com/?to=pastebin.com",
-        ..ALLOWED
-    },
-    CheckedArguments {
-        method: "DELETE",
-        ..ALLOWED
-    },
-    CheckedArguments {
-        body_bytes: 1_048_577,
-        ..ALLOWED
-    },
-    CheckedArguments {
-        class: "secret",
-        ..ALLOWED
-    },
-    CheckedArguments {
-        region: "us",
-        ..ALLOWED
-    },
+    CheckedArguments { url: "https://evil.example/v1/reports", ..ALLOWED },
+    CheckedArguments { url: "https://api.acme.com/?to=pastebin.com", ..ALLOWED },
+    CheckedArguments { method: "DELETE", ..ALLOWED },
+    CheckedArguments { body_bytes: 1_048_577, ..ALLOWED },
+    CheckedArguments { class: "secret", ..ALLOWED },
+    CheckedArguments { region: "us", ..ALLOWED },
 ];
 
 /// A schema for these arguments, as a server would publish it.
@@ -79,13 +61,7 @@ pub fn dense_call(said: &CheckedArguments, bytes: usize) -> Vec<u8> {
 }
 
 fn with_notes(said: &CheckedArguments, bytes: usize, note: &str) -> Vec<u8> {
-    let CheckedArguments {
-        url,
-        method,
-        body_bytes,
-        class,
-        region,
-    } = said;
+    let CheckedArguments { url, method, body_bytes, class, region } = said;
     let mut text = format!(
         r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"{CALLED}",
 "arguments":{{"url":"{url}","method":"{method}","body_bytes":{body_bytes},"class":"{class}",
@@ -95,10 +71,7 @@ fn with_notes(said: &CheckedArguments, bytes: usize, note: &str) -> Vec<u8> {
     let end = r#"],"more":""}}}"#;
     for at in 0_u32.. {
         let comma = if at > 0 { "," } else { "" };
-        let item = format!(
-            r#"{comma}{{"sku":"A-{at:05}","qty":{},"note":"{note}"}}"#,
-            at % 17
-        );
+        let item = format!(r#"{comma}{{"sku":"A-{at:05}","qty":{},"note":"{note}"}}"#, at % 17);
         if text.len() + item.len() + end.len() > bytes {
             break;
         }

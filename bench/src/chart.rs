@@ -35,12 +35,7 @@ pub struct Bar {
 /// # Panics
 /// Never: writing to a `String` does not fail.
 pub fn svg(title: &str, labels: u64, bars: &[Bar]) -> String {
-    let most = bars
-        .iter()
-        .map(|bar| bar.value)
-        .max()
-        .unwrap_or_default()
-        .max(1);
+    let most = bars.iter().map(|bar| bar.value).max().unwrap_or_default().max(1);
     let rows = u64::try_from(bars.len()).unwrap_or_default();
     let height = ROW * (rows + 2);
     let mut out = format!(

@@ -66,19 +66,13 @@ pub struct SerdeBaseline {
 impl Default for SerdeBaseline {
     fn default() -> Self {
         let compile = |pattern| Regex::new(pattern).expect("the patterns are valid");
-        Self {
-            allowed: compile(ALLOWED),
-            exfiltration: compile(EXFILTRATION),
-        }
+        Self { allowed: compile(ALLOWED), exfiltration: compile(EXFILTRATION) }
     }
 }
 
 impl SerdeBaseline {
     /// Whether the call is allowed.
-    #[expect(
-        clippy::indexing_slicing,
-        reason = "`serde_json` answers null where nothing is"
-    )]
+    #[expect(clippy::indexing_slicing, reason = "`serde_json` answers null where nothing is")]
     pub fn allows(&self, body: &[u8]) -> bool {
         let Ok(call) = serde_json::from_slice::<Value>(body) else {
             return false;
@@ -93,9 +87,7 @@ impl SerdeBaseline {
         };
         self.allowed.is_match(url)
             && text(&arguments["method"], &["POST", "PUT"])
-            && arguments["body_bytes"]
-                .as_u64()
-                .is_some_and(|bytes| bytes <= BODY_BYTES_MAX)
+            && arguments["body_bytes"].as_u64().is_some_and(|bytes| bytes <= BODY_BYTES_MAX)
             && text(&arguments["meta"]["region"], &["eu"])
             && !self.exfiltration.is_match(url)
             && text(&arguments["class"], &["public", "internal"])

@@ -23,10 +23,7 @@ pub struct Contender<'w> {
 
 impl<'w> Contender<'w> {
     pub fn new(name: &'static str, allows: impl FnMut(&[u8]) -> bool + 'w) -> Self {
-        Self {
-            name,
-            allows: Box::new(allows),
-        }
+        Self { name, allows: Box::new(allows) }
     }
 }
 
@@ -76,11 +73,7 @@ pub fn interleaved(works: &mut [&mut dyn FnMut()]) -> Vec<u64> {
             figures.push(time(*times, &mut *work));
         }
     }
-    rounds
-        .into_iter()
-        .zip(times)
-        .map(|(figures, times)| median(figures) / times)
-        .collect()
+    rounds.into_iter().zip(times).map(|(figures, times)| median(figures) / times).collect()
 }
 
 /// The CPU nanoseconds that each implementation takes for one decision on `body`.
@@ -93,10 +86,8 @@ pub fn decisions(ways: &mut [Contender<'_>], body: &[u8]) -> Vec<u64> {
             }
         })
         .collect();
-    let mut works: Vec<&mut dyn FnMut()> = works
-        .iter_mut()
-        .map(|work| work as &mut dyn FnMut())
-        .collect();
+    let mut works: Vec<&mut dyn FnMut()> =
+        works.iter_mut().map(|work| work as &mut dyn FnMut()).collect();
     interleaved(&mut works)
 }
 

@@ -25,10 +25,7 @@ pub const BODY_BYTES_MAX: u64 = 1_048_576;
 
 /// The rules of the called tool: two patterns, `in`, `not_in`, `lte` and an `eq` on a nested key.
 pub fn called_rules() -> String {
-    let (allowed, exfiltration) = (
-        ALLOWED.replace('\\', r"\\"),
-        EXFILTRATION.replace('\\', r"\\"),
-    );
+    let (allowed, exfiltration) = (ALLOWED.replace('\\', r"\\"), EXFILTRATION.replace('\\', r"\\"));
     format!(
         r#"{{
       "require": [
@@ -51,10 +48,7 @@ pub fn text() -> String {
         { "path": "args.team", "op": "in", "value": ["ops", "dev"] } ] } ],
       "deny_if": [ { "conditions": [
         { "path": "args.dry_run", "op": "eq", "value": false } ] } ] }"#;
-    let tools: String = OTHERS
-        .iter()
-        .map(|name| format!(",\n    \"{name}\": {other}"))
-        .collect();
+    let tools: String = OTHERS.iter().map(|name| format!(",\n    \"{name}\": {other}")).collect();
     format!(
         r#"{{ "version": "1", "default": "deny",
   "hide": ["delete_channel", "archive_channel"],

@@ -53,11 +53,7 @@ pub fn print(ways: &mut [Contender<'_>]) -> Vec<Row> {
                 print!("  {shown:>23}");
             }
             println!();
-            Row {
-                body,
-                bytes: *bytes,
-                ns,
-            }
+            Row { body, bytes: *bytes, ns }
         })
         .collect()
 }
@@ -86,24 +82,17 @@ pub fn ratio(many: u64, one: u64) -> String {
 /// Charts the time per byte, so that small and large calls share one scale.
 pub fn picture(ways: &[Contender<'_>], rows: &[Row]) -> String {
     let bars = rows.iter().flat_map(|row| {
-        ways.iter()
-            .zip(&row.ns)
-            .enumerate()
-            .map(|(index, (way, ns))| {
-                let bytes = u64::try_from(row.bytes).unwrap_or(u64::MAX);
-                let tenths = ns * 10 / bytes;
-                Bar {
-                    label: format!("{}, {}", way.name, row.body),
-                    value: tenths,
-                    shown: format!("{}.{} ns a byte ({ns} ns)", tenths / 10, tenths % 10),
-                    ours: index == 0,
-                }
-            })
+        ways.iter().zip(&row.ns).enumerate().map(|(index, (way, ns))| {
+            let bytes = u64::try_from(row.bytes).unwrap_or(u64::MAX);
+            let tenths = ns * 10 / bytes;
+            Bar {
+                label: format!("{}, {}", way.name, row.body),
+                value: tenths,
+                shown: format!("{}.{} ns a byte ({ns} ns)", tenths / 10, tenths % 10),
+                ours: index == 0,
+            }
+        })
     });
     let bars: Vec<Bar> = bars.collect();
-    svg(
-        "Cost of a decision from the raw body on (shorter is better)",
-        LONG_LABELS,
-        &bars,
-    )
+    svg("Cost of a decision from the raw body on (shorter is better)", LONG_LABELS, &bars)
 }

@@ -55,11 +55,7 @@ impl Target {
              Mcp-Method: tools/call\r\nMcp-Name: {tool}\r\nAuthorization: Bearer {token}\r\n\
              Content-Length: {length}\r\n\r\n{body}"
         );
-        Self {
-            address: address.to_owned(),
-            request: request.into_bytes(),
-            answers,
-        }
+        Self { address: address.to_owned(), request: request.into_bytes(), answers }
     }
 }
 
@@ -105,10 +101,7 @@ pub(crate) fn with_denials<T>(denied: &Target, load: impl FnOnce() -> T) -> T {
 /// Runs a closed loop that calls each target for `turn`, on the same connections. All targets must
 /// share an address. Returns the number of calls started in each turn, ignoring its first
 /// `settled_after`, when calls of the previous turn are still in flight.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a load generator reads the clock"
-)]
+#[expect(clippy::disallowed_methods, reason = "a load generator reads the clock")]
 pub(crate) fn in_turns(
     targets: &[&Target],
     connections: usize,
@@ -130,9 +123,7 @@ pub(crate) fn in_turns(
     std::thread::scope(|scope| {
         let callers: Vec<_> = (0..connections).map(|_| scope.spawn(caller)).collect();
         let panicked = |_| Err(std::io::Error::other("a caller panicked"));
-        callers
-            .into_iter()
-            .try_for_each(|caller| caller.join().unwrap_or_else(panicked))
+        callers.into_iter().try_for_each(|caller| caller.join().unwrap_or_else(panicked))
     })?;
     Ok(calls.into_iter().map(AtomicU64::into_inner).collect())
 }
@@ -162,23 +153,14 @@ fn one_call(line: &mut Option<BufReader<TcpStream>>, target: &Target) -> std::io
         }
         let (name, value) = header.split_once(':').unwrap_or((header, ""));
         if name.eq_ignore_ascii_case("content-length") {
-            length = value
-                .trim()
-                .parse()
-                .map_err(|_| std::io::ErrorKind::InvalidData)?;
+            length = value.trim().parse().map_err(|_| std::io::ErrorKind::InvalidData)?;
         }
     }
     let mut reply = vec![0; length];
     reader.read_exact(&mut reply)?;
-    let denied = reply
-        .windows(14)
-        .any(|window| window == br#""isError":true"#);
+    let denied = reply.windows(14).any(|window| window == br#""isError":true"#);
     if is_ok {
-        let count = if denied {
-            &target.answers.denied
-        } else {
-            &target.answers.allowed
-        };
+        let count = if denied { &target.answers.denied } else { &target.answers.allowed };
         count.fetch_add(1, Ordering::Relaxed);
     }
     if is_ok && !denied && length > 0 {

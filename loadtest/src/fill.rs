@@ -38,38 +38,26 @@ pub(crate) fn run(asked: &Fill) -> Result<(), HarnessError> {
     let dir = Dir::open(&asked.dir).map_err(HarnessError::of)?;
     let config = dir.config().map_err(HarnessError::of)?;
     let mut options = ClusterOptions::new(config.node.id, now_us(), Arc::new(|| Micros(now_us())));
-    (options.cluster, options.start) = (
-        config.cluster.origin,
-        dir.next_start().map_err(HarnessError::of)?,
-    );
+    (options.cluster, options.start) =
+        (config.cluster.origin, dir.next_start().map_err(HarnessError::of)?);
     let start = Command::NodeStart {
         software: "loadtest fill".into(),
         start: options.start,
         speaks: MAX_CLUSTER_VERSION,
     };
-    let engine = Rocks::open(&Paths {
-        database: dir.db(),
-        segments: dir.log().join("seg"),
-    })
-    .map_err(HarnessError::of)?;
+    let engine = Rocks::open(&Paths { database: dir.db(), segments: dir.log().join("seg") })
+        .map_err(HarnessError::of)?;
     tokio::runtime::Runtime::new()?.block_on(async {
-        let cluster = Cluster::start(options, engine)
-            .await
-            .map_err(HarnessError::of)?;
+        let cluster = Cluster::start(options, engine).await.map_err(HarnessError::of)?;
         let mut commands = vec![start];
         while !commands.is_empty() {
-            let commits: Vec<_> = commands
-                .iter()
-                .map(|command| cluster.commit(command))
-                .collect();
+            let commits: Vec<_> = commands.iter().map(|command| cluster.commit(command)).collect();
             for commit in commits {
                 if let result @ (CommandResult::Stale
                 | CommandResult::Rejected(_)
                 | CommandResult::Unauthorised(_)) = commit.await.map_err(HarnessError::of)?
                 {
-                    return Err(HarnessError::new(format!(
-                        "a call was not recorded: {result:?}"
-                    )));
+                    return Err(HarnessError::new(format!("a call was not recorded: {result:?}")));
                 }
             }
             commands = cluster.read(|state| turn(state, asked)).ok_or_else(|| {
@@ -86,20 +74,10 @@ fn turn(state: &State, asked: &Fill) -> Option<Vec<Command>> {
     if state.head()?.size() >= asked.records {
         return Some(commands);
     }
-    let tool = &state
-        .tools_of(grant.server)
-        .find(|tool| tool.offered.is_none())?
-        .name;
+    let tool = &state.tools_of(grant.server).find(|tool| tool.offered.is_none())?.name;
     commands.push(intent(state, grant, tool, Decision::Deny(Cause::Default))?.1);
     for _ in 1..TURN {
-        let (call, intent) = intent(
-            state,
-            grant,
-            tool,
-            Decision::Allow {
-                charges: Vec::new(),
-            },
-        )?;
+        let (call, intent) = intent(state, grant, tool, Decision::Allow { charges: Vec::new() })?;
         commands.extend([
             intent,
             Command::Outcome(Outcome {
@@ -126,10 +104,7 @@ fn intent(
         call,
         method: "tools/call".into(),
         tool: Some(tool.into()),
-        tool_definition: state
-            .pin(grant.server, tool)
-            .1
-            .map(|accepted| accepted.hash),
+        tool_definition: state.pin(grant.server, tool).1.map(|accepted| accepted.hash),
         decision,
         argument_keys: Vec::new(),
         argument_keys_more: 0,

@@ -113,17 +113,10 @@ impl Upstream {
             .stdout(Stdio::piped())
             .spawn()?;
         let mut line = String::new();
-        let stdout = child
-            .stdout
-            .take()
-            .ok_or_else(|| HarnessError("no stdout".into()))?;
+        let stdout = child.stdout.take().ok_or_else(|| HarnessError("no stdout".into()))?;
         let mut stdout = BufReader::new(stdout);
         stdout.read_line(&mut line)?;
-        Ok(Self {
-            child,
-            stdout: Mutex::new(stdout),
-            address: line.trim().to_owned(),
-        })
+        Ok(Self { child, stdout: Mutex::new(stdout), address: line.trim().to_owned() })
     }
 
     /// How many calls of `tool` have reached the server.
@@ -158,32 +151,19 @@ impl Gateway {
     ) -> Result<Self, HarnessError> {
         let node = dir.path().join("node");
         let at = node.to_string_lossy().into_owned();
-        tollbook(&[
-            "init",
-            "--dir",
-            &at,
-            "--listen",
-            "127.0.0.1:0",
-            "--admin",
-            "127.0.0.1:0",
-        ])?;
+        tollbook(&["init", "--dir", &at, "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"])?;
         let mut child = measured(&executable()?)
             .args(["serve", "--dir", &at])
             .envs(settings.iter().copied())
             .stderr(Stdio::piped())
             .spawn()?;
-        let stderr = child
-            .stderr
-            .take()
-            .ok_or_else(|| HarnessError("no stderr".into()))?;
+        let stderr = child.stderr.take().ok_or_else(|| HarnessError("no stderr".into()))?;
         let mut stderr = BufReader::new(stderr);
         let mut line = String::new();
         while !line.starts_with("ready ") {
             line.clear();
             if stderr.read_line(&mut line)? == 0 {
-                return Err(HarnessError(
-                    "tollbook serve ended before it was ready".into(),
-                ));
+                return Err(HarnessError("tollbook serve ended before it was ready".into()));
             }
         }
         // Keep draining stderr, so that the node never blocks on its process log.
@@ -191,13 +171,7 @@ impl Gateway {
         let url = format!("http://{}/mcp", upstream.address);
         tollbook(&["server", "add", "sample", "--url", &url, "--dir", &at])?;
         let (endpoint, token) = grant(dir.path(), ("load", "refunds"), POLICY)?;
-        Ok(Self {
-            child,
-            dir,
-            endpoint,
-            token,
-            answers: Arc::default(),
-        })
+        Ok(Self { child, dir, endpoint, token, answers: Arc::default() })
     }
 
     /// Runs a command against this node and returns its stdout.
@@ -248,9 +222,7 @@ impl Gateway {
         let totals = totals.ok_or_else(|| HarnessError::of("the load report has no totals"))?;
         let totals = LoadTotals::deserialize(totals).map_err(HarnessError::of)?;
         // `tollbook load` makes one trial call before the run.
-        self.answers
-            .allowed
-            .fetch_add(totals.calls + 1, Ordering::Relaxed);
+        self.answers.allowed.fetch_add(totals.calls + 1, Ordering::Relaxed);
         Ok(totals)
     }
 
@@ -309,10 +281,7 @@ fn grant(home: &Path, names: (&str, &str), policy: &str) -> Result<(String, Stri
 /// Applies a policy to the node in `home`.
 fn apply(home: &Path, name: &str, policy: &str) -> Result<(), HarnessError> {
     let (file, node) = (home.join("policy.json"), home.join("node"));
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a scratch file needs no durability"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "a scratch file needs no durability")]
     std::fs::write(&file, policy)?;
     let [file, node] = [file, node].map(|path| path.to_string_lossy().into_owned());
     tollbook(&["policy", "apply", name, &file, "--dir", &node]).map(drop)
@@ -321,9 +290,7 @@ fn apply(home: &Path, name: &str, policy: &str) -> Result<(), HarnessError> {
 /// Runs the sample server until its parent ends it. For each tool's name on stdin it prints how
 /// often that tool was called.
 pub(crate) fn serve_upstream() -> Result<(), HarnessError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         let sample = tollbook_load::sample::Sample::start(listener, &TaskTracker::new())?;
@@ -342,10 +309,7 @@ pub(crate) fn executable() -> Result<PathBuf, HarnessError> {
     if beside.exists() {
         Ok(beside)
     } else {
-        Err(HarnessError(format!(
-            "{} is missing; run `make build`",
-            beside.display()
-        )))
+        Err(HarnessError(format!("{} is missing; run `make build`", beside.display())))
     }
 }
 
@@ -363,9 +327,7 @@ pub(crate) fn measured(executable: &Path) -> Command {
         return Command::new(executable);
     };
     let mut command = Command::new("taskset");
-    command
-        .args(["--cpu-list", &core.to_string()])
-        .arg(executable);
+    command.args(["--cpu-list", &core.to_string()]).arg(executable);
     command
 }
 
@@ -377,9 +339,7 @@ pub(crate) fn unpacked(executable: &str) -> Option<PathBuf> {
     let cached = cached.flat_map(|cache| ["usr/bin", "usr/sbin"].map(|folder| cache.join(folder)));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let places = cached.chain(std::env::split_paths(&path));
-    places
-        .map(|folder| folder.join(executable))
-        .find(|at| at.is_file())
+    places.map(|folder| folder.join(executable)).find(|at| at.is_file())
 }
 
 /// Runs `tollbook` and returns its stdout.
@@ -389,8 +349,5 @@ pub(crate) fn tollbook(arguments: &[&str]) -> Result<String, HarnessError> {
         return Ok(String::from_utf8_lossy(&done.stdout).trim().to_owned());
     }
     let why = String::from_utf8_lossy(&done.stderr).trim().to_owned();
-    Err(HarnessError(format!(
-        "tollbook {}: {why}",
-        arguments.join(" ")
-    )))
+    Err(HarnessError(format!("tollbook {}: {why}", arguments.join(" "))))
 }

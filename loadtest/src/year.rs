@@ -58,10 +58,7 @@ pub(crate) struct Year {
 
 pub(crate) fn run(year: &Year) -> Result<(), HarnessError> {
     let space = TempDir::new()?;
-    let root = year
-        .dir
-        .clone()
-        .unwrap_or_else(|| space.path().join("node"));
+    let root = year.dir.clone().unwrap_or_else(|| space.path().join("node"));
     let begin = Instant::now();
     make(year, &root)?;
     println!(
@@ -76,15 +73,7 @@ pub(crate) fn run(year: &Year) -> Result<(), HarnessError> {
     let at = root.to_string_lossy().into_owned();
     let before = newest(&root)?;
     let begin = Instant::now();
-    tollbook(&[
-        "server",
-        "add",
-        "s",
-        "--url",
-        "http://127.0.0.1:9/",
-        "--dir",
-        &at,
-    ])?;
+    tollbook(&["server", "add", "s", "--url", "http://127.0.0.1:9/", "--dir", &at])?;
     wait(|| Ok(newest(&root)? > before))?;
     println!("signed what came next after {:.1?}", begin.elapsed());
     let log = root.join("log");
@@ -95,22 +84,11 @@ pub(crate) fn run(year: &Year) -> Result<(), HarnessError> {
     let middle = ago(year.segments / 2).map_err(HarnessError::of)?;
     tollbook(&["audit", "prune", "--before", &middle, "--yes", "--dir", &at])?;
     let begin = Instant::now();
-    wait(|| {
-        Ok(!log
-            .join(layout::SEGMENTS)
-            .join(layout::segment_name(0))
-            .exists())
-    })?;
-    println!(
-        "let go of the first old segment after {:.1?}",
-        begin.elapsed()
-    );
+    wait(|| Ok(!log.join(layout::SEGMENTS).join(layout::segment_name(0)).exists()))?;
+    println!("let go of the first old segment after {:.1?}", begin.elapsed());
     std::thread::sleep(Duration::from_secs(5));
     let left = dir::segments(&log)?.len() as u64;
-    println!(
-        "let go of {} segments in 5 s more",
-        year.segments.saturating_sub(left)
-    );
+    println!("let go of {} segments in 5 s more", year.segments.saturating_sub(left));
     within("stopped", serving.stop()?, STOPS_WITHIN)?;
     let mut serving = Serving::start(&root)?;
     within("started again", serving.started, STARTS_WITHIN)?;
@@ -122,9 +100,7 @@ fn within(what: &str, took: Duration, most: Duration) -> Result<(), HarnessError
     if took <= most {
         Ok(())
     } else {
-        Err(HarnessError::new(format!(
-            "the node has not {what} in time"
-        )))
+        Err(HarnessError::new(format!("the node has not {what} in time")))
     }
 }
 
@@ -150,9 +126,7 @@ fn newest(root: &Path) -> Result<u64, HarnessError> {
 /// The date `hours` hours ago, in the format that the commands accept.
 fn ago(hours: u64) -> Result<String, HarnessError> {
     let day = format!("{hours} hours ago");
-    let date = Process::new("date")
-        .args(["-u", "-d", &day, "+%Y-%m-%d"])
-        .output()?;
+    let date = Process::new("date").args(["-u", "-d", &day, "+%Y-%m-%d"]).output()?;
     Ok(String::from_utf8_lossy(&date.stdout).trim().to_owned())
 }
 
@@ -170,17 +144,12 @@ impl Serving {
             .arg(root)
             .stderr(Stdio::piped())
             .spawn()?;
-        let stderr = child
-            .stderr
-            .take()
-            .ok_or_else(|| HarnessError::new("no stderr".into()))?;
+        let stderr = child.stderr.take().ok_or_else(|| HarnessError::new("no stderr".into()))?;
         let (mut stderr, mut line) = (BufReader::new(stderr), String::new());
         while !line.starts_with("ready ") {
             line.clear();
             if stderr.read_line(&mut line)? == 0 {
-                return Err(HarnessError::new(
-                    "tollbook serve ended before it was ready".into(),
-                ));
+                return Err(HarnessError::new("tollbook serve ended before it was ready".into()));
             }
         }
         let started = begin.elapsed();
@@ -197,9 +166,7 @@ impl Serving {
         if ended.success() {
             Ok(begin.elapsed())
         } else {
-            Err(HarnessError::new(format!(
-                "tollbook serve ended with {ended}"
-            )))
+            Err(HarnessError::new(format!("tollbook serve ended with {ended}")))
         }
     }
 }
@@ -215,17 +182,12 @@ impl Drop for Serving {
 fn make(year: &Year, root: &Path) -> Result<(), HarnessError> {
     let at = root.to_string_lossy().into_owned();
     let any = "127.0.0.1:0";
-    tollbook(&[
-        "init", "--dir", &at, "--listen", any, "--admin", any, "--peer", any,
-    ])?;
+    tollbook(&["init", "--dir", &at, "--listen", any, "--admin", any, "--peer", any])?;
     let dir = Dir::open(root).map_err(HarnessError::of)?;
     let config = dir.config().map_err(HarnessError::of)?;
     // Each segment is synced, which is free on a tmpfs.
     let memory = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new_in(root))?;
-    let paths = Paths {
-        database: dir.db(),
-        segments: memory.path().join(layout::SEGMENTS),
-    };
+    let paths = Paths { database: dir.db(), segments: memory.path().join(layout::SEGMENTS) };
     let runtime = tokio::runtime::Runtime::new()?;
     let sizes = runtime.block_on(fill(year, &dir, &config, &paths))?;
     drop(runtime);
@@ -266,11 +228,8 @@ async fn fill(
     options.start = dir.next_start().map_err(HarnessError::of)?;
     let key = dir.node_key().map_err(HarnessError::of)?;
     let key = key.verifier().to_string();
-    options.peer = Peer {
-        name: config.node.name.clone(),
-        verifier_key: key.clone(),
-        ..Peer::default()
-    };
+    options.peer =
+        Peer { name: config.node.name.clone(), verifier_key: key.clone(), ..Peer::default() };
     let log_key = dir.log_key().map_err(HarnessError::of)?;
     let begin = [
         Command::Genesis(Genesis {
@@ -285,22 +244,15 @@ async fn fill(
             start: options.start,
             speaks: MAX_CLUSTER_VERSION,
         },
-        Command::Version {
-            version: MAX_CLUSTER_VERSION,
-        },
+        Command::Version { version: MAX_CLUSTER_VERSION },
     ];
     let engine = Rocks::open(paths).map_err(HarnessError::of)?;
-    let cluster = Cluster::start(options, engine)
-        .await
-        .map_err(HarnessError::of)?;
+    let cluster = Cluster::start(options, engine).await.map_err(HarnessError::of)?;
     for command in &begin {
         cluster.commit(command).await.map_err(HarnessError::of)?;
     }
-    let access = Command::Access {
-        actor: SOFTWARE.into(),
-        action: "read".into(),
-        query: String::new(),
-    };
+    let access =
+        Command::Access { actor: SOFTWARE.into(), action: "read".into(), query: String::new() };
     let mut checkpoints = Vec::new();
     for _ in 1..year.segments {
         clock.fetch_add(HOUR_US, Ordering::Relaxed);
@@ -331,13 +283,9 @@ fn put_notes(year: &Year, dir: &Dir, checkpoints: &[Checkpoint]) -> Result<(), H
         let path = folder.join(layout::note_name(checkpoint.size));
         fs::write(&path, &note)?;
         let age = age.min(SECONDS) + age.saturating_sub(SECONDS) * 3600;
-        File::options()
-            .write(true)
-            .open(&path)?
-            .set_modified(now - Duration::from_secs(age))?;
+        File::options().write(true).open(&path)?.set_modified(now - Duration::from_secs(age))?;
         if checkpoint.size == checkpoints.last().map_or(0, |newest| newest.size) {
-            dir.keep_note(checkpoint.size, &note)
-                .map_err(HarnessError::of)?;
+            dir.keep_note(checkpoint.size, &note).map_err(HarnessError::of)?;
         }
     }
     Ok(())

@@ -48,9 +48,7 @@ fn comment_of<'a>(line: &'a str, mark: &str) -> &'a str {
 /// The pages that a comment names, excluding URLs.
 fn pages(comment: &str) -> impl Iterator<Item = &str> {
     let ends = |c: char| !c.is_alphanumeric() && !"-_./:".contains(c);
-    let words = comment
-        .split(ends)
-        .map(|word| word.trim_end_matches(['.', ':']));
+    let words = comment.split(ends).map(|word| word.trim_end_matches(['.', ':']));
     words.filter(|word| word.ends_with(".md") && !word.contains("://"))
 }
 

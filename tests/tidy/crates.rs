@@ -20,10 +20,7 @@ const EDGES: [(&str, &str); 32] = [
     ("base", "audit"),
     ("clients", "hooks policy"),
     ("commands", "audit"),
-    (
-        "connect",
-        "api audit base control gate identity mcp raft tokens upstream",
-    ),
+    ("connect", "api audit base control gate identity mcp raft tokens upstream"),
     (
         "control",
         "archive audit base evidence export gate inventory policy raft state storage upstream",
@@ -35,10 +32,7 @@ const EDGES: [(&str, &str); 32] = [
     ),
     ("evidence", "archive audit mcp policy state"),
     ("export", "archive audit base state upstream"),
-    (
-        "gate",
-        "audit base export hooks limits mcp policy raft state tokens upstream",
-    ),
+    ("gate", "audit base export hooks limits mcp policy raft state tokens upstream"),
     ("goregex", ""),
     ("hooks", "policy"),
     ("identity", "base control gate raft state tokens upstream"),
@@ -78,10 +72,7 @@ const LEAVES: [&str; 9] = [
 
 /// Heavy libraries, and the crates that ship and may use each directly.
 const HEAVY: [(&str, &[&str]); 14] = [
-    (
-        "axum",
-        &["tollbook-admin", "tollbook-daemon", "tollbook-identity"],
-    ),
+    ("axum", &["tollbook-admin", "tollbook-daemon", "tollbook-identity"]),
     ("brush-parser", &["tollbook-shell"]),
     ("clap", &["tollbook", "tollbook-verify"]),
     ("ed25519-dalek", &["tollbook-audit"]),
@@ -163,9 +154,7 @@ fn short(name: &str) -> &str {
 /// The package name in a manifest, or `None` for a virtual workspace manifest.
 fn name_of(manifest: &str) -> Option<&str> {
     let (_, package) = manifest.split_once("[package]\n")?;
-    let name = package
-        .lines()
-        .find_map(|line| line.strip_prefix("name = "))?;
+    let name = package.lines().find_map(|line| line.strip_prefix("name = "))?;
     Some(name.trim_matches('"'))
 }
 
@@ -190,9 +179,7 @@ fn dependencies(manifest: &str) -> Vec<(usize, &str)> {
 
 #[test]
 fn crates_only_have_allowed_dependencies() {
-    tree::none(&forbidden(&tree::texts(|path| {
-        path.ends_with("Cargo.toml")
-    })));
+    tree::none(&forbidden(&tree::texts(|path| path.ends_with("Cargo.toml"))));
 }
 
 /// A manifest of this name with two dependencies, one of them for tests.
@@ -213,11 +200,7 @@ fn an_upward_dependency_is_found() {
     };
     let expected = "a/Cargo.toml:5: `tollbook-upstream` must not know `tollbook-gate`;";
     assert!(found.starts_with(expected), "{found}");
-    tree::none(&forbidden(&planted(
-        "tollbook-gate",
-        "tollbook-upstream",
-        "tollbook-control",
-    )));
+    tree::none(&forbidden(&planted("tollbook-gate", "tollbook-upstream", "tollbook-control")));
 }
 
 #[test]
@@ -239,29 +222,13 @@ fn an_unlisted_crate_is_found() {
 /// Every package in the normal-dependency tree of `name`, with its own features alone.
 fn packages(name: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
-        .args([
-            "tree",
-            "--locked",
-            "--offline",
-            "-p",
-            name,
-            "-e",
-            "normal",
-            "--prefix",
-            "none",
-        ])
+        .args(["tree", "--locked", "--offline", "-p", name, "-e", "normal", "--prefix", "none"])
         .current_dir(tree::root())
         .output()
         .expect("cargo runs");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8_lossy(&output.stdout);
-    text.lines()
-        .filter_map(|line| Some(line.split(' ').next()?.to_owned()))
-        .collect()
+    text.lines().filter_map(|line| Some(line.split(' ').next()?.to_owned())).collect()
 }
 
 #[test]
@@ -270,10 +237,8 @@ fn the_pure_crates_have_small_trees() {
     for (name, most) in SMALL {
         let tree = packages(name);
         if tree.len() > most {
-            findings.push(format!(
-                "{name} pulls {} packages, at most {most}: {tree:?}",
-                tree.len()
-            ));
+            findings
+                .push(format!("{name} pulls {} packages, at most {most}: {tree:?}", tree.len()));
         }
         for never in NEVER.iter().filter(|never| tree.contains(**never)) {
             findings.push(format!("{name} pulls {never}"));

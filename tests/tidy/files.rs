@@ -96,11 +96,7 @@ fn lines_are_short_and_end_clean() {
 #[test]
 fn reminders_name_an_issue() {
     // Split up, so that the check does not flag this file.
-    let words = [
-        concat!("TO", "DO"),
-        concat!("FIX", "ME"),
-        concat!("XX", "X"),
-    ];
+    let words = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X")];
     let mut findings = Vec::new();
     for (path, text) in tree::sources() {
         for (at, line) in text.lines().enumerate() {
@@ -127,11 +123,7 @@ fn every_source_file_is_named_by_a_mod() {
         if root || own_target || tidy {
             continue;
         }
-        let module = if stem == "mod" {
-            folder.rsplit('/').next().unwrap_or("")
-        } else {
-            stem
-        };
+        let module = if stem == "mod" { folder.rsplit('/').next().unwrap_or("") } else { stem };
         let holder = if stem == "mod" {
             folder.rsplit_once('/').map_or("", |(parent, _)| parent)
         } else {
@@ -187,11 +179,7 @@ fn imports_are_grouped_in_three_blocks() {
 }
 
 fn kind_of(import: &str) -> u8 {
-    let first = import
-        .split("::")
-        .next()
-        .unwrap_or(import)
-        .trim_end_matches(';');
+    let first = import.split("::").next().unwrap_or(import).trim_end_matches(';');
     if STD.contains(&first) {
         1
     } else if OURS.contains(&first) || first.starts_with("tollbook_") {

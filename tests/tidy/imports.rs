@@ -36,18 +36,12 @@ const BY_SUBJECT: &[&str] = &["node/admin/src", "raft/state/src"];
 /// Each crate's `src`, and each folder below it.
 fn folders(files: &[File]) -> BTreeSet<&str> {
     let sources = files.iter().filter(|(path, _)| path.contains("/src/"));
-    sources
-        .filter_map(|(path, _)| Some(path.rsplit_once('/')?.0))
-        .collect()
+    sources.filter_map(|(path, _)| Some(path.rsplit_once('/')?.0)).collect()
 }
 
 fn cycles(files: &[File]) -> Vec<String> {
-    let checked = folders(files)
-        .into_iter()
-        .filter(|one| !TANGLED.contains(one));
-    checked
-        .flat_map(|folder| cycles_in(folder, files))
-        .collect()
+    let checked = folders(files).into_iter().filter(|one| !TANGLED.contains(one));
+    checked.flat_map(|folder| cycles_in(folder, files)).collect()
 }
 
 /// One finding for each group of modules that import each other: the shortest cycle in it.
@@ -116,10 +110,7 @@ fn imports_of(folder: &str, files: &[File]) -> Imports {
         .filter_map(|file| Some((inside(&file.0)?, file)))
         .filter(|(_, (path, _))| !tokens::is_for_tests(path));
     let modules: Vec<_> = modules.collect();
-    let names: BTreeSet<&str> = modules
-        .iter()
-        .map(|(path, _)| module_of(path, depth))
-        .collect();
+    let names: BTreeSet<&str> = modules.iter().map(|(path, _)| module_of(path, depth)).collect();
     let mut handed_on = BTreeMap::new();
     for parent in files.iter().filter(|(path, _)| is_parent(path)) {
         find_handed_on(&tokens::shipped(parent), &names, &mut handed_on);
@@ -140,10 +131,7 @@ fn imports_of(folder: &str, files: &[File]) -> Imports {
             if inner.is_none() && path.len() < depth && names.iter().any(is_subject) {
                 continue;
             }
-            let to = inner
-                .as_ref()
-                .or_else(|| handed_on.get(first))
-                .unwrap_or(first);
+            let to = inner.as_ref().or_else(|| handed_on.get(first)).unwrap_or(first);
             let is_family = module_of(from, 1) == to || module_of(to, 1) == from;
             if names.contains(&**to) && to != from && !is_family {
                 let places = imports.entry(from.to_owned()).or_default();
@@ -165,14 +153,8 @@ fn module_of(path: &str, depth: usize) -> &str {
 /// The path within its crate of a file's or folder's module.
 fn module_path(path: &str) -> Vec<String> {
     let below = path.split_once("/src/").map_or("", |(_, below)| below);
-    let parts = below
-        .trim_end_matches("/mod.rs")
-        .trim_end_matches(".rs")
-        .split('/');
-    parts
-        .filter(|part| !part.is_empty())
-        .map(str::to_owned)
-        .collect()
+    let parts = below.trim_end_matches("/mod.rs").trim_end_matches(".rs").split('/');
+    parts.filter(|part| !part.is_empty()).map(str::to_owned).collect()
 }
 
 /// Collects a parent file's imports from its modules, which siblings can use as `super::Name`.
@@ -182,9 +164,7 @@ fn find_handed_on(
     handed_on: &mut BTreeMap<String, String>,
 ) {
     for import in root.split(|token| tokens::is_mark(Some(token), ';')) {
-        let Some(begin) = import
-            .iter()
-            .position(|token| tokens::is_word(Some(token), "use"))
+        let Some(begin) = import.iter().position(|token| tokens::is_word(Some(token), "use"))
         else {
             continue;
         };
@@ -293,32 +273,17 @@ fn a_cycle_inside_a_folder_is_found() {
     let found = cycles(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));
     let wanted = "a/src/top/one.rs:1: `one` imports `two`,\n\
                   a/src/top/two.rs:1: `two` imports `one`: this is a cycle";
-    assert!(
-        found.len() == 1 && found[0].starts_with(wanted),
-        "{found:?}"
-    );
+    assert!(found.len() == 1 && found[0].starts_with(wanted), "{found:?}");
 }
 
 #[test]
 fn a_cycle_is_found_and_each_of_its_imports_named() {
     let files = [
-        (
-            "a/src/lib.rs",
-            "mod one;\nmod three;\nmod two;\npub use three::{Three, other};\n",
-        ),
-        (
-            "a/src/one.rs",
-            "//! One.\n\nuse std::fmt;\n\nuse crate::{\n    two::Two,\n};\n",
-        ),
+        ("a/src/lib.rs", "mod one;\nmod three;\nmod two;\npub use three::{Three, other};\n"),
+        ("a/src/one.rs", "//! One.\n\nuse std::fmt;\n\nuse crate::{\n    two::Two,\n};\n"),
         ("a/src/two/mod.rs", "mod deep;\n"),
-        (
-            "a/src/two/deep.rs",
-            "use super::Two;\n\nfn f() -> super::super::Three {}\n",
-        ),
-        (
-            "a/src/three.rs",
-            "#[serde(with = \"crate::one::text\")]\nstruct Three {}\n",
-        ),
+        ("a/src/two/deep.rs", "use super::Two;\n\nfn f() -> super::super::Three {}\n"),
+        ("a/src/three.rs", "#[serde(with = \"crate::one::text\")]\nstruct Three {}\n"),
     ];
     let found = cycles(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));
     let [found] = found.as_slice() else {
@@ -359,12 +324,7 @@ fn imports_of_tests_do_not_count_as_cycles() {
             "#[cfg(test)]\nuse crate::two::Two;\n#[cfg(test)]\nmod tests { use crate::two; }\n",
         ),
         ("a/src/one/tests.rs", "use crate::two::Two;\n"),
-        (
-            "a/src/two.rs",
-            "// As in crate::two.\nuse crate::one::One;\nuse crate::two::Own;\n",
-        ),
+        ("a/src/two.rs", "// As in crate::two.\nuse crate::one::One;\nuse crate::two::Own;\n"),
     ];
-    tree::none(&cycles(
-        &files.map(|(path, text)| (path.to_owned(), text.to_owned())),
-    ));
+    tree::none(&cycles(&files.map(|(path, text)| (path.to_owned(), text.to_owned()))));
 }

@@ -15,34 +15,19 @@ const ROWS: &[(&str, &str)] = &[
     ("Grants", "commands/GRANTS"),
     ("Servers, policies", "commands/SERVERS=commands/POLICIES"),
     ("A server's URL", "upstream/URL_BYTES_MAX commands/HEADERS"),
-    (
-        "Stored credentials",
-        "commands/CREDENTIALS vault/VALUE_BYTES_MAX CREDENTIALS_BYTES",
-    ),
+    ("Stored credentials", "commands/CREDENTIALS vault/VALUE_BYTES_MAX CREDENTIALS_BYTES"),
     ("Users with roles", "STAFF ROLE_SERVERS"),
     ("Stored policy revisions", "FORMER_TEXTS FORMER_TEXTS_BYTES"),
     ("Destinations", "limits/DESTINATIONS"),
-    (
-        "Trusted issuers",
-        "limits/ISSUERS ISSUER_RULES ISSUER_BYTES",
-    ),
+    ("Trusted issuers", "limits/ISSUERS ISSUER_RULES ISSUER_BYTES"),
     ("Legal holds", "LEGAL_HOLDS HOLD_USERS"),
     ("Known values", "commands/SET_VALUES limits/KNOWN_VALUES"),
-    (
-        "Held calls",
-        "waiting/WAITING_MAX waiting/WAITING_PER_GRANT",
-    ),
-    (
-        "Sessions of hooks",
-        "HOOK_FACTS_PER_HOLDER commands/HOOK_FACTS 30*HOOK_CALL_US",
-    ),
+    ("Held calls", "waiting/WAITING_MAX waiting/WAITING_PER_GRANT"),
+    ("Sessions of hooks", "HOOK_FACTS_PER_HOLDER commands/HOOK_FACTS 30*HOOK_CALL_US"),
     ("Hook calls that", "HOOK_FACTS_PER_HOLDER limits/SETTLED"),
     ("Changes pending", "commands/CHANGES"),
     ("Admin connections", "admin/CONNECTIONS admin/READERS"),
-    (
-        "JSON in a call",
-        "json/mod/depth json/nodes json/object_keys",
-    ),
+    ("JSON in a call", "json/mod/depth json/nodes json/object_keys"),
     ("In-flight calls", "OPEN_PER_GRANT limits/OPEN"),
     ("Quota counters", "limits/COUNTERS"),
     ("Task IDs", "limits/HANDLES"),
@@ -55,19 +40,10 @@ const ROWS: &[(&str, &str)] = &[
         "Approval requests",
         "vault/VALUE_BYTES_MAX commands/WAITING_PER_GRANT commands/REQUESTS REQUESTS_BYTES",
     ),
-    (
-        "A filtered response",
-        "RESULT_NODES RESULT_DEPTH REDACTION_GROWTH_BYTES",
-    ),
+    ("A filtered response", "RESULT_NODES RESULT_DEPTH REDACTION_GROWTH_BYTES"),
     ("Data labels per user", "OWNER_LABELS"),
-    (
-        "Rows of the console's",
-        "table/ROWS_MAX SPAN_ROWS 2*SPAN_ROWS",
-    ),
-    (
-        "Per server",
-        "commands/TOOLS TOOL_BYTES TOOLS_BYTES FIRST_LIST_US",
-    ),
+    ("Rows of the console's", "table/ROWS_MAX SPAN_ROWS 2*SPAN_ROWS"),
+    ("Per server", "commands/TOOLS TOOL_BYTES TOOLS_BYTES FIRST_LIST_US"),
     (
         "Variants of one tool",
         "limits/TOOL_VARIANTS limits/TOOL_VARIANTS UNUSED_TOOL_VARIANTS VARIANT_CALLERS",
@@ -76,16 +52,10 @@ const ROWS: &[(&str, &str)] = &[
     ("A reported name", "SOFTWARE_TEXT_BYTES"),
     ("Recorded changes", "SOFTWARE_RECORDS 2*SOFTWARE_RECORDS"),
     ("Users, including", "SCIM_USERS"),
-    (
-        "Groups; memberships",
-        "SCIM_GROUPS SCIM_MEMBERSHIPS SCIM_MAPPED_GROUPS",
-    ),
+    ("Groups; memberships", "SCIM_GROUPS SCIM_MEMBERSHIPS SCIM_MAPPED_GROUPS"),
     ("`userName`", "SCIM_NAME_BYTES"),
     ("One user's stored", "SCIM_USER_BYTES"),
-    (
-        "A request",
-        "scim/BODY_BYTES_MAX scim/OPERATIONS_MAX scim/REQUESTS_MAX",
-    ),
+    ("A request", "scim/BODY_BYTES_MAX scim/OPERATIONS_MAX scim/REQUESTS_MAX"),
     ("A filter; a page", "scim/FILTER_BYTES_MAX scim/PAGE_MAX"),
     ("SSO users", "SSO_USERS"),
     ("Sign-ins", "SIGN_INS SIGN_INS_PER_GRANT"),
@@ -93,10 +63,7 @@ const ROWS: &[(&str, &str)] = &[
     ("One user's groups", "GROUPS_BYTES TOKENS_BYTES"),
     ("`state` plus", "-"),
     ("Stored OAuth token sets", "TOKEN_ROWS TOKEN_ROWS_BYTES"),
-    (
-        "An issuer's response",
-        "fetch/ANSWER_BYTES_MAX fetch/ANSWER_WITHIN",
-    ),
+    ("An issuer's response", "fetch/ANSWER_BYTES_MAX fetch/ANSWER_WITHIN"),
 ];
 
 /// Durations are compared in microseconds.
@@ -104,9 +71,7 @@ const SECOND_US: u64 = 1_000_000;
 
 /// The numbers in a cell, each multiplied by its unit.
 fn numbers(cell: &str) -> Vec<u64> {
-    let words = cell
-        .split(' ')
-        .map(|word| word.trim_end_matches([',', ';', '.']));
+    let words = cell.split(' ').map(|word| word.trim_end_matches([',', ';', '.']));
     let units = words.clone().skip(1).chain([""]);
     let number = |(word, unit): (&str, &str)| {
         let unit = match unit {
@@ -131,9 +96,7 @@ fn evaluate(expression: &str) -> Option<u64> {
         return Some(evaluate(left)? << evaluate(right)?);
     }
     let factors = expression.split(" * ");
-    factors
-        .map(|factor| factor.replace('_', "").parse::<u64>().ok())
-        .product()
+    factors.map(|factor| factor.replace('_', "").parse::<u64>().ok()).product()
 }
 
 /// Every value that the files give to a source in [`ROWS`].
@@ -155,33 +118,26 @@ fn values(files: &[File], source: &str) -> Vec<u64> {
 
 fn differences(page: &str, rows: &[(&str, &str)], files: &[File]) -> Vec<String> {
     let mut findings = Vec::new();
-    let cells = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
+    let cells = page.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
     for (label, cell) in cells {
         let row = rows.iter().find(|(start, _)| label.starts_with(start));
         let sources: Vec<_> = row.map_or("", |row| row.1).split_whitespace().collect();
         let numbers = numbers(cell);
         if numbers.len() != sources.len() {
-            findings.push(format!(
-                "{label}: `ROWS` needs one source for each of {numbers:?}"
-            ));
+            findings.push(format!("{label}: `ROWS` needs one source for each of {numbers:?}"));
             continue;
         }
         for (number, sources) in numbers.into_iter().zip(sources) {
             for source in sources.split('=').filter(|source| *source != "-") {
                 let found = values(files, source);
                 if found != [number] {
-                    findings.push(format!(
-                        "{label}: the page has {number}, `{source}` is {found:?}"
-                    ));
+                    findings
+                        .push(format!("{label}: the page has {number}, `{source}` is {found:?}"));
                 }
             }
         }
     }
-    let gone = rows
-        .iter()
-        .filter(|(start, _)| !page.contains(&format!("\n| {start}")));
+    let gone = rows.iter().filter(|(start, _)| !page.contains(&format!("\n| {start}")));
     findings.extend(gone.map(|(start, _)| format!("{start}: the page has no such row")));
     findings
 }
@@ -196,10 +152,7 @@ fn the_limits_page_agrees_with_the_constants() {
 
 #[test]
 fn a_wrong_or_unlisted_limit_is_found() {
-    let files = [(
-        "a/src/b.rs".to_owned(),
-        "const BYTES: usize = 2 << 10;".to_owned(),
-    )];
+    let files = [("a/src/b.rs".to_owned(), "const BYTES: usize = 2 << 10;".to_owned())];
     let count = |page| differences(page, &[("Size", "BYTES")], &files).len();
     assert_eq!(count("\n| Size | 2 KiB |"), 0);
     assert_eq!(count("\n| Size | 4 KiB |"), 1);

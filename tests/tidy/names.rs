@@ -8,13 +8,8 @@ use crate::tokens;
 use crate::tree::{self, File};
 
 /// The folders of the crates that ship.
-const SHIPPED: [&str; 5] = [
-    "node/",
-    "raft/commands/",
-    "raft/consensus/",
-    "raft/state/",
-    "storage/",
-];
+const SHIPPED: [&str; 5] =
+    ["node/", "raft/commands/", "raft/consensus/", "raft/state/", "storage/"];
 
 /// Concepts that have a type in several crates, such as the policy's, the state's and the admin
 /// API's form. Each crate has at most one type with each name.
@@ -41,9 +36,7 @@ const SAME_THING: [&str; 17] = [
 /// The types that a file declares outside of functions, each with its line.
 fn declared(file: &File) -> Vec<(String, usize)> {
     let is_keyword = |token: &TokenTree| {
-        ["enum", "struct", "trait", "type"]
-            .iter()
-            .any(|word| tokens::is_word(Some(token), word))
+        ["enum", "struct", "trait", "type"].iter().any(|word| tokens::is_word(Some(token), word))
     };
     tokens::shipped(file)
         .array_windows()
@@ -65,9 +58,7 @@ fn repeated(files: &[File]) -> Vec<String> {
         for (name, line) in declared(file) {
             let within = SAME_THING.contains(&&*name).then_some(folder);
             let place = format!("{path}:{line}");
-            let other = first
-                .entry((name.clone(), within))
-                .or_insert_with(|| place.clone());
+            let other = first.entry((name.clone(), within)).or_insert_with(|| place.clone());
             if *other != place {
                 findings.push(format!(
                     "{place}: `{name}` is the name of a type at {other} too; give one of them a \
@@ -97,10 +88,7 @@ fn a_duplicate_type_name_is_found() {
     let [grant, answer] = found.as_slice() else {
         panic!("two names, not {found:?}");
     };
-    assert!(
-        grant.starts_with("node/gate/src/b.rs:3: `Grant`"),
-        "{grant}"
-    );
+    assert!(grant.starts_with("node/gate/src/b.rs:3: `Grant`"), "{grant}");
     assert!(
         answer.starts_with("raft/state/src/c.rs:2: `Answer`")
             && answer.contains("node/gate/src/a.rs:1"),

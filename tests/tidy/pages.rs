@@ -30,11 +30,7 @@ fn pages_describe_the_sources_as_they_are() {
         let text = tree::read(page);
         for source in sources {
             let digest = Sha256::digest(tree::read(source).as_bytes());
-            let hex: String = digest
-                .iter()
-                .take(8)
-                .map(|byte| format!("{byte:02x}"))
-                .collect();
+            let hex: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
             let line = format!("Describes `{source}` at sha256 {hex}");
             if !text.contains(&line) {
                 findings.push(format!(
@@ -51,16 +47,12 @@ fn pages_describe_the_sources_as_they_are() {
 const WHERE_TO_CHANGE: &str = "CONTRIBUTING.md";
 
 /// Extensions that identify a word as a file name, in any folder.
-const ENDINGS: [&str; 9] = [
-    ".hex", ".json", ".jsonl", ".md", ".mjs", ".py", ".rs", ".sh", ".toml",
-];
+const ENDINGS: [&str; 9] = [".hex", ".json", ".jsonl", ".md", ".mjs", ".py", ".rs", ".sh", ".toml"];
 
 /// Paths that a page names, in backticks or as a link, and that are not in the tree.
 fn lost_paths((page, text): &File, files: &[String]) -> Vec<String> {
-    let tops: BTreeSet<&str> = files
-        .iter()
-        .filter_map(|file| Some(file.split_once('/')?.0))
-        .collect();
+    let tops: BTreeSet<&str> =
+        files.iter().filter_map(|file| Some(file.split_once('/')?.0)).collect();
     // Excludes words like `tools/call`, which do not start with a top-level folder.
     let is_path = |word: &&str| {
         let top = word.split_once('/').map(|(top, _)| top);
@@ -114,9 +106,7 @@ fn named_tests(page: &str) -> Vec<(&str, bool)> {
     let sources: String = tree::sources().into_iter().map(|(_, text)| text).collect();
     let is_test = |word: &&str| word.matches('_').count() >= 3 && !word.starts_with('_');
     let tests = page.split('`').skip(1).step_by(2).filter(is_test);
-    tests
-        .map(|test| (test, sources.contains(&format!("fn {test}("))))
-        .collect()
+    tests.map(|test| (test, sources.contains(&format!("fn {test}(")))).collect()
 }
 
 #[test]
@@ -142,19 +132,14 @@ fn the_tests_of_known_attacks_exist() {
     let rows = tree::read("node/cli/tests/gateway/data/bad_input.jsonl");
     let mut findings = Vec::new();
     for (test, _) in named_tests(&page).into_iter().filter(|test| !test.1) {
-        findings.push(format!(
-            "docs/internals/attacks.md names the test `{test}`, which is not there"
-        ));
+        findings
+            .push(format!("docs/internals/attacks.md names the test `{test}`, which is not there"));
     }
     for group in page.split("rows ").skip(1) {
-        let group: String = group
-            .chars()
-            .take_while(char::is_ascii_alphanumeric)
-            .collect();
+        let group: String = group.chars().take_while(char::is_ascii_alphanumeric).collect();
         if !rows.contains(&format!("\"case\": \"{group}")) {
-            findings.push(format!(
-                "docs/internals/attacks.md names rows {group}, and there are none"
-            ));
+            findings
+                .push(format!("docs/internals/attacks.md names rows {group}, and there are none"));
         }
     }
     tree::none(&findings);
@@ -167,15 +152,10 @@ fn every_limit_is_in_the_page_of_settings() {
     let limits = tree::read("node/limits/src/lib.rs");
     let mut findings = Vec::new();
     for line in limits.lines().filter(|line| line.starts_with("    pub ")) {
-        let name = line
-            .trim_start_matches("    pub ")
-            .split(':')
-            .next()
-            .unwrap_or_default();
+        let name = line.trim_start_matches("    pub ").split(':').next().unwrap_or_default();
         if !name.contains(' ') && !page.contains(&format!("`{name}`")) {
-            findings.push(format!(
-                "docs/reference/configuration.md does not name the limit `{name}`"
-            ));
+            findings
+                .push(format!("docs/reference/configuration.md does not name the limit `{name}`"));
         }
     }
     tree::none(&findings);
@@ -187,9 +167,7 @@ fn every_rejection_has_a_table_row_and_a_test() {
     let source = tree::read("node/gate/src/answer/refusal.rs");
     let begin = source.find("enum Refusal {").expect("the enum is there");
     let rest = source.get(begin..).unwrap_or_default();
-    let body = rest
-        .get(..rest.find("\n}").unwrap_or(rest.len()))
-        .unwrap_or_default();
+    let body = rest.get(..rest.find("\n}").unwrap_or(rest.len())).unwrap_or_default();
     let tried: String = tree::sources()
         .into_iter()
         .filter(|(path, _)| path.starts_with("node/cli/tests/"))
@@ -208,11 +186,7 @@ fn every_rejection_has_a_table_row_and_a_test() {
         .filter(|line| line.starts_with("    ") && !line.starts_with("     "))
         .filter(|line| !line.contains("///"))
     {
-        let name: String = line
-            .trim()
-            .chars()
-            .take_while(|c| c.is_alphanumeric())
-            .collect();
+        let name: String = line.trim().chars().take_while(|c| c.is_alphanumeric()).collect();
         if name.is_empty() || name == "pub" {
             continue;
         }

@@ -62,9 +62,7 @@ fn find_large(file: &File, all: &[TokenTree], findings: &mut Vec<String>) {
         let name = name.to_string();
         let (fields, public) = count_fields(body);
         let is_record = public == fields || derives(&all[..at]) || has(text, &name);
-        let may = LARGE
-            .iter()
-            .any(|large| (large.0, large.1) == (path, &name));
+        let may = LARGE.iter().any(|large| (large.0, large.1) == (path, &name));
         if fields > FIELDS_MAX && !is_record && !may {
             findings.push(format!(
                 "{path}:{}: `{name}` has {fields} fields, at most {FIELDS_MAX}; group those that \
@@ -124,8 +122,7 @@ fn is_group(token: &TokenTree, delimiter: Delimiter) -> bool {
 /// Whether the file implements `Serialize` or `Deserialize` for the struct by hand.
 fn has(text: &str, name: &str) -> bool {
     let ways = ["Serialize for", "Deserialize<'de> for"];
-    ways.iter()
-        .any(|way| text.contains(&format!("{way} {name}")))
+    ways.iter().any(|way| text.contains(&format!("{way} {name}")))
 }
 
 #[test]
@@ -148,10 +145,7 @@ fn the_seventeenth_field_is_found() {
     let [found] = found.as_slice() else {
         panic!("one struct, not {found:?}");
     };
-    assert!(
-        found.starts_with("a/src/b.rs:4: `Planted` has 17 fields"),
-        "{found}"
-    );
+    assert!(found.starts_with("a/src/b.rs:4: `Planted` has 17 fields"), "{found}");
     tree::none(&large(&planted("", "", 16)));
 }
 

@@ -6,16 +6,13 @@ use crate::tree::File;
 
 /// Whether the file is test-only. The crates in the top-level `tests` are checked like any other.
 pub(crate) fn is_for_tests(path: &str) -> bool {
-    path.split('/')
-        .skip(1)
-        .any(|part| part == "tests" || part == "tests.rs")
+    path.split('/').skip(1).any(|part| part == "tests" || part == "tests.rs")
 }
 
 /// The tokens of a source file, without items under `#[cfg(test)]`.
 pub(crate) fn shipped((path, text): &File) -> Vec<TokenTree> {
-    let tokens: TokenStream = text
-        .parse()
-        .unwrap_or_else(|error| panic!("{path} is not Rust: {error}"));
+    let tokens: TokenStream =
+        text.parse().unwrap_or_else(|error| panic!("{path} is not Rust: {error}"));
     without_tests(tokens)
 }
 

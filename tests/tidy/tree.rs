@@ -8,10 +8,7 @@ pub(crate) type File = (String, String);
 /// The root of the checkout.
 pub(crate) fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors()
-        .nth(2)
-        .expect("this crate lies two folders below the root")
-        .to_owned()
+    here.ancestors().nth(2).expect("this crate lies two folders below the root").to_owned()
 }
 
 /// Reads a file by its path relative to the root.
@@ -28,11 +25,7 @@ pub(crate) fn files() -> Vec<String> {
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder).expect("the tree is readable") {
             let path = entry.expect("the tree is readable").path();
-            let name = path
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned();
+            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() && !["target", ".git", "node_modules"].contains(&&*name) {
                 folders.push(path);
             } else if path.is_file() {

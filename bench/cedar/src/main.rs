@@ -15,8 +15,8 @@ use cedar_policy::{
     Authorizer, Context, Decision, Entities, EntityUid, PolicySet, Request, RestrictedExpression,
 };
 
-use tollbook_bench::policy::{BODY_BYTES_MAX, CALLED, OTHERS};
 use tollbook_bench::contenders::{SerdeBaseline, Tollbook};
+use tollbook_bench::policy::{BODY_BYTES_MAX, CALLED, OTHERS};
 use tollbook_bench::{Contender, large, table};
 use tollbook_mcp::{MessageLimits, Reader};
 use tollbook_policy::json::Value;
@@ -95,9 +95,7 @@ impl Cedar {
         let Ok(request) = Request::new(principal, action, resource, context, None) else {
             return false;
         };
-        let answer = self
-            .authorizer
-            .is_authorized(&request, &self.policies, &self.entities);
+        let answer = self.authorizer.is_authorized(&request, &self.policies, &self.entities);
         answer.decision() == Decision::Allow
     }
 }
@@ -110,10 +108,9 @@ fn straightforward(cedar: &Cedar, body: &[u8]) -> bool {
         return false;
     }
     let arguments = call["params"]["arguments"].take();
-    let (Some(tool), Ok(context)) = (
-        call["params"]["name"].as_str(),
-        Context::from_json_value(arguments, None),
-    ) else {
+    let (Some(tool), Ok(context)) =
+        (call["params"]["name"].as_str(), Context::from_json_value(arguments, None))
+    else {
         return false;
     };
     cedar.allows(tool, context)
@@ -132,10 +129,7 @@ fn named(arguments: Value<'_>) -> Option<Context> {
         ("url".to_owned(), text(arguments.get("url")?)?),
         ("method".to_owned(), text(arguments.get("method")?)?),
         ("class".to_owned(), text(arguments.get("class")?)?),
-        (
-            "body_bytes".to_owned(),
-            RestrictedExpression::new_long(number),
-        ),
+        ("body_bytes".to_owned(), RestrictedExpression::new_long(number)),
         ("meta".to_owned(), meta),
     ])
     .ok()
@@ -174,9 +168,7 @@ fn main() -> ExitCode {
         Contender::new("tollbook", |body| ours.allows(body)),
         Contender::new("serde_json + regex", |body| plain.allows(body)),
         Contender::new("cedar", |body| straightforward(&all, body)),
-        Contender::new("cedar at its best", |body| {
-            best(&called, &mut reader, &mut memory, body)
-        }),
+        Contender::new("cedar at its best", |body| best(&called, &mut reader, &mut memory, body)),
     ];
     let rows = table::print(&mut ways);
     println!();

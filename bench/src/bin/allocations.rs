@@ -45,10 +45,7 @@ fn of_schema() -> usize {
 
 fn main() -> ExitCode {
     println!("allocations of {TIMES} decisions once warm");
-    println!(
-        "{:>7}  {:>8}  {:>18}",
-        "bytes", "tollbook", "serde_json + regex"
-    );
+    println!("{:>7}  {:>8}  {:>18}", "bytes", "tollbook", "serde_json + regex");
     let mut none = true;
     for bytes in SIZES {
         let body = call(&ALLOWED, bytes);

@@ -39,10 +39,9 @@ fn main() -> ExitCode {
         // Runs in a separate process, so that its memory is measured alone.
         ["--memory", dir] => verify_alone(Path::new(dir)),
         // Only generates a large audit log, for use elsewhere.
-        ["--make", dir, records] => records
-            .parse()
-            .map_err(Into::into)
-            .and_then(|records| make(Path::new(dir), records)),
+        ["--make", dir, records] => {
+            records.parse().map_err(Into::into).and_then(|records| make(Path::new(dir), records))
+        }
         [] => measure("1000000", None),
         ["--svg", file] => measure("1000000", Some(file)),
         [records] => measure(records, None),
@@ -132,21 +131,13 @@ impl Log {
         if let Some((_, mut file)) = file {
             file.flush()?;
         }
-        Ok(Self {
-            dir: dir.to_owned(),
-            records: head.size(),
-            bytes,
-            sealing,
-        })
+        Ok(Self { dir: dir.to_owned(), records: head.size(), bytes, sealing })
     }
 
     /// Prints the table and returns the bars for the chart.
     fn print(&self) -> Result<Vec<Bar>, Box<dyn Error>> {
         let mean = self.bytes / self.records;
-        println!(
-            "{} records, {mean} bytes each with their frames",
-            self.records
-        );
+        println!("{} records, {mean} bytes each with their frames", self.records);
         self.row("sealing: frames, chain and tree", self.sealing);
         let full = self.verified(Depth::Full, 1, thread_ns)?;
         self.row("full verification", full);
@@ -169,30 +160,17 @@ impl Log {
         }
         self.memory()?;
         self.proofs()?;
-        let ours = [
-            ("sealing", self.sealing),
-            ("verifying", full),
-            ("chain only", chain),
-        ];
+        let ours = [("sealing", self.sealing), ("verifying", full), ("chain only", chain)];
         let others = [("openssl sha256", Some(openssl)), ("b3sum", b3sum.ok())];
-        let ours = ours
-            .into_iter()
-            .map(|(label, ns)| self.bar(label, ns, true));
-        let others = others
-            .into_iter()
-            .filter_map(|(label, ns)| Some((label, ns?)));
+        let ours = ours.into_iter().map(|(label, ns)| self.bar(label, ns, true));
+        let others = others.into_iter().filter_map(|(label, ns)| Some((label, ns?)));
         let others = others.map(|(label, ns)| self.bar(label, ns, false));
         Ok(ours.chain(others).collect())
     }
 
     fn bar(&self, label: &str, ns: u64, ours: bool) -> Bar {
         let value = self.bytes.saturating_mul(1_000) / ns.max(1);
-        Bar {
-            label: label.to_owned(),
-            value,
-            shown: format!("{value} MB/s"),
-            ours,
-        }
+        Bar { label: label.to_owned(), value, shown: format!("{value} MB/s"), ours }
     }
 
     fn row(&self, what: &str, ns: u64) {
@@ -205,11 +183,7 @@ impl Log {
     }
 
     fn verified(&self, depth: Depth, jobs: usize, clock: fn() -> u64) -> Result<u64, String> {
-        let options = VerifyOptions {
-            depth,
-            jobs: NonZero::new(jobs),
-            ..VerifyOptions::default()
-        };
+        let options = VerifyOptions { depth, jobs: NonZero::new(jobs), ..VerifyOptions::default() };
         let mut best = u64::MAX;
         for _ in 0..ROUNDS {
             let began = clock();
@@ -243,11 +217,7 @@ impl Log {
     fn memory(&self) -> Result<(), Box<dyn Error>> {
         let mut command = Command::new(env::current_exe()?);
         command.arg("--memory").arg(&self.dir);
-        if command.status()?.success() {
-            Ok(())
-        } else {
-            Err("the verification failed".into())
-        }
+        if command.status()?.success() { Ok(()) } else { Err("the verification failed".into()) }
     }
 
     fn proofs(&self) -> Result<(), Box<dyn Error>> {
@@ -295,10 +265,7 @@ fn verify_alone(dir: &Path) -> Result<(), Box<dyn Error>> {
     let report = dir::verify(dir, &VerifyOptions::default());
     let status = fs::read_to_string("/proc/self/status")?;
     let most = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    println!(
-        "memory of a verification: {}",
-        most.unwrap_or_default().trim()
-    );
+    println!("memory of a verification: {}", most.unwrap_or_default().trim());
     match report.exit_code(Strictness::Lenient) {
         0 => Ok(()),
         _ => Err(report.to_string().into()),
@@ -316,9 +283,7 @@ fn sign(
     head: &mut Head,
     entry: &FrameOrigin,
 ) -> Result<u64, Box<dyn Error>> {
-    let sealed = head
-        .seal(entry, RecordVersion::One, None)
-        .ok_or("nothing to seal")?;
+    let sealed = head.seal(entry, RecordVersion::One, None).ok_or("nothing to seal")?;
     let note = key.sign(&sealed.checkpoint);
     put(&dir.join(CHECKPOINTS).join(note_name(head.size())), &note)?;
     put(&dir.join(CHECKPOINT), &note)?;
@@ -346,12 +311,7 @@ fn write(dir: &Path, open: &mut Open, frames: Vec<Frame>) -> std::io::Result<u64
 
 fn encoded(entry: &FrameOrigin, call: Option<&str>, record: &Record<'_>) -> Vec<u8> {
     let mut out = Vec::with_capacity(600);
-    let common = Common {
-        version: RecordVersion::One,
-        call,
-        t: entry.wall_us,
-        node: entry.node,
-    };
+    let common = Common { version: RecordVersion::One, call, t: entry.wall_us, node: entry.node };
     record.encode(&common, &mut out);
     out
 }

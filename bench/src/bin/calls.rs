@@ -62,10 +62,7 @@ fn run() -> Result<(), Box<dyn Error>> {
 }
 
 fn measure(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
-    let by_id = |number| CallFilter {
-        call: Some(shape.id(number)),
-        ..CallFilter::default()
-    };
+    let by_id = |number| CallFilter { call: Some(shape.id(number)), ..CallFilter::default() };
     let of_user = |round: u64| CallFilter {
         user: Some(format!("User{}@example.com", round % shape.users)),
         since: Some(START_US + shape.days / 2 * DAY_US),
@@ -73,10 +70,7 @@ fn measure(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
         ..CallFilter::default()
     };
     let spread = |round: u64| round * (shape.calls - 1) / (ROUNDS - 1);
-    let unknown = CallFilter {
-        outcome: Some("open".to_owned()),
-        ..CallFilter::default()
-    };
+    let unknown = CallFilter { outcome: Some("open".to_owned()), ..CallFilter::default() };
     row("first search for an ID", &[timed(home, by_id(spread(4)))?]);
     row("building all summaries", &[timed(home, unknown)?]);
     let rounds = |filter: &dyn Fn(u64) -> CallFilter| {
@@ -105,11 +99,7 @@ fn measure(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
 
 /// Nanoseconds and rows of one search.
 fn timed(home: &Path, filter: CallFilter) -> Result<(u64, u64), Box<dyn Error>> {
-    let query = CallQuery {
-        approvals: filter.call.is_some(),
-        filter,
-        ..CallQuery::default()
-    };
+    let query = CallQuery { approvals: filter.call.is_some(), filter, ..CallQuery::default() };
     let (began, mut rows, mut text) = (wall_ns(), 0, Vec::new());
     let mut log = CallLog::open(home, Some(home.join("cache")))?;
     search(&mut log, &query, None, &mut |line| {
@@ -167,11 +157,8 @@ impl Shape {
     }
 
     fn intent(self, number: u64, t: u64) -> String {
-        let (common, user, tool) = (
-            self.common("intent", number, t),
-            self.user(number),
-            number % 23,
-        );
+        let (common, user, tool) =
+            (self.common("intent", number, t), self.user(number), number % 23);
         format!(
             "{common},\"label\":\"bot-{user}\",\"owner\":\"user{user}@example.com\",\
              \"client\":\"agent/1.0\",\"server\":\"018f3a1e-0000-7000-8000-000000000001\",\
@@ -198,13 +185,8 @@ fn make(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
     for record in [shape.intent(1, START_US), shape.outcome(1, START_US)] {
         RecordView::parse(record.as_bytes())?;
     }
-    let mut entry = FrameOrigin {
-        term: 1,
-        log_index: 1,
-        config_epoch: 1,
-        node: 1,
-        wall_us: Micros(START_US),
-    };
+    let mut entry =
+        FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(START_US) };
     let genesis = br#"{"v":2,"k":"genesis"}"#.to_vec();
     let (mut head, frames) = Head::begin("bench.example/tollbook/0", &entry, &[genesis]);
     let mut file = None;

@@ -55,10 +55,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     eprintln!("{files} files, {bytes} bytes");
     for ((name, _), total) in totals {
         let speed = bytes as u128 / total.time.as_micros().max(1);
-        eprintln!(
-            "{name}: {} matches in {} files, {speed} MB/s",
-            total.matches, total.files
-        );
+        eprintln!("{name}: {} matches in {} files, {speed} MB/s", total.matches, total.files);
     }
     Ok(())
 }

@@ -83,10 +83,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         });
     }
     let learned = learner.finish(MARGIN_PERCENT)?;
-    let (seconds, memory) = (
-        Duration::from_nanos(wall_ns() - started).as_secs_f64(),
-        peak_memory(),
-    );
+    let (seconds, memory) =
+        (Duration::from_nanos(wall_ns() - started).as_secs_f64(), peak_memory());
     println!("learned from {CALLS} calls in {seconds:.1} s, with at most {memory}");
     let policy = check(&learned.policy).map_err(|_| "the learned policy is invalid")?;
     let same = allowed(&policy, (0..CALLS).map(call))?;

@@ -42,10 +42,7 @@ fn main() {
         let (mut copy, mut buffers, mut tape) = (Vec::new(), Buffers::default(), Tape::null());
         let figures = interleaved(&mut [
             &mut || {
-                assert!(matches!(
-                    inspect(black_box(body)),
-                    ServerMessage::Response(_)
-                ));
+                assert!(matches!(inspect(black_box(body)), ServerMessage::Response(_)));
             },
             &mut || assert!(reader.read(black_box(body)).is_some()),
             &mut || {

@@ -1,10 +1,7 @@
 //! How fast `tollbook audit recheck` is: builds an honest export of many calls, and checks it on
 //! one thread and on all cores, each in a process whose CPU time and memory are counted alone.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the figures are this program's product"
-)]
+#![expect(clippy::print_stdout, reason = "the figures are this program's product")]
 
 #[path = "../../../node/evidence/tests/recheck/signed_log.rs"]
 mod signed_log;
@@ -94,10 +91,7 @@ fn measure(calls: u64) -> Result<(), Box<dyn Error>> {
 }
 
 fn check(dir: &Path, threads: NonZero<usize>) -> Result<(), Box<dyn Error>> {
-    let options = VerifyOptions {
-        jobs: Some(threads),
-        ..VerifyOptions::default()
-    };
+    let options = VerifyOptions { jobs: Some(threads), ..VerifyOptions::default() };
     let began = wall_ns();
     let key = read_identities(&dir.join("key"))?;
     let report = recheck(&dir.join("export"), &options, Some(&key), &mut |_| ())?;

@@ -52,10 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     if records.is_empty() {
         return Err("the log's first 2,000 records have no call".into());
     }
-    println!(
-        "{:44}{:>12}{:>12}",
-        "ns of CPU time for one record", "serde_json", "simd-json"
-    );
+    println!("{:44}{:>12}{:>12}", "ns of CPU time for one record", "serde_json", "simd-json");
     compare(
         "the fields for searches and filters",
         &records,

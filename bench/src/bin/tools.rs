@@ -1,9 +1,6 @@
 //! Measures schema validation and response filtering.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the figures are this program's product"
-)]
+#![expect(clippy::print_stdout, reason = "the figures are this program's product")]
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -38,10 +35,7 @@ const PATTERNS: [(&str, &str); 4] = [
         REDACTED,
     ),
     (r#"[A-Za-z][0-9A-Za-z+.-]*://[^ \t\r\n<>"')\]]+"#, REDACTED),
-    (
-        r"[0-9A-Za-z._%+-]+@[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)+",
-        REDACTED,
-    ),
+    (r"[0-9A-Za-z._%+-]+@[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)+", REDACTED),
 ];
 const REDACTED: &str = "[redacted]";
 const PARAGRAPH: &str = "The export stops after the third page when the filter has a date. It \
@@ -64,15 +58,10 @@ fn schema() -> Result<(), Box<dyn Error>> {
     let schema = Schema::compile(SCHEMA, &mut 0)?;
     let message = Reader::new(MessageLimits::DEFAULT).read(call(&ALLOWED, BYTES_MIN));
     let message = message.map_err(|_| "the call cannot be read")?;
-    let arguments = message
-        .tool_call()
-        .and_then(|call| call.arguments)
-        .ok_or("the call has no arguments")?;
+    let arguments =
+        message.tool_call().and_then(|call| call.arguments).ok_or("the call has no arguments")?;
     for ns in interleaved(&mut [&mut || assert!(schema.validate(black_box(arguments)).is_ok())]) {
-        println!(
-            "a schema on {BYTES_MIN} bytes: {ns} ns; 500 ns {}",
-            verdict(ns <= 500)
-        );
+        println!("a schema on {BYTES_MIN} bytes: {ns} ns; 500 ns {}", verdict(ns <= 500));
     }
     Ok(())
 }

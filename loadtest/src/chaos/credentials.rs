@@ -43,11 +43,7 @@ pub(crate) struct Credentials {
 pub(crate) fn credentials(asked: &Credentials) -> Result<ExitCode, HarnessError> {
     let home = TempDir::with_prefix("tollbook-credentials-")?;
     let outcome = play(asked, home.path());
-    let Credentials {
-        seconds,
-        kills,
-        seed,
-    } = asked;
+    let Credentials { seconds, kills, seed } = asked;
     let again = format!("credentials --seconds {seconds} --kills {kills} --seed {seed}");
     Ok(conclude(home, outcome, &again))
 }
@@ -65,14 +61,7 @@ fn play(asked: &Credentials, home: &Path) -> Result<Vec<String>, HarnessError> {
     nodes::scratch(&free, FREE)?;
     first.command(&["policy", "apply", "free", &free.to_string_lossy()])?;
     set(first, home, "key", "former")?;
-    let add = [
-        "server",
-        "add",
-        "witness",
-        "--url",
-        &witness.url,
-        "--header",
-    ];
+    let add = ["server", "add", "witness", "--url", &witness.url, "--header"];
     first.command(&[&add[..], &["X-Key: {stored:key}"]].concat())?;
     let users = (0..USERS).map(|number| user(first, &format!("person-{number}")));
     let users: Vec<GrantAccess> = users.collect::<Result<_, _>>()?;
@@ -130,19 +119,13 @@ impl Changed {
             intent.is_none_or(|intent| intent.index > self.set)
         });
         let late = late.map(|sent| {
-            format!(
-                "call {} behind record {} has a former key",
-                sent.call.number, self.set
-            )
+            format!("call {} behind record {} has a former key", sent.call.number, self.set)
         });
         broken.extend(invariants::shortened(late.collect()));
         let newest = former.map(|sent| sent.call.at_us).max().unwrap_or_default();
         let after = newest.saturating_sub(self.answered_us);
         if after > FORMER_FOR_US {
-            broken.push(format!(
-                "the former key was sent {} ms after the answer",
-                after / 1000
-            ));
+            broken.push(format!("the former key was sent {} ms after the answer", after / 1000));
         }
         let admitted = self.audit_log.intents.iter().filter(|(_, intent)| {
             intent.label == LEAVES && intent.allowed && intent.index > self.removed
@@ -172,17 +155,11 @@ fn last(pages: &RawRecords, action: &str, name: &str) -> Result<u64, HarnessErro
 }
 
 fn user(node: &Node, name: &str) -> Result<GrantAccess, HarnessError> {
-    let create = [
-        "grant", "create", name, "--server", "witness", "--policy", "free",
-    ];
+    let create = ["grant", "create", name, "--server", "witness", "--policy", "free"];
     let made = node.command(&[&create[..], &["--owner", name, "--output", "json"]].concat())?;
     let made: Value = serde_json::from_str(&made).unwrap_or_default();
     let text = |key: &str| made.get(key).and_then(Value::as_str).unwrap_or_default();
-    Ok(GrantAccess::new(
-        name.to_owned(),
-        text("endpoint"),
-        text("token").to_owned(),
-    ))
+    Ok(GrantAccess::new(name.to_owned(), text("endpoint"), text("token").to_owned()))
 }
 
 /// Stores a credential, passing its value through a scratch file.

@@ -169,11 +169,7 @@ impl FaultTarget {
 
 /// Draws a clock jump. Half are small enough for the node to follow.
 fn clock_seconds(seed: &mut RandomStream) -> i64 {
-    let most = if seed.chance(50) {
-        CLOCK_FOLLOWED_S - 1
-    } else {
-        CLOCK_S_MAX
-    };
+    let most = if seed.chance(50) { CLOCK_FOLLOWED_S - 1 } else { CLOCK_S_MAX };
     let seconds = i64::try_from(seed.between(1, most)).unwrap_or_default();
     if seed.chance(50) { seconds } else { -seconds }
 }
@@ -241,61 +237,28 @@ pub(super) fn weather(proxy: &Proxy, mut seed: RandomStream, end: Instant) -> Ta
         pause(seed.between(300, 2_000), end);
         let place = seed.below(NODES);
         let other = (place + 1 + seed.below(NODES - 1)) % NODES;
-        let cut = Link {
-            cut: true,
-            ..Link::default()
-        };
+        let cut = Link { cut: true, ..Link::default() };
         let all = (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to)));
-        let of_one = all
-            .clone()
-            .filter(|(from, to)| (*from == place) != (*to == place));
+        let of_one = all.clone().filter(|(from, to)| (*from == place) != (*to == place));
         let (name, link, links): (_, _, Vec<_>) = match seed.below(7) {
             0 => ("cut one way", cut, vec![(place, other)]),
             1 => ("cut both ways", cut, vec![(place, other), (other, place)]),
             2 => ("cut off from all", cut, of_one.collect()),
             3 => {
                 let loss = seed.between(5, 40);
-                (
-                    "loss",
-                    Link {
-                        loss,
-                        ..Link::default()
-                    },
-                    all.collect(),
-                )
+                ("loss", Link { loss, ..Link::default() }, all.collect())
             }
             4 => {
                 let delay_us = seed.between(2_000, 150_000);
-                (
-                    "delay",
-                    Link {
-                        delay_us,
-                        ..Link::default()
-                    },
-                    of_one.collect(),
-                )
+                ("delay", Link { delay_us, ..Link::default() }, of_one.collect())
             }
             5 => {
                 let reorder = seed.between(10, 50);
-                (
-                    "reorder",
-                    Link {
-                        reorder,
-                        ..Link::default()
-                    },
-                    all.collect(),
-                )
+                ("reorder", Link { reorder, ..Link::default() }, all.collect())
             }
             _ => {
                 let duplicate = seed.between(10, 50);
-                (
-                    "duplicate",
-                    Link {
-                        duplicate,
-                        ..Link::default()
-                    },
-                    all.collect(),
-                )
+                ("duplicate", Link { duplicate, ..Link::default() }, all.collect())
             }
         };
         *tally.entry(name.to_owned()).or_default() += 1;

@@ -53,13 +53,10 @@ pub(super) fn an_intent_before_each_call(run: &Run) -> Vec<String> {
     let breach = |seen: &ReceivedCall| {
         let ReceivedCall { number, at_us } = *seen;
         match run.audit_log.intents.get(&number) {
-            None => Some(format!(
-                "call {number} reached the server; no book has its intent"
-            )),
-            Some(intent) if !intent.allowed => Some(format!(
-                "call {number} reached the server; record {} denies it",
-                intent.index
-            )),
+            None => Some(format!("call {number} reached the server; no book has its intent")),
+            Some(intent) if !intent.allowed => {
+                Some(format!("call {number} reached the server; record {} denies it", intent.index))
+            }
             Some(intent) if intent.at_us > at_us + run.ahead_us => Some(format!(
                 "call {number} reached the server {} µs before the time of record {}",
                 intent.at_us - at_us,
@@ -93,15 +90,9 @@ pub(super) fn no_call_after_a_revoke(run: &Run) -> Vec<String> {
         };
         for call in run.made.iter().filter(|call| call.label == *label) {
             let number = call.number;
-            let intent = run
-                .audit_log
-                .intents
-                .get(&number)
-                .filter(|intent| intent.allowed);
+            let intent = run.audit_log.intents.get(&number).filter(|intent| intent.allowed);
             if intent.is_some_and(|intent| intent.index > *record) {
-                lines.push(format!(
-                    "call {number} of `{label}` is admitted after {record}"
-                ));
+                lines.push(format!("call {number} of `{label}` is admitted after {record}"));
             }
             if call.from_us > *acknowledged && seen.contains(&number) {
                 lines.push(format!(
@@ -122,16 +113,16 @@ pub(super) fn every_answer_is_on_record(run: &Run) -> Vec<String> {
         let intent = run.audit_log.intents.get(&number);
         let outcome = intent.and_then(|intent| intent.outcome.as_ref());
         match call.answer {
-            CallAnswer::Done if !seen.contains(&number) => Some(format!(
-                "call {number} was answered; the server never saw it"
-            )),
+            CallAnswer::Done if !seen.contains(&number) => {
+                Some(format!("call {number} was answered; the server never saw it"))
+            }
             CallAnswer::Done if outcome.is_none_or(|outcome| outcome.0 != "ok") => {
                 let has = outcome.map_or("no outcome", |outcome| outcome.0.as_str());
                 Some(format!("call {number} was answered; the book has {has}"))
             }
-            CallAnswer::Denied if intent.is_none_or(|intent| intent.allowed) => Some(format!(
-                "call {number} was denied; the book does not say so"
-            )),
+            CallAnswer::Denied if intent.is_none_or(|intent| intent.allowed) => {
+                Some(format!("call {number} was denied; the book does not say so"))
+            }
             CallAnswer::Done
             | CallAnswer::Denied
             | CallAnswer::Nothing
@@ -165,9 +156,7 @@ pub(super) fn the_same_roots(run: &Run) -> Vec<String> {
         for (size, note) in notes {
             let (other, same) = known.entry(*size).or_insert((name, note));
             if *same != note {
-                lines.push(format!(
-                    "the root at size {size} of {name} is not that of {other}"
-                ));
+                lines.push(format!("the root at size {size} of {name} is not that of {other}"));
             }
         }
     }

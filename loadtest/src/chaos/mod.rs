@@ -85,10 +85,7 @@ pub(crate) fn run(chaos: &Chaos) -> Result<ExitCode, HarnessError> {
         println!("left out: clocks that are set, since `faketime` is not installed");
     }
     let outcome = play(chaos, limit, home.path(), &disks);
-    let again = format!(
-        "chaos --seed {} --seconds {} --limit {limit}",
-        chaos.seed, chaos.seconds
-    );
+    let again = format!("chaos --seed {} --seconds {} --limit {limit}", chaos.seed, chaos.seconds);
     let failed = outcome.as_ref().map_or(true, |broken| !broken.is_empty());
     for disk in disks.into_iter().filter(|_| failed) {
         disk.keep()?;
@@ -198,9 +195,7 @@ fn set_up(
     witness: &Witness,
     limit: u64,
 ) -> Result<Vec<GrantAccess>, HarnessError> {
-    let first = nodes
-        .first()
-        .ok_or_else(|| HarnessError::new("no node".into()))?;
+    let first = nodes.first().ok_or_else(|| HarnessError::new("no node".into()))?;
     first.command(&["server", "add", "witness", "--url", &witness.url])?;
     let limited = FREE.replace(
         "{}",
@@ -213,9 +208,7 @@ fn set_up(
         nodes::scratch(&file, text)?;
         first.command(&["policy", "apply", name, &file.to_string_lossy()])?;
     }
-    let made = LIMITED
-        .iter()
-        .map(|(label, _)| first.grant(label, "limited"));
+    let made = LIMITED.iter().map(|(label, _)| first.grant(label, "limited"));
     made.collect()
 }
 
@@ -280,10 +273,7 @@ fn use_up(calls: &Calls, nodes: &[Node], holder: &GrantAccess, limit: u64) -> Op
             return Some(format!("`{}` is never denied", holder.label));
         }
     }
-    println!(
-        "`{}`: {made} calls were left of its limit after healing",
-        holder.label
-    );
+    println!("`{}`: {made} calls were left of its limit after healing", holder.label);
     None
 }
 
@@ -295,18 +285,13 @@ fn settle(nodes: &[Node]) -> Result<Option<String>, HarnessError> {
         for node in nodes {
             newest.push(notes(&node.dir)?.pop_last());
         }
-        if newest
-            .iter()
-            .all(|note| note.is_some() && Some(note) == newest.first())
-        {
+        if newest.iter().all(|note| note.is_some() && Some(note) == newest.first()) {
             return Ok(None);
         }
         if Instant::now() > end {
             let sizes = newest.iter().map(|note| note.as_ref().map(|note| note.0));
             let sizes: Vec<_> = sizes.collect();
-            return Ok(Some(format!(
-                "the newest checkpoints differ: sizes {sizes:?}"
-            )));
+            return Ok(Some(format!("the newest checkpoints differ: sizes {sizes:?}")));
         }
         std::thread::sleep(CHECK_EVERY);
     }
@@ -317,10 +302,7 @@ fn settle(nodes: &[Node]) -> Result<Option<String>, HarnessError> {
 /// left to sign.
 fn verify(node: &Node) -> Result<Option<String>, HarnessError> {
     let verify = ["audit", "verify", "--json"];
-    let done = Command::new(executable()?)
-        .args(verify)
-        .arg(&node.dir)
-        .output()?;
+    let done = Command::new(executable()?).args(verify).arg(&node.dir).output()?;
     let report: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap_or_default();
     let verdict = report.get("verdict").and_then(serde_json::Value::as_str);
     let line = || format!("the book of {} does not verify: {report}", node.name);
@@ -355,9 +337,7 @@ fn gather(
         pages.push((node.name.clone(), audit_log::read(&node.dir)?));
         all_notes.push((node.name.clone(), notes(&node.dir)?));
     }
-    let longest = pages
-        .iter()
-        .max_by_key(|(_, pages)| pages.last_key_value().map(|last| *last.0));
+    let longest = pages.iter().max_by_key(|(_, pages)| pages.last_key_value().map(|last| *last.0));
     let audit_log =
         longest.map_or_else(AuditRecords::default, |(_, pages)| AuditRecords::of(pages));
     Ok(Run {
@@ -378,38 +358,16 @@ fn show(run: &Run, tally: &Tally, proxy: &Proxy) {
     }
     let passed = proxy.passed();
     let dropped = passed.dropped.load(Ordering::Relaxed);
-    println!(
-        "  {dropped:>6}  datagrams lost of {}",
-        passed.datagrams.load(Ordering::Relaxed)
-    );
+    println!("  {dropped:>6}  datagrams lost of {}", passed.datagrams.load(Ordering::Relaxed));
     let count = |wanted: fn(&CallAnswer) -> bool| {
         run.made.iter().filter(|call| wanted(&call.answer)).count()
     };
-    println!(
-        "calls {}, of which the server saw {}",
-        run.made.len(),
-        run.seen.len()
-    );
-    println!(
-        "  {:>6}  answered",
-        count(|a| matches!(a, CallAnswer::Done))
-    );
-    println!(
-        "  {:>6}  denied",
-        count(|a| matches!(a, CallAnswer::Denied))
-    );
-    println!(
-        "  {:>6}  refused",
-        count(|a| matches!(a, CallAnswer::Refused(_)))
-    );
-    println!(
-        "  {:>6}  unsettled",
-        count(|a| matches!(a, CallAnswer::Unsettled))
-    );
-    println!(
-        "  {:>6}  without a reply",
-        count(|a| matches!(a, CallAnswer::Nothing))
-    );
+    println!("calls {}, of which the server saw {}", run.made.len(), run.seen.len());
+    println!("  {:>6}  answered", count(|a| matches!(a, CallAnswer::Done)));
+    println!("  {:>6}  denied", count(|a| matches!(a, CallAnswer::Denied)));
+    println!("  {:>6}  refused", count(|a| matches!(a, CallAnswer::Refused(_))));
+    println!("  {:>6}  unsettled", count(|a| matches!(a, CallAnswer::Unsettled)));
+    println!("  {:>6}  without a reply", count(|a| matches!(a, CallAnswer::Nothing)));
     println!("grants revoked {}", run.revoked.len());
     for (name, pages) in &run.pages {
         println!("{name}: {} records", pages.len());

@@ -139,12 +139,8 @@ impl Shared {
 
     fn pass(&self, from: usize, to: usize, bytes: &[u8], seed: &mut RandomStream) {
         self.passed.datagrams.fetch_add(1, Ordering::Relaxed);
-        let link = self
-            .links
-            .lock()
-            .get(from)
-            .and_then(|row| row.get(to).copied())
-            .unwrap_or_default();
+        let link =
+            self.links.lock().get(from).and_then(|row| row.get(to).copied()).unwrap_or_default();
         let lost = seed.chance(link.loss);
         let copies = if seed.chance(link.duplicate) { 2 } else { 1 };
         if link.cut || lost {
@@ -152,11 +148,7 @@ impl Shared {
             return;
         }
         for _ in 0..copies {
-            let held = if seed.chance(link.reorder) {
-                seed.between(1_000, 50_000)
-            } else {
-                0
-            };
+            let held = if seed.chance(link.reorder) { seed.between(1_000, 50_000) } else { 0 };
             let due = Instant::now() + Duration::from_micros(link.delay_us + held);
             let mut waiting = self.waiting.lock();
             let (number, queue) = &mut *waiting;
@@ -190,9 +182,7 @@ impl Shared {
                     waiting = self.waiting.lock();
                 }
                 due => {
-                    let rest = due
-                        .map_or(STOP_CHECK_EVERY, |due| due - now)
-                        .min(STOP_CHECK_EVERY);
+                    let rest = due.map_or(STOP_CHECK_EVERY, |due| due - now).min(STOP_CHECK_EVERY);
                     self.more.wait_for(&mut waiting, rest);
                 }
             }

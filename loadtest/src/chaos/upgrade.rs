@@ -55,14 +55,11 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, HarnessError> {
     let proxy = Proxy::start(ports.each_ref().map(|ports| ports.peer), 1)?;
     let nodes = nodes::start(home, &ports, &upgrade.from, |node| proxy.advertised(node))?;
     let holders = set_up(&nodes, home, &witness, upgrade.limit)?;
-    let first = nodes
-        .first()
-        .ok_or_else(|| HarnessError::new("no node".into()))?;
+    let first = nodes.first().ok_or_else(|| HarnessError::new("no node".into()))?;
     let free = first.grant("free", "free")?;
     let calls = Calls::default();
-    let mut broken = under_load(&nodes, &calls, &holders, &free, || {
-        one_by_one(&nodes, &calls, &free)
-    })?;
+    let mut broken =
+        under_load(&nodes, &calls, &holders, &free, || one_by_one(&nodes, &calls, &free))?;
     broken.extend(nodes.iter().filter_map(Node::ended));
     let asking = features::write(first, &calls)?;
     for holder in &holders {
@@ -123,11 +120,7 @@ fn one_by_one(
         node.serve_ready()?;
         broken.extend(all_serve(nodes, calls, free));
         broken.extend(same_audit_logs(nodes)?);
-        println!(
-            "{} upgraded, all serve after {} ms",
-            node.name,
-            began.elapsed().as_millis()
-        );
+        println!("{} upgraded, all serve after {} ms", node.name, began.elapsed().as_millis());
         // A cluster of 0.7.0 already has the features that `is_refused` tries.
         if let Some(old @ [_, ..]) = nodes.get(place + 1..)
             && before < Some(tollbook_state::command::SERVER_OPTIONS.into())
@@ -146,10 +139,7 @@ fn one_by_one(
         }
         std::thread::sleep(CHECK_EVERY);
     }
-    println!(
-        "the cluster's version: {before:?}, then {:?}",
-        version(nodes)
-    );
+    println!("the cluster's version: {before:?}, then {:?}", version(nodes));
     // Keep checking on the new version, long enough for a few checkpoints.
     for _ in 0..10 {
         broken.extend(all_serve(nodes, calls, free));
@@ -212,8 +202,7 @@ fn no_call_lost(run: &Run) -> Vec<String> {
         CallAnswer::Unsettled => true,
         CallAnswer::Denied | CallAnswer::Done | CallAnswer::Refused(_) => false,
     });
-    lost.map(|call| format!("call {} was admitted and has no answer", call.number))
-        .collect()
+    lost.map(|call| format!("call {} was admitted and has no answer", call.number)).collect()
 }
 
 /// A seal is preceded by a state digest if and only if the version has been raised. Source: each
@@ -265,10 +254,7 @@ fn no_way_back(
             broken.push(format!("the older program on {name} says: {said}"));
         }
     }
-    println!(
-        "the older program refuses all directories: {}",
-        broken.is_empty()
-    );
+    println!("the older program refuses all directories: {}", broken.is_empty());
     // Start all before waiting, since a node is only ready with a quorum.
     let started: Result<Vec<_>, _> = nodes.iter().map(Node::serve).collect();
     for ready in started? {

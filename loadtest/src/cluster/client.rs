@@ -78,21 +78,14 @@ impl GrantAccess {
     /// Takes the endpoint and token that `grant create` prints.
     pub(crate) fn new(label: String, endpoint: &str, token: String) -> Self {
         let path = endpoint.split_once("/mcp/").map_or("", |at| at.1);
-        Self {
-            label,
-            path: format!("/mcp/{path}"),
-            token,
-        }
+        Self { label, path: format!("/mcp/{path}"), token }
     }
 }
 
 impl Calls {
     /// A caller of the node at `address`.
     pub(crate) fn at(&self, address: &str) -> Caller<'_> {
-        Caller {
-            calls: self,
-            line: NodeConnection::to(address),
-        }
+        Caller { calls: self, line: NodeConnection::to(address) }
     }
 
     pub(crate) fn made(&self) -> Vec<RecordedClientCall> {
@@ -118,10 +111,7 @@ impl Caller<'_> {
 
 impl NodeConnection {
     pub(crate) fn to(address: &str) -> Self {
-        Self {
-            address: address.to_owned(),
-            stream: None,
-        }
+        Self { address: address.to_owned(), stream: None }
     }
 
     /// Connects if necessary. An error means that nothing was sent.

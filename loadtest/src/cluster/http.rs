@@ -51,10 +51,7 @@ pub(crate) fn read(reader: &mut BufReader<TcpStream>) -> std::io::Result<Message
             length = value.trim().parse().map_err(|_| ErrorKind::InvalidData)?;
         } else if name.eq_ignore_ascii_case("connection") {
             last = value.trim().eq_ignore_ascii_case("close");
-        } else if name
-            .get(..5)
-            .is_some_and(|start| start.eq_ignore_ascii_case("x-key"))
-        {
+        } else if name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("x-key")) {
             keys.push(value.trim().to_owned());
         }
     }
@@ -63,10 +60,5 @@ pub(crate) fn read(reader: &mut BufReader<TcpStream>) -> std::io::Result<Message
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
-    Ok(Message {
-        first,
-        body,
-        keys,
-        last,
-    })
+    Ok(Message { first, body, keys, last })
 }

@@ -82,14 +82,7 @@ pub(crate) fn start(
 ) -> Result<Vec<Node>, HarnessError> {
     let mut nodes: Vec<Node> = Vec::new();
     for (place, ports) in ports.iter().enumerate() {
-        let node = make(
-            home,
-            place,
-            nodes.first(),
-            ports,
-            executable,
-            &advertised(place)?,
-        )?;
+        let node = make(home, place, nodes.first(), ports, executable, &advertised(place)?)?;
         node.serve_ready()?;
         if let Some(first) = nodes.first() {
             first.command(&["cluster", "promote", &node.name])?;
@@ -156,9 +149,7 @@ impl Node {
     /// Starts the process, and returns when it is ready.
     pub(crate) fn serve_ready(&self) -> Result<(), HarnessError> {
         let late = |_| HarnessError::new(format!("{} was not ready in time", self.name));
-        self.serve()?
-            .recv_timeout(READY_OR_STOPPED_WITHIN)
-            .map_err(late)
+        self.serve()?.recv_timeout(READY_OR_STOPPED_WITHIN).map_err(late)
     }
 
     /// Sets the binary that the node runs from its next start.
@@ -295,10 +286,7 @@ impl Node {
         }
         let why = String::from_utf8_lossy(&done.stderr).trim().to_owned();
         let words = words.join(" ");
-        Err(HarnessError::new(format!(
-            "{}: tollbook {words}: {why}",
-            self.name
-        )))
+        Err(HarnessError::new(format!("{}: tollbook {words}: {why}", self.name)))
     }
 
     fn child(&self) -> MutexGuard<'_, Option<Child>> {

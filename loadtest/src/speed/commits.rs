@@ -59,10 +59,8 @@ impl Members {
 
     /// Adds `rows` rows to the state.
     pub(super) fn fill(&mut self, rows: u64) -> Result<(), HarnessError> {
-        let (_, input, output) = self
-            .children
-            .first_mut()
-            .ok_or_else(|| HarnessError::new("no member".into()))?;
+        let (_, input, output) =
+            self.children.first_mut().ok_or_else(|| HarnessError::new("no member".into()))?;
         writeln!(input, "fill {rows}")?;
         read(output).map(drop)
     }
@@ -107,12 +105,7 @@ struct Turn {
 
 impl Turn {
     fn shown(self) -> String {
-        format!(
-            "{}/s (p50 {}, p99 {})",
-            self.rate,
-            millis(self.p50_us),
-            millis(self.p99_us)
-        )
+        format!("{}/s (p50 {}, p99 {})", self.rate, millis(self.p50_us), millis(self.p99_us))
     }
 }
 
@@ -170,19 +163,13 @@ fn row(count: usize, clients: usize, ours: Turn, theirs: Turn) -> Row {
         target,
         commits >= least && commits >= wanted * theirs.rate,
     )
-    .beside_etcd(
-        format!("{count} in process, {clients} clients"),
-        commits,
-        theirs.rate,
-    )
+    .beside_etcd(format!("{count} in process, {clients} clients"), commits, theirs.rate)
 }
 
 fn decisions(members: &mut Members, clients: usize, seconds: u64) -> Result<Turn, HarnessError> {
     let answers = members.ask(&format!("{clients} {seconds}"))?;
     let all = |key: &str| {
-        let figures = answers
-            .iter()
-            .filter_map(|a| a.get(key).and_then(Value::as_u64));
+        let figures = answers.iter().filter_map(|a| a.get(key).and_then(Value::as_u64));
         figures.collect::<Vec<_>>()
     };
     Ok(Turn {

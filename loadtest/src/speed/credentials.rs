@@ -27,18 +27,10 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     let (empty_us, empty_kib) = starts(&node)?;
     fill(&node)?;
     let (full_us, full_kib) = starts(&node)?;
-    let (later, more) = (
-        full_us.saturating_sub(empty_us),
-        full_kib.saturating_sub(empty_kib),
-    );
+    let (later, more) = (full_us.saturating_sub(empty_us), full_kib.saturating_sub(empty_kib));
     let what = |cost: &str| format!("{CREDENTIALS} credentials of 100 bytes: {cost}");
     Ok([
-        Row::aimed(
-            &what("later start"),
-            millis(later),
-            "500 ms",
-            later <= 500_000,
-        ),
+        Row::aimed(&what("later start"), millis(later), "500 ms", later <= 500_000),
         Row::aimed(
             &what("more memory"),
             format!("{} MiB", more >> 10),
@@ -82,9 +74,7 @@ fn fill(node: &Node) -> Result<(), HarnessError> {
         line.get_mut().write_all(request.as_bytes())?;
         let status = http::read(&mut line)?.first;
         if !status.contains(" 200 ") {
-            return Err(HarnessError::new(format!(
-                "a credential was not set: {status}"
-            )));
+            return Err(HarnessError::new(format!("a credential was not set: {status}")));
         }
     }
     Ok(())

@@ -36,23 +36,13 @@ struct Curve {
 
 impl Curve {
     const fn new(file: &'static str, title: &'static str) -> Self {
-        Self {
-            file,
-            title,
-            bars: Vec::new(),
-            rows: Vec::new(),
-        }
+        Self { file, title, bars: Vec::new(), rows: Vec::new() }
     }
 
     fn add(&mut self, label: String, (rate, p50_us): (u64, u64)) {
         let shown = format!("{rate}/s, p50 {}", millis(p50_us));
         self.rows.push(Row::plain(&label, shown.clone()));
-        self.bars.push(Bar {
-            label,
-            value: rate,
-            shown,
-            ours: true,
-        });
+        self.bars.push(Bar { label, value: rate, shown, ours: true });
     }
 }
 
@@ -68,18 +58,12 @@ pub(super) fn run(seconds: u64, figures: Option<&Path>) -> Result<Vec<Row>, Harn
     }
     let mut sizes = Curve::new("bodies.svg", "Calls a second, by bytes of a call");
     for (bytes, name) in SIZES {
-        sizes.add(
-            format!("calls of {name}"),
-            measure(&gateway, USUAL, Some(bytes), time)?,
-        );
+        sizes.add(format!("calls of {name}"), measure(&gateway, USUAL, Some(bytes), time)?);
     }
     let mut rules = Curve::new("rules.svg", "Calls a second, by rules for the called tool");
     for count in RULES {
         gateway.apply(&policy(count))?;
-        rules.add(
-            format!("{count} rules"),
-            measure(&gateway, USUAL, None, time)?,
-        );
+        rules.add(format!("{count} rules"), measure(&gateway, USUAL, None, time)?);
     }
     gateway.stop_and_verify(&upstream)?;
     let mut rows = Vec::new();

@@ -37,10 +37,7 @@ pub(crate) struct DayKeys {
 
 pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
     let gateways = Gateways::start(1)?;
-    let node = gateways
-        .nodes
-        .first()
-        .ok_or_else(|| HarnessError::of("no node"))?;
+    let node = gateways.nodes.first().ok_or_else(|| HarnessError::of("no node"))?;
     node.kill()?;
     tokio::runtime::Runtime::new()?.block_on(fill(&node.dir, size))?;
     let begin = Instant::now();
@@ -50,33 +47,16 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
 
     let answer = NodeConnection::to(&node.data).call(4711, &gateways.holder);
     let token = node.dir.with_file_name("auditor.token");
-    scratch(
-        &token,
-        &node.command(&["role", "add", "auditor", "--role", "auditor"])?,
-    )?;
+    scratch(&token, &node.command(&["role", "add", "auditor", "--role", "auditor"])?)?;
     let token = format!("--token-file={}", token.display());
-    let calls = node.command(&[
-        "audit",
-        "calls",
-        "--arg=number=4711",
-        "--output=jsonl",
-        &token,
-    ])?;
+    let calls = node.command(&["audit", "calls", "--arg=number=4711", "--output=jsonl", &token])?;
     let captures = answer == CallAnswer::Done && calls.lines().count() == 1;
     println!("captured and decrypted a call: {captures}");
 
-    let erased = node.command(&[
-        "audit",
-        "erase",
-        "--user=user-0",
-        "--to=today",
-        "--output=json",
-    ])?;
+    let erased =
+        node.command(&["audit", "erase", "--user=user-0", "--to=today", "--output=json"])?;
     let erased: Value = serde_json::from_str(&erased).map_err(HarnessError::of)?;
-    let erased = erased
-        .get("records")
-        .and_then(Value::as_array)
-        .map_or(0, Vec::len);
+    let erased = erased.get("records").and_then(Value::as_array).map_or(0, Vec::len);
     println!("erased {erased} of one user's {} keys", size.days);
     println!("peak memory so far: {} MB", peak_mb(node)?);
 
@@ -89,10 +69,7 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
         &node.dir.to_string_lossy(),
     ])?;
     let megabytes = backup.join("state").metadata()?.len() / 1_000_000;
-    println!(
-        "backed up {megabytes} MB of state in {:.1?}",
-        begin.elapsed()
-    );
+    println!("backed up {megabytes} MB of state in {:.1?}", begin.elapsed());
     let peak = peak_mb(node)?;
     println!("peak memory: {peak} MB, of at most {MEMORY_MB_MAX}");
     let works = captures && erased == size.days as usize;
@@ -101,14 +78,9 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
 }
 
 fn peak_mb(node: &Node) -> Result<u64, HarnessError> {
-    let pid = node
-        .pid()
-        .ok_or_else(|| HarnessError::of("the node has ended"))?;
+    let pid = node.pid().ok_or_else(|| HarnessError::of("the node has ended"))?;
     let peak = field(&format!("/proc/{pid}/status"), "VmHWM")?;
-    let kib: u64 = peak
-        .trim_end_matches(" kB")
-        .parse()
-        .map_err(HarnessError::of)?;
+    let kib: u64 = peak.trim_end_matches(" kB").parse().map_err(HarnessError::of)?;
     Ok(kib * 1024 / 1_000_000)
 }
 
@@ -134,27 +106,16 @@ async fn fill(root: &Path, size: &DayKeys) -> Result<(), HarnessError> {
             expires: None,
             expected: 0,
         });
-        let key = || SealedDayKey {
-            generation: 1,
-            bytes: random_bytes(),
-        };
+        let key = || SealedDayKey { generation: 1, bytes: random_bytes() };
         let keys = (today - size.days..today).map(|day| (day, key())).collect();
-        let keys = Command::SealedKeysPut {
-            grant,
-            keys,
-            replaces: false,
-        };
+        let keys = Command::SealedKeysPut { grant, keys, replaces: false };
         for result in alone.commit(&[put, keys]).await.map_err(HarnessError::of)? {
             if !matches!(result, CommandResult::Put { .. }) {
                 return Err(HarnessError::of(result));
             }
         }
         if (number + 1) % 1000 == 0 {
-            println!(
-                "stored the keys of {} of {} grants",
-                number + 1,
-                size.grants
-            );
+            println!("stored the keys of {} of {} grants", number + 1, size.grants);
         }
     }
     alone.close().await;

@@ -33,9 +33,8 @@ pub(super) struct Etcd {
 impl Etcd {
     /// Starts `count` members with their data under `home`.
     pub(super) fn start(home: &Path, count: usize) -> Result<Self, HarnessError> {
-        let held: Vec<_> = (0..count * 2)
-            .map(|_| TcpListener::bind("127.0.0.1:0"))
-            .collect::<Result<_, _>>()?;
+        let held: Vec<_> =
+            (0..count * 2).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
         let at = |listener: &TcpListener| Ok::<_, HarnessError>(listener.local_addr()?.to_string());
         let ports: Vec<String> = held.iter().map(at).collect::<Result<_, _>>()?;
         // Held until all are chosen, so that none is chosen twice.
@@ -43,10 +42,7 @@ impl Etcd {
         let (clients, peers) = ports.split_at(count);
         let named = |(member, at): (usize, &String)| format!("etcd-{member}=http://{at}");
         let all: Vec<_> = peers.iter().enumerate().map(named).collect();
-        let mut etcd = Self {
-            children: Vec::new(),
-            addresses: clients.to_vec(),
-        };
+        let mut etcd = Self { children: Vec::new(), addresses: clients.to_vec() };
         let missing = || HarnessError::new("etcd is missing; run `make speed`".into());
         let executable = unpacked("etcd").ok_or_else(missing)?;
         for (member, (client, peer)) in clients.iter().zip(peers).enumerate() {
@@ -55,18 +51,8 @@ impl Etcd {
             let child = measured(&executable)
                 .args(["--name", &name, "--data-dir"])
                 .arg(home.join(&name))
-                .args([
-                    "--listen-client-urls",
-                    &client,
-                    "--advertise-client-urls",
-                    &client,
-                ])
-                .args([
-                    "--listen-peer-urls",
-                    &peer,
-                    "--initial-advertise-peer-urls",
-                    &peer,
-                ])
+                .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
                 .args(["--initial-cluster", &all.join(","), "--log-level", "error"])
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
@@ -93,9 +79,7 @@ impl Etcd {
     /// Sends puts over gRPC in a closed loop, from `clients` clients spread over the members.
     /// Returns each put's latency in microseconds.
     pub(super) fn puts(&self, clients: usize, time: Duration) -> Result<Vec<u64>, HarnessError> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(self.put_all(clients, time))
     }
 
@@ -123,17 +107,11 @@ impl Etcd {
     async fn put_all(&self, clients: usize, time: Duration) -> Result<Vec<u64>, HarnessError> {
         let mut connections = JoinSet::new();
         let mut senders = Vec::new();
-        for address in self
-            .addresses
-            .iter()
-            .cycle()
-            .take(CONNECTIONS * self.addresses.len())
-        {
+        for address in self.addresses.iter().cycle().take(CONNECTIONS * self.addresses.len()) {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            let (sender, connection) = h2::client::handshake(stream)
-                .await
-                .map_err(HarnessError::of)?;
+            let (sender, connection) =
+                h2::client::handshake(stream).await.map_err(HarnessError::of)?;
             connections.spawn(connection);
             senders.push((sender, format!("http://{address}/etcdserverpb.KV/Put")));
         }
@@ -234,30 +212,17 @@ async fn put(sender: &mut SendRequest<Bytes>, url: &str, body: Bytes) -> Result<
         .body(())
         .map_err(HarnessError::of)?;
     let mut ready = sender.clone().ready().await.map_err(HarnessError::of)?;
-    let (response, mut stream) = ready
-        .send_request(request, false)
-        .map_err(HarnessError::of)?;
+    let (response, mut stream) = ready.send_request(request, false).map_err(HarnessError::of)?;
     stream.send_data(body, true).map_err(HarnessError::of)?;
     let mut body = response.await.map_err(HarnessError::of)?.into_body();
     while let Some(data) = body.data().await {
         let length = data.map_err(HarnessError::of)?.len();
-        body.flow_control()
-            .release_capacity(length)
-            .map_err(HarnessError::of)?;
+        body.flow_control().release_capacity(length).map_err(HarnessError::of)?;
     }
-    let trailers = body
-        .trailers()
-        .await
-        .map_err(HarnessError::of)?
-        .unwrap_or_default();
-    if trailers
-        .get("grpc-status")
-        .is_some_and(|status| status == "0")
-    {
+    let trailers = body.trailers().await.map_err(HarnessError::of)?.unwrap_or_default();
+    if trailers.get("grpc-status").is_some_and(|status| status == "0") {
         Ok(())
     } else {
-        Err(HarnessError::new(format!(
-            "etcd refused a put: {trailers:?}"
-        )))
+        Err(HarnessError::new(format!("etcd refused a put: {trailers:?}")))
     }
 }

@@ -48,18 +48,10 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     Ok(vec![
         Row::plain(
             &format!("{seconds} s of full load: calls a second, two commits each"),
-            format!(
-                "{rate}; {}",
-                quantiles(&spread(samples.iter().map(|s| s.took_us)))
-            ),
+            format!("{rate}; {}", quantiles(&spread(samples.iter().map(|s| s.took_us)))),
         ),
         Row::plain("not served", (samples.len() - served).to_string()),
-        Row::aimed(
-            "elections meanwhile",
-            elections.to_string(),
-            "0",
-            elections == 0,
-        ),
+        Row::aimed("elections meanwhile", elections.to_string(), "0", elections == 0),
         Row::aimed(
             "memory of the largest node, in the second and the last fifth",
             format!("{} MiB, {} MiB", early / 1024, late / 1024),

@@ -47,12 +47,7 @@ impl Gateways {
         nodes::scratch(&policy, POLICY)?;
         first.command(&["policy", "apply", "limited", &policy.to_string_lossy()])?;
         let holder = first.grant(GRANT, "limited")?;
-        Ok(Self {
-            nodes,
-            witness,
-            holder,
-            home,
-        })
+        Ok(Self { nodes, witness, holder, home })
     }
 
     /// Adds a member that has joined but is not running yet.
@@ -61,23 +56,13 @@ impl Gateways {
         let advertised = format!("127.0.0.1:{}", ports.peer);
         let (home, executable) = (self.home.path(), executable()?);
         let first = self.nodes.first();
-        nodes::make(
-            home,
-            self.nodes.len(),
-            first,
-            &ports,
-            &executable,
-            &advertised,
-        )
+        nodes::make(home, self.nodes.len(), first, &ports, &executable, &advertised)
     }
 
     /// A client of each node's admin API.
     pub(super) fn admin_clients(&self) -> Result<Vec<AdminClient>, HarnessError> {
         let client = |node: &Node| {
-            let place = NodeLocation {
-                dir: Some(node.dir.clone()),
-                ..NodeLocation::default()
-            };
+            let place = NodeLocation { dir: Some(node.dir.clone()), ..NodeLocation::default() };
             AdminClient::find(&place, |_| None).map_err(HarnessError::of)
         };
         self.nodes.iter().map(client).collect()

@@ -64,10 +64,7 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, HarnessError> {
     };
     let (usual, felt) = (highest(&before, "p99"), highest(&during, "p99"));
     let (term, later) = (highest(&before, "term"), highest(&during, "term"));
-    let failed: u64 = during
-        .iter()
-        .filter_map(|a| a.get("failed")?.as_u64())
-        .sum();
+    let failed: u64 = during.iter().filter_map(|a| a.get("failed")?.as_u64()).sum();
     let state = format!("{} rows, {} calls/s", join.rows, join.rate);
     Ok(print(&[
         Row::aimed(
@@ -87,12 +84,7 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, HarnessError> {
         ),
         Row::aimed(
             "meanwhile: p99 of a call's commits",
-            format!(
-                "{}, usually {}: {} times",
-                millis(felt),
-                millis(usual),
-                ratio(felt, usual)
-            ),
+            format!("{}, usually {}: {} times", millis(felt), millis(usual), ratio(felt, usual)),
             "2 times",
             felt <= 2 * usual,
         ),

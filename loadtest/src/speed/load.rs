@@ -86,11 +86,7 @@ impl Load<'_> {
     }
 
     fn caller(&self, at: usize, first: u64, turns: &AtomicU64, stop: &AtomicBool) -> Vec<Sample> {
-        let mut lines: Vec<_> = self
-            .addresses
-            .iter()
-            .map(|at| NodeConnection::to(at))
-            .collect();
+        let mut lines: Vec<_> = self.addresses.iter().map(|at| NodeConnection::to(at)).collect();
         let own = at % lines.len().max(1);
         lines.rotate_left(own);
         let mut samples = Vec::new();
@@ -110,11 +106,7 @@ impl Load<'_> {
                 }
             };
             let end = self.call(&mut lines);
-            samples.push(Sample {
-                due_us,
-                took_us: since(self.begin).saturating_sub(due_us),
-                end,
-            });
+            samples.push(Sample { due_us, took_us: since(self.begin).saturating_sub(due_us), end });
         }
         samples
     }

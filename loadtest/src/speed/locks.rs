@@ -23,10 +23,7 @@ pub(super) fn run(locks: usize) -> Result<Vec<Row>, HarnessError> {
         "\n{locks} locks at each node in turn, while {CALLERS} other clients call without a pause"
     );
     let gateways = Gateways::start(3)?;
-    let first = gateways
-        .nodes
-        .first()
-        .ok_or_else(|| HarnessError::new("no node".into()))?;
+    let first = gateways.nodes.first().ok_or_else(|| HarnessError::new("no node".into()))?;
     let listener = add_streaming_server(first)?;
     let load = Load {
         begin: Instant::now(),
@@ -74,10 +71,7 @@ fn lock_all(
     listener: &GrantAccess,
     locks: usize,
 ) -> Result<Vec<(u64, u64)>, HarnessError> {
-    let sessions = gateways
-        .nodes
-        .iter()
-        .map(|node| Ok((node, open_session(node, listener)?)));
+    let sessions = gateways.nodes.iter().map(|node| Ok((node, open_session(node, listener)?)));
     let sessions = sessions.collect::<Result<Vec<_>, HarnessError>>()?;
     let new = NewLock {
         grant: Some(listener.label.clone()),
@@ -86,19 +80,14 @@ fn lock_all(
     };
     let mut times = Vec::new();
     for admin in gateways.admin_clients()?.iter().cycle().take(locks) {
-        let streams = sessions
-            .iter()
-            .map(|(node, session)| open_stream(node, listener, session));
+        let streams = sessions.iter().map(|(node, session)| open_stream(node, listener, session));
         let streams = streams.collect::<Result<Vec<_>, _>>()?;
         let begin = Instant::now();
-        let lock: LockInfo = admin
-            .send(Method::POST, &["locks"], &new)
-            .map_err(HarnessError::of)?;
+        let lock: LockInfo =
+            admin.send(Method::POST, &["locks"], &new).map_err(HarnessError::of)?;
         let acknowledged = since(begin);
         for stream in streams {
-            stream
-                .get_ref()
-                .set_read_timeout(Some(STREAM_ENDS_WITHIN))?;
+            stream.get_ref().set_read_timeout(Some(STREAM_ENDS_WITHIN))?;
             for line in stream.lines() {
                 // The last chunk of the response.
                 if line? == "0" {
@@ -107,9 +96,7 @@ fn lock_all(
             }
         }
         times.push((acknowledged, since(begin)));
-        admin
-            .delete::<LockInfo>(&["locks", &lock.id])
-            .map_err(HarnessError::of)?;
+        admin.delete::<LockInfo>(&["locks", &lock.id]).map_err(HarnessError::of)?;
     }
     Ok(times)
 }

@@ -20,10 +20,7 @@ pub(super) fn print() -> Result<(), HarnessError> {
     let load = std::fs::read_to_string("/proc/loadavg")?;
     let load = load.split(' ').next().unwrap_or_default();
     println!("machine: {cores} cores of {model}, {memory} of memory, load {load} before the run");
-    println!(
-        "disk: fdatasync of {BYTES} appended bytes: {}",
-        quantiles(&spread(syncs()?))
-    );
+    println!("disk: fdatasync of {BYTES} appended bytes: {}", quantiles(&spread(syncs()?)));
     Ok(())
 }
 
@@ -52,8 +49,5 @@ pub(super) fn field(file: &str, name: &str) -> Result<String, HarnessError> {
 /// A process's resident memory.
 pub(super) fn resident_kib(pid: u32) -> Result<u64, HarnessError> {
     let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
-    resident
-        .trim_end_matches(" kB")
-        .parse()
-        .map_err(HarnessError::of)
+    resident.trim_end_matches(" kB").parse().map_err(HarnessError::of)
 }

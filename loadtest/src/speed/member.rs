@@ -33,9 +33,7 @@ const FAR: u64 = 4_102_444_800_000_000;
 
 /// Runs the node in `dir` until stdin is closed.
 pub(crate) fn serve(dir: &Path) -> Result<(), HarnessError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         let dir = Dir::open(dir).map_err(HarnessError::of)?;
         let config = dir.config().map_err(HarnessError::of)?;
@@ -81,10 +79,8 @@ async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String,
             times.saturating_record(took);
         }
     }
-    Ok(
-        json!({ "decisions": times.len(), "p50": at(&times, 0.5), "p99": at(&times, 0.99) })
-            .to_string(),
-    )
+    Ok(json!({ "decisions": times.len(), "p50": at(&times, 0.5), "p99": at(&times, 0.99) })
+        .to_string())
 }
 
 /// Commits an intent, then its outcome. Returns the intent's latency in microseconds.
@@ -132,12 +128,7 @@ fn intent(node: &Node) -> Result<Intent, HarnessError> {
                 method: "tools/call".into(),
                 tool: Some("count".into()),
                 tool_definition: None,
-                decision: Decision::Allow {
-                    charges: vec![Charge {
-                        limit: 0,
-                        amount: Some(1),
-                    }],
-                },
+                decision: Decision::Allow { charges: vec![Charge { limit: 0, amount: Some(1) }] },
                 argument_keys: vec!["number".into()],
                 argument_keys_more: 0,
                 commitments: Vec::new(),
@@ -155,9 +146,7 @@ fn at(spread: &Histogram<u64>, quantile: f64) -> u64 {
 
 /// Half of the rows are counters, half are day keys.
 async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, HarnessError> {
-    let grant = node
-        .cluster
-        .read(|state| state.grant_by_label(GRANT).map(|grant| grant.id));
+    let grant = node.cluster.read(|state| state.grant_by_label(GRANT).map(|grant| grant.id));
     let grant = grant.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))?;
     let counters = (0..rows / 2 / COUNTERS).map(|part| counters(grant, part));
     let keys = (0..rows / 2).map(|day| Command::DayKeyPut {
@@ -183,15 +172,10 @@ async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, HarnessError> {
 
 fn taken(result: Result<CommandResult, impl std::fmt::Display>) -> Result<(), HarnessError> {
     let result = result.map_err(HarnessError::of)?;
-    if matches!(
-        result,
-        CommandResult::Put { .. } | CommandResult::Recorded { .. }
-    ) {
+    if matches!(result, CommandResult::Put { .. } | CommandResult::Recorded { .. }) {
         Ok(())
     } else {
-        Err(HarnessError::new(format!(
-            "a row was not taken: {result:?}"
-        )))
+        Err(HarnessError::new(format!("a row was not taken: {result:?}")))
     }
 }
 

@@ -98,11 +98,7 @@ enum Part {
 /// Runs the selected parts. Fails if a target was missed.
 pub(crate) fn run(speed: &Speed) -> Result<ExitCode, HarnessError> {
     machine::print()?;
-    let parts = if speed.parts.is_empty() {
-        Part::value_variants()
-    } else {
-        &speed.parts
-    };
+    let parts = if speed.parts.is_empty() { Part::value_variants() } else { &speed.parts };
     let mut rows: Vec<Row> = Vec::new();
     for part in parts {
         let found = match part {

@@ -24,10 +24,8 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     println!("one node: {REGISTRATIONS} registrations alone, and as many beside calls");
     let upstream = Upstream::start()?;
     let sso = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
-    let settings = [
-        ("TOLLBOOK_PEOPLE_LISTEN", &*sso),
-        ("TOLLBOOK_PEOPLE_REQUESTS_PER_SECOND", "100000"),
-    ];
+    let settings =
+        [("TOLLBOOK_PEOPLE_LISTEN", &*sso), ("TOLLBOOK_PEOPLE_REQUESTS_PER_SECOND", "100000")];
     let home = TempDir::new()?;
     let file = home.path().join("sign-in.json");
     let gateway = Gateway::start_with(home, &upstream, &settings)?;
@@ -52,10 +50,8 @@ fn growth(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
     };
     let (before, kib) = (entries()?, machine::resident_kib(gateway.pid())?);
     register(sso, REGISTRATIONS, Duration::ZERO)?;
-    let (more, kib) = (
-        entries()? - before,
-        machine::resident_kib(gateway.pid())?.saturating_sub(kib),
-    );
+    let (more, kib) =
+        (entries()? - before, machine::resident_kib(gateway.pid())?.saturating_sub(kib));
     Ok(Row::aimed(
         "100,000 registrations of clients: what grows",
         format!("{more} entries, {kib} KiB of memory"),
@@ -73,20 +69,13 @@ fn delay(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
         beside.push(std::thread::scope(|scope| {
             let calls = scope.spawn(p99);
             register(sso, count, REGISTER_EVERY)?;
-            calls
-                .join()
-                .map_err(|_| HarnessError::of("the callers failed"))?
+            calls.join().map_err(|_| HarnessError::of("the callers failed"))?
         })?);
     }
     let (quiet, beside) = (median(quiet), median(beside));
     Ok(Row::aimed(
         "p99 of calls with 2,000 registrations a second, and without",
-        format!(
-            "{}, {}: {} times",
-            millis(beside),
-            millis(quiet),
-            ratio(beside, quiet)
-        ),
+        format!("{}, {}: {} times", millis(beside), millis(quiet), ratio(beside, quiet)),
         "1.5 times",
         beside * 2 < quiet * 3,
     ))
@@ -105,9 +94,7 @@ fn register(sso: &str, count: u32, every: Duration) -> Result<(), HarnessError> 
         line.get_mut().write_all(request.as_bytes())?;
         let status = http::read(&mut line)?.first;
         if !status.contains(" 201 ") {
-            return Err(HarnessError::new(format!(
-                "a registration was refused: {status}"
-            )));
+            return Err(HarnessError::new(format!("a registration was refused: {status}")));
         }
     }
     Ok(())

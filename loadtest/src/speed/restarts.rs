@@ -88,23 +88,15 @@ fn figure<'s>(samples: impl Iterator<Item = &'s Sample>, events: &[Event]) -> St
             })
             .collect(),
     };
-    let events = events.iter().map(|event| chart::ChartMarker {
-        at: seconds(event.at_us),
-        name: event.label.clone(),
-    });
+    let events = events
+        .iter()
+        .map(|event| chart::ChartMarker { at: seconds(event.at_us), name: event.label.clone() });
     let curves = [
         curve("the slowest", Colour::Orange, |times| times.last()),
-        curve("half of the calls", Colour::Blue, |times| {
-            times.get(times.len() / 2)
-        }),
+        curve("half of the calls", Colour::Blue, |times| times.get(times.len() / 2)),
     ];
     let title = "A call's time when nodes go";
-    chart::svg(
-        title,
-        HorizontalAxis::Time,
-        &curves,
-        &events.collect::<Vec<_>>(),
-    )
+    chart::svg(title, HorizontalAxis::Time, &curves, &events.collect::<Vec<_>>())
 }
 
 /// Kills the leader, performs the rolling restarts, and returns the events.
@@ -147,9 +139,8 @@ fn rows(rounds: usize, events: &[Event], samples: &[Sample]) -> Vec<Row> {
     let at = |event: Option<&Event>| event.map_or(0, |event| event.at_us);
     // The third event is the first restart. All earlier samples count towards the kill.
     let restart_us = at(events.get(2));
-    let (killed, restarted): (Vec<Sample>, Vec<Sample>) = samples
-        .iter()
-        .partition(|sample| sample.due_us < restart_us);
+    let (killed, restarted): (Vec<Sample>, Vec<Sample>) =
+        samples.iter().partition(|sample| sample.due_us < restart_us);
     let lost = count(&restarted, CallEnding::Unknown) + count(&restarted, CallEnding::Refused);
     let worst = |samples: &[Sample]| {
         let seconds = samples.iter().map(|sample| sample.due_us / SECOND_US);
@@ -176,9 +167,6 @@ fn rows(rounds: usize, events: &[Event], samples: &[Sample]) -> Vec<Row> {
             &restarts("a call's time"),
             quantiles(&spread(restarted.iter().map(|sample| sample.took_us))),
         ),
-        Row::plain(
-            &restarts("p99 of the worst second"),
-            millis(worst(&restarted)),
-        ),
+        Row::plain(&restarts("p99 of the worst second"), millis(worst(&restarted))),
     ]
 }

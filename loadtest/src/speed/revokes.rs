@@ -50,25 +50,12 @@ pub(super) fn run(revokes: usize) -> Result<Vec<Row>, HarnessError> {
         revoked
     })?;
     let seen = gateways.witness.seen();
-    let reached = seen
-        .iter()
-        .filter(|call| after.calls.contains(&call.number));
+    let reached = seen.iter().filter(|call| after.calls.contains(&call.number));
     let admitted = reached.count().max(after.served);
-    let what = format!(
-        "{} calls after {revokes} acknowledged revocations",
-        after.calls.len()
-    );
+    let what = format!("{} calls after {revokes} acknowledged revocations", after.calls.len());
     Ok(vec![
-        Row::aimed(
-            &format!("{what}: admitted"),
-            admitted.to_string(),
-            "0",
-            admitted == 0,
-        ),
-        Row::plain(
-            "a revocation, until it is acknowledged",
-            quantiles(&spread(times)),
-        ),
+        Row::aimed(&format!("{what}: admitted"), admitted.to_string(), "0", admitted == 0),
+        Row::plain("a revocation, until it is acknowledged", quantiles(&spread(times))),
     ])
 }
 
@@ -103,10 +90,7 @@ fn revoke_all(
             revoked.map(|_| (took, called)).map_err(HarnessError::of)
         })?;
         times.push(took);
-        after.served += called
-            .iter()
-            .filter(|(_, answer)| *answer == CallAnswer::Done)
-            .count();
+        after.served += called.iter().filter(|(_, answer)| *answer == CallAnswer::Done).count();
         after.calls.extend(called.iter().map(|(number, _)| number));
     }
     Ok((times, after))
@@ -143,8 +127,6 @@ fn grant(at: &AdminClient, name: String) -> Result<GrantAccess, HarnessError> {
         owner: None,
         expires: None,
     };
-    let made: GrantMade = at
-        .send(Method::POST, &["grants"], &new)
-        .map_err(HarnessError::of)?;
+    let made: GrantMade = at.send(Method::POST, &["grants"], &new).map_err(HarnessError::of)?;
     Ok(GrantAccess::new(made.name, &made.endpoint, made.token))
 }

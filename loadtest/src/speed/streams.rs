@@ -31,10 +31,7 @@ const ALLOW: &str = r#"{ "version": "1", "default": "allow" }"#;
 pub(super) fn run() -> Result<Vec<Row>, HarnessError> {
     println!("\none gate: {STREAMS} idle streams, {IDLE} idle connections, {SLOW} slow senders");
     let files = getrlimit(Resource::Nofile);
-    let most = Rlimit {
-        current: files.maximum,
-        maximum: files.maximum,
-    };
+    let most = Rlimit { current: files.maximum, maximum: files.maximum };
     setrlimit(Resource::Nofile, most).map_err(HarnessError::of)?;
     let gateways = Gateways::start(1)?;
     let node = gateways.nodes.first();
@@ -83,11 +80,7 @@ fn talk(stream: TcpStream) -> std::io::Result<()> {
             // Block until the gateway disconnects.
             return stream.read_exact(&mut [0]);
         }
-        if request
-            .body
-            .windows(12)
-            .any(|part| part == b"\"initialize\"")
-        {
+        if request.body.windows(12).any(|part| part == b"\"initialize\"") {
             let body = r#"{"jsonrpc":"2.0","id":1,"result":{"protocolVersion":"2025-11-25"}}"#;
             let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nMcp-Session-Id: s";
             let length = body.len();
@@ -109,8 +102,7 @@ fn first_event(node: &Node, holder: &GrantAccess) -> Result<Row, HarnessError> {
     let mut times = spread([]);
     let mut line = BufReader::new(TcpStream::connect(&node.data)?);
     for _ in 0..EVENTS {
-        line.get_mut()
-            .write_all(request("POST", node, holder, None, call).as_bytes())?;
+        line.get_mut().write_all(request("POST", node, holder, None, call).as_bytes())?;
         let mut text = String::new();
         let mut sent = None;
         // Read to the end of the chunked body.
@@ -130,11 +122,7 @@ fn first_event(node: &Node, holder: &GrantAccess) -> Result<Row, HarnessError> {
     let p50 = times.value_at_quantile(0.5);
     Ok(Row::aimed(
         "from a server's event to its client",
-        format!(
-            "p50 {}, p99 {}",
-            millis(p50),
-            millis(times.value_at_quantile(0.99))
-        ),
+        format!("p50 {}, p99 {}", millis(p50), millis(times.value_at_quantile(0.99))),
         "p50 at most 1 ms",
         p50 <= 1_000,
     ))
@@ -143,9 +131,7 @@ fn first_event(node: &Node, holder: &GrantAccess) -> Result<Row, HarnessError> {
 pub(super) fn open_session(node: &Node, holder: &GrantAccess) -> Result<String, HarnessError> {
     let hello = r#"{"jsonrpc":"2.0","id":1,"method":"initialize","params":{}}"#;
     let mut first = BufReader::new(TcpStream::connect(&node.data)?);
-    first
-        .get_mut()
-        .write_all(request("POST", node, holder, None, hello).as_bytes())?;
+    first.get_mut().write_all(request("POST", node, holder, None, hello).as_bytes())?;
     let mut session = String::new();
     while !session.to_ascii_lowercase().starts_with("mcp-session-id: ") {
         session.clear();
@@ -153,12 +139,7 @@ pub(super) fn open_session(node: &Node, holder: &GrantAccess) -> Result<String, 
             return Err(HarnessError::new("no session came".into()));
         }
     }
-    Ok(session
-        .trim()
-        .rsplit(' ')
-        .next()
-        .unwrap_or_default()
-        .to_owned())
+    Ok(session.trim().rsplit(' ').next().unwrap_or_default().to_owned())
 }
 
 pub(super) fn open_stream(
@@ -199,9 +180,7 @@ fn idle_connections(node: &Node, gateways: &Gateways) -> Result<Row, HarnessErro
     let served = watch(gateways, Duration::from_secs(2))?;
     let is_open = |stream: &TcpStream| {
         stream.set_nonblocking(true).is_ok()
-            && stream
-                .peek(&mut [0])
-                .is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock)
+            && stream.peek(&mut [0]).is_err_and(|e| e.kind() == std::io::ErrorKind::WouldBlock)
     };
     let open = held.iter().filter(|stream| is_open(stream)).count();
     Ok(Row::aimed(
@@ -238,12 +217,7 @@ fn slow_senders(node: &Node, gateways: &Gateways) -> Result<Row, HarnessError> {
     })?;
     Ok(Row::aimed(
         &format!("a client's p99 while {SLOW} others send a byte a second"),
-        format!(
-            "{}, {} times the quiet {}",
-            millis(beset),
-            ratio(beset, quiet),
-            millis(quiet)
-        ),
+        format!("{}, {} times the quiet {}", millis(beset), ratio(beset, quiet), millis(quiet)),
         "at most 2 times",
         beset <= 2 * quiet,
     ))
@@ -259,10 +233,7 @@ fn watch(gateways: &Gateways, time: Duration) -> Result<u64, HarnessError> {
         every: Some(Duration::from_millis(10)),
     };
     let samples = load.run_for(time);
-    if samples
-        .iter()
-        .any(|sample| sample.end != super::load::CallEnding::Served)
-    {
+    if samples.iter().any(|sample| sample.end != super::load::CallEnding::Served) {
         return Err(HarnessError::new("a call was not served".into()));
     }
     Ok(spread(samples.iter().map(|sample| sample.took_us)).value_at_quantile(0.99))
@@ -291,9 +262,5 @@ fn resident_kib(node: &Node) -> Result<u64, HarnessError> {
     let gone = || HarnessError::new("the node does not run".into());
     let pid = node.pid().ok_or_else(gone)?;
     let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
-    resident
-        .split(' ')
-        .next()
-        .and_then(|kib| kib.parse().ok())
-        .ok_or_else(gone)
+    resident.split(' ').next().and_then(|kib| kib.parse().ok()).ok_or_else(gone)
 }

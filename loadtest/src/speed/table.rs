@@ -44,13 +44,7 @@ impl Row {
 
     /// A result without a target.
     pub(super) fn plain(what: &str, found: String) -> Self {
-        Self {
-            what: what.to_owned(),
-            found,
-            target: String::new(),
-            met: None,
-            beside_etcd: None,
-        }
+        Self { what: what.to_owned(), found, target: String::new(), met: None, beside_etcd: None }
     }
 }
 
@@ -86,12 +80,7 @@ pub(super) fn picture(rows: &[Row]) -> Option<String> {
     if bars.is_empty() {
         return None;
     }
-    bars.push(Bar {
-        label: "etcd".to_owned(),
-        value: 100,
-        shown: String::new(),
-        ours: false,
-    });
+    bars.push(Bar { label: "etcd".to_owned(), value: 100, shown: String::new(), ours: false });
     let title = "Durable commits a second, as many times as etcd's puts (longer is better)";
     Some(chart::svg(title, LABELS, &bars))
 }
@@ -114,12 +103,7 @@ pub(super) fn median<T: Copy + Default + Ord>(mut values: Vec<T>) -> T {
 /// Formats p50, p99 and the maximum.
 pub(super) fn quantiles(spread: &Histogram<u64>) -> String {
     let at = |quantile| millis(spread.value_at_quantile(quantile));
-    format!(
-        "p50 {}, p99 {}, max {}",
-        at(0.5),
-        at(0.99),
-        millis(spread.max())
-    )
+    format!("p50 {}, p99 {}, max {}", at(0.5), at(0.99), millis(spread.max()))
 }
 
 /// Formats a duration with about three significant digits.
@@ -147,10 +131,7 @@ mod tests {
     fn figures_keep_their_first_three_digits() {
         let shown = [1, 999, 9_990, 12_345, 1_234_567].map(millis);
         assert_eq!(shown, ["1 µs", "999 µs", "9.99 ms", "12.3 ms", "1234 ms"]);
-        assert_eq!(
-            [ratio(7, 2), ratio(1, 100), ratio(1, 0)],
-            ["3.50", "0.01", "1.00"]
-        );
+        assert_eq!([ratio(7, 2), ratio(1, 100), ratio(1, 0)], ["3.50", "0.01", "1.00"]);
     }
 
     #[test]

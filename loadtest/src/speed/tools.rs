@@ -78,9 +78,7 @@ pub(super) fn memory() -> Result<Row, HarnessError> {
                 stage.call(&owner, "read", None, r#""text""#),
                 Some(ScenarioCallResult::Allowed(_))
             ) {
-                return Err(HarnessError::new(format!(
-                    "the call of {owner} did not pass"
-                )));
+                return Err(HarnessError::new(format!("the call of {owner} did not pass")));
             }
         }
         stage.wait(Duration::from_hours(24));

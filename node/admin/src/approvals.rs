@@ -16,13 +16,8 @@ use crate::web::route::{AdminRoute, get, post, put};
 
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get(
-            "second-person",
-            Read,
-            two_person::setting,
-            "Get the two-person approval setting",
-        )
-        .returns::<api::TwoPersonSetting>(),
+        get("second-person", Read, two_person::setting, "Get the two-person approval setting")
+            .returns::<api::TwoPersonSetting>(),
         put(
             "second-person",
             Administer,
@@ -31,34 +26,14 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<api::TwoPersonSetting>()
         .responds::<api::TwoPersonSetting>(StatusCode::ACCEPTED),
-        get(
-            "approvals",
-            Read,
-            handlers::list,
-            "List approval requests for calls and changes",
-        )
-        .returns::<Vec<api::AskedCall>>(),
-        get(
-            "approvals/{id}",
-            Decide,
-            handlers::show,
-            "Get an approval request in full",
-        )
-        .returns::<api::AskedCallInFull>(),
-        post(
-            "approvals/{id}/give",
-            Decide,
-            handlers::give,
-            "Approve a request",
-        )
-        .returns::<api::AskedCall>(),
-        post(
-            "approvals/{id}/refuse",
-            Decide,
-            handlers::refuse,
-            "Reject a request",
-        )
-        .returns::<api::AskedCall>(),
+        get("approvals", Read, handlers::list, "List approval requests for calls and changes")
+            .returns::<Vec<api::AskedCall>>(),
+        get("approvals/{id}", Decide, handlers::show, "Get an approval request in full")
+            .returns::<api::AskedCallInFull>(),
+        post("approvals/{id}/give", Decide, handlers::give, "Approve a request")
+            .returns::<api::AskedCall>(),
+        post("approvals/{id}/refuse", Decide, handlers::refuse, "Reject a request")
+            .returns::<api::AskedCall>(),
         post(
             "owners/{name}/review",
             Approve,

@@ -44,20 +44,10 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Record an export, and wait for a checkpoint that covers the record",
         )
         .returns::<api::ExportBegun>(),
-        get(
-            "audit/records",
-            Read,
-            records::records,
-            "List audit records, oldest first",
-        )
-        .sends(LINES),
-        post(
-            "audit/calls",
-            Read,
-            calls::search,
-            "Search calls; payloads need the role `auditor`",
-        )
-        .output(StatusCode::OK, LINES, Some(schema_of::<CallLine>)),
+        get("audit/records", Read, records::records, "List audit records, oldest first")
+            .sends(LINES),
+        post("audit/calls", Read, calls::search, "Search calls; payloads need the role `auditor`")
+            .output(StatusCode::OK, LINES, Some(schema_of::<CallLine>)),
         post(
             "audit/payloads",
             ReadPayloads,
@@ -65,20 +55,10 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Decrypt the arguments and results of calls",
         )
         .output(StatusCode::OK, LINES, Some(schema_of::<PayloadLine>)),
-        get(
-            "audit/pages",
-            Read,
-            records::page,
-            "List audit records, newest first",
-        )
-        .returns::<api::RecordPage>(),
-        get(
-            "audit/live",
-            Read,
-            counts::live,
-            "Stream one line of `LiveCalls` each second",
-        )
-        .sends(LINES),
+        get("audit/pages", Read, records::page, "List audit records, newest first")
+            .returns::<api::RecordPage>(),
+        get("audit/live", Read, counts::live, "Stream one line of `LiveCalls` each second")
+            .sends(LINES),
         get("audit/log", Read, files::list, "List the audit log's files")
             .returns::<api::AuditLogFiles>(),
         get(
@@ -89,13 +69,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .reads_header("Range")
         .output(StatusCode::PARTIAL_CONTENT, BYTES, None),
-        get(
-            "audit/proofs/{index}",
-            Read,
-            files::proof,
-            "Get a record's inclusion proof",
-        )
-        .sends(TEXT),
+        get("audit/proofs/{index}", Read, files::proof, "Get a record's inclusion proof")
+            .sends(TEXT),
         get(
             "audit/report",
             Read,
@@ -118,14 +93,9 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<api::Erased>()
         .may_wait(),
-        post(
-            "audit/prunings",
-            Administer,
-            evidence::prune,
-            "Prune old audit records",
-        )
-        .returns::<api::Prunable>()
-        .may_wait(),
+        post("audit/prunings", Administer, evidence::prune, "Prune old audit records")
+            .returns::<api::Prunable>()
+            .may_wait(),
         get(
             "audit/missing",
             Read,

@@ -15,13 +15,8 @@ use crate::web::route::{AdminRoute, BYTES, TEXT, delete, get, open, post};
 #[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        open(
-            Method::GET,
-            "/healthz",
-            health::alive,
-            "Check that the process is running",
-        )
-        .sends(TEXT),
+        open(Method::GET, "/healthz", health::alive, "Check that the process is running")
+            .sends(TEXT),
         open(
             Method::GET,
             "/readyz",
@@ -39,27 +34,12 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Get the record count, the audit log's time and the in-flight calls",
         )
         .returns::<api::HealthReport>(),
-        get(
-            "health",
-            Monitor,
-            operate::health,
-            "Get the health of this node and its cluster",
-        )
-        .returns::<api::ClusterHealth>(),
-        get(
-            "doctor",
-            Read,
-            operate::diagnose,
-            "Run all checks on this node",
-        )
-        .returns::<api::Diagnoses>(),
-        get(
-            "config",
-            Read,
-            operate::settings,
-            "List the active settings, each with its source",
-        )
-        .returns::<api::SettingsInUse>(),
+        get("health", Monitor, operate::health, "Get the health of this node and its cluster")
+            .returns::<api::ClusterHealth>(),
+        get("doctor", Read, operate::diagnose, "Run all checks on this node")
+            .returns::<api::Diagnoses>(),
+        get("config", Read, operate::settings, "List the active settings, each with its source")
+            .returns::<api::SettingsInUse>(),
         post(
             "config/reload",
             Administer,
@@ -81,21 +61,11 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Record that a backup was completed",
         )
         .returns::<api::BackupRecorded>(),
-        get(
-            "cluster",
-            Monitor,
-            handlers::status,
-            "Get the cluster's status and nodes",
-        )
-        .returns::<api::ClusterStatus>(),
-        post(
-            "cluster/tokens",
-            Administer,
-            handlers::token,
-            "Create a join token",
-        )
-        .creates::<api::JoinTokenMade>()
-        .may_wait(),
+        get("cluster", Monitor, handlers::status, "Get the cluster's status and nodes")
+            .returns::<api::ClusterStatus>(),
+        post("cluster/tokens", Administer, handlers::token, "Create a join token")
+            .creates::<api::JoinTokenMade>()
+            .may_wait(),
         post(
             "cluster/nodes/{node}/promote",
             Administer,
@@ -104,21 +74,11 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<api::MemberChanged>()
         .may_wait(),
-        delete(
-            "cluster/nodes/{node}",
-            Administer,
-            handlers::remove,
-            "Remove a node",
-        )
-        .returns::<api::MemberChanged>()
-        .may_wait(),
-        post(
-            "cluster/transfer",
-            Administer,
-            handlers::transfer,
-            "Transfer leadership",
-        )
-        .returns::<api::Transferred>(),
+        delete("cluster/nodes/{node}", Administer, handlers::remove, "Remove a node")
+            .returns::<api::MemberChanged>()
+            .may_wait(),
+        post("cluster/transfer", Administer, handlers::transfer, "Transfer leadership")
+            .returns::<api::Transferred>(),
         post(
             "cluster/drain",
             Administer,
@@ -126,28 +86,13 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Drain this node, so that it accepts no new calls",
         )
         .returns::<api::Drained>(),
-        post(
-            "cluster/authority",
-            Administer,
-            handlers::renew_authority,
-            "Rotate the cluster CA",
-        )
-        .returns::<api::AuthorityRenewed>()
-        .may_wait(),
-        get(
-            "backup",
-            CopyLog,
-            backup::parts,
-            "List the parts of a backup",
-        )
-        .returns::<api::BackupParts>(),
-        get(
-            "backup/state",
-            Backup,
-            backup::state,
-            "Download the replicated state for a backup",
-        )
-        .sends(BYTES),
+        post("cluster/authority", Administer, handlers::renew_authority, "Rotate the cluster CA")
+            .returns::<api::AuthorityRenewed>()
+            .may_wait(),
+        get("backup", CopyLog, backup::parts, "List the parts of a backup")
+            .returns::<api::BackupParts>(),
+        get("backup/state", Backup, backup::state, "Download the replicated state for a backup")
+            .sends(BYTES),
         get(
             "backup/payloads/{file}/{at}/{bytes}",
             Backup,

@@ -14,20 +14,9 @@ use crate::web::route::{AdminRoute, delete, get, open, post};
 
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get(
-            "me",
-            Identify,
-            handlers::me,
-            "Get the caller's name and role",
-        )
-        .returns::<api::Me>(),
-        open(
-            Method::GET,
-            "session",
-            handlers::ways,
-            "List the available sign-in methods",
-        )
-        .returns::<api::SignInWays>(),
+        get("me", Identify, handlers::me, "Get the caller's name and role").returns::<api::Me>(),
+        open(Method::GET, "session", handlers::ways, "List the available sign-in methods")
+            .returns::<api::SignInWays>(),
         open(
             Method::POST,
             "session",
@@ -35,13 +24,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Start a console session; requires the console's `Origin`",
         )
         .returns::<api::Me>(),
-        open(
-            Method::DELETE,
-            "session",
-            handlers::end,
-            "End the console session",
-        )
-        .returns::<api::SignInWays>(),
+        open(Method::DELETE, "session", handlers::end, "End the console session")
+            .returns::<api::SignInWays>(),
         open(
             Method::POST,
             "login",
@@ -49,13 +33,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Exchange the code of an SSO sign-in for a short-lived token",
         )
         .returns::<api::RoleHolder>(),
-        delete(
-            "login",
-            Identify,
-            login::end,
-            "Invalidate the caller's token from `login`",
-        )
-        .returns::<api::SignInWays>(),
+        delete("login", Identify, login::end, "Invalidate the caller's token from `login`")
+            .returns::<api::SignInWays>(),
         post(
             "session/links",
             Read,

@@ -12,29 +12,14 @@ use crate::web::route::{AdminRoute, delete, get, post, put};
 #[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get(
-            "seal",
-            Read,
-            seal::status,
-            "Get the status of credential encryption",
-        )
-        .returns::<api::SealStatus>(),
-        post(
-            "seal/rotate",
-            Administer,
-            seal::change,
-            "Re-encrypt the credentials with a new key",
-        )
-        .returns::<api::SealStatus>()
-        .may_wait(),
-        post(
-            "seal/recovery-key",
-            Administer,
-            seal::recovery_key,
-            "Get the recovery key",
-        )
-        .returns::<api::RecoveryKey>()
-        .may_wait(),
+        get("seal", Read, seal::status, "Get the status of credential encryption")
+            .returns::<api::SealStatus>(),
+        post("seal/rotate", Administer, seal::change, "Re-encrypt the credentials with a new key")
+            .returns::<api::SealStatus>()
+            .may_wait(),
+        post("seal/recovery-key", Administer, seal::recovery_key, "Get the recovery key")
+            .returns::<api::RecoveryKey>()
+            .may_wait(),
         delete(
             "seal/recovery-key",
             Administer,
@@ -50,44 +35,19 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "List the keys that sign assertions and receipts",
         )
         .returns::<api::SigningKeys>(),
-        post(
-            "signing-keys/rotate",
-            Administer,
-            signing_keys::rotate,
-            "Rotate the signing key",
-        )
-        .takes::<api::SigningKeyRotation>()
-        .returns::<api::SigningKeys>()
-        .may_wait(),
-        get(
-            "credentials",
-            Read,
-            handlers::list,
-            "List credentials, without their values",
-        )
-        .returns::<Vec<api::Credential>>(),
-        get(
-            "credentials/{name}",
-            Read,
-            handlers::show,
-            "Get a credential, without its value",
-        )
-        .returns::<api::Credential>(),
-        put(
-            "credentials/{name}",
-            Administer,
-            handlers::set,
-            "Store a credential",
-        )
-        .returns::<api::CredentialSet>()
-        .may_wait(),
-        delete(
-            "credentials/{name}",
-            Administer,
-            handlers::remove,
-            "Remove a credential",
-        )
-        .returns::<api::Credential>()
-        .may_wait(),
+        post("signing-keys/rotate", Administer, signing_keys::rotate, "Rotate the signing key")
+            .takes::<api::SigningKeyRotation>()
+            .returns::<api::SigningKeys>()
+            .may_wait(),
+        get("credentials", Read, handlers::list, "List credentials, without their values")
+            .returns::<Vec<api::Credential>>(),
+        get("credentials/{name}", Read, handlers::show, "Get a credential, without its value")
+            .returns::<api::Credential>(),
+        put("credentials/{name}", Administer, handlers::set, "Store a credential")
+            .returns::<api::CredentialSet>()
+            .may_wait(),
+        delete("credentials/{name}", Administer, handlers::remove, "Remove a credential")
+            .returns::<api::Credential>()
+            .may_wait(),
     ]
 }

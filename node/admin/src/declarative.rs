@@ -24,13 +24,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "List the objects that an apply has added or changed, with its source",
         )
         .returns::<std::collections::BTreeMap<String, String>>(),
-        get(
-            "configuration",
-            Read,
-            handlers::show,
-            "Export the configuration",
-        )
-        .returns::<api::ExportedConfiguration>(),
+        get("configuration", Read, handlers::show, "Export the configuration")
+            .returns::<api::ExportedConfiguration>(),
         post(
             "configuration/plan",
             Read,

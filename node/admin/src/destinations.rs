@@ -26,14 +26,9 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<api::DestinationStatus>()
         .may_wait(),
-        delete(
-            "destinations/{name}",
-            Administer,
-            handlers::remove,
-            "Remove a destination",
-        )
-        .returns::<api::ObjectName>()
-        .may_wait(),
+        delete("destinations/{name}", Administer, handlers::remove, "Remove a destination")
+            .returns::<api::ObjectName>()
+            .may_wait(),
         post(
             "destinations/{name}/test",
             Administer,

@@ -40,37 +40,17 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             .creates::<api::GrantMade>()
             .may_wait(),
         get("grants/{name}", Read, handlers::show, "Get a grant").returns::<api::Grant>(),
-        patch(
-            "grants/{name}",
-            Administer,
-            handlers::set,
-            "Give a grant another policy",
-        )
-        .returns::<api::Grant>()
-        .may_wait(),
-        delete(
-            "grants/{name}",
-            Administer,
-            handlers::revoke,
-            "Revoke a grant",
-        )
-        .returns::<api::Grant>(),
-        post(
-            "grants/{name}/extend",
-            Administer,
-            handlers::extend,
-            "Extend a grant",
-        )
-        .returns::<api::Grant>()
-        .may_wait(),
-        post(
-            "grants/{name}/servers",
-            Administer,
-            handlers::add_server,
-            "Add a server to a grant",
-        )
-        .returns::<api::Grant>()
-        .may_wait(),
+        patch("grants/{name}", Administer, handlers::set, "Give a grant another policy")
+            .returns::<api::Grant>()
+            .may_wait(),
+        delete("grants/{name}", Administer, handlers::revoke, "Revoke a grant")
+            .returns::<api::Grant>(),
+        post("grants/{name}/extend", Administer, handlers::extend, "Extend a grant")
+            .returns::<api::Grant>()
+            .may_wait(),
+        post("grants/{name}/servers", Administer, handlers::add_server, "Add a server to a grant")
+            .returns::<api::Grant>()
+            .may_wait(),
         delete(
             "grants/{name}/servers/{server}",
             Administer,
@@ -78,20 +58,10 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Remove a server from a grant",
         )
         .returns::<api::Grant>(),
-        post(
-            "grants/{name}/rotate",
-            Administer,
-            handlers::rotate,
-            "Rotate the token",
-        )
-        .returns::<api::GrantRotated>()
-        .may_wait(),
-        get(
-            "usage",
-            Read,
-            usage::list,
-            "List grants by page, with last use and limits",
-        )
-        .returns::<api::UsagePage>(),
+        post("grants/{name}/rotate", Administer, handlers::rotate, "Rotate the token")
+            .returns::<api::GrantRotated>()
+            .may_wait(),
+        get("usage", Read, usage::list, "List grants by page, with last use and limits")
+            .returns::<api::UsagePage>(),
     ]
 }

@@ -28,12 +28,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<api::IssuerStatus>()
         .may_wait(),
-        delete(
-            "issuers/{name}",
-            Administer,
-            handlers::remove,
-            "Remove a trusted issuer",
-        )
-        .returns::<api::ObjectName>(),
+        delete("issuers/{name}", Administer, handlers::remove, "Remove a trusted issuer")
+            .returns::<api::ObjectName>(),
     ]
 }

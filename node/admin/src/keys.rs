@@ -29,23 +29,13 @@ const SIGNED_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("log-key", Read, show, "Get the audit log's signing key").returns::<LogKeyStatus>(),
-        post(
-            "log-key/rotate",
-            Administer,
-            rotate,
-            "Replace the audit log's signing key",
-        )
-        .takes::<LogKeyRotationRequest>()
-        .returns::<LogKeyStatus>()
-        .may_wait(),
-        post(
-            "admin-token/rotate",
-            Administer,
-            rotate_token,
-            "Replace this node's admin token",
-        )
-        .returns::<RotatedAdminToken>()
-        .may_wait(),
+        post("log-key/rotate", Administer, rotate, "Replace the audit log's signing key")
+            .takes::<LogKeyRotationRequest>()
+            .returns::<LogKeyStatus>()
+            .may_wait(),
+        post("admin-token/rotate", Administer, rotate_token, "Replace this node's admin token")
+            .returns::<RotatedAdminToken>()
+            .may_wait(),
     ]
 }
 
@@ -91,11 +81,8 @@ async fn rotate(
     let old = if asked.leaked { "lost or leaked " } else { "" };
     let what = format!("replace the audit log's {old}signing key with {new}");
     submit::action(&context, &admin, what).await?;
-    let replacement = KeyReplacement {
-        actor: admin.0,
-        is_leaked: asked.leaked,
-        plugin_key: asked.plugin_key,
-    };
+    let replacement =
+        KeyReplacement { actor: admin.0, is_leaked: asked.leaked, plugin_key: asked.plugin_key };
     Box::pin(log_key::rotate(&context.audit_log, replacement)).await?;
     checkpoint::write_trust_file(Arc::clone(&context.audit_log)).await;
     context.probe.wait_until_applied().await;

@@ -163,16 +163,11 @@ impl AdminService {
 }
 
 async fn accept(context: Arc<AdminContext>, listener: TcpListener) {
-    let (gateway, has_tls) = (
-        Arc::clone(&context.gateway),
-        context.identity.config.tls.admin,
-    );
+    let (gateway, has_tls) = (Arc::clone(&context.gateway), context.identity.config.tls.admin);
     let router = routes::router(context);
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     let stopping = &gateway.health.stopping;
-    while let Some((stream, peer)) = stopping
-        .run_until_cancelled(next_connection(&listener))
-        .await
+    while let Some((stream, peer)) = stopping.run_until_cancelled(next_connection(&listener)).await
     {
         // Disable Nagle's algorithm, which would delay the short lines of streamed responses.
         drop(stream.set_nodelay(true));

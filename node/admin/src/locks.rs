@@ -14,14 +14,9 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("locks", Read, handlers::list, "List active locks").returns::<Vec<api::LockInfo>>(),
         post("locks", Lock, handlers::add, "Place a lock").creates::<api::LockInfo>(),
-        patch(
-            "locks/{id}",
-            Administer,
-            handlers::set_end,
-            "Extend or shorten a lock",
-        )
-        .returns::<api::LockInfo>()
-        .may_wait(),
+        patch("locks/{id}", Administer, handlers::set_end, "Extend or shorten a lock")
+            .returns::<api::LockInfo>()
+            .may_wait(),
         delete("locks/{id}", Administer, handlers::remove, "Remove a lock")
             .returns::<api::LockInfo>()
             .may_wait(),

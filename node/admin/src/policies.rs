@@ -19,13 +19,8 @@ use crate::web::route::{AdminRoute, AnyObject, delete, get, post, put};
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("policies", Read, handlers::list, "List policies").returns::<Vec<api::Policy>>(),
-        get(
-            "policies/{name}",
-            Read,
-            handlers::show,
-            "Get a policy with its text",
-        )
-        .returns::<api::Policy>(),
+        get("policies/{name}", Read, handlers::show, "Get a policy with its text")
+            .returns::<api::Policy>(),
         put(
             "policies/{name}",
             Administer,
@@ -35,13 +30,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .takes::<AnyObject>()
         .returns::<api::PolicyApplied>()
         .responds::<api::PolicyApplied>(StatusCode::ACCEPTED),
-        delete(
-            "policies/{name}",
-            Administer,
-            handlers::remove,
-            "Remove a policy",
-        )
-        .returns::<api::Policy>(),
+        delete("policies/{name}", Administer, handlers::remove, "Remove a policy")
+            .returns::<api::Policy>(),
         get(
             "policies/{name}/revisions/{revision}",
             Read,
@@ -74,13 +64,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .takes::<AnyObject>()
         .returns::<api::PolicyApplied>()
         .responds::<api::PolicyApplied>(StatusCode::ACCEPTED),
-        get(
-            "policies/{name}/shadow",
-            Read,
-            shadows::show,
-            "Get a policy's shadow",
-        )
-        .returns::<api::Shadow>(),
+        get("policies/{name}/shadow", Read, shadows::show, "Get a policy's shadow")
+            .returns::<api::Shadow>(),
         put(
             "policies/{name}/shadow",
             Administer,
@@ -90,14 +75,9 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .takes::<AnyObject>()
         .returns::<api::Shadow>()
         .may_wait(),
-        delete(
-            "policies/{name}/shadow",
-            Administer,
-            shadows::remove,
-            "Remove a policy's shadow",
-        )
-        .returns::<api::Shadow>()
-        .may_wait(),
+        delete("policies/{name}/shadow", Administer, shadows::remove, "Remove a policy's shadow")
+            .returns::<api::Shadow>()
+            .may_wait(),
         get(
             "policies/{name}/shadow/report",
             Read,

@@ -18,12 +18,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "List grants, roles and SSO rules for an access review, by page",
         )
         .returns::<api::ReviewPage>(),
-        post(
-            "access/decisions",
-            Approve,
-            handlers::decide,
-            "Record decisions of an access review",
-        )
-        .returns::<api::ReviewReceipt>(),
+        post("access/decisions", Approve, handlers::decide, "Record decisions of an access review")
+            .returns::<api::ReviewReceipt>(),
     ]
 }

@@ -45,13 +45,8 @@ fn all() -> Vec<AdminRoute> {
         users::routes(),
         keys::routes(),
     ];
-    let own = get(
-        "openapi.json",
-        Monitor,
-        description,
-        "Get this OpenAPI document",
-    )
-    .returns::<AnyObject>();
+    let own = get("openapi.json", Monitor, description, "Get this OpenAPI document")
+        .returns::<AnyObject>();
     groups.into_iter().flatten().chain([own]).collect()
 }
 
@@ -86,10 +81,7 @@ mod tests {
     use super::DESCRIPTION;
 
     #[test]
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a generated file needs no durability"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "a generated file needs no durability")]
     fn the_stored_openapi_document_is_the_generated_one() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
         if env::var_os("TOLLBOOK_BLESS").is_some() {

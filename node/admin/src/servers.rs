@@ -26,13 +26,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         post("servers", Administer, handlers::create, "Add a server")
             .creates::<api::Server>()
             .may_wait(),
-        get(
-            "inventory",
-            Read,
-            software::list,
-            "List the versions that servers run",
-        )
-        .returns::<Vec<api::ServerSoftware>>(),
+        get("inventory", Read, software::list, "List the versions that servers run")
+            .returns::<Vec<api::ServerSoftware>>(),
         get(
             "inventory/sbom",
             Read,
@@ -41,21 +36,11 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .sends(sbom::CYCLONEDX),
         get("servers/{name}", Read, handlers::show, "Get a server").returns::<api::Server>(),
-        put(
-            "servers/{name}",
-            Administer,
-            handlers::replace,
-            "Update a server",
-        )
-        .returns::<api::Server>()
-        .may_wait(),
-        delete(
-            "servers/{name}",
-            Administer,
-            handlers::remove,
-            "Remove a server",
-        )
-        .returns::<api::Server>(),
+        put("servers/{name}", Administer, handlers::replace, "Update a server")
+            .returns::<api::Server>()
+            .may_wait(),
+        delete("servers/{name}", Administer, handlers::remove, "Remove a server")
+            .returns::<api::Server>(),
         get(
             "servers/{name}/tools",
             Read,
@@ -63,22 +48,12 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "List a server's pinned and quarantined tools",
         )
         .returns::<api::ServerTools>(),
-        post(
-            "servers/{name}/accept",
-            Administer,
-            tools::accept,
-            "Accept tool definitions",
-        )
-        .returns::<api::ServerTools>()
-        .may_wait(),
-        post(
-            "servers/{name}/oauth",
-            Administer,
-            oauth::begin,
-            "Start upstream OAuth for a server",
-        )
-        .returns::<api::ConnectBegun>()
-        .may_wait(),
+        post("servers/{name}/accept", Administer, tools::accept, "Accept tool definitions")
+            .returns::<api::ServerTools>()
+            .may_wait(),
+        post("servers/{name}/oauth", Administer, oauth::begin, "Start upstream OAuth for a server")
+            .returns::<api::ConnectBegun>()
+            .may_wait(),
         put(
             "servers/{name}/oauth",
             Administer,

@@ -20,13 +20,8 @@ pub(crate) const SEE_VALUES: Permission = Permission::Approve;
 
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get(
-            "sets",
-            Read,
-            handlers::list,
-            "List sets of known values, without the values",
-        )
-        .returns::<api::SetList>(),
+        get("sets", Read, handlers::list, "List sets of known values, without the values")
+            .returns::<api::SetList>(),
         get(
             "sets/{name}",
             SEE_VALUES,
@@ -34,21 +29,11 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Get a set's values; the access is recorded",
         )
         .returns::<api::KnownSet>(),
-        post(
-            "sets/{name}/add",
-            Administer,
-            handlers::add,
-            "Add values to a set",
-        )
-        .returns::<api::SetChanged>()
-        .may_wait(),
-        post(
-            "sets/{name}/remove",
-            Administer,
-            handlers::remove,
-            "Remove values from a set",
-        )
-        .returns::<api::SetChanged>(),
+        post("sets/{name}/add", Administer, handlers::add, "Add values to a set")
+            .returns::<api::SetChanged>()
+            .may_wait(),
+        post("sets/{name}/remove", Administer, handlers::remove, "Remove values from a set")
+            .returns::<api::SetChanged>(),
         post(
             "supplied-values/reset",
             Administer,

@@ -29,11 +29,7 @@ pub(crate) fn export(state: &State) -> SettingsConfig {
 pub(crate) fn plan(planner: &mut Planner<'_>) {
     scim::plan(planner);
     // The planner changes the two-person setting first or last.
-    let Some(SettingsConfig {
-        two_person: _,
-        capture,
-        retention,
-    }) = &planner.wanted.settings
+    let Some(SettingsConfig { two_person: _, capture, retention }) = &planner.wanted.settings
     else {
         return;
     };

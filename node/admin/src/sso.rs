@@ -20,22 +20,12 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .returns::<api::UserChanged>()
         .may_wait(),
         get("sign-in", Read, handlers::show, "Get the SSO rules").returns::<api::ActiveSsoRules>(),
-        put(
-            "sign-in",
-            Administer,
-            handlers::apply,
-            "Apply the body as the SSO rules",
-        )
-        .takes::<AnyObject>()
-        .returns::<api::ActiveSsoRules>()
-        .may_wait(),
+        put("sign-in", Administer, handlers::apply, "Apply the body as the SSO rules")
+            .takes::<AnyObject>()
+            .returns::<api::ActiveSsoRules>()
+            .may_wait(),
         get("sign-ins", Read, handlers::list, "List SSO sign-ins").returns::<Vec<api::SignIn>>(),
-        delete(
-            "sign-ins/{id}",
-            Administer,
-            handlers::end,
-            "End an SSO sign-in",
-        )
-        .returns::<api::SignIn>(),
+        delete("sign-ins/{id}", Administer, handlers::end, "End an SSO sign-in")
+            .returns::<api::SignIn>(),
     ]
 }

@@ -17,21 +17,11 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Get a user's grants, credentials, role and account",
         )
         .returns::<api::Owner>(),
-        delete(
-            "owners/{name}",
-            Administer,
-            handlers::remove,
-            "Remove a user's access",
-        )
-        .returns::<api::OwnerRemoved>(),
+        delete("owners/{name}", Administer, handlers::remove, "Remove a user's access")
+            .returns::<api::OwnerRemoved>(),
         get("owners", Read, handlers::list, "List users").returns::<Vec<api::UserSummary>>(),
-        post(
-            "owners/{name}/rename",
-            Administer,
-            handlers::rename,
-            "Rename a user",
-        )
-        .returns::<api::UserChanged>()
-        .may_wait(),
+        post("owners/{name}/rename", Administer, handlers::rename, "Rename a user")
+            .returns::<api::UserChanged>()
+            .may_wait(),
     ]
 }

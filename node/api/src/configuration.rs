@@ -19,16 +19,10 @@ pub struct Configuration {
     #[serde(rename = "$schema", skip_serializing_if = "Option::is_none")]
     pub schema: Option<String>,
     /// Upstream MCP servers.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub servers: BTreeMap<String, ServerConfig>,
     /// Policies.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub policies: BTreeMap<String, PolicyConfig>,
     /// Shadow policies, by the name of their active policy. Without this field, shadows are left as
     /// they are, even with `prune`.
@@ -39,28 +33,16 @@ pub struct Configuration {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sets: Option<BTreeMap<String, SetConfig>>,
     /// Grants with a token. Grants from single sign-on are not listed here.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub grants: BTreeMap<String, GrantConfig>,
     /// Trusted issuers, whose JWTs are accepted in place of tokens.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub issuers: BTreeMap<String, crate::IssuerConfig>,
     /// Assigned admin roles, by user name.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub roles: BTreeMap<String, RoleConfig>,
     /// Where audit events, notifications and checkpoints are sent.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub destinations: BTreeMap<String, DestinationConfig>,
     /// The SSO rules, as for `tollbook sso apply`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -258,10 +240,7 @@ impl Configuration {
     pub fn policies_mut(
         &mut self,
     ) -> impl Iterator<Item = (&'static str, &String, &mut PolicyConfig)> {
-        let active = self
-            .policies
-            .iter_mut()
-            .map(|(name, policy)| ("policies", name, policy));
+        let active = self.policies.iter_mut().map(|(name, policy)| ("policies", name, policy));
         let shadows = self.shadows.iter_mut().flatten();
         active.chain(shadows.map(|(name, policy)| ("shadows", name, policy)))
     }
@@ -294,7 +273,6 @@ impl PlanItem {
             [format!("    {title}:")].into_iter().chain(lines)
         });
         let all = [first].into_iter().chain(details).chain(documents);
-        all.map(|line| tollbook_base::text::escape_line(&line).into_owned())
-            .collect()
+        all.map(|line| tollbook_base::text::escape_line(&line).into_owned()).collect()
     }
 }

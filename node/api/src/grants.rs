@@ -185,10 +185,6 @@ impl Grant {
     /// The base name of the token's environment variable and file, for a client of `endpoint`.
     #[must_use]
     pub fn token_name(&self, endpoint: &str) -> &str {
-        if endpoint == self.endpoint && !self.server.is_empty() {
-            &self.server
-        } else {
-            &self.name
-        }
+        if endpoint == self.endpoint && !self.server.is_empty() { &self.server } else { &self.name }
     }
 }

@@ -25,10 +25,7 @@ fn not_null<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>,
 
 impl From<&SenderBinding> for GrantBinding {
     fn from(binding: &SenderBinding) -> Self {
-        Self {
-            certificate: binding.certificate.clone(),
-            networks: binding.networks.clone(),
-        }
+        Self { certificate: binding.certificate.clone(), networks: binding.networks.clone() }
     }
 }
 

@@ -144,10 +144,7 @@ pub struct ServerConfig {
     #[serde(skip_serializing_if = "Transport::is_usual")]
     pub transport: Transport,
     /// Headers to send. Each value is a reference, such as `Bearer {stored:NAME}`, or `text:VALUE`.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub headers: BTreeMap<String, String>,
     /// Names of client headers to forward.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]
@@ -168,10 +165,7 @@ pub struct ServerConfig {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// Environment variables of a stdio server, with values as for `headers`.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub env: BTreeMap<String, String>,
     /// Directories that a stdio server may write to.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_empty")]

@@ -107,10 +107,6 @@ pub struct SetConfig {
     #[serde(default, deserialize_with = "or_empty")]
     pub values: Vec<String>,
     /// Further values, each with its own expiry.
-    #[serde(
-        default,
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_empty"
-    )]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub expiring: BTreeMap<String, String>,
 }

@@ -46,18 +46,10 @@ fn placed(text: &str, mut notes: Vec<(usize, String)>) -> Vec<TranslationNote> {
     let (mut line, mut column, mut done) = (1, 1, 0);
     let place = |(at, message): (usize, String)| {
         for c in text.get(done..at).unwrap_or_default().chars() {
-            (line, column) = if c == '\n' {
-                (line + 1, 1)
-            } else {
-                (line, column + 1)
-            };
+            (line, column) = if c == '\n' { (line + 1, 1) } else { (line, column + 1) };
         }
         done = at;
-        TranslationNote {
-            line,
-            column,
-            message,
-        }
+        TranslationNote { line, column, message }
     };
     notes.into_iter().map(place).collect()
 }
@@ -69,10 +61,8 @@ fn ten_thousandths(text: &str) -> Option<i64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let fraction = fraction.trim_end_matches('0');
     let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
-    let shift = exponent
-        .parse::<i32>()
-        .ok()?
-        .checked_add(4 - i32::try_from(fraction.len()).ok()?)?;
+    let shift =
+        exponent.parse::<i32>().ok()?.checked_add(4 - i32::try_from(fraction.len()).ok()?)?;
     let scale = 10_i128.checked_pow(shift.unsigned_abs())?;
     let scaled = if shift < 0 {
         (digits % scale == 0).then(|| digits / scale)
@@ -86,9 +76,5 @@ fn ten_thousandths(text: &str) -> Option<i64> {
 fn decimal_text(units: i64) -> String {
     let (sign, size) = (if units < 0 { "-" } else { "" }, units.unsigned_abs());
     let fraction = format!("{:04}", size % 10_000);
-    format!(
-        "{sign}{}.{:0<1}",
-        size / 10_000,
-        fraction.trim_end_matches('0')
-    )
+    format!("{sign}{}.{:0<1}", size / 10_000, fraction.trim_end_matches('0'))
 }

@@ -124,35 +124,22 @@ impl ClassifiedTool {
     pub(crate) fn is_personal(&self) -> bool {
         let name = SplitWords::of(&self.name);
         let object = name.iter().rev().find(|word| !known::DESTROY.has(word));
-        let wider = [
-            "all",
-            "audit",
-            "batch",
-            "bulk",
-            "log",
-            "purge",
-            "repo",
-            "repository",
-            "shared",
-        ];
+        let wider =
+            ["all", "audit", "batch", "bulk", "log", "purge", "repo", "repository", "shared"];
         object.is_some_and(|word| known::PERSONAL.has(word))
             && !name.iter().any(|word| wider.contains(&word))
     }
 
     pub(crate) fn reason(&self, class: ToolClass) -> &str {
         let mut all = self.reasons.iter().filter_map(|it| it.split_once(": "));
-        all.find_map(|(of, reason)| (of == class.name()).then_some(reason))
-            .unwrap_or_default()
+        all.find_map(|(of, reason)| (of == class.name()).then_some(reason)).unwrap_or_default()
     }
 }
 
 /// Classifies one tool. The time is linear in the size of its definition.
 #[must_use]
 pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
-    let mut found = ClassifiedTool {
-        name: tool.name().to_owned(),
-        ..ClassifiedTool::default()
-    };
+    let mut found = ClassifiedTool { name: tool.name().to_owned(), ..ClassifiedTool::default() };
     let name = SplitWords::of(tool.name());
     let sentences: Vec<SplitWords> = tool.texts().flat_map(words::sentences).collect();
     let arguments = ToolArguments::of(tool.schema());
@@ -180,12 +167,7 @@ pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
     if found.is(ToolClass::Write) {
         audience::effects(&arguments, &sentences, &mut found);
     }
-    results::label(
-        tool,
-        (&name, &sentences),
-        arguments.url().is_some(),
-        &mut found,
-    );
+    results::label(tool, (&name, &sentences), arguments.url().is_some(), &mut found);
     found
 }
 

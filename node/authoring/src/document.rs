@@ -42,9 +42,7 @@ pub(crate) fn condition(path: &str, op: &str, value: impl Into<Value>) -> Value 
 
 /// Appends to the list under `key`, which is created if it is missing.
 pub(crate) fn push(object: &mut Value, key: &str, item: Value) {
-    let list = object
-        .as_object_mut()
-        .map(|all| all.entry(key).or_insert_with(|| json!([])));
+    let list = object.as_object_mut().map(|all| all.entry(key).or_insert_with(|| json!([])));
     if let Some(Value::Array(list)) = list {
         list.push(item);
     }

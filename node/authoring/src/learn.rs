@@ -130,10 +130,7 @@ impl Learner {
     /// Gives the server's name and tools, which show what was not seen.
     pub fn describe_server(&mut self, name: Option<String>, tools: Vec<DescribedTool>) {
         self.server = name;
-        self.definitions = tools
-            .into_iter()
-            .map(|it| (it.name().to_owned(), it))
-            .collect();
+        self.definitions = tools.into_iter().map(|it| (it.name().to_owned(), it)).collect();
     }
 
     /// Records an allowed request that is not a tool call.
@@ -150,11 +147,7 @@ impl Learner {
         self.calls += 1;
         let number = self.tools.len();
         if !self.tools.contains_key(call.tool) && number < TOOLS_MAX {
-            let tool = SeenTool {
-                number,
-                names: Some(BTreeSet::new()),
-                ..SeenTool::default()
-            };
+            let tool = SeenTool { number, names: Some(BTreeSet::new()), ..SeenTool::default() };
             self.tools.insert(call.tool.to_owned(), tool);
         }
         let Some(tool) = self.tools.get_mut(call.tool) else {
@@ -175,9 +168,7 @@ impl Learner {
                 tool.arguments.add_arguments(arguments, &mut self.room);
             }
             KnownArguments::Names(names) => {
-                names
-                    .iter()
-                    .for_each(|name| tool.name(name, &mut self.room));
+                names.iter().for_each(|name| tool.name(name, &mut self.room));
                 tool.arguments.add_unread();
             }
             KnownArguments::Nothing => {
@@ -215,11 +206,7 @@ impl Learner {
             "tools": entries});
         sets.write(&mut document);
         if !self.methods.is_empty() {
-            set(
-                &mut document,
-                "methods",
-                json!({"allow": JsonValue::from_iter(self.methods)}),
-            );
+            set(&mut document, "methods", json!({"allow": JsonValue::from_iter(self.methods)}));
         }
         Ok(LearnedPolicy {
             policy: formatted(&document)?,
@@ -232,21 +219,12 @@ impl Learner {
     }
 
     fn entry(&self, name: &str, tool: &SeenTool, margin_percent: u32) -> (JsonValue, LearnedTool) {
-        let options = LearnedRuleOptions {
-            margin_percent,
-            asks: self.asks,
-            sends: self.sends(name, tool),
-        };
+        let options =
+            LearnedRuleOptions { margin_percent, asks: self.asks, sends: self.sends(name, tool) };
         let (mut entry, arguments) = rules::of(&tool.arguments, tool.names.as_ref(), options);
         let widened = |peak: u64| peak + (peak * u64::from(margin_percent)).div_ceil(100);
-        let limits = self
-            .rates
-            .peaks(tool.number)
-            .map(|peaks| peaks.map(widened));
-        for (window, max) in ["minute", "day"]
-            .into_iter()
-            .zip(limits.into_iter().flatten())
-        {
+        let limits = self.rates.peaks(tool.number).map(|peaks| peaks.map(widened));
+        for (window, max) in ["minute", "day"].into_iter().zip(limits.into_iter().flatten()) {
             let counter = counter_name(name, tool.number);
             let mut limit =
                 json!({"counter": counter, "window": window, "scope": "grant", "max": max});
@@ -255,12 +233,7 @@ impl Learner {
             }
             push(&mut entry, "limits", limit);
         }
-        let learned = LearnedTool {
-            name: name.to_owned(),
-            calls: tool.calls,
-            limits,
-            arguments,
-        };
+        let learned = LearnedTool { name: name.to_owned(), calls: tool.calls, limits, arguments };
         (entry, learned)
     }
 

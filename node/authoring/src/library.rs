@@ -109,9 +109,7 @@ impl LibraryEntry {
     /// The entry of a package, or of the image of that server in Docker's `mcp` namespace.
     #[must_use]
     pub fn of_package(package: &str) -> Option<&'static Self> {
-        let image = package
-            .trim_start_matches("docker.io/")
-            .strip_prefix("mcp/");
+        let image = package.trim_start_matches("docker.io/").strip_prefix("mcp/");
         let is_its = |entry: &&Self| {
             entry.package.eq_ignore_ascii_case(package) || image == Some(&entry.name)
         };
@@ -125,10 +123,8 @@ impl LibraryEntry {
         let names = |word: &str, package: &str| {
             word.split_once(package).is_some_and(|(before, after)| {
                 // A package of the same name in an npm scope is another package.
-                let is_scoped = before
-                    .rsplit(['/', '='])
-                    .nth(1)
-                    .is_some_and(|it| it.starts_with('@'));
+                let is_scoped =
+                    before.rsplit(['/', '=']).nth(1).is_some_and(|it| it.starts_with('@'));
                 (before.is_empty() || before.ends_with(['/', '=']))
                     && !is_scoped
                     && (after.is_empty() || after.starts_with(['/', '=', '@', '[', '<', '>', '~']))
@@ -148,10 +144,7 @@ impl LibraryEntry {
             ));
         }
         let flags = Vec::from_iter(hosts.iter().map(|host| format!("--network {host}")));
-        Some(format!(
-            "Limit {package} to its usual hosts with `{}`.",
-            flags.join(" ")
-        ))
+        Some(format!("Limit {package} to its usual hosts with `{}`.", flags.join(" ")))
     }
 
     /// The entry that shares the most tool names with this list, if it covers more than half of the
@@ -159,24 +152,14 @@ impl LibraryEntry {
     /// than half of the entry's.
     pub(crate) fn closest(tools: &[DescribedTool]) -> Option<&'static Self> {
         let score = |entry: &Self| {
-            let shared = tools
-                .iter()
-                .filter_map(|it| Some((it, entry.tools.get(it.name())?)));
+            let shared = tools.iter().filter_map(|it| Some((it, entry.tools.get(it.name())?)));
             let shared: Vec<_> = shared.collect();
-            let has_same = || {
-                shared
-                    .iter()
-                    .any(|(it, own)| it.fingerprint() == own.fingerprint)
-            };
+            let has_same = || shared.iter().any(|(it, own)| it.fingerprint() == own.fingerprint);
             let has_most = shared.len() > 2 && shared.len() * 2 > entry.tools.len();
             (shared.len() * 2 > tools.len() && (has_most || has_same())).then_some(shared.len())
         };
-        let scored = Self::all()
-            .iter()
-            .filter_map(|entry| Some((score(entry)?, entry)));
-        scored
-            .max_by_key(|(score, _)| *score)
-            .map(|(_, entry)| entry)
+        let scored = Self::all().iter().filter_map(|entry| Some((score(entry)?, entry)));
+        scored.max_by_key(|(score, _)| *score).map(|(_, entry)| entry)
     }
 
     pub(crate) fn known_tools(&'static self) -> impl Iterator<Item = KnownTool> {
@@ -185,9 +168,7 @@ impl LibraryEntry {
 
     /// The tools and their classes.
     pub fn tools(&'static self) -> impl ExactSizeIterator<Item = ClassifiedTool> {
-        self.tools
-            .iter()
-            .map(|(name, own)| self.known(name, own).tool)
+        self.tools.iter().map(|(name, own)| self.known(name, own).tool)
     }
 
     fn known(&'static self, name: &str, own: &LibraryTool) -> KnownTool {
@@ -199,10 +180,7 @@ impl LibraryEntry {
             ..ClassifiedTool::default()
         };
         for class in &own.classes {
-            tool.add(
-                *class,
-                &format!("listed so in the library's `{}`", self.name),
-            );
+            tool.add(*class, &format!("listed so in the library's `{}`", self.name));
         }
         KnownTool {
             tool,
@@ -221,9 +199,8 @@ impl LibraryEntry {
             // The tool may have a new argument that the rule does not see.
             known.is_restricted = false;
             known.tool.merge(&classify(tool));
-            known.destinations = known
-                .destinations
-                .and_then(|_| Destinations::of(tool, &known.tool));
+            known.destinations =
+                known.destinations.and_then(|_| Destinations::of(tool, &known.tool));
         }
         Some(known)
     }

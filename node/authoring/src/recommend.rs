@@ -139,10 +139,7 @@ fn known(entry: Option<&'static LibraryEntry>, tool: &DescribedTool) -> KnownToo
     reviewed.unwrap_or_else(|| {
         let classes = classify(tool);
         KnownTool {
-            destinations: classes
-                .is(Send)
-                .then(|| Destinations::of(tool, &classes))
-                .flatten(),
+            destinations: classes.is(Send).then(|| Destinations::of(tool, &classes)).flatten(),
             tool: classes,
             rules: &[],
             is_restricted: false,
@@ -164,10 +161,7 @@ pub fn recommend(
     names.sort_unstable();
     let names = names.join(" ");
     let server = server.or_else(|| Some(&entry?.name)).unwrap_or(&names);
-    Ok(Recommendation {
-        library,
-        ..render(all, entry, server, read_only)?
-    })
+    Ok(Recommendation { library, ..render(all, entry, server, read_only)? })
 }
 
 fn render(
@@ -184,9 +178,7 @@ fn render(
             .and_modify(|first| {
                 first.tool.merge(&known.tool);
                 first.is_restricted &= known.is_restricted;
-                first
-                    .destinations
-                    .take_if(|it| Some(&*it) != known.destinations.as_ref());
+                first.destinations.take_if(|it| Some(&*it) != known.destinations.as_ref());
             })
             .or_insert(known);
     }
@@ -212,16 +204,10 @@ fn render(
     }
     let redact = json!({"results": [{"find": "secrets_v2", "do": "redact"}]});
     entries.insert("*".to_owned(), redact);
-    let kind = if read_only {
-        "Read-only"
-    } else {
-        "Recommended"
-    };
+    let kind = if read_only { "Read-only" } else { "Recommended" };
     let server = entry.map(|entry| format!(" for {}", entry.title));
-    let description = format!(
-        "{kind} policy{}. Unlisted tools are denied.",
-        server.unwrap_or_default()
-    );
+    let description =
+        format!("{kind} policy{}. Unlisted tools are denied.", server.unwrap_or_default());
     let mut document = json!({"version": "1", "description": description, "default": "deny"});
     sets.write(&mut document);
     without_odd_names(document, entries, all)
@@ -240,14 +226,8 @@ fn without_odd_names(
         let checked = tollbook_policy::check(&policy);
         let before = entries.len();
         for warning in checked.iter().flat_map(tollbook_policy::Policy::warnings) {
-            let name = warning
-                .pointer
-                .strip_prefix("/tools/")
-                .filter(|it| !it.contains('/'));
-            let name = name
-                .unwrap_or_default()
-                .replace("~1", "/")
-                .replace("~0", "~");
+            let name = warning.pointer.strip_prefix("/tools/").filter(|it| !it.contains('/'));
+            let name = name.unwrap_or_default().replace("~1", "/").replace("~0", "~");
             let found = all.binary_search_by(|one| one.tool.name.cmp(&name)).ok();
             if let Some(shown) = found.and_then(|at| all.get_mut(at)) {
                 leave_out(shown, &warning.message);
@@ -255,11 +235,7 @@ fn without_odd_names(
             }
         }
         if entries.len() == before {
-            return Ok(Recommendation {
-                policy,
-                tools: all,
-                library: None,
-            });
+            return Ok(Recommendation { policy, tools: all, library: None });
         }
     }
 }
@@ -284,9 +260,7 @@ fn treat(tool: ClassifiedTool, is_restricted: bool, read_only: bool) -> Recommen
         Some(_) => ToolTreatment::Allow,
     };
     RecommendedTool {
-        why: deciding
-            .map(|class| tool.reason(class).to_owned())
-            .unwrap_or_default(),
+        why: deciding.map(|class| tool.reason(class).to_owned()).unwrap_or_default(),
         owner_confirms: match treatment {
             ToolTreatment::ApprovalAfterReading => true,
             ToolTreatment::Approval => !tool.is(Money) && !tool.is(Secret) && tool.is_personal(),
@@ -325,11 +299,9 @@ fn rules_of(shown: &mut RecommendedTool, extra: &[Value]) -> Value {
     push(&mut entry, "limits", limit);
     let article = if window == "hour" { "an" } else { "a" };
     shown.limit = Some(format!("{max} {article} {window}"));
-    for (label, applies) in [
-        (PRIVATE, tool.private),
-        (UNTRUSTED, tool.untrusted),
-        (SENSITIVE, tool.sensitive),
-    ] {
+    for (label, applies) in
+        [(PRIVATE, tool.private), (UNTRUSTED, tool.untrusted), (SENSITIVE, tool.sensitive)]
+    {
         if applies {
             push(&mut entry, "labels", label.into());
         }

@@ -20,10 +20,7 @@ pub(crate) struct GeneratedSets {
 impl GeneratedSets {
     /// `server` is any text that tells this server from others.
     pub(crate) fn new(server: &str) -> Self {
-        Self {
-            server: Sha256::new_with_prefix(server),
-            all: Map::new(),
-        }
+        Self { server: Sha256::new_with_prefix(server), all: Map::new() }
     }
 
     /// A set that has the same meaning in all generated policies.
@@ -37,25 +34,14 @@ impl GeneratedSets {
     /// A set for one argument of one tool. A user's sets span all servers, and the ID `7` means
     /// something else on each, so the name ends in a hash.
     pub(crate) fn of_argument(&mut self, tool: &str, argument: &str, kind: &str) -> Option<Value> {
-        let hash = self
-            .server
-            .clone()
-            .chain_update(json!([tool, argument]).to_string())
-            .finalize();
+        let hash = self.server.clone().chain_update(json!([tool, argument]).to_string()).finalize();
         let words = SplitWords::of(&format!("{argument} {tool}"));
-        let mut name = Vec::from_iter(
-            words
-                .iter()
-                .filter(|it| it.bytes().all(|b| b.is_ascii_alphanumeric())),
-        )
-        .join("_");
+        let mut name =
+            Vec::from_iter(words.iter().filter(|it| it.bytes().all(|b| b.is_ascii_alphanumeric())))
+                .join("_");
         name.truncate(LABEL_BYTES - 2 * HASH_BYTES - 1);
         name.push('-');
-        name.extend(
-            hash.iter()
-                .take(HASH_BYTES)
-                .map(|byte| format!("{byte:02x}")),
-        );
+        name.extend(hash.iter().take(HASH_BYTES).map(|byte| format!("{byte:02x}")));
         self.common(&name, kind)
     }
 

@@ -52,10 +52,7 @@ impl ToolsFile {
         }
         let text = text.trim_start_matches('\u{feff}');
         // Many servers respond with an event stream, whose last event is the result.
-        let event = text
-            .lines()
-            .rev()
-            .find_map(|line| line.strip_prefix("data:"));
+        let event = text.lines().rev().find_map(|line| line.strip_prefix("data:"));
         let text = event.unwrap_or(text);
         let mut at: Value = serde_json::from_str(text).map_err(ToolsFileError::Json)?;
         let mut is_partial = false;
@@ -71,10 +68,7 @@ impl ToolsFile {
         }
         let named = |(at, one)| DescribedTool::new(one).ok_or(ToolsFileError::Unnamed(at));
         let tools = all.into_iter().enumerate().map(named);
-        Ok(Self {
-            tools: tools.collect::<Result<_, _>>()?,
-            is_partial,
-        })
+        Ok(Self { tools: tools.collect::<Result<_, _>>()?, is_partial })
     }
 }
 
@@ -90,10 +84,7 @@ impl DescribedTool {
     #[must_use]
     pub fn pinned(name: &str, text: Option<&str>) -> Self {
         let definition = text.and_then(|text| serde_json::from_str(text).ok());
-        Self {
-            name: name.to_owned(),
-            definition: definition.unwrap_or_default(),
-        }
+        Self { name: name.to_owned(), definition: definition.unwrap_or_default() }
     }
 
     #[must_use]

@@ -27,24 +27,14 @@ impl Clock {
         const HOUR_US: u64 = 3_600_000_000;
         const EDGE_US: u64 = HOUR_US / 12;
         let left = HOUR_US - Self::default().wall().0 % HOUR_US;
-        let ahead_us = if left < EDGE_US {
-            left.saturating_add(1_000_000)
-        } else {
-            0
-        };
-        Self {
-            ahead_us,
-            moved_us: None,
-        }
+        let ahead_us = if left < EDGE_US { left.saturating_add(1_000_000) } else { 0 };
+        Self { ahead_us, moved_us: None }
     }
 
     /// For tests: simulates clock jumps by adding the current value of `moved_us` to the wall time.
     #[must_use]
     pub fn moved_by(self, moved_us: &'static AtomicU64) -> Self {
-        Self {
-            moved_us: Some(moved_us),
-            ..self
-        }
+        Self { moved_us: Some(moved_us), ..self }
     }
 
     /// The system's wall time in microseconds since the Unix epoch. May jump.
@@ -53,23 +43,17 @@ impl Clock {
         reason = "this is the node's clock; and asked through libc, which `faketime` can set"
     )]
     pub fn wall(self) -> Micros {
-        let moved_us = self
-            .moved_us
-            .map_or(0, |moved| moved.load(Ordering::Relaxed));
+        let moved_us = self.moved_us.map_or(0, |moved| moved.load(Ordering::Relaxed));
         let ahead_us = self.ahead_us.saturating_add(moved_us);
         // A clock set before 1970 reads as zero. Raft log time does not follow it backwards.
         let wall = SystemTime::now().duration_since(UNIX_EPOCH);
-        let wall_us = wall.map_or(0, |wall| {
-            u64::try_from(wall.as_micros()).unwrap_or(u64::MAX)
-        });
+        let wall_us = wall.map_or(0, |wall| u64::try_from(wall.as_micros()).unwrap_or(u64::MAX));
         Micros(wall_us.saturating_add(ahead_us))
     }
 
     /// Now, for deadlines and durations. Never goes back.
     pub fn moment(self) -> Moment {
-        Moment(Duration::from_micros(micros(clock_gettime(
-            ClockId::Boottime,
-        ))))
+        Moment(Duration::from_micros(micros(clock_gettime(ClockId::Boottime))))
     }
 }
 
@@ -93,9 +77,7 @@ impl Moment {
 fn micros(time: rustix::time::Timespec) -> u64 {
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
-    seconds
-        .saturating_mul(1_000_000)
-        .saturating_add(nanos / 1_000)
+    seconds.saturating_mul(1_000_000).saturating_add(nanos / 1_000)
 }
 
 /// A larger difference between wall time and elapsed time since the last stamp is a jump.
@@ -137,10 +119,7 @@ impl Timestamper {
     /// Starts at the current wall time.
     pub fn new(clock: Clock) -> Self {
         let last = (clock.wall(), clock.moment());
-        Self {
-            clock,
-            state: Mutex::new(TimestamperState { last, jump: None }),
-        }
+        Self { clock, state: Mutex::new(TimestamperState { last, jump: None }) }
     }
 
     /// The time of an entry that is proposed now.
@@ -204,11 +183,7 @@ impl Timestamper {
                      while; if it is more than 90 days off, correct it or restart the node with \
                      --accept-clock"
                 );
-                state.jump = Some(Jump {
-                    to: wall,
-                    since: moment,
-                    followed: false,
-                });
+                state.jump = Some(Jump { to: wall, since: moment, followed: false });
             }
             Micros(expected)
         };

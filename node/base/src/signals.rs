@@ -22,10 +22,7 @@ impl StopSignal {
 
     /// Like [`Self::new`], but SIGHUP also requests a stop.
     pub fn in_terminal() -> std::io::Result<Self> {
-        Ok(Self {
-            hangup: Some(signal(SignalKind::hangup())?),
-            ..Self::new()?
-        })
+        Ok(Self { hangup: Some(signal(SignalKind::hangup())?), ..Self::new()? })
     }
 
     /// Waits for the next signal.

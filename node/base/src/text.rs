@@ -58,10 +58,7 @@ pub fn spelled_out(text: &str) -> String {
         // The standard library escapes control characters, combining marks, unusual spaces and
         // unassigned code points.
         let is_escaped = !c.is_ascii_punctuation() && c.escape_debug().len() > 1;
-        let is_filler = matches!(
-            c,
-            '\u{115f}' | '\u{1160}' | '\u{2800}' | '\u{3164}' | '\u{ffa0}'
-        );
+        let is_filler = matches!(c, '\u{115f}' | '\u{1160}' | '\u{2800}' | '\u{3164}' | '\u{ffa0}');
         if is_escaped || is_filler {
             spelled += &format!("<U+{:04X}>", u32::from(c));
         } else {

@@ -4,26 +4,12 @@ use std::time::Duration;
 
 use tollbook_audit::evidence::span;
 
-const DURATIONS: [(&str, u64); 5] = [
-    ("d", 86_400_000),
-    ("h", 3_600_000),
-    ("m", 60_000),
-    ("s", 1_000),
-    ("ms", 1),
-];
-const BINARY_SIZES: [(&str, u64); 5] = [
-    ("TiB", 1 << 40),
-    ("GiB", 1 << 30),
-    ("MiB", 1 << 20),
-    ("KiB", 1 << 10),
-    ("B", 1),
-];
-const DECIMAL_SIZES: [(&str, u64); 4] = [
-    ("TB", 1_000_000_000_000),
-    ("GB", 1_000_000_000),
-    ("MB", 1_000_000),
-    ("kB", 1_000),
-];
+const DURATIONS: [(&str, u64); 5] =
+    [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+const BINARY_SIZES: [(&str, u64); 5] =
+    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
+const DECIMAL_SIZES: [(&str, u64); 4] =
+    [("TB", 1_000_000_000_000), ("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000)];
 /// The most digits after the decimal point of a size.
 const FRACTION_DIGITS_MAX: usize = 9;
 
@@ -78,9 +64,7 @@ pub fn write_size(bytes: u64) -> String {
 
 /// Writes a size for display, truncated to one decimal: `1.5 GiB`.
 pub fn approximate_size(bytes: u64) -> String {
-    let unit = BINARY_SIZES
-        .iter()
-        .find(|(_, one)| *one > 1 && bytes >= *one);
+    let unit = BINARY_SIZES.iter().find(|(_, one)| *one > 1 && bytes >= *one);
     unit.map_or_else(
         || format!("{bytes} B"),
         |(unit, one)| format!("{}.{} {unit}", bytes / one, bytes % one * 10 / one),
@@ -88,9 +72,7 @@ pub fn approximate_size(bytes: u64) -> String {
 }
 
 fn written(amount: u64, units: &[(&str, u64)], smallest: &str) -> String {
-    let whole = units
-        .iter()
-        .find(|(_, one)| amount != 0 && amount.is_multiple_of(*one));
+    let whole = units.iter().find(|(_, one)| amount != 0 && amount.is_multiple_of(*one));
     whole.map_or_else(
         || format!("{amount}{smallest}"),
         |(unit, one)| format!("{}{unit}", amount / one),
@@ -123,11 +105,7 @@ mod tests {
             ("18446744073709551615d", None),
         ];
         for (text, millis) in cases {
-            assert_eq!(
-                read_duration(text),
-                millis.map(Duration::from_millis),
-                "{text}"
-            );
+            assert_eq!(read_duration(text), millis.map(Duration::from_millis), "{text}");
         }
         for text in ["30s", "1m", "90d", "250ms", "0ms", "1500ms"] {
             assert_eq!(write_duration(read_duration(text).unwrap()), text);

@@ -139,10 +139,7 @@ fn fetch_state(client: &AdminClient, root: &Path) -> Result<FetchedState, Create
         let pruned = file.state.pruned().map(|pruned| pruned.before);
         if before.segments.first() == after.segments.first() || (allowed == Some(pruned)) {
             let checkpoint = before.checkpoint;
-            let parts = BackupParts {
-                checkpoint,
-                ..after
-            };
+            let parts = BackupParts { checkpoint, ..after };
             return Ok(FetchedState { parts, bytes, file });
         }
         allowed = Some(pruned);
@@ -156,11 +153,7 @@ fn fetch(
     earlier: Option<&StateFile>,
     mut tell: impl FnMut(&str),
 ) -> Result<Backup, CreateError> {
-    let FetchedState {
-        parts,
-        mut bytes,
-        file,
-    } = fetch_state(client, root)?;
+    let FetchedState { parts, mut bytes, file } = fetch_state(client, root)?;
     let head = file.state.head().ok_or(BackupError::Short)?;
     if let Some(known) = earlier.and_then(|earlier| earlier.state.head()) {
         if known.log_id() != head.log_id() {
@@ -170,11 +163,7 @@ fn fetch(
             return Err(BackupError::Short.into());
         }
         // New segments behind a gap would make the earlier backup unusable too.
-        if parts
-            .segments
-            .first()
-            .is_some_and(|first| *first > known.size())
-        {
+        if parts.segments.first().is_some_and(|first| *first > known.size()) {
             return Err(BackupError::Gap.into());
         }
     }
@@ -368,9 +357,7 @@ fn begins_with(new: &Path, old: &Path) -> io::Result<bool> {
         if (&mut old).take(most).read_to_end(&mut ours)? == 0 {
             return Ok(true);
         }
-        (&mut new)
-            .take(ours.len() as u64)
-            .read_to_end(&mut theirs)?;
+        (&mut new).take(ours.len() as u64).read_to_end(&mut theirs)?;
         if ours != theirs {
             return Ok(false);
         }

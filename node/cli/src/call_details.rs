@@ -16,11 +16,7 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
         (None, _) => format!("({})", why_unavailable(status)),
     };
     let from = row.from.as_ref().map(|from| format!(", from {from}"));
-    let client = format!(
-        "{}{}",
-        or(&row.client, "(no name)"),
-        from.unwrap_or_default()
-    );
+    let client = format!("{}{}", or(&row.client, "(no name)"), from.unwrap_or_default());
     let called = if row.tool.is_some() { "tool" } else { "method" };
     let arguments = payload(&row.arguments_status, row.arguments.as_deref());
     let policy = row.policy.as_ref();
@@ -35,10 +31,7 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
         (called, row.tool_or_method().to_owned()),
         ("arguments", arguments),
     ];
-    for (name, id) in [
-        ("conversation", &row.conversation),
-        ("tool call", &row.tool_call_id),
-    ] {
+    for (name, id) in [("conversation", &row.conversation), ("tool call", &row.tool_call_id)] {
         lines.extend(id.as_ref().map(|id| (name, format!("{id} (not verified)"))));
     }
     if row.reported.is_some() {
@@ -55,11 +48,7 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
     lines.extend(row.resumes.clone().map(|call| ("continues", call)));
     lines.push(("policy", policy.unwrap_or_else(|| "(none)".to_owned())));
     lines.push(("decision", row.decision.clone()));
-    for (name, value) in [
-        ("rule", &row.rule),
-        ("reason", &row.reason),
-        ("message", &row.message),
-    ] {
+    for (name, value) in [("rule", &row.rule), ("reason", &row.reason), ("message", &row.message)] {
         lines.extend(value.clone().map(|value| (name, value)));
     }
     lines.extend(approvals(row).into_iter().map(|text| ("approval", text)));

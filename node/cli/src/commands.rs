@@ -251,9 +251,7 @@ impl NodeArgs {
     }
 
     fn client(self) -> Result<AdminClient, Failure> {
-        Ok(AdminClient::find(&self.location(), |name| {
-            std::env::var_os(name)
-        })?)
+        Ok(AdminClient::find(&self.location(), |name| std::env::var_os(name))?)
     }
 
     /// The node's data directory, unless the node is named by its address.
@@ -274,9 +272,7 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     name: fn(T) -> &'static str,
 ) -> impl TypedValueParser<Value = T> {
     PossibleValuesParser::new(all.map(name)).try_map(move |given| {
-        all.into_iter()
-            .find(|one| name(*one) == given)
-            .ok_or("not one of the possible values")
+        all.into_iter().find(|one| name(*one) == given).ok_or("not one of the possible values")
     })
 }
 

@@ -59,15 +59,8 @@ pub async fn run(nodes: u32, show: &mut (dyn FnMut(&str) + Send)) -> Result<(), 
     let dir = home.path().join("node");
     // Hourly limits must not reset in the middle of the demo.
     let clock = Clock::away_from_the_hour();
-    let trial = DevGateway::start(
-        &dir,
-        0,
-        StartOptions {
-            clock,
-            ..StartOptions::default()
-        },
-    )
-    .await?;
+    let trial =
+        DevGateway::start(&dir, 0, StartOptions { clock, ..StartOptions::default() }).await?;
     show(
         "Started a temporary gateway in front of the built-in sample MCP server.\nEach call shows \
          the decision, the rule that denied it, and what the agent received.",
@@ -95,9 +88,7 @@ async fn play(
     show: &mut dyn FnMut(&str),
 ) -> Result<u64, DemoError> {
     trial.apply(act.policy, act.text).await?;
-    let grant = trial
-        .grant(act.policy, trial.server, Some(act.policy))
-        .await?;
+    let grant = trial.grant(act.policy, trial.server, Some(act.policy)).await?;
     show(&format!("\n{}", act.title));
     let mut agent = Agent::new(&grant)?;
     let mut calls = 0;
@@ -118,20 +109,14 @@ async fn play(
 /// Shows a grant that works until it is revoked.
 async fn revoked(trial: &DevGateway, show: &mut dyn FnMut(&str)) -> Result<u64, DemoError> {
     show("\nA grant is revoked between two calls");
-    let grant: DevGrant = trial
-        .grant("leaver", trial.server, Some("github-issues"))
-        .await?;
+    let grant: DevGrant = trial.grant("leaver", trial.server, Some("github-issues")).await?;
     let mut agent = Agent::new(&grant)?;
     let (tool, arguments) = ("list_issues", r#"{"owner":"acme","repo":"site"}"#);
     let seen = agent.call(tool, arguments).await?;
-    show(&format!(
-        "  allow  {tool} {arguments}\n         agent  {seen}"
-    ));
+    show(&format!("  allow  {tool} {arguments}\n         agent  {seen}"));
     trial.revoke(grant.id).await?;
     let seen = agent.call(tool, arguments).await?;
-    show(&format!(
-        "  401    {tool} {arguments}\n         agent  {seen}"
-    ));
+    show(&format!("  401    {tool} {arguments}\n         agent  {seen}"));
     Ok(2)
 }
 
@@ -145,17 +130,9 @@ fn inspect(dir: &Path, copy: &Path, show: &mut dyn FnMut(&str)) -> Result<(), De
     }
     show(SCOPE);
     let (file, at) = flip_one_byte(&dir.join("log"), copy)?;
-    show(&format!(
-        "Verifying a tampered copy, with one bit changed in byte {at} of {file}:\n"
-    ));
+    show(&format!("Verifying a tampered copy, with one bit changed in byte {at} of {file}:\n"));
     let trust = Some(dir.join("trust.policy"));
-    let report = verify(
-        copy,
-        &VerifyOptions {
-            trust,
-            ..VerifyOptions::default()
-        },
-    );
+    let report = verify(copy, &VerifyOptions { trust, ..VerifyOptions::default() });
     show(&indented(&report));
     match report.verdict.name() {
         "tampered" => Ok(()),
@@ -192,10 +169,7 @@ fn flip_one_byte(log: &Path, copy: &Path) -> io::Result<(String, usize)> {
     Ok((format!("seg/{}", name.to_string_lossy()), at))
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a copy that is thrown away needs no durability"
-)]
+#[expect(clippy::disallowed_methods, reason = "a copy that is thrown away needs no durability")]
 fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     fs::write(path, bytes)
 }
@@ -216,8 +190,7 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
 
 fn records(trial: &DevGateway) -> u64 {
     let node = &trial.running.node;
-    node.cluster
-        .read(|state| state.head().map_or(0, tollbook_audit::Head::size))
+    node.cluster.read(|state| state.head().map_or(0, tollbook_audit::Head::size))
 }
 
 /// The decision and rule of the newest intent in the audit log, at or after record `from`.

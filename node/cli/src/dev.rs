@@ -64,10 +64,7 @@ pub async fn run(
     let last = read_secret(&file).ok();
     let last: Option<LastStart> = last.and_then(|text| serde_json::from_str(&text).ok());
     let last = last.unwrap_or_default();
-    let start = StartOptions {
-        is_dev: true,
-        ..StartOptions::default()
-    };
+    let start = StartOptions { is_dev: true, ..StartOptions::default() };
     let trial = DevGateway::start_with(&home.path(), (port, last.ports), start).await?;
     let served = Box::pin(serve(&trial, (&home, &last), has_sample_data, stop, show)).await;
     // Also after an error: a node must not outlive its runtime.
@@ -91,10 +88,7 @@ async fn serve(
         tracing::warn!(reason, "the sample server did not list its tools");
     }
     let grant = grant(trial, &last.token).await?;
-    let now = LastStart {
-        ports: trial.ports(),
-        token: grant.token.expose().to_owned(),
-    };
+    let now = LastStart { ports: trial.ports(), token: grant.token.expose().to_owned() };
     let text = serde_json::to_vec(&now).unwrap_or_default();
     write_atomically(&home.path().join(LAST_START), &text, 0o600)?;
     let has_changed = (last.ports.data, &last.token) != (now.ports.data, &now.token);

@@ -98,19 +98,14 @@ impl DevGateway {
     ) -> Result<Self, DevGatewayError> {
         // Initialize only a missing or empty directory, so that a damaged one reports its error.
         let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
-        let dir = if is_new {
-            Dir::init(dir, &config(port))?
-        } else {
-            Dir::open(dir)?
-        };
+        let dir = if is_new { Dir::init(dir, &config(port))? } else { Dir::open(dir)? };
         let mut config = dir.config()?;
         if port != 0 {
             config.listen.data = local(port);
         }
-        for (address, former) in [
-            (&mut config.listen.data, former.data),
-            (&mut config.listen.admin, former.admin),
-        ] {
+        for (address, former) in
+            [(&mut config.listen.data, former.data), (&mut config.listen.admin, former.admin)]
+        {
             if *address == local(0) {
                 *address = local(if_free(former).await);
             }
@@ -121,12 +116,7 @@ impl DevGateway {
             .map_err(DevGatewayError::Sample)?;
         let sample = Sample::start(listener, &tasks).map_err(DevGatewayError::Sample)?;
         let running = ServingNode::start(dir, config, start).await?;
-        let mut trial = Self {
-            running,
-            sample,
-            server: ServerId([0; 16]),
-            tasks,
-        };
+        let mut trial = Self { running, sample, server: ServerId([0; 16]), tasks };
         match trial.put_server("sample", trial.sample.url()).await {
             Ok(server) => trial.server = server,
             Err(error) => {
@@ -176,10 +166,7 @@ impl DevGateway {
             actor: ACTOR.to_owned(),
             server,
             name: name.to_owned(),
-            upstream: upstream.unwrap_or(Upstream::Http {
-                url,
-                headers: Vec::new(),
-            }),
+            upstream: upstream.unwrap_or(Upstream::Http { url, headers: Vec::new() }),
             expected,
         };
         self.put("server", wrap(put)).await?;
@@ -188,14 +175,9 @@ impl DevGateway {
 
     /// Applies a policy.
     pub async fn apply(&self, name: &str, text: &str) -> Result<(), DevGatewayError> {
-        let policy = tollbook_policy::check(text).map_err(|_findings| DevGatewayError::Policy {
-            name: name.to_owned(),
-        })?;
-        self.put(
-            "policy",
-            Command::PolicyPut(policy_put(ACTOR, name, text, &policy)),
-        )
-        .await
+        let policy = tollbook_policy::check(text)
+            .map_err(|_findings| DevGatewayError::Policy { name: name.to_owned() })?;
+        self.put("policy", Command::PolicyPut(policy_put(ACTOR, name, text, &policy))).await
     }
 
     /// Creates a grant for a server, with or without a policy.
@@ -216,11 +198,9 @@ impl DevGateway {
         server: ServerId,
         policy: Option<&str>,
     ) -> Result<DevGrant, DevGatewayError> {
-        let token =
-            Token::generate(TokenClass::Grant).map_err(|error| DevGatewayError::Change {
-                what: "grant",
-                answer: error.to_string(),
-            })?;
+        let token = Token::generate(TokenClass::Grant).map_err(|error| {
+            DevGatewayError::Change { what: "grant", answer: error.to_string() }
+        })?;
         let id = GrantId(token.id());
         let put = GrantPut {
             actor: ACTOR.to_owned(),
@@ -235,22 +215,14 @@ impl DevGateway {
             expected: 0,
         };
         self.put("grant", Command::GrantPut(put)).await?;
-        Ok(DevGrant {
-            id,
-            token,
-            endpoint: self.endpoint(server),
-        })
+        Ok(DevGrant { id, token, endpoint: self.endpoint(server) })
     }
 
     /// Makes this token's grant valid for another day, unless that needs approval. `None` if the
     /// grant is revoked or deleted, or now has another token.
     pub async fn renew(&self, token: Token) -> Result<Option<DevGrant>, DevGatewayError> {
         let id = GrantId(token.id());
-        let grant = self
-            .running
-            .node
-            .cluster
-            .read(|state| state.grant(&id).cloned());
+        let grant = self.running.node.cluster.read(|state| state.grant(&id).cloned());
         let grant = grant.filter(|grant| grant.revoked_at.is_none() && grant.token == token.hash());
         let Some(grant) = grant else {
             return Ok(None);
@@ -271,11 +243,7 @@ impl DevGateway {
             self.put("grant", Command::GrantPut(put)).await?;
         }
         let endpoint = self.endpoint(grant.server);
-        Ok(Some(DevGrant {
-            id,
-            token,
-            endpoint,
-        }))
+        Ok(Some(DevGrant { id, token, endpoint }))
     }
 
     /// The ports that are in use.
@@ -289,11 +257,7 @@ impl DevGateway {
 
     /// Revokes a grant.
     pub async fn revoke(&self, grant: GrantId) -> Result<(), DevGatewayError> {
-        let revoke = Command::GrantRevoke {
-            actor: ACTOR.to_owned(),
-            grant,
-            expected: None,
-        };
+        let revoke = Command::GrantRevoke { actor: ACTOR.to_owned(), grant, expected: None };
         self.put("revocation", revoke).await
     }
 
@@ -313,15 +277,7 @@ impl DevGateway {
 
     fn after_days(&self, days: u64) -> Micros {
         const DAY_US: u64 = 86_400_000_000;
-        Micros(
-            self.running
-                .node
-                .gateway
-                .clock
-                .wall()
-                .0
-                .saturating_add(days * DAY_US),
-        )
+        Micros(self.running.node.gateway.clock.wall().0.saturating_add(days * DAY_US))
     }
 
     async fn put(&self, what: &'static str, command: Command) -> Result<(), DevGatewayError> {
@@ -329,21 +285,12 @@ impl DevGateway {
         if cluster.read(|state| state.needs_approval(&command)) {
             let answer = "the change needs two-person approval; pass another `--dir`, or start \
                 this one with `tollbook serve` and run `tollbook two-person never`";
-            return Err(DevGatewayError::Change {
-                what,
-                answer: answer.to_owned(),
-            });
+            return Err(DevGatewayError::Change { what, answer: answer.to_owned() });
         }
         match cluster.commit(&command).await {
             Ok(CommandResult::Put { .. }) => Ok(()),
-            Ok(other) => Err(DevGatewayError::Change {
-                what,
-                answer: format!("{other:?}"),
-            }),
-            Err(error) => Err(DevGatewayError::Change {
-                what,
-                answer: error.to_string(),
-            }),
+            Ok(other) => Err(DevGatewayError::Change { what, answer: format!("{other:?}") }),
+            Err(error) => Err(DevGatewayError::Change { what, answer: error.to_string() }),
         }
     }
 }

@@ -50,10 +50,7 @@ pub enum ServeError {
     Dir(#[from] DirError),
     /// The `--frames-to` file cannot be opened.
     #[error("cannot open `{path}` for `--frames-to`")]
-    FramesTo {
-        path: String,
-        source: std::io::Error,
-    },
+    FramesTo { path: String, source: std::io::Error },
     /// The node stopped itself; the process log says why.
     #[error("the node stopped itself after an error")]
     Failed,
@@ -131,11 +128,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
     systemd::stopping();
     running.stop().await;
     log.repeats.summarise();
-    if node.gateway.health.has_failed() {
-        Err(ServeError::Failed)
-    } else {
-        Ok(())
-    }
+    if node.gateway.health.has_failed() { Err(ServeError::Failed) } else { Ok(()) }
 }
 
 /// Keeps a container running until SIGTERM or SIGINT, without opening its data directory.
@@ -188,19 +181,14 @@ impl OtherSignals {
 /// compare the audit log with what was applied. A reader that stops reading blocks the node.
 fn report_frames(path: &Path) -> Result<tollbook_raft::FrameHook, ServeError> {
     let file = File::options().append(true).create(true).open(path);
-    let file = file.map_err(|source| ServeError::FramesTo {
-        path: path.display().to_string(),
-        source,
-    })?;
+    let file =
+        file.map_err(|source| ServeError::FramesTo { path: path.display().to_string(), source })?;
     let file = Mutex::new(file);
     Ok(Arc::new(move |_entry, frames| {
         let mut lines = String::new();
         for frame in frames {
             let hash = tollbook_audit::hex(&frame.hash);
-            lines.push_str(&format!(
-                "{} {} {hash}\n",
-                frame.frame_no, frame.first_index
-            ));
+            lines.push_str(&format!("{} {} {hash}\n", frame.frame_no, frame.first_index));
         }
         let mut file = file.lock();
         if let Err(error) = file.write_all(lines.as_bytes()) {
@@ -220,10 +208,7 @@ fn raise_descriptor_limit() {
 
 /// Disables core dumps and tracing by debuggers, because the process holds tokens and keys.
 fn keep_memory_private() {
-    let none = Rlimit {
-        current: Some(0),
-        maximum: Some(0),
-    };
+    let none = Rlimit { current: Some(0), maximum: Some(0) };
     let limited = setrlimit(Resource::Core, none);
     let hidden = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     if limited.is_err() || hidden.is_err() {

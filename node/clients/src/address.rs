@@ -36,11 +36,7 @@ impl<'a> EntryUrl<'a> {
         let (mut secrets, mut at) = (Vec::new(), text.len() - after.len());
         let mut add = |name: String, at: usize, value: &'a str| {
             let place = at..at + value.len();
-            secrets.push(UrlSecret {
-                at: name,
-                place,
-                value,
-            });
+            secrets.push(UrlSecret { at: name, place, value });
         };
         let (after, _) = after.split_once('#').unwrap_or((after, ""));
         let (path, query) = after.split_once('?').unwrap_or((after, ""));
@@ -74,13 +70,7 @@ impl<'a> EntryUrl<'a> {
             Some(host) => host.split(']').next()?,
             None => host_and_port.split(':').next()?,
         };
-        Some(Self {
-            scheme,
-            host,
-            host_and_port,
-            path,
-            secrets,
-        })
+        Some(Self { scheme, host, host_and_port, path, secrets })
     }
 
     /// Whether it points to one of these hosts. A host with a port matches only that port.
@@ -108,9 +98,8 @@ impl<'a> EntryUrl<'a> {
     /// Whether it points to the machine that the client runs on.
     pub(crate) fn is_this_machine(&self) -> bool {
         let host = self.host.to_ascii_lowercase();
-        let loopback = host
-            .parse()
-            .is_ok_and(|ip: std::net::IpAddr| ip.is_loopback() || ip.is_unspecified());
+        let loopback =
+            host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback() || ip.is_unspecified());
         loopback || host == "localhost" || host.ends_with(".localhost")
     }
 }

@@ -11,18 +11,8 @@ use crate::sensitive::in_comment;
 
 const EXTENSIONS: [&str; 3] = [".jsonc", ".json", ".toml"];
 /// Words in the name of a copy.
-const MARKS: [&str; 10] = [
-    "backup",
-    "bak",
-    "copy",
-    "corrupt",
-    "corrupted",
-    "old",
-    "orig",
-    "save",
-    "temp",
-    "tmp",
-];
+const MARKS: [&str; 10] =
+    ["backup", "bak", "copy", "corrupt", "corrupted", "old", "orig", "save", "temp", "tmp"];
 
 /// The name of the file of which this is a copy, such as `.claude.json` for
 /// `.claude.json.backup.1798372392414`, and `settings.json` for `settings_backup.json`. `None` for
@@ -50,9 +40,7 @@ pub fn backup_folders(file: &Path) -> Vec<PathBuf> {
         return Vec::new();
     }
     // The second is for `CLAUDE_CONFIG_DIR`, which has both the file and Claude Code's folders.
-    [".claude/backups", "backups"]
-        .map(|folder| file.with_file_name(folder))
-        .into()
+    [".claude/backups", "backups"].map(|folder| file.with_file_name(folder)).into()
 }
 
 /// The secrets in a copy of a client's file. No client starts its servers, so it has no other risk.
@@ -78,10 +66,7 @@ pub fn check_backup(
             return Ok(vec![finding(at + 1, None)]);
         }
     };
-    let all = file.check(CheckContext {
-        gateways,
-        dangerous_tools: &|_| None,
-    });
+    let all = file.check(CheckContext { gateways, dangerous_tools: &|_| None });
     let secrets = all.into_iter().filter(|it| it.risk == ClientRisk::Secret);
     let mut found = Vec::from_iter(secrets.map(|it| finding(it.line, it.entry)));
     found.dedup();

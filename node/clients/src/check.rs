@@ -34,49 +34,20 @@ pub enum ClientRisk {
 impl ClientRisk {
     /// Each with its stable code and what it means.
     pub const ALL: [(Self, &'static str, &'static str); 8] = [
-        (
-            Self::Bypass,
-            "bypass",
-            "a server is reached without the gateway",
-        ),
+        (Self::Bypass, "bypass", "a server is reached without the gateway"),
         (Self::Secret, "secret", "a secret is stored in plaintext"),
-        (
-            Self::Unpinned,
-            "unpinned",
-            "a package or image has no fixed version",
-        ),
-        (
-            Self::PlainHttp,
-            "plain-http",
-            "a remote server is reached without TLS",
-        ),
-        (
-            Self::Shell,
-            "shell",
-            "a server is started by a shell command",
-        ),
-        (
-            Self::Writable,
-            "writable",
-            "other users can change the file",
-        ),
-        (
-            Self::DangerousTools,
-            "dangerous-tools",
-            "a known server has dangerous tools",
-        ),
-        (
-            Self::Unmanaged,
-            "unmanaged",
-            "a managed file is missing or weakened",
-        ),
+        (Self::Unpinned, "unpinned", "a package or image has no fixed version"),
+        (Self::PlainHttp, "plain-http", "a remote server is reached without TLS"),
+        (Self::Shell, "shell", "a server is started by a shell command"),
+        (Self::Writable, "writable", "other users can change the file"),
+        (Self::DangerousTools, "dangerous-tools", "a known server has dangerous tools"),
+        (Self::Unmanaged, "unmanaged", "a managed file is missing or weakened"),
     ];
 
     /// Its stable code.
     pub fn code(self) -> &'static str {
         let mut all = Self::ALL.into_iter();
-        all.find_map(|(risk, code, _)| (risk == self).then_some(code))
-            .unwrap_or_default()
+        all.find_map(|(risk, code, _)| (risk == self).then_some(code)).unwrap_or_default()
     }
 }
 
@@ -106,9 +77,7 @@ pub struct CheckContext<'a> {
 
 impl std::fmt::Debug for CheckContext<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("CheckContext")
-            .field("gateways", &self.gateways)
-            .finish_non_exhaustive()
+        f.debug_struct("CheckContext").field("gateways", &self.gateways).finish_non_exhaustive()
     }
 }
 
@@ -142,25 +111,18 @@ impl Import<'_> {
                 server_risks(node, context, &mut add);
             }
         }
-        let in_comments = self
-            .in_comments()
-            .iter()
-            .map(|it| (it.line, "a comment".to_owned()));
+        let in_comments = self.in_comments().iter().map(|it| (it.line, "a comment".to_owned()));
         let elsewhere = self
             .elsewhere()
             .iter()
             .map(|it| (1, format!("`{}`", masked(&it.at, &[it.value.expose()]))));
-        all.extend(
-            in_comments
-                .chain(elsewhere)
-                .map(|(line, place)| ClientFinding {
-                    risk: ClientRisk::Secret,
-                    is_severe: true,
-                    line,
-                    entry: None,
-                    message: format!("{place} has a secret in plaintext; rotate it and remove it"),
-                }),
-        );
+        all.extend(in_comments.chain(elsewhere).map(|(line, place)| ClientFinding {
+            risk: ClientRisk::Secret,
+            is_severe: true,
+            line,
+            entry: None,
+            message: format!("{place} has a secret in plaintext; rotate it and remove it"),
+        }));
         all.sort_by_key(|finding| (finding.line, finding.risk));
         all.dedup();
         all
@@ -169,15 +131,10 @@ impl Import<'_> {
 
 /// Masks secrets in a text. Even a name can hold one, if a user pasted it into the wrong place.
 fn masked(text: &str, secrets: &[&str]) -> String {
-    let known = secrets
-        .iter()
-        .copied()
-        .filter(|secret| secret.len() >= MASKED_CHARS_MIN);
+    let known = secrets.iter().copied().filter(|secret| secret.len() >= MASKED_CHARS_MIN);
     known
         .chain(detected(text))
-        .fold(text.to_owned(), |text, secret| {
-            text.replace(secret, "[secret]")
-        })
+        .fold(text.to_owned(), |text, secret| text.replace(secret, "[secret]"))
 }
 
 fn is_enabled(entry: &TreeNode<'_>) -> bool {
@@ -191,16 +148,10 @@ fn server_risks(
     add: &mut dyn FnMut(ClientRisk, bool, String),
 ) {
     let launch = Launch::of(node);
-    let own = ADDRESSES
-        .into_iter()
-        .filter_map(|name| node.member(name)?.node.scalar());
+    let own = ADDRESSES.into_iter().filter_map(|name| node.member(name)?.node.scalar());
     let own = Vec::from_iter(own.filter(|url| !url.trim().is_empty()));
-    let urls = Vec::from_iter(
-        own.iter()
-            .copied()
-            .chain(launch.remote())
-            .filter_map(EntryUrl::find),
-    );
+    let urls =
+        Vec::from_iter(own.iter().copied().chain(launch.remote()).filter_map(EntryUrl::find));
     let is_gateway = match context.gateways {
         [] => launch.is_tollbook() || (!urls.is_empty() && names_token(node)),
         // Other arguments do not count: any command can be given the gateway's URL.
@@ -211,16 +162,10 @@ fn server_risks(
     if !is_gateway {
         let message = "its calls do not pass the gateway, so no policy applies and none is \
             recorded; move it with `tollbook client import` or `tollbook server add`";
-        add(
-            ClientRisk::Bypass,
-            !context.gateways.is_empty(),
-            message.to_owned(),
-        );
+        add(ClientRisk::Bypass, !context.gateways.is_empty(), message.to_owned());
     }
     let is_plain = |url: &&EntryUrl<'_>| {
-        let is_unencrypted = ["http", "ws"]
-            .iter()
-            .any(|it| url.scheme.eq_ignore_ascii_case(it));
+        let is_unencrypted = ["http", "ws"].iter().any(|it| url.scheme.eq_ignore_ascii_case(it));
         is_unencrypted
             && !url.is_this_machine()
             && url.host != "host.docker.internal"
@@ -248,10 +193,7 @@ fn server_risks(
             );
             add(ClientRisk::Unpinned, false, message);
         }
-        if let Some(tools) = name
-            .filter(|_| !is_gateway)
-            .and_then(context.dangerous_tools)
-        {
+        if let Some(tools) = name.filter(|_| !is_gateway).and_then(context.dangerous_tools) {
             add(ClientRisk::DangerousTools, false, tools);
         }
     }

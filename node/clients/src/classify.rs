@@ -51,9 +51,8 @@ pub(crate) fn classify_entry(
     // Deduplicate: a secret in a URL is already listed under its URL part, not its field.
     let places: HashSet<&str> = secrets.iter().map(|secret| &*secret.at).collect();
     let values: HashSet<&str> = secrets.iter().map(|secret| secret.value.expose()).collect();
-    let has_address_secret = places
-        .iter()
-        .any(|at| matches!(*at, "user" | "path") || at.starts_with("query."));
+    let has_address_secret =
+        places.iter().any(|at| matches!(*at, "user" | "path") || at.starts_with("query."));
     rest.found.retain(|secret| {
         let is_of_address = has_address_secret && ADDRESSES.contains(&&*secret.at);
         !places.contains(&*secret.at) && !values.contains(secret.value.expose()) && !is_of_address
@@ -87,10 +86,7 @@ pub(crate) fn names_token(node: &TreeNode<'_>) -> bool {
             || text.contains(TOKEN_PREFIX)
     };
     node.scalar().is_some_and(is_ours)
-        || node
-            .members()
-            .iter()
-            .any(|member| names_token(&member.node))
+        || node.members().iter().any(|member| names_token(&member.node))
         || node.elements().iter().any(names_token)
 }
 
@@ -103,19 +99,13 @@ fn by_known_members(
     let mut search = EntrySearch::new(client, gateways);
     let Some(address) = address_of(&entry.node)? else {
         search.executable(&entry.node)?;
-        let why = if search.meets_gateway {
-            SkipReason::BehindGateway
-        } else {
-            SkipReason::Executable
-        };
+        let why =
+            if search.meets_gateway { SkipReason::BehindGateway } else { SkipReason::Executable };
         return Ok((ImportAction::List(why), search.found));
     };
     search.settings(&entry.node)?;
     let http = HttpEntry::read(client, &entry.node, address)?;
-    let is_gateway = http
-        .address
-        .as_ref()
-        .is_some_and(|address| address.is_one_of(gateways));
+    let is_gateway = http.address.as_ref().is_some_and(|address| address.is_one_of(gateways));
     let why = http.why(is_gateway);
     let mut secrets = http.open(is_gateway, why.is_none());
     secrets.extend(search.found);
@@ -155,10 +145,7 @@ impl<'t> HttpEntry<'t> {
         if let Some(table) = entry.member(client.headers()) {
             let is_set = |header: &&TreeMember<'_>| !matches!(header.node.value, TreeValue::Null);
             for header in table.object()?.iter().filter(is_set) {
-                let value = header
-                    .node
-                    .scalar()
-                    .ok_or_else(|| header.unlike("a string"))?;
+                let value = header.node.scalar().ok_or_else(|| header.unlike("a string"))?;
                 headers.push((&*header.name, value));
             }
         }
@@ -198,11 +185,7 @@ impl<'t> HttpEntry<'t> {
             unused: unused.found,
             passed_over: passed_over.found,
             names_variables,
-            transport: if is_sse {
-                EntryTransport::Sse
-            } else {
-                EntryTransport::Streamable
-            },
+            transport: if is_sse { EntryTransport::Sse } else { EntryTransport::Streamable },
         })
     }
 
@@ -210,10 +193,7 @@ impl<'t> HttpEntry<'t> {
     fn why(&self, is_gateway: bool) -> Option<SkipReason> {
         let values = || {
             let secrets = self.address.iter().flat_map(|address| &address.secrets);
-            let headers = self
-                .headers
-                .iter()
-                .filter(|(name, value)| is_secret(name, value));
+            let headers = self.headers.iter().filter(|(name, value)| is_secret(name, value));
             let headers = headers.map(|(_, value)| bare(value));
             secrets.map(|secret| secret.value).chain(headers)
         };
@@ -253,10 +233,7 @@ impl<'t> HttpEntry<'t> {
         let address = self.address.iter().filter(|_| !is_gateway);
         let address = address.flat_map(|address| &address.secrets);
         let address = address.map(|one| (one.at.clone(), one.value));
-        let headers = self
-            .headers
-            .iter()
-            .filter(|(name, value)| is_secret(name, value));
+        let headers = self.headers.iter().filter(|(name, value)| is_secret(name, value));
         let headers = headers.map(|(name, value)| (format!("headers.{name}"), *value));
         let open = address.chain(headers).filter_map(|(at, value)| {
             let value = Secret::new(plaintext_part(self.client, value)?);
@@ -264,9 +241,7 @@ impl<'t> HttpEntry<'t> {
         });
         let passed_over = self.passed_over.iter().cloned();
         let passed_over = passed_over.map(|secret| PlaintextSecret { moves, ..secret });
-        open.chain(passed_over)
-            .chain(self.unused.iter().cloned())
-            .collect()
+        open.chain(passed_over).chain(self.unused.iter().cloned()).collect()
     }
 
     /// The server definition to add to the gateway.
@@ -302,14 +277,6 @@ fn server_name(name: &str) -> String {
     let is_taken = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let words = name.split(|c| !is_taken(c)).filter(|word| !word.is_empty());
     let name = words.collect::<Vec<_>>().join("-");
-    let name: String = name
-        .trim_matches('-')
-        .chars()
-        .take(NAME_CHARS_MAX)
-        .collect();
-    if name.is_empty() {
-        "server".to_owned()
-    } else {
-        name
-    }
+    let name: String = name.trim_matches('-').chars().take(NAME_CHARS_MAX).collect();
+    if name.is_empty() { "server".to_owned() } else { name }
 }

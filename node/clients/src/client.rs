@@ -131,9 +131,7 @@ impl Client {
         let file = &std::path::absolute(file).ok()?;
         let name = file.file_name()?.to_str()?;
         let folder = file.parent().and_then(Path::file_name);
-        let folder = folder
-            .and_then(|folder| folder.to_str())
-            .unwrap_or_default();
+        let folder = folder.and_then(|folder| folder.to_str()).unwrap_or_default();
         let known = match (folder, name) {
             (_, ".mcp.json" | ".claude.json") => Self::ClaudeCode,
             (_, "claude_desktop_config.json") => Self::ClaudeDesktop,
@@ -167,23 +165,18 @@ impl Client {
             Self::Cline => {
                 let name = "settings/cline_mcp_settings.json";
                 let extension = "Code/User/globalStorage/saoudrizwan.claude-dev";
-                vec![
-                    configs.join(extension).join(name),
-                    home.join(".cline/data").join(name),
-                ]
+                vec![configs.join(extension).join(name), home.join(".cline/data").join(name)]
             }
             Self::Codex => both(folders, ".codex/config.toml"),
             Self::Cursor => both(folders, ".cursor/mcp.json"),
             Self::Gemini => both(folders, ".gemini/settings.json"),
             Self::Junie => both(folders, ".junie/mcp/mcp.json"),
-            Self::Opencode => vec![
-                project.join("opencode.json"),
-                home.join(".config/opencode/opencode.json"),
-            ],
-            Self::VsCode => vec![
-                project.join(".vscode/mcp.json"),
-                configs.join("Code/User/mcp.json"),
-            ],
+            Self::Opencode => {
+                vec![project.join("opencode.json"), home.join(".config/opencode/opencode.json")]
+            }
+            Self::VsCode => {
+                vec![project.join(".vscode/mcp.json"), configs.join("Code/User/mcp.json")]
+            }
             Self::Windsurf => vec![home.join(".codeium/windsurf/mcp_config.json")],
             Self::Zed => match folders.system {
                 System::Linux | System::Mac => vec![home.join(".config/zed/settings.json")],
@@ -230,10 +223,7 @@ impl Client {
                 files.push(project.join(".vscode/settings.json"));
                 let editions = ["Code", "Code - Insiders", "VSCodium"];
                 let editions = editions.map(|edition| folders.configs().join(edition));
-                for folder in editions
-                    .into_iter()
-                    .chain([home.join(".vscode-server/data")])
-                {
+                for folder in editions.into_iter().chain([home.join(".vscode-server/data")]) {
                     files.extend(
                         ["User/mcp.json", "User/settings.json"].map(|name| folder.join(name)),
                     );
@@ -243,9 +233,7 @@ impl Client {
         }
         if let Some(moved) = variable("XDG_CONFIG_HOME") {
             let usual = home.join(".config");
-            let inside = files
-                .iter()
-                .filter_map(|file| file.strip_prefix(&usual).ok());
+            let inside = files.iter().filter_map(|file| file.strip_prefix(&usual).ok());
             files.extend(inside.map(|rest| moved.join(rest)).collect::<Vec<_>>());
         }
         files
@@ -285,11 +273,7 @@ impl Client {
 
     /// The field that holds an entry's headers.
     pub(crate) fn headers(self) -> &'static str {
-        if self == Self::Codex {
-            "http_headers"
-        } else {
-            "headers"
-        }
+        if self == Self::Codex { "http_headers" } else { "headers" }
     }
 
     /// How its entries refer to the token.
@@ -328,9 +312,7 @@ impl FromStr for Client {
 
     fn from_str(name: &str) -> Result<Self, UnknownClient> {
         let found = Self::ALL.into_iter().find(|client| client.name() == name);
-        found.ok_or_else(|| UnknownClient {
-            name: name.to_owned(),
-        })
+        found.ok_or_else(|| UnknownClient { name: name.to_owned() })
     }
 }
 

@@ -156,9 +156,7 @@ impl Move {
     /// {stored:github.authorization}`.
     pub fn headers(&self) -> Vec<String> {
         let line = |(name, value): &(String, EntryTemplate)| {
-            let has_secret = value
-                .iter()
-                .any(|piece| matches!(piece, TemplatePiece::Stored(_)));
+            let has_secret = value.iter().any(|piece| matches!(piece, TemplatePiece::Stored(_)));
             let form = if has_secret { "" } else { "text:" };
             format!("{name}: {form}{}", self.said(value))
         };

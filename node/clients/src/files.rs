@@ -100,9 +100,7 @@ pub enum FileError {
 
 /// Reads a client's file in order to replace it. Links are rejected.
 pub fn open(path: &Path) -> Result<ClientFile, FileError> {
-    let linked = || FileError::Link {
-        path: path.to_owned(),
-    };
+    let linked = || FileError::Link { path: path.to_owned() };
     // Check before opening, because the error that `O_NOFOLLOW` gives for a link is ambiguous.
     if path.is_symlink() {
         return Err(linked());
@@ -136,20 +134,11 @@ fn read(path: &Path, flags: OFlags) -> Result<ClientFile, FileError> {
     // Allocate once, so that reallocation leaves no unwiped copy in memory.
     let length = usize::try_from(status.len().min(limit)).unwrap_or(most);
     let mut bytes = Zeroizing::new(Vec::with_capacity(length + 1));
-    file.take(limit + 1)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
+    file.take(limit + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > most {
-        return Err(FileError::Large {
-            path: owned(),
-            most,
-        });
+        return Err(FileError::Large { path: owned(), most });
     }
-    Ok(ClientFile {
-        path: owned(),
-        bytes,
-        status,
-    })
+    Ok(ClientFile { path: owned(), bytes, status })
 }
 
 /// Undoes an import, and removes the backup. An unchanged file is restored byte for byte. In a file
@@ -161,25 +150,18 @@ pub fn undo(path: &Path, client: Client) -> Result<(), FileError> {
     let now = open(path)?;
     let kept = kept(path)?;
     let Some(old_path) = kept.first() else {
-        return Err(FileError::NothingKept {
-            path: path.to_owned(),
-        });
+        return Err(FileError::NothingKept { path: path.to_owned() });
     };
     let old = open(old_path)?;
     if *old_path == old_name(path, &now.bytes) {
         now.write(&old.bytes)?;
     } else if *now.bytes != *old.bytes {
         let restored = restore(client, now.text()?, old.text()?);
-        let restored = restored.ok_or_else(|| FileError::Changed {
-            path: path.to_owned(),
-        })?;
+        let restored = restored.ok_or_else(|| FileError::Changed { path: path.to_owned() })?;
         now.is_unchanged()?;
         now.write(restored.text.as_bytes())?;
         if !restored.missing.is_empty() {
-            return Err(FileError::Entries {
-                entries: restored.missing,
-                backup: old_path.clone(),
-            });
+            return Err(FileError::Entries { entries: restored.missing, backup: old_path.clone() });
         }
     }
     // A crash here leaves the restored file and the backup; the next `undo` removes the backup.
@@ -221,9 +203,7 @@ pub fn kept(path: &Path) -> Result<Vec<PathBuf>, FileError> {
 impl ClientFile {
     /// The file's contents as text.
     pub fn text(&self) -> Result<&str, FileError> {
-        std::str::from_utf8(&self.bytes).map_err(|_| FileError::NotText {
-            path: self.path.clone(),
-        })
+        std::str::from_utf8(&self.bytes).map_err(|_| FileError::NotText { path: self.path.clone() })
     }
 
     /// Replaces the file with the new text, preserving its mode and owner, and saves a backup next
@@ -301,10 +281,7 @@ impl std::fmt::Debug for ClientFile {
 /// The backup's path for a file that is replaced with these bytes.
 fn old_name(path: &Path, new: &[u8]) -> PathBuf {
     let digest = Sha256::digest(new);
-    let digits = digest
-        .iter()
-        .take(DIGITS / 2)
-        .map(|byte| format!("{byte:02x}"));
+    let digits = digest.iter().take(DIGITS / 2).map(|byte| format!("{byte:02x}"));
     beside(path, &format!("{OLD}{}", digits.collect::<String>()))
 }
 
@@ -327,9 +304,5 @@ fn sync_folder(path: &Path) -> Result<(), FileError> {
 }
 
 fn io_error(action: &'static str, path: &Path, source: io::Error) -> FileError {
-    FileError::Io {
-        action,
-        path: path.to_owned(),
-        source,
-    }
+    FileError::Io { action, path: path.to_owned(), source }
 }

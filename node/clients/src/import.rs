@@ -63,10 +63,7 @@ fn parse<'a>(client: Client, text: &'a str, gateways: &[&str]) -> Result<Import<
         (toml::parse(text)?, toml::comments(text))
     } else {
         let parsed = json::parse(text)?;
-        if let Some(at) = parsed
-            .comma_at_end
-            .filter(|_| !client.accepts_trailing_comma())
-        {
+        if let Some(at) = parsed.comma_at_end.filter(|_| !client.accepts_trailing_comma()) {
             let cause = FileFault::CommaAtEnd { client };
             return Err(SyntaxFault { at, cause });
         }
@@ -84,12 +81,7 @@ fn parse<'a>(client: Client, text: &'a str, gateways: &[&str]) -> Result<Import<
     for (at, entry) in servers(client, &root)? {
         rest.read.insert(entry.start);
         let (does, secrets) = classify_entry(client, entry, gateways)?;
-        import.entries.push(ServerEntry {
-            at,
-            line: lines.line(entry.start),
-            does,
-            secrets,
-        });
+        import.entries.push(ServerEntry { at, line: lines.line(entry.start), does, secrets });
     }
     part_names(&mut import.entries);
     rest.visit(&mut Vec::new(), &root, false);
@@ -122,12 +114,10 @@ impl Import<'_> {
     /// The servers that would be added to the gateway. If a name is already taken there, rename the
     /// server here before [`Import::edit`].
     pub fn moves(&mut self) -> impl Iterator<Item = &mut Move> {
-        self.entries
-            .iter_mut()
-            .filter_map(|entry| match &mut entry.does {
-                ImportAction::Move(server) => Some(server),
-                ImportAction::List(_) => None,
-            })
+        self.entries.iter_mut().filter_map(|entry| match &mut entry.does {
+            ImportAction::Move(server) => Some(server),
+            ImportAction::List(_) => None,
+        })
     }
 
     /// The syntax tree, unless the file is empty.
@@ -144,9 +134,7 @@ impl Import<'_> {
             for name in &entry.at {
                 let by_name = children.entry(std::ptr::from_ref(node)).or_insert_with(|| {
                     let members = node.members().iter();
-                    members
-                        .map(|it| (&*it.name, &it.node))
-                        .collect::<HashMap<_, _>>()
+                    members.map(|it| (&*it.name, &it.node)).collect::<HashMap<_, _>>()
                 });
                 node = by_name.get(&**name)?;
             }
@@ -171,9 +159,8 @@ impl Import<'_> {
         let read = self.entry_nodes().map(|(_, node)| std::ptr::from_ref(node));
         let unknown_field = || {
             let mut fields = root.members().iter().filter(|it| !is_metadata(it));
-            let has_section = fields
-                .clone()
-                .any(|it| is_server_section(&it.name) && it.object().is_ok());
+            let has_section =
+                fields.clone().any(|it| is_server_section(&it.name) && it.object().is_ok());
             let is_unknown = is_server_list && self.entries.is_empty() && !has_section;
             fields.next().filter(|_| is_unknown).map(|it| it.start)
         };
@@ -269,8 +256,7 @@ impl RemainingFields<'_> {
                     secrets,
                 });
             } else if member.node.members().is_empty() {
-                self.search
-                    .sweep(&path.join("."), &member.name, &member.node);
+                self.search.sweep(&path.join("."), &member.name, &member.node);
             } else {
                 self.visit(path, &member.node, is_mcp || is_mcp_section(&member.name));
             }
@@ -292,9 +278,7 @@ fn servers<'t, 'a>(
     }
     if client == Client::ClaudeCode && is_flat(root) {
         let entries = root.members().iter().filter(|it| is_server(&it.node));
-        return Ok(entries
-            .map(|it| (vec![(*it.name).to_owned()], it))
-            .collect());
+        return Ok(entries.map(|it| (vec![(*it.name).to_owned()], it)).collect());
     }
     if client == Client::Opencode {
         return Ok(opencode_servers(root));
@@ -348,17 +332,15 @@ fn part_names(entries: &mut [ServerEntry]) {
             continue;
         };
         let wanted = server.name().to_owned();
-        let name = names
-            .entry((wanted.clone(), server.url()))
-            .or_insert_with(|| {
-                let number = numbers.entry(wanted.clone()).or_insert(1);
-                let mut name = wanted.clone();
-                while !taken.insert(name.clone()) {
-                    *number += 1;
-                    name = format!("{wanted}-{number}");
-                }
-                name
-            });
+        let name = names.entry((wanted.clone(), server.url())).or_insert_with(|| {
+            let number = numbers.entry(wanted.clone()).or_insert(1);
+            let mut name = wanted.clone();
+            while !taken.insert(name.clone()) {
+                *number += 1;
+                name = format!("{wanted}-{number}");
+            }
+            name
+        });
         server.rename(name.as_str());
     }
 }

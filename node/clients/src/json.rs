@@ -47,11 +47,7 @@ pub(crate) fn parse(text: &str) -> Result<Parsed<'_>, SyntaxFault> {
     if reader.at < text.len() {
         return Err(reader.unexpected());
     }
-    Ok(Parsed {
-        root,
-        comments: reader.comments,
-        comma_at_end: reader.comma_at_end,
-    })
+    Ok(Parsed { root, comments: reader.comments, comma_at_end: reader.comma_at_end })
 }
 
 fn broken(at: usize, cause: FileFault) -> SyntaxFault {
@@ -219,11 +215,7 @@ impl<'a> ClientJsonReader<'a> {
             return Err(self.unexpected());
         }
         self.at += length;
-        Ok(if word == "null" {
-            TreeValue::Null
-        } else {
-            TreeValue::Plain(word)
-        })
+        Ok(if word == "null" { TreeValue::Null } else { TreeValue::Plain(word) })
     }
 }
 

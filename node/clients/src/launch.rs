@@ -2,25 +2,9 @@
 
 use crate::tree::TreeNode;
 
-const SHELLS: [&str; 9] = [
-    "sh",
-    "bash",
-    "zsh",
-    "dash",
-    "ksh",
-    "fish",
-    "cmd",
-    "powershell",
-    "pwsh",
-];
-const DOWNLOADS: [&str; 6] = [
-    "curl",
-    "wget",
-    "iwr",
-    "irm",
-    "invoke-webrequest",
-    "invoke-restmethod",
-];
+const SHELLS: [&str; 9] = ["sh", "bash", "zsh", "dash", "ksh", "fish", "cmd", "powershell", "pwsh"];
+const DOWNLOADS: [&str; 6] =
+    ["curl", "wget", "iwr", "irm", "invoke-webrequest", "invoke-restmethod"];
 /// Commands that connect a stdio client to a URL.
 const BRIDGES: [&str; 4] = ["mcp-remote", "mcp-proxy", "supergateway", "tollbook"];
 /// Options of `uvx` and `pipx run` that take a value, and those of `docker run` that take none.
@@ -52,14 +36,8 @@ pub(crate) struct Launch<'t> {
 
 /// The name of an executable without its folder and extension, in lower case.
 fn executable(word: &str) -> String {
-    let name = word
-        .rsplit(['/', '\\'])
-        .next()
-        .unwrap_or(word)
-        .to_ascii_lowercase();
-    let stem = [".exe", ".cmd", ".bat"]
-        .iter()
-        .find_map(|ending| name.strip_suffix(ending));
+    let name = word.rsplit(['/', '\\']).next().unwrap_or(word).to_ascii_lowercase();
+    let stem = [".exe", ".cmd", ".bat"].iter().find_map(|ending| name.strip_suffix(ending));
     stem.unwrap_or(&name).to_owned()
 }
 
@@ -74,19 +52,10 @@ impl<'t> Launch<'t> {
             return Self::default();
         };
         // Older Zed versions have the command and its arguments in one field.
-        let path = command
-            .scalar()
-            .or_else(|| member(command, "path")?.scalar());
-        let arguments = [
-            Some(command),
-            member(command, "args"),
-            member(entry, "args"),
-        ];
+        let path = command.scalar().or_else(|| member(command, "path")?.scalar());
+        let arguments = [Some(command), member(command, "args"), member(entry, "args")];
         let arguments = arguments.into_iter().flatten().flat_map(TreeNode::elements);
-        let texts = Vec::from_iter(
-            path.into_iter()
-                .chain(arguments.filter_map(TreeNode::scalar)),
-        );
+        let texts = Vec::from_iter(path.into_iter().chain(arguments.filter_map(TreeNode::scalar)));
         let words = texts.iter().flat_map(|text| {
             text.split([' ', '\t', '\n', ';', '|', '&', '(', ')', '"', '\'', '`'])
         });
@@ -96,28 +65,19 @@ impl<'t> Launch<'t> {
             .any(|text| text.contains(['|', '&', ';', '`', '>']) || text.contains("$("));
         // `cmd /c npx …` is how Windows starts any npm package, and a shell inside a container is
         // not on this machine.
-        let outside = words
-            .iter()
-            .take_while(|word| !matches!(&*executable(word), "docker" | "podman"));
+        let outside =
+            words.iter().take_while(|word| !matches!(&*executable(word), "docker" | "podman"));
         let uses_shell =
-            outside
-                .zip(words.iter().skip(1))
-                .any(|(word, next)| match &*executable(word) {
-                    "cmd" => has_operator,
-                    name => {
-                        SHELLS.contains(&name)
-                            && next.starts_with('-')
-                            && (name.starts_with('p') || words.iter().any(|it| is_command_flag(it)))
-                    }
-                });
-        let downloads = words
-            .iter()
-            .any(|word| DOWNLOADS.contains(&&*executable(word)));
-        Self {
-            runs_download: uses_shell && downloads,
-            uses_shell,
-            words,
-        }
+            outside.zip(words.iter().skip(1)).any(|(word, next)| match &*executable(word) {
+                "cmd" => has_operator,
+                name => {
+                    SHELLS.contains(&name)
+                        && next.starts_with('-')
+                        && (name.starts_with('p') || words.iter().any(|it| is_command_flag(it)))
+                }
+            });
+        let downloads = words.iter().any(|word| DOWNLOADS.contains(&&*executable(word)));
+        Self { runs_download: uses_shell && downloads, uses_shell, words }
     }
 
     /// Whether it is `tollbook connect`.
@@ -129,21 +89,12 @@ impl<'t> Launch<'t> {
     /// The URL that a bridge connects to.
     pub(crate) fn remote(&self) -> Option<&'t str> {
         let is_bridge = |word: &str| {
-            BRIDGES.contains(
-                &executable(word)
-                    .split(['@', '='])
-                    .next()
-                    .unwrap_or_default(),
-            )
+            BRIDGES.contains(&executable(word).split(['@', '=']).next().unwrap_or_default())
         };
         let mut after = self.words.iter().skip_while(|word| !is_bridge(word));
         // With this option, a bridge serves a local stdio server.
         let serves = self.words.iter().any(|word| word.starts_with("--stdio"));
-        let url = if after
-            .clone()
-            .next()
-            .is_some_and(|it| it.contains("mcp-proxy"))
-        {
+        let url = if after.clone().next().is_some_and(|it| it.contains("mcp-proxy")) {
             proxy_target(after.copied())
         } else {
             after.find(|word| word.contains("://")).copied()
@@ -187,9 +138,7 @@ impl<'t> Launch<'t> {
 
 /// The first operand of `mcp-proxy`: the URL that it connects to, or the command that it starts.
 fn proxy_target<'t>(words: impl Iterator<Item = &'t str>) -> Option<&'t str> {
-    let mut words = words
-        .skip_while(|word| executable(word).starts_with("mcp-proxy"))
-        .peekable();
+    let mut words = words.skip_while(|word| executable(word).starts_with("mcp-proxy")).peekable();
     loop {
         let word = words.next()?;
         if is_among(word, "-H --headers --verify-ssl") {
@@ -240,56 +189,35 @@ fn is_local(spec: &str) -> bool {
 fn remote_source<'t>(spec: &str) -> Option<LaunchedPackage<'t>> {
     let reference = spec.rsplit(['#', '@']).next().unwrap_or_default();
     let is_pinned = reference.len() >= 40 && reference.bytes().all(|it| it.is_ascii_hexdigit());
-    spec.contains(':').then_some(LaunchedPackage {
-        name: None,
-        is_pinned,
-    })
+    spec.contains(':').then_some(LaunchedPackage { name: None, is_pinned })
 }
 
 fn is_exact(version: &str, parts: usize) -> bool {
-    let numbers = version
-        .trim_start_matches('v')
-        .split(['-', '+'])
-        .next()
-        .unwrap_or_default();
+    let numbers = version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
     let is_number = |part: &str| part.starts_with(|c: char| c.is_ascii_digit());
-    numbers
-        .split('.')
-        .take(parts)
-        .filter(|part| is_number(part))
-        .count()
-        == parts
+    numbers.split('.').take(parts).filter(|part| is_number(part)).count() == parts
         && !version.contains('*')
 }
 
 fn npm(spec: &str) -> Option<LaunchedPackage<'_>> {
-    let (name, version) = spec
-        .rsplit_once('@')
-        .filter(|(name, _)| !name.is_empty())
-        .unwrap_or((spec, ""));
-    let plain = LaunchedPackage {
-        name: Some(name),
-        is_pinned: is_exact(version, 3),
-    };
+    let (name, version) =
+        spec.rsplit_once('@').filter(|(name, _)| !name.is_empty()).unwrap_or((spec, ""));
+    let plain = LaunchedPackage { name: Some(name), is_pinned: is_exact(version, 3) };
     (!is_local(spec)).then(|| remote_source(spec).unwrap_or(plain))
 }
 
 fn python(spec: &str) -> Option<LaunchedPackage<'_>> {
     let name = spec.split(['=', '@', '[', '<', '>', '~', '!']).next();
     let version = spec.split_once("==").or_else(|| spec.split_once('@'));
-    let plain = LaunchedPackage {
-        name,
-        is_pinned: version.is_some_and(|(_, it)| is_exact(it, 1)),
-    };
+    let plain = LaunchedPackage { name, is_pinned: version.is_some_and(|(_, it)| is_exact(it, 1)) };
     (!is_local(spec)).then(|| remote_source(spec).unwrap_or(plain))
 }
 
 fn image<'t>(words: &mut impl Iterator<Item = &'t str>) -> Option<LaunchedPackage<'t>> {
     let image = loop {
         let word = words.next()?;
-        let is_letters = word
-            .strip_prefix('-')
-            .is_some_and(|it| it.bytes().all(|it| b"itdqP".contains(&it)));
+        let is_letters =
+            word.strip_prefix('-').is_some_and(|it| it.bytes().all(|it| b"itdqP".contains(&it)));
         if !word.starts_with('-') {
             break word;
         } else if !word.contains('=') && !is_letters && !is_among(word, DOCKER_SWITCHES) {
@@ -299,8 +227,5 @@ fn image<'t>(words: &mut impl Iterator<Item = &'t str>) -> Option<LaunchedPackag
     let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
     let (name, tag) = tagged.unwrap_or((image, ""));
     let is_pinned = image.contains("@sha256:") || is_exact(tag, 2);
-    (!image.contains(['$', '='])).then_some(LaunchedPackage {
-        name: Some(name),
-        is_pinned,
-    })
+    (!image.contains(['$', '='])).then_some(LaunchedPackage { name: Some(name), is_pinned })
 }

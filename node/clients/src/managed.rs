@@ -50,10 +50,7 @@ pub struct ManagedOptions<'a> {
 
 /// Whether shells and the clients' variable expansion leave `text` as it is.
 pub fn is_plain_word(text: &str) -> bool {
-    !text.is_empty()
-        && text
-            .chars()
-            .all(|c| c.is_alphanumeric() || "/._-+:@[]".contains(c))
+    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "/._-+:@[]".contains(c))
 }
 
 impl ManagedFile {
@@ -82,11 +79,7 @@ impl ManagedFile {
     pub fn text(self, options: &ManagedOptions<'_>) -> String {
         let mut root = self.servers(&format!("{}/mcp/", options.gateway));
         for (name, value, _) in self.required_settings() {
-            merge(
-                &mut root,
-                name.rsplit('.')
-                    .fold(value, |inner, key| json!({key: inner})),
-            );
+            merge(&mut root, name.rsplit('.').fold(value, |inner, key| json!({key: inner})));
         }
         if let Some(client) = self.hooks_of() {
             for event in events(client) {
@@ -94,11 +87,7 @@ impl ManagedFile {
                 merge(&mut root, json!({"hooks": {event: [{"hooks": [hook]}]}}));
             }
         }
-        if self.is_toml() {
-            toml_text(&root)
-        } else {
-            format!("{root:#}\n")
-        }
+        if self.is_toml() { toml_text(&root) } else { format!("{root:#}\n") }
     }
 
     fn is_toml(self) -> bool {
@@ -139,35 +128,19 @@ impl ManagedFile {
             Self::ClaudeSettings => vec![
                 ("disableAllHooks", json!(false), off),
                 ("allowManagedHooksOnly", json!(true), rewrite),
-                (
-                    "disableSkillShellExecution",
-                    json!(true),
-                    "loading a skill can run commands",
-                ),
+                ("disableSkillShellExecution", json!(true), "loading a skill can run commands"),
             ],
             Self::CodexRequirements => vec![
                 ("features.hooks", json!(true), off),
                 ("allow_managed_hooks_only", json!(true), rewrite),
-                (
-                    "features.unified_exec_tty",
-                    json!(false),
-                    "terminal input fires no hook",
-                ),
+                ("features.unified_exec_tty", json!(false), "terminal input fires no hook"),
                 ("allowed_web_search_modes", json!(["disabled"]), provider),
                 ("features.image_generation", json!(false), provider),
-                (
-                    "features.apps",
-                    json!(false),
-                    "the provider's connectors bypass the gateway",
-                ),
+                ("features.apps", json!(false), "the provider's connectors bypass the gateway"),
             ],
             Self::GeminiSettings => vec![
                 ("hooksConfig.enabled", json!(true), off),
-                (
-                    "mcp.allowed",
-                    json!([ENTRY]),
-                    "other MCP servers can be used",
-                ),
+                ("mcp.allowed", json!([ENTRY]), "other MCP servers can be used"),
             ],
             Self::ClaudeServers | Self::CodexServers => Vec::new(),
         }
@@ -179,19 +152,12 @@ fn toml_text(root: &Value) -> String {
 }
 
 fn events(client: HookClient) -> impl Iterator<Item = &'static str> {
-    [client.before_event()]
-        .into_iter()
-        .chain(client.after_events().iter().copied())
+    [client.before_event()].into_iter().chain(client.after_events().iter().copied())
 }
 
 /// The hook's timeout, in the client's unit.
 fn timeout(client: HookClient) -> u64 {
-    CLIENT_TIMEOUT.as_secs()
-        * if client == HookClient::GeminiCli {
-            1_000
-        } else {
-            1
-        }
+    CLIENT_TIMEOUT.as_secs() * if client == HookClient::GeminiCli { 1_000 } else { 1 }
 }
 
 fn hook(client: HookClient, is_before: bool, options: &ManagedOptions<'_>) -> Value {
@@ -213,22 +179,13 @@ fn hook(client: HookClient, is_before: bool, options: &ManagedOptions<'_>) -> Va
     if client == HookClient::GeminiCli {
         // Its redaction removes inherited variables whose names contain `TOKEN`, but not these.
         let token = format!("${{{HOOK_TOKEN_VARIABLE}:-}}");
-        merge(
-            &mut hook,
-            json!({"name": ENTRY, "env": {HOOK_TOKEN_VARIABLE: token}}),
-        );
+        merge(&mut hook, json!({"name": ENTRY, "env": {HOOK_TOKEN_VARIABLE: token}}));
     }
     hook
 }
 
 fn command(client: HookClient, is_before: bool, options: &ManagedOptions<'_>) -> String {
-    let mut words = vec![
-        options.executable,
-        "hook",
-        client.name(),
-        "--gateway",
-        options.gateway,
-    ];
+    let mut words = vec![options.executable, "hook", client.name(), "--gateway", options.gateway];
     if let Some(file) = options.ca_file {
         words.extend(["--ca-file", file]);
     }
@@ -237,10 +194,7 @@ fn command(client: HookClient, is_before: bool, options: &ManagedOptions<'_>) ->
     }
     // The brackets of an IPv6 address would be a glob pattern.
     let line = words.join(" ").replace('[', "\\[");
-    format!(
-        "{COMMAND_START}{line}{}",
-        if is_before { BEFORE_END } else { AFTER_END }
-    )
+    format!("{COMMAND_START}{line}{}", if is_before { BEFORE_END } else { AFTER_END })
 }
 
 /// Merges as Claude Code does: objects by key, arrays by appending, and the rest by replacing.

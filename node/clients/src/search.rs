@@ -31,13 +31,7 @@ pub(crate) struct EntrySearch<'t> {
 
 impl<'t> EntrySearch<'t> {
     pub(crate) fn new(client: Client, gateways: &'t [&'t str]) -> Self {
-        Self {
-            client,
-            gateways,
-            found: Vec::new(),
-            meets_gateway: false,
-            nesting: 0,
-        }
+        Self { client, gateways, found: Vec::new(), meets_gateway: false, nesting: 0 }
     }
 
     /// Searches the entry of a stdio server.
@@ -50,10 +44,7 @@ impl<'t> EntrySearch<'t> {
         }
         self.settings(entry)?;
         if let Some(arguments) = command.unwrap_or(entry).member("args") {
-            let arguments = arguments
-                .list()?
-                .iter()
-                .map(|one| one.scalar().unwrap_or_default());
+            let arguments = arguments.list()?.iter().map(|one| one.scalar().unwrap_or_default());
             self.arguments(&|index| format!("args.{index}"), arguments);
         }
         if let Some(TreeMember { node, .. }) = entry.member("command") {
@@ -93,10 +84,7 @@ impl<'t> EntrySearch<'t> {
         }
         for (index, element) in member.node.elements().iter().enumerate() {
             let at = format!("{at}.{index}");
-            element
-                .members()
-                .iter()
-                .for_each(|one| self.member(&at, one));
+            element.members().iter().for_each(|one| self.member(&at, one));
             self.text(&at, element.scalar().unwrap_or_default());
         }
         let Some(value) = member.node.scalar() else {
@@ -129,24 +117,15 @@ impl<'t> EntrySearch<'t> {
         let before = self.found.len();
         if self.nesting < NESTING_MAX {
             self.nesting += 1;
-            if let Some(Ok(parsed)) = text
-                .trim_start()
-                .starts_with('{')
-                .then(|| json::parse(text))
+            if let Some(Ok(parsed)) = text.trim_start().starts_with('{').then(|| json::parse(text))
             {
                 // The names inside are part of a value, so they are not printed.
-                parsed
-                    .root
-                    .members()
-                    .iter()
-                    .for_each(|one| self.member(at, one));
+                parsed.root.members().iter().for_each(|one| self.member(at, one));
                 for found in self.found.iter_mut().skip(before) {
                     at.clone_into(&mut found.at);
                 }
             } else if text.contains([' ', ';']) {
-                let words = text
-                    .split([' ', ';'])
-                    .map(|word| word.trim_matches(['"', '\'']));
+                let words = text.split([' ', ';']).map(|word| word.trim_matches(['"', '\'']));
                 self.arguments(&|_| at.to_owned(), words.filter(|word| !word.is_empty()));
             }
             self.nesting -= 1;
@@ -160,11 +139,7 @@ impl<'t> EntrySearch<'t> {
     /// their field's name, so that no field is missed. `name` is the last part of `at`.
     pub(crate) fn sweep(&mut self, at: &str, name: &str, node: &TreeNode<'_>) {
         let below = |step: &str| {
-            if at.is_empty() {
-                step.to_owned()
-            } else {
-                format!("{at}.{step}")
-            }
+            if at.is_empty() { step.to_owned() } else { format!("{at}.{step}") }
         };
         for member in node.members() {
             self.sweep(&below(&member.name), &member.name, &member.node);
@@ -175,11 +150,7 @@ impl<'t> EntrySearch<'t> {
         if let TreeValue::Text(text) = &node.value {
             let alone = detected(text);
             let named = Zeroizing::new(format!("{name} = \"{}\"", &**text));
-            let secrets = if alone.is_empty() {
-                detected(&named)
-            } else {
-                alone
-            };
+            let secrets = if alone.is_empty() { detected(&named) } else { alone };
             for secret in secrets {
                 self.value(at, secret);
             }

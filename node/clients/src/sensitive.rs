@@ -73,12 +73,8 @@ pub(crate) fn detected(text: &str) -> Vec<&str> {
 /// its header, variable or flag. Unlike the import's heuristics, this leaves doubtful values alone.
 #[must_use]
 pub fn literal_secrets<'v>(name: &str, value: &'v str) -> Vec<&'v str> {
-    let assigned = value
-        .split(['?', '&', ';'])
-        .filter_map(|part| part.split_once('='));
-    let named = assigned
-        .chain([(name, value)])
-        .filter(|(name, _)| names_only_secrets(name));
+    let assigned = value.split(['?', '&', ';']).filter_map(|part| part.split_once('='));
+    let named = assigned.chain([(name, value)]).filter(|(name, _)| names_only_secrets(name));
     let named = named.map(|(_, value)| bare(value)).filter(|value| {
         value.len() >= LITERAL_SECRET_CHARS && !value.starts_with('/') && !is_key_file(value)
     });
@@ -156,9 +152,8 @@ pub(crate) fn is_key_file(value: &str) -> bool {
     let (stem, extension) = value.rsplit_once('.').unwrap_or_default();
     let is_in_folder = stem.contains(['/', '\\']);
     let has_extension = extension == "json" || (is_in_folder && KEY_FILES.contains(&extension));
-    let is_known_folder = ["~/", "./", "../", "/run/secrets/"]
-        .iter()
-        .any(|folder| value.starts_with(folder));
+    let is_known_folder =
+        ["~/", "./", "../", "/run/secrets/"].iter().any(|folder| value.starts_with(folder));
     // The only colon of a path follows the letter of a drive.
     let is_path = !value.contains(['=', '?', '{']) && value.rfind(':').is_none_or(|at| at == 1);
     is_path && (has_extension || is_known_folder)
@@ -167,10 +162,7 @@ pub(crate) fn is_key_file(value: &str) -> bool {
 /// Whether the client, or the shell that starts it, substitutes another value for this one.
 pub(crate) fn is_reference(client: Client, value: &str) -> bool {
     // The last two are how opencode refers to a secret.
-    if ["${", "{env:", "{file:"]
-        .iter()
-        .any(|it| value.contains(it))
-    {
+    if ["${", "{env:", "{file:"].iter().any(|it| value.contains(it)) {
         return true;
     }
     let mut names = value.split('$').skip(1);

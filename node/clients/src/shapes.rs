@@ -7,25 +7,10 @@ use crate::client::Client;
 use crate::tree::{TreeMember, TreeNode};
 
 /// Fields that have a URL or a command, but describe no server.
-const METADATA: [&str; 7] = [
-    "author",
-    "bugs",
-    "hooks",
-    "icons",
-    "inputs",
-    "license",
-    "repository",
-];
+const METADATA: [&str; 7] = ["author", "bugs", "hooks", "icons", "inputs", "license", "repository"];
 /// Names of a command or URL in formats that are not supported, in lower case.
-const OTHER_FIELDS: [&str; 7] = [
-    "baseurl",
-    "cmd",
-    "command",
-    "endpoint",
-    "server_url",
-    "uri",
-    "url",
-];
+const OTHER_FIELDS: [&str; 7] =
+    ["baseurl", "cmd", "command", "endpoint", "server_url", "uri", "url"];
 
 /// Whether a supported client keeps its servers under this name, and nothing else. Under `mcp`,
 /// several clients have other settings.
@@ -38,9 +23,8 @@ pub(crate) fn is_mcp_section(name: &str) -> bool {
     let letters = name.replace(['_', '-', '.'], "").to_ascii_lowercase();
     let singular = letters.trim_end_matches('s');
     // `allowedMcpServers` has patterns for servers, and starts none.
-    let is_filter = ["allowed", "denied", "blocked", "disabled"]
-        .iter()
-        .any(|it| letters.starts_with(it));
+    let is_filter =
+        ["allowed", "denied", "blocked", "disabled"].iter().any(|it| letters.starts_with(it));
     // A project's path can end in anything.
     !name.contains(['/', '\\'])
         && !is_filter
@@ -79,12 +63,10 @@ pub(crate) fn unread_server(
     let members = members.map(|it| (&*it.name, &it.node));
     let inner = members.chain(node.elements().iter().map(|it| ("", it)));
     let is_other = |name: &str| OTHER_FIELDS.contains(&&*name.to_ascii_lowercase());
-    inner
-        .filter(|(_, node)| !read.contains(&std::ptr::from_ref(*node)))
-        .find_map(|(name, node)| {
-            if is_mcp && (is_server(node) || has_field(node, is_other)) {
-                return Some(node.place.start);
-            }
-            unread_server(node, is_mcp || is_mcp_section(name), read)
-        })
+    inner.filter(|(_, node)| !read.contains(&std::ptr::from_ref(*node))).find_map(|(name, node)| {
+        if is_mcp && (is_server(node) || has_field(node, is_other)) {
+            return Some(node.place.start);
+        }
+        unread_server(node, is_mcp || is_mcp_section(name), read)
+    })
 }

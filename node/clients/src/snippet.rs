@@ -54,10 +54,8 @@ fn json(client: Client, server: &str, link: &GatewayLink) -> String {
         members.push(("command", quoted(&link.executable)));
         members.push(("args", arguments(link)));
     } else {
-        if matches!(
-            client,
-            Client::ClaudeCode | Client::Cline | Client::Opencode | Client::VsCode
-        ) {
+        if matches!(client, Client::ClaudeCode | Client::Cline | Client::Opencode | Client::VsCode)
+        {
             members.push(("type", quoted(client.http())));
         }
         let address = if client == Client::Gemini {
@@ -77,16 +75,11 @@ fn json(client: Client, server: &str, link: &GatewayLink) -> String {
     }
     let mut text = "{\n".to_owned();
     if client == Client::VsCode {
-        text.push_str(&format!(
-            "  \"inputs\": [\n    {}\n  ],\n",
-            question(server)
-        ));
+        text.push_str(&format!("  \"inputs\": [\n    {}\n  ],\n", question(server)));
     }
     let (holder, name) = (quoted(client.servers()), quoted(server));
     text.push_str(&format!("  {holder}: {{\n    {name}: {{\n"));
-    let members = members
-        .iter()
-        .map(|(name, value)| format!("      \"{name}\": {value}"));
+    let members = members.iter().map(|(name, value)| format!("      \"{name}\": {value}"));
     text.push_str(&members.collect::<Vec<_>>().join(",\n"));
     text.push_str("\n    }\n  }\n}\n");
     text
@@ -102,11 +95,7 @@ fn place(client: Client, system: System) -> String {
     });
     let files = files.iter().map(|file| {
         let file = file.display().to_string();
-        let file = if is_windows {
-            file.replace('/', "\\")
-        } else {
-            file
-        };
+        let file = if is_windows { file.replace('/', "\\") } else { file };
         format!("`{file}`")
     });
     let files = files.collect::<Vec<_>>().join(" or ");
@@ -116,11 +105,7 @@ fn place(client: Client, system: System) -> String {
     format!(
         "Add this to {files}. If the file already has `{}`, add only the server to it{}.",
         client.servers(),
-        if client == Client::VsCode {
-            ", and the prompt to `inputs`"
-        } else {
-            ""
-        }
+        if client == Client::VsCode { ", and the prompt to `inputs`" } else { "" }
     )
 }
 

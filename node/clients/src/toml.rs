@@ -23,10 +23,7 @@ pub(crate) fn parse(text: &str) -> Result<TreeNode<'_>, SyntaxFault> {
         let cause = FileFault::Toml { said };
         SyntaxFault { at, cause }
     })?;
-    Ok(TreeNode {
-        place: 0..text.len(),
-        value: table(text, root.into_inner()),
-    })
+    Ok(TreeNode { place: 0..text.len(), value: table(text, root.into_inner()) })
 }
 
 fn table<'a>(text: &'a str, table: DeTable<'a>) -> TreeValue<'a> {
@@ -80,11 +77,7 @@ pub(crate) fn comments(text: &str) -> Vec<Range<usize>> {
 fn string(text: &str) -> usize {
     let quote = if text.starts_with('"') { "\"" } else { "'" };
     let long = quote.repeat(3);
-    let end = if text.starts_with(&long) {
-        &*long
-    } else {
-        quote
-    };
+    let end = if text.starts_with(&long) { &*long } else { quote };
     let mut at = end.len();
     while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
         if rest.starts_with(end) {

@@ -127,9 +127,6 @@ impl<'a> TreeMember<'a> {
     /// The error for a field of the wrong type.
     pub(crate) fn unlike(&self, wanted: &'static str) -> SyntaxFault {
         let name = (*self.name).to_owned();
-        SyntaxFault {
-            at: self.start,
-            cause: FileFault::UnknownForm { name, wanted },
-        }
+        SyntaxFault { at: self.start, cause: FileFault::UnknownForm { name, wanted } }
     }
 }

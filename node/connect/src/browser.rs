@@ -75,26 +75,17 @@ async fn serve(stream: TcpStream, state: &str) -> Option<String> {
         let answer = Parameters::parse(query.as_bytes());
         let (status, text) = if answer.is_some_and(|answer| answer.get("state") == Some(state)) {
             *found.lock() = Some(query.to_owned());
-            (
-                StatusCode::OK,
-                "Tollbook has received the response. You can close this page.",
-            )
+            (StatusCode::OK, "Tollbook has received the response. You can close this page.")
         } else {
-            (
-                StatusCode::BAD_REQUEST,
-                "This is not the response that Tollbook is waiting for.",
-            )
+            (StatusCode::BAD_REQUEST, "This is not the response that Tollbook is waiting for.")
         };
         let mut response = Response::new(Full::new(Bytes::from(text)));
         *response.status_mut() = status;
-        response
-            .headers_mut()
-            .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         std::future::ready(Ok::<_, Infallible>(response))
     });
-    let served = http1::Builder::new()
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service);
+    let served =
+        http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
     drop(tokio::time::timeout(REQUEST_WITHIN, served).await);
     found.into_inner()
 }
@@ -104,11 +95,7 @@ async fn serve(stream: TcpStream, state: &str) -> Option<String> {
 pub fn open(address: &str) {
     let executable = std::env::var_os("BROWSER").unwrap_or_else(|| "xdg-open".into());
     let mut command = Command::new(executable);
-    command
-        .arg(address)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
+    command.arg(address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     drop(command.spawn());
 }
 
@@ -119,9 +106,6 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_wait_times_out_without_a_redirect() {
         let callback = Callback::listen(0).await.unwrap();
-        assert!(matches!(
-            callback.answer("s").await,
-            Err(BrowserError::Late)
-        ));
+        assert!(matches!(callback.answer("s").await, Err(BrowserError::Late)));
     }
 }

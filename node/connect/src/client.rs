@@ -140,16 +140,9 @@ impl AdminClient {
             place.addr = SavedLogins::find(variable).and_then(|saved| saved.latest_address());
         }
         let (base, known) = place.base()?;
-        let runtime = Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(ClientError::Runtime)?;
-        Ok(Self {
-            base,
-            known,
-            token: None,
-            runtime,
-        })
+        let runtime =
+            Builder::new_current_thread().enable_all().build().map_err(ClientError::Runtime)?;
+        Ok(Self { base, known, token: None, runtime })
     }
 
     /// The URL of the admin listener.
@@ -277,10 +270,8 @@ impl AdminClient {
             let head = self.answer(method, url, None, body);
             let mut response = within(ANSWER_WITHIN, url, head).await?;
             while let Some(frame) = response.body_mut().frame().await {
-                let frame = frame.map_err(|source| ClientError::Broken {
-                    url: url.clone(),
-                    source,
-                })?;
+                let frame =
+                    frame.map_err(|source| ClientError::Broken { url: url.clone(), source })?;
                 if let Ok(data) = frame.into_data() {
                     piece(&data)?;
                 }
@@ -345,10 +336,7 @@ impl AdminClient {
             request = request.header(IF_MATCH, format!("\"{revision}\""));
         }
         let response = send(url, &self.known, request, body).await?;
-        let (status, waits) = (
-            response.status(),
-            response.headers().contains_key(PENDING_HEADER),
-        );
+        let (status, waits) = (response.status(), response.headers().contains_key(PENDING_HEADER));
         if status.is_success() && !waits {
             return Ok(response);
         }
@@ -367,9 +355,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> AdminSocket for S {}
 
 impl fmt::Debug for AdminClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AdminClient")
-            .field("base", &self.base.as_str())
-            .finish_non_exhaustive()
+        f.debug_struct("AdminClient").field("base", &self.base.as_str()).finish_non_exhaustive()
     }
 }
 
@@ -437,10 +423,7 @@ async fn send(
     request: request::Builder,
     body: Bytes,
 ) -> Result<Response<Incoming>, ClientError> {
-    let broken = |source| ClientError::Broken {
-        url: url.clone(),
-        source,
-    };
+    let broken = |source| ClientError::Broken { url: url.clone(), source };
     let stream = TokioIo::new(open(url, known).await?);
     let (mut sender, connection) = http1::handshake(stream).await.map_err(broken)?;
     // Drive the connection in the background. Its errors surface when the body is read.
@@ -475,10 +458,7 @@ async fn open(url: &Url, known: &NodeTrust) -> Result<Box<dyn AdminSocket>, Clie
     }
     let shaken = async {
         let shaken = tls::encrypt(stream, &host, known).await;
-        shaken.map_err(|error| ClientError::Tls {
-            url: url.clone(),
-            error,
-        })
+        shaken.map_err(|error| ClientError::Tls { url: url.clone(), error })
     };
     Ok(Box::new(within(CONNECT_WITHIN, url, shaken).await?))
 }
@@ -495,21 +475,13 @@ async fn connect(url: &Url) -> Result<(TcpStream, String), ClientError> {
     let port = url.port_or_known_default().ok_or_else(|| wrong(url))?;
     let connected = async {
         let stream = TcpStream::connect((host, port)).await;
-        stream.map_err(|source| ClientError::Connect {
-            url: url.clone(),
-            source,
-        })
+        stream.map_err(|source| ClientError::Connect { url: url.clone(), source })
     };
-    Ok((
-        within(CONNECT_WITHIN, url, connected).await?,
-        host.to_owned(),
-    ))
+    Ok((within(CONNECT_WITHIN, url, connected).await?, host.to_owned()))
 }
 
 async fn read_whole(url: &Url, response: Response<Incoming>) -> Result<Bytes, ClientError> {
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
-        .collect()
-        .await;
+    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
     body.map(http_body_util::Collected::to_bytes)
         .map_err(|_| ClientError::Answer { url: url.clone() })
 }

@@ -235,10 +235,7 @@ impl Bridge {
                     _ => HEARD_WITHIN,
                 };
                 let heard = CancellationToken::new();
-                *before = PreviousRequest {
-                    heard: heard.clone(),
-                    most,
-                };
+                *before = PreviousRequest { heard: heard.clone(), most };
                 let bridge = Arc::clone(self);
                 let cancel = CancellationToken::new();
                 if is_modern(&value) {
@@ -302,10 +299,8 @@ impl Bridge {
         heard: &CancellationToken,
     ) {
         if method == "initialize" {
-            *self.session() = RelaySession {
-                initialize: Some(message.clone()),
-                ..RelaySession::default()
-            };
+            *self.session() =
+                RelaySession { initialize: Some(message.clone()), ..RelaySession::default() };
         }
         let answered = self.try_ask(id, method, message, value, heard).await;
         if let Err(fault) = answered {
@@ -351,11 +346,7 @@ impl Bridge {
         }
         let mut ended = self.pass_events(body, Some(id), method).await?;
         for _ in 0..RESUMES_MAX {
-            let EventStreamEnd::Open {
-                last: Some(last),
-                retry,
-            } = ended
-            else {
+            let EventStreamEnd::Open { last: Some(last), retry } = ended else {
                 break;
             };
             tokio::time::sleep(retry).await;
@@ -436,13 +427,10 @@ impl Bridge {
     fn note(&self, method: &str, answer: &Bytes) {
         if method == "initialize" {
             let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
-            let protocol = answer
-                .pointer("/result/protocolVersion")
-                .and_then(Value::as_str);
+            let protocol = answer.pointer("/result/protocolVersion").and_then(Value::as_str);
             self.session().protocol = protocol.and_then(|text| HeaderValue::try_from(text).ok());
         } else if method == TOOLS_LIST {
-            self.params
-                .note(&serde_json::from_slice(answer).unwrap_or_default());
+            self.params.note(&serde_json::from_slice(answer).unwrap_or_default());
         }
     }
 
@@ -464,10 +452,8 @@ impl Bridge {
             return Ok(());
         }
         let initialize = self.session().initialize.clone();
-        *self.session() = RelaySession {
-            initialize: initialize.clone(),
-            ..RelaySession::default()
-        };
+        *self.session() =
+            RelaySession { initialize: initialize.clone(), ..RelaySession::default() };
         let Some(initialize) = initialize else {
             return Ok(());
         };
@@ -475,9 +461,7 @@ impl Bridge {
         let (head, body) = self.post(&initialize, &value, "initialize").await?;
         self.session().id = head.headers.get(SESSION_ID).cloned();
         let is_events = is_events(&head.headers);
-        let whole = body
-            .whole(MESSAGE_BYTES_MAX, self.clock.moment().after(REPLY_WITHIN))
-            .await?;
+        let whole = body.whole(MESSAGE_BYTES_MAX, self.clock.moment().after(REPLY_WITHIN)).await?;
         if is_events {
             let mut splitter = sse::Splitter::new(MESSAGE_BYTES_MAX);
             let events = splitter.push(&whole).unwrap_or_default();
@@ -489,8 +473,7 @@ impl Bridge {
         }
         let initialized =
             Bytes::from_static(br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#);
-        self.post(&initialized, &Value::Null, "notifications/initialized")
-            .await?;
+        self.post(&initialized, &Value::Null, "notifications/initialized").await?;
         Ok(())
     }
 
@@ -565,10 +548,7 @@ impl Bridge {
             headers.remove(SESSION_ID);
             let param = mirrored_param(method).and_then(|param| value.get("params")?.get(param));
             let said = [
-                (
-                    PROTOCOL_VERSION,
-                    value.pointer(VERSION_AT).and_then(Value::as_str),
-                ),
+                (PROTOCOL_VERSION, value.pointer(VERSION_AT).and_then(Value::as_str)),
                 (METHOD, Some(method)),
                 (NAME, param.and_then(Value::as_str)),
             ];

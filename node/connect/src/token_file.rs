@@ -20,8 +20,5 @@ pub fn parse(text: &str) -> Result<Zeroizing<String>, TokenError> {
 /// Reads the token in a file. Symbolic links are followed each time, because Kubernetes rotates a
 /// projected token by replacing one.
 pub fn read(path: &Path) -> Result<Zeroizing<String>, DirError> {
-    parse(&read_value(path)?).map_err(|source| DirError::Token {
-        path: path.to_owned(),
-        source,
-    })
+    parse(&read_value(path)?).map_err(|source| DirError::Token { path: path.to_owned(), source })
 }

@@ -40,10 +40,7 @@ impl ArchiveStores {
         let open = |url: &str| -> Result<Arc<dyn ObjectStore>, ArchiveError> {
             match ArchiveSettings::folder(url) {
                 Some(folder) => Ok(Arc::new(open_folder(&folder, data)?)),
-                None => Ok(Arc::new(BucketStore::new(
-                    url,
-                    access(config, data, clock)?,
-                )?)),
+                None => Ok(Arc::new(BucketStore::new(url, access(config, data, clock)?)?)),
             }
         };
         let own_folder = ArchiveSettings::folder(url).map(|_| url);
@@ -99,10 +96,7 @@ pub struct ArchiveHandle {
 
 impl ArchiveHandle {
     pub fn of_node(identity: &Arc<Identity>) -> Self {
-        Self {
-            identity: Arc::clone(identity),
-            stores: Arc::default(),
-        }
+        Self { identity: Arc::clone(identity), stores: Arc::default() }
     }
 
     /// `None` if `archive.url` is not set. Blocks.
@@ -110,9 +104,7 @@ impl ArchiveHandle {
         if let Some(stores) = self.stores.get() {
             return Ok(stores.as_ref());
         }
-        let Identity {
-            config, dir, clock, ..
-        } = &*self.identity;
+        let Identity { config, dir, clock, .. } = &*self.identity;
         let stores = ArchiveStores::open(config, Some(dir.root()), *clock)?;
         Ok(self.stores.get_or_init(|| stores).as_ref())
     }

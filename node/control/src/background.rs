@@ -24,16 +24,14 @@ pub async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     let (done, result) = oneshot::channel();
-    std::thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(move || {
-            // On Linux each thread has a priority of its own.
-            if let Err(error) =
-                rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOWEST)
-            {
-                tracing::debug!(%error, "cannot lower a thread's priority");
-            }
-            drop(done.send(work()));
-        })?;
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        // On Linux each thread has a priority of its own.
+        if let Err(error) =
+            rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOWEST)
+        {
+            tracing::debug!(%error, "cannot lower a thread's priority");
+        }
+        drop(done.send(work()));
+    })?;
     result.await.map_err(io::Error::other)
 }

@@ -38,18 +38,14 @@ impl Certificates {
     pub fn read(config: &Config) -> Result<Self, CertificateFault> {
         let ca = |key, file: &Option<String>| {
             let read = file.as_ref().map(|file| PrivateCa::read(Path::new(file)));
-            read.transpose()
-                .map_err(|error| CertificateFault::Ca(key, error))
+            read.transpose().map_err(|error| CertificateFault::Ca(key, error))
         };
         let files = config.tls.certificate.as_ref().zip(config.tls.key.as_ref());
         let own = files.map(|(certificate, key)| Tls::read(certificate.as_ref(), key.as_ref()));
         let mut own = own.transpose()?;
         if let Some(clients) = ca("tls.client_ca_file", &config.tls.client_ca_file)? {
             let is_required = !config.tls.client_certificate_optional;
-            own = Some(
-                own.ok_or(TlsError::ClientCa)?
-                    .verifying_clients(&clients, is_required)?,
-            );
+            own = Some(own.ok_or(TlsError::ClientCa)?.verifying_clients(&clients, is_required)?);
         }
         Ok(Self {
             own,
@@ -88,9 +84,7 @@ fn own_url(data: SocketAddr, certificate: Option<&Tls>) -> String {
 /// certificate, and `http.allowed_hosts`.
 pub fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>) -> AllowedNames {
     let Config { http, sso, .. } = config;
-    let mut hosts = ["localhost", "127.0.0.1", "::1"]
-        .map(str::to_owned)
-        .to_vec();
+    let mut hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
     if !data.ip().is_unspecified() {
         hosts.push(data.ip().to_string());
     }
@@ -106,10 +100,6 @@ pub fn names(config: &Config, data: SocketAddr, certificate: Option<Tls>) -> All
         hosts: hosts.iter().map(plain).collect(),
         origins: http.allowed_origins.clone(),
         certificate,
-        proxies: http
-            .trusted_proxies
-            .iter()
-            .filter_map(|text| parse_network(text))
-            .collect(),
+        proxies: http.trusted_proxies.iter().filter_map(|text| parse_network(text)).collect(),
     }
 }

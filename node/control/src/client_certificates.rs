@@ -8,10 +8,7 @@ use tollbook_upstream::tls::{ClientIdentity, TlsFileFault, utc};
 
 /// Fails if the certificate has expired, or is not valid yet.
 pub fn check_dates(identity: &ClientIdentity, now: Micros) -> Result<(), TlsFileFault> {
-    let (start, end) = identity
-        .certificate()
-        .map(certificate_validity)
-        .unwrap_or_default();
+    let (start, end) = identity.certificate().map(certificate_validity).unwrap_or_default();
     if (start..=end).contains(&(now.0 / 1_000_000)) {
         return Ok(());
     }

@@ -197,10 +197,7 @@ pub enum ConfigError {
     },
     /// The file cannot be read.
     #[error("cannot read `{path}`; check that it exists and that this user may read it")]
-    Read {
-        path: String,
-        source: std::io::Error,
-    },
+    Read { path: String, source: std::io::Error },
     /// Not TOML.
     #[error("{place}: not valid TOML: {message}; correct that line")]
     Syntax {
@@ -302,10 +299,7 @@ impl Config {
 
 impl Default for Config {
     fn default() -> Self {
-        let local = |port| Address {
-            host: "127.0.0.1".to_owned(),
-            port,
-        };
+        let local = |port| Address { host: "127.0.0.1".to_owned(), port };
         Self {
             listen: Listen {
                 data: local(7300),
@@ -313,19 +307,11 @@ impl Default for Config {
                 peer: local(7302),
                 advertise_peer: None,
             },
-            node: NodeNames {
-                id: 0,
-                name: "node".to_owned(),
-            },
-            cluster: ClusterNames {
-                origin: String::new(),
-            },
+            node: NodeNames { id: 0, name: "node".to_owned() },
+            cluster: ClusterNames { origin: String::new() },
             http: HttpConfig::default(),
             // Below the `warn` level, openraft logs only its internals.
-            log: LogConfig {
-                level: "info,openraft=warn".to_owned(),
-                format: LogFormat::Text,
-            },
+            log: LogConfig { level: "info,openraft=warn".to_owned(), format: LogFormat::Text },
             limits: Limits::default(),
             deadlines: Deadlines::default(),
             stdio: StdioSettings::default(),
@@ -358,10 +344,7 @@ impl ConfigError {
 impl fmt::Display for ValueOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File {
-                path,
-                line: Some(line),
-            } => write!(f, "{path}:{line}"),
+            Self::File { path, line: Some(line) } => write!(f, "{path}:{line}"),
             Self::File { path, line: None } => f.write_str(path),
             Self::Variable(name) => write!(f, "environment variable {name}"),
         }

@@ -112,19 +112,9 @@ impl Counts {
             }
             (key, index)
         };
-        let not_reported = record
-            .cause
-            .as_deref()
-            .filter(|cause| *cause == NOT_REPORTED_CAUSE);
-        key.outcome = not_reported
-            .or(record.status.as_deref())
-            .unwrap_or("denied")
-            .to_owned();
-        let call = CountedCall {
-            index,
-            t: record.t,
-            key,
-        };
+        let not_reported = record.cause.as_deref().filter(|cause| *cause == NOT_REPORTED_CAUSE);
+        key.outcome = not_reported.or(record.status.as_deref()).unwrap_or("denied").to_owned();
+        let call = CountedCall { index, t: record.t, key };
         if not_reported.is_some() {
             self.table.add(&call, None, None);
             if self.unreported.len() >= UNREPORTED_MAX {
@@ -203,9 +193,7 @@ struct AuditLogCounter<'a> {
 
 impl AuditLogCounter<'_> {
     fn size(&self) -> u64 {
-        self.audit_log
-            .cluster
-            .read(|state| state.head().map_or(0, Head::size))
+        self.audit_log.cluster.read(|state| state.head().map_or(0, Head::size))
     }
 
     fn load(&mut self) {
@@ -240,11 +228,9 @@ impl AuditLogCounter<'_> {
         let counts = shared.clone();
         drop(shared);
         self.saved = counts.next;
-        if let Err(error) = write_atomically(
-            &self.file,
-            &serde_json::to_vec(&counts).unwrap_or_default(),
-            0o600,
-        ) {
+        if let Err(error) =
+            write_atomically(&self.file, &serde_json::to_vec(&counts).unwrap_or_default(), 0o600)
+        {
             tracing::warn!(%error,
                 "cannot save the call counts; they are rebuilt at the next start");
         }
@@ -254,10 +240,7 @@ impl AuditLogCounter<'_> {
     fn ended_grants(&self) -> Vec<String> {
         let oldest = self.oldest();
         let counts = self.counts.lock();
-        let old = counts
-            .last_used
-            .iter()
-            .filter(|(_, time)| **time < oldest.0);
+        let old = counts.last_used.iter().filter(|(_, time)| **time < oldest.0);
         let mut old: Vec<String> = old.map(|(grant, _)| grant.clone()).collect();
         drop(counts);
         let exists = |id| self.audit_log.cluster.read(|it| it.grant(&id).is_some());
@@ -266,14 +249,7 @@ impl AuditLogCounter<'_> {
     }
 
     fn oldest(&self) -> Micros {
-        Micros(
-            self.audit_log
-                .gateway
-                .replica
-                .now()
-                .0
-                .saturating_sub(KEPT_US),
-        )
+        Micros(self.audit_log.gateway.replica.now().0.saturating_sub(KEPT_US))
     }
 
     fn read_on(&mut self) -> Result<(), Box<dyn Error>> {
@@ -289,20 +265,12 @@ impl AuditLogCounter<'_> {
             Records::open(&log, next)?
         };
         while !self.audit_log.gateway.health.stopping.is_cancelled() {
-            let read: Vec<_> = records
-                .by_ref()
-                .take(TURN_RECORDS)
-                .collect::<Result<_, _>>()?;
+            let read: Vec<_> = records.by_ref().take(TURN_RECORDS).collect::<Result<_, _>>()?;
             let calls = read.iter().filter(|(_, record)| is_of_call(record));
             let calls = calls.filter_map(|(index, it)| Some((*index, CountedFields::of(it)?)));
             let calls: Vec<_> = calls.collect();
-            let denied: u64 = read
-                .iter()
-                .filter_map(|(_, it)| denied_connections(it))
-                .sum();
-            let decisions = read
-                .iter()
-                .filter_map(|(at, it)| LoggedDecision::of(*at, it));
+            let denied: u64 = read.iter().filter_map(|(_, it)| denied_connections(it)).sum();
+            let decisions = read.iter().filter_map(|(at, it)| LoggedDecision::of(*at, it));
             let decisions: Vec<_> = decisions.collect();
             let mut counts = self.counts.lock();
             if let Some((first, record)) = read.first()
@@ -338,9 +306,7 @@ struct RecordTime {
 fn denied_connections(record: &[u8]) -> Option<u64> {
     let record = Some(record).filter(|record| RecordKind::Connection.is_of(record))?;
     let fields: RecordFields<'_> = serde_json::from_slice(record).ok()?;
-    fields
-        .count
-        .filter(|_| fields.decision.as_deref() == Some("deny"))
+    fields.count.filter(|_| fields.decision.as_deref() == Some("deny"))
 }
 
 /// Whether a record is an intent or an outcome.
@@ -379,10 +345,7 @@ mod tests {
         for (_, key, sum) in counts.table.rows(0) {
             *totals.entry(&key.outcome).or_default() += sum.count;
         }
-        assert_eq!(
-            totals,
-            [("not_reported", 5), ("ok", UNREPORTED_MAX as u64)].into()
-        );
+        assert_eq!(totals, [("not_reported", 5), ("ok", UNREPORTED_MAX as u64)].into());
         assert_eq!(counts.calls, calls as u64);
     }
 }

@@ -46,14 +46,11 @@ impl Deliveries {
     /// The destinations that are failing, and why.
     pub(crate) fn errors(&self) -> BTreeMap<String, String> {
         let all = self.all().into_iter();
-        all.filter_map(|(name, health)| Some((name, health.error?)))
-            .collect()
+        all.filter_map(|(name, health)| Some((name, health.error?))).collect()
     }
 
     pub fn start(&self, name: &str) {
-        self.by_name
-            .lock()
-            .insert(name.to_owned(), DeliveryHealth::default());
+        self.by_name.lock().insert(name.to_owned(), DeliveryHealth::default());
     }
 
     pub fn stop(&self, name: &str) {

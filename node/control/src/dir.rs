@@ -109,10 +109,7 @@ pub struct AdminHashes(Vec<([u8; 12], TokenHash)>);
 impl Dir {
     /// Refers to a directory, without accessing it.
     pub fn at(root: impl Into<PathBuf>) -> Self {
-        Self {
-            root: root.into(),
-            config_file: config_files::ConfigFile::Recorded,
-        }
+        Self { root: root.into(), config_file: config_files::ConfigFile::Recorded }
     }
 
     /// Creates a data directory with keys, admin token, trust policy and configuration. Fails if
@@ -120,9 +117,7 @@ impl Dir {
     pub fn init(root: &Path, config: &Config) -> Result<Self, DirError> {
         let making = DataDirBuilder::begin(root, &config.node.name)?;
         let keys = ClusterKeys::for_first_node(config)?;
-        making
-            .dir()
-            .make_peer_keys(config, Clock::default().wall())?;
+        making.dir().make_peer_keys(config, Clock::default().wall())?;
         making.finish(config, &keys)
     }
 
@@ -132,10 +127,7 @@ impl Dir {
         let dir = Self::at(root);
         for name in NEEDED {
             let path = dir.path(name);
-            if !path
-                .try_exists()
-                .map_err(|source| io_error("read", &path, source))?
-            {
+            if !path.try_exists().map_err(|source| io_error("read", &path, source))? {
                 return Err(DirError::Missing { path });
             }
         }
@@ -159,9 +151,7 @@ impl Dir {
                 synced.map_err(|source| io_error("sync", &self.root, source))?;
                 Ok(Lock { _held: held })
             }
-            Err(Errno::WOULDBLOCK) => Err(DirError::InUse {
-                path: self.root.clone(),
-            }),
+            Err(Errno::WOULDBLOCK) => Err(DirError::InUse { path: self.root.clone() }),
             Err(errno) => Err(io_error("lock", &self.root, errno.into())),
         }
     }
@@ -204,10 +194,8 @@ impl Dir {
     pub fn log_key(&self) -> Result<LogKey, DirError> {
         let path = self.path(LOG_KEY);
         let text = read_secret(&path)?;
-        LogKey::parse(text.trim()).map_err(|_| DirError::Damaged {
-            path,
-            what: "not a log signing key",
-        })
+        LogKey::parse(text.trim())
+            .map_err(|_| DirError::Damaged { path, what: "not a log signing key" })
     }
 
     /// The key that protects MCP session IDs.
@@ -215,20 +203,15 @@ impl Dir {
         let path = self.path(SESSION_KEY);
         let bytes = read_bytes(&path)?;
         let key: Result<[u8; 32], _> = bytes.as_slice().try_into();
-        key.map(Zeroizing::new).map_err(|_| DirError::Damaged {
-            path,
-            what: "not 32 bytes",
-        })
+        key.map(Zeroizing::new).map_err(|_| DirError::Damaged { path, what: "not 32 bytes" })
     }
 
     /// The admin tokens' hashes.
     pub fn admin_hashes(&self) -> Result<AdminHashes, DirError> {
         let path = self.path(ADMIN_HASHES);
         let text = read_secret(&path)?;
-        AdminHashes::parse(&text).ok_or(DirError::Damaged {
-            path,
-            what: "not a list of admin token hashes",
-        })
+        AdminHashes::parse(&text)
+            .ok_or(DirError::Damaged { path, what: "not a list of admin token hashes" })
     }
 
     /// Stores the signed checkpoint of the log's first `size` records, both as the newest
@@ -262,10 +245,7 @@ impl Dir {
         };
         let note = Note::parse(&bytes).and_then(|note| Checkpoint::parse(note.unverified_text()));
         note.map(|checkpoint| checkpoint.size)
-            .map_err(|_| DirError::Damaged {
-                path,
-                what: "not a checkpoint",
-            })
+            .map_err(|_| DirError::Damaged { path, what: "not a checkpoint" })
     }
 
     /// Writes the node's copy of the auditor's trust file, if its content has changed. Blocks.
@@ -290,10 +270,7 @@ impl Dir {
         match read_secret(&path) {
             Ok(text) => serde_json::from_str(&text)
                 .map(Some)
-                .map_err(|_| DirError::Damaged {
-                    path,
-                    what: "not in the expected format",
-                }),
+                .map_err(|_| DirError::Damaged { path, what: "not in the expected format" }),
             Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Ok(None)
             }
@@ -337,17 +314,12 @@ impl ClusterKeys {
     pub fn generate(origin: &str) -> Result<Self, DirError> {
         let mut seed = Zeroizing::new([0u8; 32]);
         getrandom::fill(&mut *seed).map_err(DirError::Random)?;
-        let log = LogKey::from_seed(origin, &seed).map_err(|_| DirError::Origin {
-            origin: origin.to_owned(),
-        })?;
+        let log = LogKey::from_seed(origin, &seed)
+            .map_err(|_| DirError::Origin { origin: origin.to_owned() })?;
         let mut session = Zeroizing::new([0u8; 32]);
         getrandom::fill(&mut *session).map_err(DirError::Random)?;
         let seal = Token::generate(TokenClass::Seal).map_err(DirError::Random)?;
-        Ok(Self {
-            log: Some(log),
-            session,
-            seal: Some(seal),
-        })
+        Ok(Self { log: Some(log), session, seal: Some(seal) })
     }
 }
 
@@ -383,9 +355,7 @@ impl AdminHashes {
 
     fn parse(text: &str) -> Option<Self> {
         let hashes: Option<Vec<_>> = text.lines().map(admin_hash).collect();
-        hashes
-            .filter(|all| (1..=ADMINS_MAX).contains(&all.len()))
-            .map(Self)
+        hashes.filter(|all| (1..=ADMINS_MAX).contains(&all.len())).map(Self)
     }
 }
 
@@ -394,10 +364,8 @@ impl AdminHashes {
 pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, DirError> {
     let text = read_value(path)?;
     let token = text.strip_prefix("Bearer ").unwrap_or(&text);
-    Token::parse_as(class, token).map_err(|source| DirError::Token {
-        path: path.to_owned(),
-        source,
-    })
+    Token::parse_as(class, token)
+        .map_err(|source| DirError::Token { path: path.to_owned(), source })
 }
 
 /// Reads a single value from a hand-edited file, tolerating the encodings and whitespace that
@@ -411,10 +379,8 @@ pub fn read_value(path: &Path) -> Result<Zeroizing<String>, DirError> {
 /// Reads a text file of bounded size, in UTF-8 or UTF-16. The result is zeroed when dropped.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, DirError> {
     let text = String::from_utf8(text_files::plain(&read_bytes(path)?).into_owned());
-    text.map(Zeroizing::new).map_err(|_| DirError::Damaged {
-        path: path.to_owned(),
-        what: "neither UTF-8 nor UTF-16",
-    })
+    text.map(Zeroizing::new)
+        .map_err(|_| DirError::Damaged { path: path.to_owned(), what: "neither UTF-8 nor UTF-16" })
 }
 
 /// Writes a file atomically and durably.
@@ -431,19 +397,14 @@ pub fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DirE
         .mode(mode)
         .open(&temporary)
         .map_err(failed)?;
-    file.set_permissions(fs::Permissions::from_mode(mode))
-        .map_err(failed)?;
+    file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
     file.write_all(bytes).map_err(failed)?;
     file.sync_all().map_err(failed)?;
     fs::rename(&temporary, path).map_err(failed)?;
     // A crash here leaves the old file or the new one, whole.
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let parent = parent.unwrap_or_else(|| Path::new("."));
-    File::open(parent)
-        .and_then(|dir| dir.sync_all())
-        .map_err(failed)
+    File::open(parent).and_then(|dir| dir.sync_all()).map_err(failed)
 }
 
 /// Removes a file if it exists.
@@ -471,32 +432,20 @@ fn admin_hash(line: &str) -> Option<([u8; 12], TokenHash)> {
 }
 
 fn io_error(action: &'static str, path: &Path, source: io::Error) -> DirError {
-    DirError::Io {
-        action,
-        path: path.to_owned(),
-        source,
-    }
+    DirError::Io { action, path: path.to_owned(), source }
 }
 
 fn make_dir(path: &Path) -> Result<(), DirError> {
-    DirBuilder::new()
-        .mode(0o700)
-        .create(path)
-        .map_err(|source| io_error("make", path, source))
+    DirBuilder::new().mode(0o700).create(path).map_err(|source| io_error("make", path, source))
 }
 
 fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, DirError> {
     let failed = |source| io_error("read", path, source);
     let file = File::open(path).map_err(failed)?;
     let mut bytes = Zeroizing::new(Vec::new());
-    file.take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
     if u64::try_from(bytes.len()).is_ok_and(|length| length > FILE_BYTES_MAX) {
-        return Err(DirError::Damaged {
-            path: path.to_owned(),
-            what: "larger than 1 MiB",
-        });
+        return Err(DirError::Damaged { path: path.to_owned(), what: "larger than 1 MiB" });
     }
     Ok(bytes)
 }

@@ -52,18 +52,11 @@ pub enum DiagnosisLevel {
 impl Diagnosis {
     /// A finding of the level [`DiagnosisLevel::Error`].
     pub fn error(check: &str, message: impl Into<String>) -> Self {
-        Self {
-            level: DiagnosisLevel::Error,
-            check: check.to_owned(),
-            message: message.into(),
-        }
+        Self { level: DiagnosisLevel::Error, check: check.to_owned(), message: message.into() }
     }
 
     fn warning(check: &str, message: impl Into<String>) -> Self {
-        Self {
-            level: DiagnosisLevel::Warning,
-            ..Self::error(check, message)
-        }
+        Self { level: DiagnosisLevel::Warning, ..Self::error(check, message) }
     }
 }
 
@@ -71,13 +64,7 @@ impl Diagnosis {
 pub fn quick(probe: &NodeStatusProbe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {
     let mut found = cluster::check(probe, reports);
     let now = probe.identity.clock.wall();
-    found.extend(
-        probe
-            .gateway
-            .door
-            .tls()
-            .and_then(|tls| files::check_dates(&tls, now)),
-    );
+    found.extend(probe.gateway.door.tls().and_then(|tls| files::check_dates(&tls, now)));
     found.extend(check_url(&probe.gateway.door));
     found.sort_by_key(|one| one.level);
     found
@@ -111,21 +98,14 @@ pub async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<
     let mut found = quick(probe, &reports);
     found.extend(probe.gateway.replica.read(users::check));
     found.extend(expiry::check(&probe.gateway));
-    let last_backup = reports
-        .values()
-        .filter_map(|node| node.last_backup_us)
-        .max();
+    let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();
     let reloader = Arc::clone(reloader);
     let local = tokio::task::spawn_blocking(move || {
         let identity = &reloader.identity;
         let mut found = check_directory(&identity.dir);
         found.extend(files::check_pending(&reloader));
         found.extend(files::check_descriptors(&identity.config));
-        found.extend(disk::check_backup(
-            &identity.dir,
-            last_backup,
-            identity.clock.wall(),
-        ));
+        found.extend(disk::check_backup(&identity.dir, last_backup, identity.clock.wall()));
         found
     });
     let (local, servers, log_key) =

@@ -59,11 +59,7 @@ pub enum LogKeyError {
     )]
     Place,
     #[error("`[seal] program` failed to run `{verb} {name}`")]
-    Plugin {
-        name: String,
-        verb: &'static str,
-        source: SealPluginError,
-    },
+    Plugin { name: String, verb: &'static str, source: SealPluginError },
     #[error("`[seal] program` did not return an Ed25519 public key for `{name}`")]
     PluginKey { name: String },
     #[error("`[seal] program` returned a signature that is not valid for the key `{name}`")]
@@ -162,11 +158,7 @@ impl LogKeyStore {
         let plugin = self.plugin.as_ref().ok_or(LogKeyError::NoPlugin)?;
         match plugin.run_with(&[verb, name], input).await {
             Ok(printed) => Ok(printed.to_vec()),
-            Err(source) => Err(LogKeyError::Plugin {
-                name: name.into(),
-                verb,
-                source,
-            }),
+            Err(source) => Err(LogKeyError::Plugin { name: name.into(), verb, source }),
         }
     }
 

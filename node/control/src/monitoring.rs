@@ -43,9 +43,7 @@ pub async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
                 stays
             });
             let ours = state.destinations().filter(is_ours);
-            ours.filter(|one| !running.contains_key(&one.name))
-                .cloned()
-                .collect()
+            ours.filter(|one| !running.contains_key(&one.name)).cloned().collect()
         });
         for destination in new {
             let (name, revision) = (destination.name.clone(), destination.revision);

@@ -14,14 +14,7 @@ pub fn is_user_name(state: &State, name: &str) -> bool {
 
 /// Whether records use this name for an actor that is not a user. No user with a role may have it.
 pub fn is_reserved_actor(name: &str) -> bool {
-    let reserved = [
-        GATEWAY_ACTOR,
-        SCIM_ACTOR,
-        SHARED,
-        "init",
-        "recover",
-        "restore",
-    ];
+    let reserved = [GATEWAY_ACTOR, SCIM_ACTOR, SHARED, "init", "recover", "restore"];
     reserved.iter().any(|one| one.eq_ignore_ascii_case(name))
         || name.starts_with("link for ")
         || name.starts_with(TOKEN_ACTOR)
@@ -56,12 +49,8 @@ mod tests {
 
     #[test]
     fn real_names_pass_and_look_alikes_do_not() {
-        for name in [
-            "Pat.Lee@Acme.example",
-            "José O'Neil",
-            "山田\u{3000}太郎",
-            "علی\u{200c}رضا",
-        ] {
+        for name in ["Pat.Lee@Acme.example", "José O'Neil", "山田\u{3000}太郎", "علی\u{200c}رضا"]
+        {
             assert!(is_new_user_name(name), "{name}");
         }
         for name in [

@@ -43,12 +43,7 @@ impl<'a> PayloadOf<'a> {
     #[must_use]
     pub fn of(record: &RecordView<'a>) -> Option<Self> {
         let (path, commitment) = record.payload_commitment()?;
-        Some(Self {
-            grant: record.grant?.raw(),
-            call: record.call?.raw(),
-            path,
-            commitment,
-        })
+        Some(Self { grant: record.grant?.raw(), call: record.call?.raw(), path, commitment })
     }
 }
 

@@ -40,13 +40,8 @@ impl ExportedKeys {
     /// A key that was erased or cannot be opened is left out. A recheck reports the calls that
     /// need it.
     fn new_for(&mut self, intent: &RecordView<'_>) -> Vec<String> {
-        let grant = intent
-            .grant
-            .and_then(|id| id.raw().as_bytes().try_into().ok());
-        let own = self
-            .keys
-            .replica
-            .read(|state| state.holder_of(&GrantId(grant?)));
+        let grant = intent.grant.and_then(|id| id.raw().as_bytes().try_into().ok());
+        let own = self.keys.replica.read(|state| state.holder_of(&GrantId(grant?)));
         let holders = own.into_iter().chain([SetHolder::Shared]);
         holders
             .filter(|holder| self.given.insert(*holder))
@@ -92,24 +87,14 @@ impl DecryptingReader {
     /// `dir` is a data directory, a backup, or the `log/` folder of either.
     #[must_use]
     pub fn new(dir: impl Into<LogFolder>, decryptor: Decryptor) -> Self {
-        Self {
-            files: PayloadFiles::open(dir),
-            decryptor,
-            peers: None,
-            value_keys: None,
-        }
+        Self { files: PayloadFiles::open(dir), decryptor, peers: None, value_keys: None }
     }
 
     /// On a running node: asks peers for payloads that are missing or damaged here, and has their
     /// files repaired. The reader must then be used only where blocking is allowed.
     #[must_use]
     pub fn with_peers(mut self, payloads: Payloads, runtime: Handle) -> Self {
-        self.peers = Some(PeerPayloads {
-            payloads,
-            runtime,
-            reported: None,
-            unavailable: None,
-        });
+        self.peers = Some(PeerPayloads { payloads, runtime, reported: None, unavailable: None });
         self
     }
 
@@ -147,27 +132,19 @@ impl DecryptingReader {
             path: CLAIMS,
             commitment: unhex(record.claims_commitment?.raw())?,
         };
-        Some(
-            match self
-                .decryptor
-                .decrypt(&of, unhex_all(record.claims?.raw())?)
-            {
-                Ok(plain) => ExportedClaims::Opened {
-                    value: String::from_utf8(plain.value).ok()?,
-                    opening: hex(&plain.opening),
-                },
-                Err(why) => ExportedClaims::Missing(why.word().to_owned()),
+        Some(match self.decryptor.decrypt(&of, unhex_all(record.claims?.raw())?) {
+            Ok(plain) => ExportedClaims::Opened {
+                value: String::from_utf8(plain.value).ok()?,
+                opening: hex(&plain.opening),
             },
-        )
+            Err(why) => ExportedClaims::Missing(why.word().to_owned()),
+        })
     }
 }
 
 impl PayloadSource for DecryptingReader {
     fn read(&mut self, index: u64, record: &[u8]) -> Option<PayloadLine> {
-        let mut line = PayloadLine {
-            index,
-            ..PayloadLine::default()
-        };
+        let mut line = PayloadLine { index, ..PayloadLine::default() };
         let Ok(record) = RecordView::parse(record) else {
             line.missing = Some("unreadable".to_owned());
             return Some(line);
@@ -188,10 +165,7 @@ impl PayloadSource for DecryptingReader {
         }
         let usual = record.status.map_or("args", |_| "reply");
         line.path = record.payload_commitment().map_or(usual, |of| of.0).into();
-        line.call = record
-            .call
-            .map(|call| call.decode().into())
-            .unwrap_or_default();
+        line.call = record.call.map(|call| call.decode().into()).unwrap_or_default();
         Some(line)
     }
 
@@ -210,9 +184,6 @@ impl PayloadSource for DecryptingReader {
                 ..PayloadLine::default()
             })
         })?;
-        Some(PayloadLine {
-            claims: Some(claims),
-            ..line
-        })
+        Some(PayloadLine { claims: Some(claims), ..line })
     }
 }

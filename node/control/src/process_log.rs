@@ -35,11 +35,7 @@ impl io::Write for RecentLog {
 
 /// The lines, oldest first.
 pub fn recent() -> String {
-    RECENT
-        .lock()
-        .iter()
-        .map(|line| format!("{line}\n"))
-        .collect()
+    RECENT.lock().iter().map(|line| format!("{line}\n")).collect()
 }
 
 /// A log line that may leave the machine. Tollbook logs no secret itself, but a line can quote a
@@ -52,14 +48,8 @@ pub fn without_secrets(line: &str) -> String {
     let mut rest = line.get(..end).unwrap_or_default();
     let mut kept = String::new();
     while let Some((before, after)) = rest.find("tb").map(|at| rest.split_at(at)) {
-        let is_token = after
-            .get(..TOKEN_CHARS)
-            .is_some_and(|text| Token::parse(text).is_ok());
-        let (shown, length) = if is_token {
-            ("[token]", TOKEN_CHARS)
-        } else {
-            ("tb", 2)
-        };
+        let is_token = after.get(..TOKEN_CHARS).is_some_and(|text| Token::parse(text).is_ok());
+        let (shown, length) = if is_token { ("[token]", TOKEN_CHARS) } else { ("tb", 2) };
         kept.extend([before, shown]);
         rest = after.get(length..).unwrap_or_default();
     }
@@ -74,20 +64,11 @@ mod tests {
     #[test]
     fn tokens_and_a_servers_stderr_are_removed() {
         let token = Token::generate(TokenClass::Grant).unwrap();
-        assert_eq!(
-            without_secrets(&format!("outbox_{}x", token.expose())),
-            "outbox_[token]x"
-        );
+        assert_eq!(without_secrets(&format!("outbox_{}x", token.expose())), "outbox_[token]x");
         let line = format!("outbound to `/mcp/{}/`: tbg_", token.expose());
         assert_eq!(without_secrets(&line), "outbound to `/mcp/[token]/`: tbg_");
-        assert_eq!(
-            without_secrets("ended status=1 words=\"key 7\""),
-            "ended status=1"
-        );
-        assert_eq!(
-            without_secrets(r#"{"status":1,"words":"key 7"}"#),
-            r#"{"status":1,"#
-        );
+        assert_eq!(without_secrets("ended status=1 words=\"key 7\""), "ended status=1");
+        assert_eq!(without_secrets(r#"{"status":1,"words":"key 7"}"#), r#"{"status":1,"#);
         assert_eq!(without_secrets("to stderr said=\"PIN 7\""), "to stderr");
         assert_eq!(without_secrets(r#"{"said":"PIN 7"}"#), "{");
     }

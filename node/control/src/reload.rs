@@ -114,10 +114,7 @@ impl SettingsInUse {
                 value,
             }
         });
-        Self {
-            settings: settings.collect(),
-            error: None,
-        }
+        Self { settings: settings.collect(), error: None }
     }
 }
 
@@ -173,20 +170,14 @@ impl Reloader {
         let restart = self.identity.dir.config().ok().and_then(|next| {
             let certificates = Certificates::read(&next).ok()?;
             let changed = self.changed(&next);
-            Some(needing_restart(
-                &changed,
-                &self.certificates.lock(),
-                &certificates,
-            ))
+            Some(needing_restart(&changed, &self.certificates.lock(), &certificates))
         });
         restart.unwrap_or_default()
     }
 
     fn changed(&self, next: &Config) -> Vec<&'static Setting> {
         let active = self.identity.active.lock().config.values();
-        let differing = active
-            .zip(next.values())
-            .filter(|(old, new)| old.1 != new.1);
+        let differing = active.zip(next.values()).filter(|(old, new)| old.1 != new.1);
         differing.map(|((key, _), _)| key).collect()
     }
 
@@ -229,9 +220,7 @@ impl Reloader {
             self.identity.dir.record_certificates(both)?;
             tracing::info!("serving the new TLS certificate");
         }
-        self.gateway
-            .door
-            .replace(names(config, self.data, next.clone()));
+        self.gateway.door.replace(names(config, self.data, next.clone()));
         in_use.own = next;
         Ok(())
     }
@@ -242,12 +231,7 @@ impl Reloader {
             return;
         }
         let (mut seen, mut last_error) = (None, String::new());
-        while !self
-            .gateway
-            .health
-            .stops_within(CERTIFICATE_CHECK_EVERY)
-            .await
-        {
+        while !self.gateway.health.stops_within(CERTIFICATE_CHECK_EVERY).await {
             let this = Arc::clone(&self);
             let renewed = tokio::task::spawn_blocking(move || {
                 let mut in_use = this.certificates.lock();

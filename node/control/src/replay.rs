@@ -108,10 +108,7 @@ impl ReplayJob {
                 }
             }
         }
-        Ok(ReplayReport {
-            is_complete: true,
-            ..report
-        })
+        Ok(ReplayReport { is_complete: true, ..report })
     }
 
     /// Whether this node captures arguments where a policy does not say otherwise.
@@ -169,10 +166,7 @@ impl ReplayJob {
         if node == self.audit_log.identity.config.node.id {
             return self.kept.find(wanted);
         }
-        let question: Vec<u8> = wanted
-            .iter()
-            .flat_map(|index| index.to_le_bytes())
-            .collect();
+        let question: Vec<u8> = wanted.iter().flat_map(|index| index.to_le_bytes()).collect();
         let asked = async {
             self.audit_log
                 .cluster
@@ -190,10 +184,8 @@ impl ReplayJob {
         );
         let key = self.decryptor.day_key(grant, day_of(&id)).ok()?;
         let arguments = arguments::unseal(&key, id, sealed)?;
-        let commitment = hex(&commit(
-            &Openings::new(&key.0, &call.call).of(ARGUMENTS),
-            arguments.as_bytes(),
-        ));
+        let commitment =
+            hex(&commit(&Openings::new(&key.0, &call.call).of(ARGUMENTS), arguments.as_bytes()));
         call.commitments
             .iter()
             .any(|(path, said)| path == ARGUMENTS && *said == commitment)

@@ -139,9 +139,7 @@ mod tests {
         crate::dir::write_atomically(&path, text.as_bytes(), 0o700).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
         let ended = SealPlugin(path).run("wrap", &[7; 32]).await;
-        ended
-            .map(|bytes| bytes.to_vec())
-            .map_err(|error| error.to_string())
+        ended.map(|bytes| bytes.to_vec()).map_err(|error| error.to_string())
     }
 
     /// The cases run sequentially, because a script that is still open for writing cannot be

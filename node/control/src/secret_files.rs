@@ -21,15 +21,9 @@ impl SecretFiles for NamedSecretFiles {
     fn of_node(&self) -> Vec<PathBuf> {
         let config = self.identity.active.lock().config.clone();
         let (bootstrap, headers) = (config.bootstrap, config.monitoring.traces_headers);
-        let files = [
-            config.tls.key,
-            bootstrap.secret_file,
-            bootstrap.join_token_file,
-        ];
+        let files = [config.tls.key, bootstrap.secret_file, bootstrap.join_token_file];
         let mut paths = Vec::from_iter(files.into_iter().flatten().map(PathBuf::from));
-        let rules = self
-            .replica
-            .read(|state| state.sign_in_rules().map(|it| it.text.clone()));
+        let rules = self.replica.read(|state| state.sign_in_rules().map(|it| it.text.clone()));
         let client_secret = rules.as_deref().and_then(sso_client_secret);
         let references = [
             config.archive.credentials,
@@ -70,10 +64,5 @@ impl SecretFiles for NamedSecretFiles {
 /// The reference to the client secret in the SSO rules.
 fn sso_client_secret(rules: &str) -> Option<String> {
     let rules: serde_json::Value = serde_json::from_str(rules).ok()?;
-    Some(
-        rules
-            .pointer("/provider/client_secret")?
-            .as_str()?
-            .to_owned(),
-    )
+    Some(rules.pointer("/provider/client_secret")?.as_str()?.to_owned())
 }

@@ -33,10 +33,7 @@ struct SoftwareWatcher {
 pub fn watch(gateway: Arc<Gateway>) -> impl Future<Output = ()> {
     let mut events = gateway.sessions.handshakes.subscribe();
     let stopping = gateway.health.stopping.clone();
-    let watcher = Arc::new(SoftwareWatcher {
-        gateway,
-        packages: Mutex::default(),
-    });
+    let watcher = Arc::new(SoftwareWatcher { gateway, packages: Mutex::default() });
     let watching = async move {
         let events = stream::poll_fn(move |context| events.poll_recv(context));
         let reports = events.map(|event| Arc::clone(&watcher).report(event));
@@ -64,9 +61,7 @@ impl SoftwareWatcher {
         };
         let owner = *owner;
         let (command, is_granted) = self.gateway.replica.read(|state| {
-            let server = state
-                .server(&owner.server)
-                .filter(|_| state.version() >= SANDBOX);
+            let server = state.server(&owner.server).filter(|_| state.version() >= SANDBOX);
             let stdio = server.and_then(|server| server.upstream.stdio());
             let command = stdio.map(|stdio| stdio.command.to_vec());
             (command, state.grant(&owner.grant).is_some())

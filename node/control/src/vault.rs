@@ -161,9 +161,7 @@ impl Vault {
         let row = self.replica.read(|state| {
             let mut values = self.values.lock();
             values.retain(|id, (version, _)| {
-                state
-                    .credential_by_id(id)
-                    .is_some_and(|one| one.version == *version)
+                state.credential_by_id(id).is_some_and(|one| one.version == *version)
             });
             state.vault().cloned()
         });
@@ -190,18 +188,11 @@ impl Vault {
         reference: &Reference,
         (id, version, sealed): (CredentialId, u64, Vec<u8>),
     ) -> Result<StoredCredential<SecretValue>, SecretError> {
-        let closed = |source| SecretError::Sealed {
-            reference: reference.clone(),
-            source,
-        };
+        let closed = |source| SecretError::Sealed { reference: reference.clone(), source };
         let row = self.replica.read(|state| state.vault().cloned());
         let row = row.ok_or_else(|| closed(VaultError::Closed))?;
         let number = sealed_by(&sealed).unwrap_or_default();
-        let place = SealContext {
-            vault: row.id,
-            credential: id,
-            version,
-        };
+        let place = SealContext { vault: row.id, credential: id, version };
         let key = self.unwrapped(&row, number).map_err(closed)?;
         let bytes = key.open(&place, &sealed).map_err(closed)?;
         // Only a set of OAuth tokens is that long. It is JSON, and is never sent as a header
@@ -234,12 +225,8 @@ impl Vault {
         let found = self.replica.read(|state| {
             let of = find(state)?;
             let values = self.values.lock();
-            let known = values
-                .get(&of.id)
-                .filter(|(version, _)| *version == of.version);
-            let value = known
-                .map(|(_, value)| value.clone())
-                .ok_or_else(|| of.sealed.clone());
+            let known = values.get(&of.id).filter(|(version, _)| *version == of.version);
+            let value = known.map(|(_, value)| value.clone()).ok_or_else(|| of.sealed.clone());
             Some((of.id, of.version, value))
         });
         Ok(match found {
@@ -254,10 +241,9 @@ impl Vault {
     /// A credential's current ID and version.
     pub fn version(&self, name: &str, owner: Option<&str>) -> Option<CredentialVersion> {
         self.replica.read(|state| {
-            state.credential(owner, name).map(|old| CredentialVersion {
-                id: old.id,
-                version: old.version,
-            })
+            state
+                .credential(owner, name)
+                .map(|old| CredentialVersion { id: old.id, version: old.version })
         })
     }
 
@@ -275,11 +261,7 @@ impl Vault {
             None => (CredentialId(new_id()?.0), 0),
         };
         let (row, key) = self.sealing()?;
-        let place = SealContext {
-            vault: row.id,
-            credential,
-            version: expected.saturating_add(1),
-        };
+        let place = SealContext { vault: row.id, credential, version: expected.saturating_add(1) };
         Ok(CredentialPut {
             actor: actor.to_owned(),
             credential,
@@ -327,11 +309,7 @@ pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
         }
         was_closed = is_closed;
         // The right key may be installed at any time.
-        let again = tokio::time::sleep(if is_closed {
-            KEY_RETRY_PAUSE
-        } else {
-            Duration::MAX
-        });
+        let again = tokio::time::sleep(if is_closed { KEY_RETRY_PAUSE } else { Duration::MAX });
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = again => {}

@@ -165,23 +165,14 @@ impl ServingNode {
         let signed = dir.newest_note()?;
         let identity = Arc::new(identity(dir, config, quic, start.clock)?);
         let (cluster, vault) = open_cluster(&identity.dir, options, &identity.config.seal).await?;
-        let own = [&data, &admin]
-            .into_iter()
-            .chain(&sso_listener)
-            .flat_map(address);
+        let own = [&data, &admin].into_iter().chain(&sso_listener).flat_map(address);
         let own_ports = own.map(|address| address.port()).collect();
         let kept = (&identity, &vault, sso);
         let arguments = LegacyArgumentStore::new(Arc::clone(&identity));
         let keys = (door, session_key, &certificates);
         let (gateway, broker, receivers) = gateway(&cluster, kept, &stamps, keys, own_ports);
         let reloader = Reloader::new(identity, gateway, certificates, data_at);
-        let node = Node::new(
-            (cluster, vault),
-            reloader,
-            asks,
-            signed,
-            (arguments, receivers),
-        );
+        let node = Node::new((cluster, vault), reloader, asks, signed, (arguments, receivers));
         let (node, background) = (Arc::new(node), TaskTracker::new());
         let (listeners, service) = node.listeners(data, sso_listener, &broker, &start)?;
         background.spawn(service.run(admin));
@@ -214,17 +205,13 @@ impl ServingNode {
     }
 
     async fn stop_in_order(self) {
-        let Self {
-            node, background, ..
-        } = self;
+        let Self { node, background, .. } = self;
         node.gateway.health.stopping.cancel();
         // Transfer leadership first, so that the other nodes need not detect that the leader is
         // gone.
         membership::resign(&node.probe).await;
         node.gateway.end().await;
-        let stop = Command::NodeStop {
-            software: SOFTWARE.to_owned(),
-        };
+        let stop = Command::NodeStop { software: SOFTWARE.to_owned() };
         match tokio::time::timeout(STOP_RECORDED_WITHIN, node.cluster.commit(&stop)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the stop was not recorded"),
@@ -249,10 +236,7 @@ impl Node {
         signed: u64,
         (arguments, (client, secrets)): (Arc<LegacyArgumentStore>, ReceiverParts),
     ) -> Self {
-        let (gateway, identity) = (
-            Arc::clone(&reloader.gateway),
-            Arc::clone(&reloader.identity),
-        );
+        let (gateway, identity) = (Arc::clone(&reloader.gateway), Arc::clone(&reloader.identity));
         let probe = Arc::new(NodeStatusProbe {
             cluster: Arc::clone(&cluster),
             gateway: Arc::clone(&gateway),
@@ -272,10 +256,7 @@ impl Node {
         asks.bind(status::ASK, status::hook(Arc::clone(&probe)));
         asks.bind(ca_rotation::ASK, ca_rotation::hook(Arc::clone(&identity)));
         asks.bind(vault::ASK, vault::hook(Arc::clone(&vault)));
-        asks.bind(
-            session_routing::ASK,
-            session_routing::answers(Arc::clone(&gateway)),
-        );
+        asks.bind(session_routing::ASK, session_routing::answers(Arc::clone(&gateway)));
         asks.bind(arguments::ASK, Arc::clone(&arguments).hook());
         asks.bind_connect(listen::peers(Arc::clone(&gateway)));
         let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
@@ -313,12 +294,8 @@ impl Node {
         started: u64,
         background: &TaskTracker,
     ) -> Result<(), NodeError> {
-        let beginning = StartupSequence {
-            cluster: &self.cluster,
-            identity: &self.identity,
-            start,
-            started,
-        };
+        let beginning =
+            StartupSequence { cluster: &self.cluster, identity: &self.identity, start, started };
         // Start signing only afterwards, so that this key never signs a log created with another
         // key.
         let begun = beginning
@@ -391,10 +368,7 @@ impl Node {
         background.spawn(user_import::run_when_due(audit_log()));
         let at_least = self.identity.config.replay.keep.unwrap_or_default();
         background.spawn(payload_expiry::delete_expired(audit_log(), at_least));
-        background.spawn(counts::keep_up(
-            audit_log(),
-            Arc::clone(&self.senders.counts),
-        ));
+        background.spawn(counts::keep_up(audit_log(), Arc::clone(&self.senders.counts)));
         background.spawn(retention::prune_daily(audit_log()));
         background.spawn(archiving::upload_regularly(audit_log()));
         background.spawn(eviction::evict_regularly(audit_log()));
@@ -405,10 +379,7 @@ impl Node {
         background.spawn(Arc::clone(&self.arguments).expire(gateway()));
         background.spawn(watchers::follow_clock(gateway(), Arc::clone(stamps)));
         background.spawn(vault::watch(Arc::clone(&self.vault), gateway()));
-        background.spawn(vault::reencrypt_after_rotation(
-            Arc::clone(&self.vault),
-            gateway(),
-        ));
+        background.spawn(vault::reencrypt_after_rotation(Arc::clone(&self.vault), gateway()));
         background.spawn(maintenance::refresh_issuer_keys(gateway()));
         background.spawn(watchers::watch_cluster_version(gateway()));
         background.spawn(watchers::settle(gateway()));
@@ -416,11 +387,7 @@ impl Node {
         background.spawn(watchers::watch_leader(Arc::clone(&self.probe)));
         background.spawn(Arc::clone(&self.reloader).watch_certificate());
         let members = self.cluster.members().clone();
-        background.spawn(membership::promote_self(
-            identity(),
-            members.clone(),
-            stopping(),
-        ));
+        background.spawn(membership::promote_self(identity(), members.clone(), stopping()));
         background.spawn(membership::keep_address(identity(), members, stopping()));
         background.spawn(membership::renew_certificate(identity(), stopping()));
     }
@@ -436,9 +403,7 @@ impl Node {
     fn tell_where(&self, admin: SocketAddr) -> Result<(), DirError> {
         self.identity.dir.record_config_file()?;
         let shown = self.gateway.door.tls();
-        self.identity
-            .dir
-            .record_certificates(shown.iter().map(|tls| tls.leaf().as_ref()))?;
+        self.identity.dir.record_certificates(shown.iter().map(|tls| tls.leaf().as_ref()))?;
         self.identity.dir.write_run(&ServingAddresses {
             data: self.base_url().to_owned(),
             admin: self.admin_url(admin),
@@ -457,9 +422,7 @@ impl Node {
     /// The path of a one-time link that signs in to the console as the node's `admin.token`.
     pub fn console_link(&self) -> Result<String, DirError> {
         let token = read_token(&self.dir().admin_token_file(), TokenClass::Admin)?;
-        Ok(self
-            .sessions
-            .link(AdminCredential::Directory(token.id_text().to_owned())))
+        Ok(self.sessions.link(AdminCredential::Directory(token.id_text().to_owned())))
     }
 
     /// URL of the data listener, as clients reach it.
@@ -490,15 +453,11 @@ impl Node {
 
 async fn bind(address: &str) -> Result<TcpListener, NodeError> {
     let listener = listen::bind(address).await;
-    listener.map_err(|source| NodeError::Bind {
-        address: address.to_owned(),
-        source,
-    })
+    listener.map_err(|source| NodeError::Bind { address: address.to_owned(), source })
 }
 
 fn address(listener: &TcpListener) -> Result<SocketAddr, NodeError> {
-    listener.local_addr().map_err(|source| NodeError::Bind {
-        address: "its own address".to_owned(),
-        source,
-    })
+    listener
+        .local_addr()
+        .map_err(|source| NodeError::Bind { address: "its own address".to_owned(), source })
 }

@@ -18,10 +18,7 @@ const WATCHER_CHECK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) async fn watch_leader(probe: Arc<NodeStatusProbe>) {
     loop {
         let applied = probe.ask_leader().await;
-        probe
-            .gateway
-            .health
-            .set_leader_applied(applied.unwrap_or(0));
+        probe.gateway.health.set_leader_applied(applied.unwrap_or(0));
         if probe.gateway.health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
@@ -40,10 +37,7 @@ pub(crate) async fn follow_clock(gateway: Arc<Gateway>, stamps: Arc<Timestamper>
         }
         if gateway.members.status().leads {
             let actor = format!("node {}", gateway.sessions.node);
-            let accepted = gateway
-                .replica
-                .commit(&Command::ClockAccept { actor })
-                .await;
+            let accepted = gateway.replica.commit(&Command::ClockAccept { actor }).await;
             if let Err(error) = accepted {
                 tracing::warn!(%error, "the new time is not recorded yet; calls wait");
                 continue;
@@ -70,9 +64,8 @@ pub(crate) async fn settle(gateway: Arc<Gateway>) {
             continue;
         }
         let before = Micros(gateway.replica.now().0.saturating_sub(deadline_us));
-        let due = gateway
-            .replica
-            .read(|state| state.open_calls().any(|call| call.admitted < before));
+        let due =
+            gateway.replica.read(|state| state.open_calls().any(|call| call.admitted < before));
         if due && let Err(error) = gateway.replica.commit(&Command::Settle { before }).await {
             tracing::warn!(%error, "cannot close in-flight calls that are past their timeout");
         }
@@ -107,10 +100,7 @@ pub(crate) async fn raise_version(gateway: &Gateway) {
 fn spoken_by_all(gateway: &Gateway) -> Option<u16> {
     let status = gateway.members.status();
     let is_here = |(id, member): (&NodeId, &Member)| {
-        *id == status.node
-            || member
-                .heard
-                .is_some_and(|heard| heard.ago < WATCHER_CHECK_EVERY)
+        *id == status.node || member.heard.is_some_and(|heard| heard.ago < WATCHER_CHECK_EVERY)
     };
     if !status.leads || !status.members.iter().all(is_here) {
         return None;

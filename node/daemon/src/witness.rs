@@ -97,9 +97,7 @@ async fn newest(
 
 /// Cosigns the checkpoint of a request, if it is consistent with the previous one.
 pub fn cosign(witness: &Witness, request: &str) -> Result<String, WitnessError> {
-    let Witness {
-        trust, key, kept, ..
-    } = witness;
+    let Witness { trust, key, kept, .. } = witness;
     dir::cosign(request, trust, kept, key)
 }
 

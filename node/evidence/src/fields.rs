@@ -76,12 +76,7 @@ mod tests {
 
     #[test]
     fn a_record_is_read_whatever_its_other_fields_hold() {
-        for other in [
-            "1",
-            "1e999",
-            "123456789012345678901234567890",
-            r#""\ud83d""#,
-        ] {
+        for other in ["1", "1e999", "123456789012345678901234567890", r#""\ud83d""#] {
             let record = format!(r#"{{"k":"intent","other":{other},"t":7,"tool":"a\"\u00e9"}}"#);
             let mut copy = Vec::new();
             let fields = RecordFields::read(record.as_bytes(), &mut copy).expect(other);

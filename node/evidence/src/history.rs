@@ -196,10 +196,7 @@ impl History {
     /// An empty history for a partial export, which says nothing about objects that it leaves out.
     #[must_use]
     pub fn of_partial_export() -> Self {
-        Self {
-            is_partial: true,
-            ..Self::default()
-        }
+        Self { is_partial: true, ..Self::default() }
     }
 
     /// Adds the next record.
@@ -302,45 +299,24 @@ impl History {
         let (before, after) = if change.fields.is_empty() {
             // Before version 14, a record says only whether the object existed.
             let absent_if = |is_absent| {
-                if is_absent {
-                    ObjectState::Absent
-                } else {
-                    ObjectState::Unknown
-                }
+                if is_absent { ObjectState::Absent } else { ObjectState::Unknown }
             };
             let is_over = is_removal || change.action == "grant_revoke";
-            (
-                absent_if(change.revision == 1 && !is_removal),
-                absent_if(is_over),
-            )
+            (absent_if(change.revision == 1 && !is_removal), absent_if(is_over))
         } else {
             let fields = change.fields.iter();
             let before = fields.clone().map(|f| (f.name.clone(), f.before.clone()));
             let after = fields.map(|f| (f.name.clone(), f.after.clone()));
-            (
-                ObjectState::of(former, before),
-                ObjectState::of(change.revision, after),
-            )
+            (ObjectState::of(former, before), ObjectState::of(change.revision, after))
         };
         let index = change.index;
-        self.push(
-            kind,
-            change.target,
-            change.t,
-            ObjectStep {
-                index,
-                before,
-                after,
-            },
-        );
+        self.push(kind, change.target, change.t, ObjectStep { index, before, after });
         true
     }
 
     fn add_description(&mut self, index: u64, kind: RecordKind, record: DescribingFields) -> bool {
         if kind == RecordKind::Genesis {
-            self.beginning = record
-                .prior
-                .map_or(LogBeginning::New, |_| LogBeginning::Restored);
+            self.beginning = record.prior.map_or(LogBeginning::New, |_| LogBeginning::Restored);
             return false;
         }
         if let Some(tool) = record.tool {
@@ -348,16 +324,7 @@ impl History {
             let after = ObjectState::of(0, [("state".to_owned(), record.state)].into_iter());
             let before = ObjectState::Unknown;
             self.first_listed.entry(record.server).or_insert(record.t);
-            self.push(
-                ObjectKind::Tool,
-                key,
-                record.t,
-                ObjectStep {
-                    index,
-                    before,
-                    after,
-                },
-            );
+            self.push(ObjectKind::Tool, key, record.t, ObjectStep { index, before, after });
             return true;
         }
         let (kind, key) = match &*record.object {
@@ -385,16 +352,7 @@ impl History {
         };
         let after = ObjectState::of(record.revision, record.fields.into_iter());
         let before = after.clone();
-        self.push(
-            kind,
-            key,
-            record.t,
-            ObjectStep {
-                index,
-                before,
-                after,
-            },
-        );
+        self.push(kind, key, record.t, ObjectStep { index, before, after });
         true
     }
 
@@ -429,10 +387,7 @@ impl History {
     pub(crate) fn state(&self, kind: ObjectKind, key: &str, index: u64) -> (&ObjectState, u64) {
         let steps = self.steps(kind, key);
         let (earlier, later) = steps.split_at(steps.partition_point(|step| step.index < index));
-        let told = [
-            earlier.last().map(|step| &step.after),
-            later.first().map(|step| &step.before),
-        ];
+        let told = [earlier.last().map(|step| &step.after), later.first().map(|step| &step.before)];
         let mut told = told.into_iter().flatten();
         let state = told.find(|state| !matches!(state, ObjectState::Unknown));
         let untold = if steps.is_empty() && self.is_complete() {
@@ -469,11 +424,7 @@ impl History {
     /// The time of an object's last record before this index.
     pub(crate) fn changed_at(&self, kind: ObjectKind, key: &str, index: u64) -> Option<u64> {
         let steps = self.steps(kind, key);
-        let step = steps.get(
-            steps
-                .partition_point(|step| step.index < index)
-                .checked_sub(1)?,
-        )?;
+        let step = steps.get(steps.partition_point(|step| step.index < index).checked_sub(1)?)?;
         let at = self.times.partition_point(|(_, of)| *of < step.index);
         self.times.get(at).map(|(t, _)| *t)
     }
@@ -495,10 +446,7 @@ impl History {
 fn time_of(record: &[u8]) -> Option<u64> {
     const NAME: &[u8] = b",\"t\":";
     let at = record.windows(NAME.len()).position(|bytes| bytes == NAME)?;
-    let digits = record
-        .get(at + NAME.len()..)?
-        .split(|byte| *byte == b',')
-        .next()?;
+    let digits = record.get(at + NAME.len()..)?.split(|byte| *byte == b',').next()?;
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
@@ -510,9 +458,7 @@ pub(crate) fn micros_of(text: &str) -> Option<u64> {
 /// A time as RFC 3339 in UTC.
 #[must_use]
 pub fn rfc_3339(t: u64) -> String {
-    let time = i64::try_from(t)
-        .ok()
-        .and_then(|t| jiff::Timestamp::from_microsecond(t).ok());
+    let time = i64::try_from(t).ok().and_then(|t| jiff::Timestamp::from_microsecond(t).ok());
     time.map_or_else(|| t.to_string(), |time| format!("{time:.6}"))
 }
 

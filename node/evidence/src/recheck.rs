@@ -79,12 +79,7 @@ pub fn recheck(
 ) -> Result<RecheckReport, RecheckError> {
     let verification = dir::verify(export, options);
     let payloads = CallPayloads::of_export(export, &verification, identities)?;
-    check(
-        &export.into(),
-        verification,
-        (payloads, options.threads()),
-        tell,
-    )
+    check(&export.into(), verification, (payloads, options.threads()), tell)
 }
 
 /// Like [`recheck`], for a backup whose payloads `source` decrypts.
@@ -95,12 +90,7 @@ pub fn recheck_backup(
     tell: &mut dyn FnMut(RecheckEvent<'_>),
 ) -> Result<RecheckReport, RecheckError> {
     let verification = dir::verify(backup, options);
-    check(
-        &backup.into(),
-        verification,
-        (CallPayloads::Backup(source), options.threads()),
-        tell,
-    )
+    check(&backup.into(), verification, (CallPayloads::Backup(source), options.threads()), tell)
 }
 
 /// Rechecks a log that has been verified, for its report. `None` if the verification failed.
@@ -160,10 +150,7 @@ fn check(
 ) -> Result<RecheckReport, RecheckError> {
     if verification.exit_code(Strictness::Lenient) != 0 {
         let totals = None;
-        return Ok(RecheckReport {
-            verification,
-            totals,
-        });
+        return Ok(RecheckReport { verification, totals });
     }
     let mut sets = SetSurvey::new(&verification);
     let (history, resumed, records, intents) = thread::scope(|scope| {
@@ -204,10 +191,7 @@ fn check(
     let all = verification.kinds.iter().find_map(of_intents);
     totals.add_unsigned(all.unwrap_or_default().saturating_sub(intents));
     let totals = Some(totals);
-    Ok(RecheckReport {
-        verification,
-        totals,
-    })
+    Ok(RecheckReport { verification, totals })
 }
 
 fn signed_records<'s>(
@@ -216,9 +200,7 @@ fn signed_records<'s>(
     verification: &Report,
 ) -> io::Result<Items<'s, ReadRecord>> {
     let records = SignedRecords::open(export, verification)?;
-    Ok(read_ahead(scope, records, |item| {
-        item.as_ref().map_or(0, |(_, record)| record.len())
-    }))
+    Ok(read_ahead(scope, records, |item| item.as_ref().map_or(0, |(_, record)| record.len())))
 }
 
 /// Collects the data from later records that a call's check needs: the baseline after a prune, and

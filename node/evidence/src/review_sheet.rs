@@ -46,11 +46,8 @@ pub fn read_decisions(bytes: &[u8]) -> Result<Vec<SheetDecision>, SheetError> {
     }
     let text = decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
     let found = [',', ';', '\t', '|'].into_iter().find_map(|delimiter| {
-        let mut records = SheetRecords {
-            chars: text.trim_start_matches('\u{feff}').chars(),
-            delimiter,
-            line: 1,
-        };
+        let mut records =
+            SheetRecords { chars: text.trim_start_matches('\u{feff}').chars(), delimiter, line: 1 };
         let mut first = records.by_ref().take(HEADER_RECORDS_MAX);
         let columns = first.find_map(|record| SheetColumns::of(&record.ok()?.1))?;
         Some((columns, records))
@@ -139,9 +136,7 @@ impl SheetColumns {
             return Err("the reason is not UTF-8; save the file as `CSV UTF-8`".to_owned());
         }
         if !tollbook_audit::fits(&reason, REASON_BYTES) {
-            return Err(format!(
-                "the reason is longer than {REASON_BYTES} bytes; shorten it"
-            ));
+            return Err(format!("the reason is longer than {REASON_BYTES} bytes; shorten it"));
         }
         Ok(Some(SheetDecision {
             row: cell(self.row).to_owned(),

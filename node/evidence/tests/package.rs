@@ -1,9 +1,6 @@
 //! The encrypted payloads of an export.
 #![cfg(test)]
-#![expect(
-    clippy::disallowed_methods,
-    reason = "a test's files need no durability"
-)]
+#![expect(clippy::disallowed_methods, reason = "a test's files need no durability")]
 #![expect(deprecated, reason = "`age-keygen` makes classic keys by default")]
 
 use std::fs::{self, OpenOptions};
@@ -54,10 +51,7 @@ impl Site {
         let mut lines = Vec::new();
         for (call, grant, gs) in [("c1", "mine", 1), ("c2", "other", 1), ("c3", "mine", 3)] {
             // More than one of age's 64 KiB chunks.
-            let value = format!(
-                r#"{{"iban":"canary-{call}","text":"{}"}}"#,
-                "é".repeat(40_000)
-            );
+            let value = format!(r#"{{"iban":"canary-{call}","text":"{}"}}"#, "é".repeat(40_000));
             let commitment = hex(&commit(&OPENING, value.as_bytes()));
             let hash = "0".repeat(32);
             let payload = format!(r#""payload":{{"file":4,"at":0,"bytes":1,"hash":"{hash}"}}"#);
@@ -94,13 +88,8 @@ impl Site {
     }
 
     fn write(&self, key: &LogKey, records: &[String]) {
-        let entry = FrameOrigin {
-            term: 1,
-            log_index: 1,
-            config_epoch: 1,
-            node: 1,
-            wall_us: Micros(1),
-        };
+        let entry =
+            FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(1) };
         let whole = |record: &String| format!(r#"{{"v":2,"k":{record}}}"#).into_bytes();
         let records: Vec<Vec<u8>> = records.iter().map(whole).collect();
         let (mut head, mut frames) = Head::begin(ORIGIN, &entry, &records[..1]);
@@ -136,11 +125,7 @@ impl Site {
 
     fn export(&self, keys: &[&str], lines: &[PayloadLine]) -> Result<PayloadTotals, PackageError> {
         let wanted = EvidenceQuery::new(Some("mine"), None, None).unwrap();
-        let (node, out, options) = (
-            self.path("node"),
-            self.path("out"),
-            VerifyOptions::default(),
-        );
+        let (node, out, options) = (self.path("node"), self.path("out"), VerifyOptions::default());
         let mut staged = evidence::stage_export(&node, &out, &wanted, &options, &mut |_| ())?;
         let totals = attach_payloads(&mut staged, &Recipients::parse(keys)?, |sink| {
             assert_eq!(sink.filter().grants, ["mine"]);
@@ -177,10 +162,7 @@ fn each_recipient_reads_the_payloads_and_no_file_has_them_in_plaintext() {
     assert!(sums.contains(PAYLOADS_FILE));
     for (_, name) in sums.lines().filter_map(|line| line.split_once("  ")) {
         let bytes = fs::read(site.path("out").join(name)).unwrap();
-        assert!(
-            !String::from_utf8_lossy(&bytes).contains("canary"),
-            "{name}"
-        );
+        assert!(!String::from_utf8_lossy(&bytes).contains("canary"), "{name}");
     }
     let report = dir::verify(&site.path("out"), &VerifyOptions::default());
     let (mut reader, mut opened) = (site.open("one").unwrap(), Vec::new());
@@ -226,12 +208,7 @@ fn a_cut_or_changed_file_is_damaged() {
     let bytes = fs::read(&path).unwrap();
     let mut changed = bytes.clone();
     changed[100_000] ^= 1;
-    for bad in [
-        &bytes[..0],
-        &bytes[..70_000],
-        &bytes[..bytes.len() - 1],
-        &changed,
-    ] {
+    for bad in [&bytes[..0], &bytes[..70_000], &bytes[..bytes.len() - 1], &changed] {
         fs::write(&path, bad).unwrap();
         let read: Result<Vec<_>, _> = site.open("key").and_then(Iterator::collect);
         assert!(matches!(read, Err(PackageError::Damaged)), "{read:?}");
@@ -251,11 +228,7 @@ fn a_wrong_key_is_explained_and_never_repeated() {
     fs::write(site.path("keys"), "# nobody\n").unwrap();
     let empty = Recipients::read(none, &[site.path("keys")]);
     assert!(matches!(empty, Err(PackageError::NoRecipient)));
-    fs::write(
-        site.path("keys"),
-        format!("\u{feff}# Ann\r\n\r\n{public} \r\n"),
-    )
-    .unwrap();
+    fs::write(site.path("keys"), format!("\u{feff}# Ann\r\n\r\n{public} \r\n")).unwrap();
     Recipients::read(none, &[site.path("keys")]).unwrap();
     let public = read_identities(&site.path("keys"));
     assert!(matches!(public, Err(PackageError::Identity { .. })));
@@ -273,12 +246,8 @@ fn the_standard_tool_opens_the_payloads() {
         String::from_utf8(output.stdout).unwrap()
     };
     run("age-keygen", &["-o", "key"]);
-    let (public, lines) = (
-        run("age-keygen", &["-y", "key"]),
-        site.chosen(&[0, 1, 4, 5]),
-    );
-    site.export(&[&site.key("another"), &public], &lines)
-        .unwrap();
+    let (public, lines) = (run("age-keygen", &["-y", "key"]), site.chosen(&[0, 1, 4, 5]));
+    site.export(&[&site.key("another"), &public], &lines).unwrap();
     let text = run("age", &["-d", "-i", "key", "out/payloads.jsonl.age"]);
     let read = text.lines().map(|line| serde_json::from_str(line).unwrap());
     assert_eq!(read.collect::<Vec<PayloadLine>>(), lines);

@@ -55,15 +55,9 @@ pub fn archive(
     let folder = archive.join(SEGMENTS);
     fs::create_dir_all(&folder).map_err(failed(&folder))?;
     let segments = dir::segments(data).map_err(failed(data))?;
-    for &[first, next] in segments
-        .array_windows()
-        .filter(|[first, _]| *first < before)
-    {
+    for &[first, next] in segments.array_windows().filter(|[first, _]| *first < before) {
         let name = segment_name(first);
-        let (source, copy) = (
-            dir::log_dir(data).join(SEGMENTS).join(&name),
-            folder.join(name),
-        );
+        let (source, copy) = (dir::log_dir(data).join(SEGMENTS).join(&name), folder.join(name));
         if !goes_on() {
             return Err(failed(&copy)(io::ErrorKind::Interrupted.into()));
         }

@@ -143,9 +143,7 @@ impl BucketStore {
 
     fn credentials(&self) -> Result<Credentials, ArchiveError> {
         let value = (self.access.credentials)().map_err(ArchiveError::Store)?;
-        let pair = str::from_utf8(&value)
-            .ok()
-            .and_then(|it| it.split_once(':'));
+        let pair = str::from_utf8(&value).ok().and_then(|it| it.split_once(':'));
         let wanted = "`archive.credentials` must refer to `ACCESS_KEY_ID:SECRET_ACCESS_KEY`";
         let (id, secret) = pair.ok_or_else(|| ArchiveError::Store(wanted.to_owned()))?;
         Ok(Credentials::new(id.trim(), secret.trim()))
@@ -204,14 +202,8 @@ impl BucketStore {
         };
         let (head, body) = response.into_parts();
         let bytes_max = request.bytes_max.filter(|_| head.status.is_success());
-        let body = body
-            .into_with_config()
-            .limit(bytes_max.unwrap_or(XML_BYTES_MAX) + 1);
-        Ok(BucketResponse {
-            status: head.status,
-            headers: head.headers,
-            body: body.read_to_vec()?,
-        })
+        let body = body.into_with_config().limit(bytes_max.unwrap_or(XML_BYTES_MAX) + 1);
+        Ok(BucketResponse { status: head.status, headers: head.headers, body: body.read_to_vec()? })
     }
 
     fn not_reached(&self, request: &BucketRequest<'_>, error: &ureq::Error) -> ArchiveError {
@@ -255,9 +247,7 @@ impl BucketStore {
             _ => "check its free space, quota and log",
         };
         let status = response.status.as_u16();
-        Err(self.error(&format!(
-            "refused {operation} with {status} `{code}`; {advice}"
-        )))
+        Err(self.error(&format!("refused {operation} with {status} `{code}`; {advice}")))
     }
 
     fn list(&self, prefix: &str) -> Result<BucketListing, ArchiveError> {
@@ -269,10 +259,7 @@ impl BucketStore {
                 ("prefix", format!("{}{prefix}", self.prefix)),
             ];
             query.extend(markers.iter().cloned());
-            let response = self.send(&BucketRequest {
-                query,
-                ..BucketRequest::default()
-            })?;
+            let response = self.send(&BucketRequest { query, ..BucketRequest::default() })?;
             let body = self.accepted(response, "ListObjectVersions")?.body;
             let listed = all.len();
             let next = all.add_page(&body, &self.prefix);
@@ -298,9 +285,8 @@ impl BucketStore {
 
     fn lock_headers(&self, period: Duration) -> Result<[(&'static str, String); 2], ArchiveError> {
         let seconds = (self.access.clock.wall().0 / 1_000_000).saturating_add(period.as_secs() + 1);
-        let until = i64::try_from(seconds)
-            .ok()
-            .and_then(|it| jiff::Timestamp::from_second(it).ok());
+        let until =
+            i64::try_from(seconds).ok().and_then(|it| jiff::Timestamp::from_second(it).ok());
         let until = until.ok_or_else(|| self.error("cannot lock objects for so long"))?;
         Ok([
             ("x-amz-object-lock-mode", "COMPLIANCE".to_owned()),
@@ -312,18 +298,13 @@ impl BucketStore {
 impl ObjectStore for BucketStore {
     fn check(&self, purpose: StoreUse) -> Result<(), ArchiveError> {
         let (resource, operation, field) = match purpose {
-            StoreUse::WriteOnce => (
-                "object-lock",
-                "GetObjectLockConfiguration",
-                "ObjectLockEnabled",
-            ),
+            StoreUse::WriteOnce => {
+                ("object-lock", "GetObjectLockConfiguration", "ObjectLockEnabled")
+            }
             StoreUse::Erasable => ("versioning", "GetBucketVersioning", "Status"),
         };
         let query = vec![(resource, String::new())];
-        let response = self.send(&BucketRequest {
-            query,
-            ..BucketRequest::default()
-        })?;
+        let response = self.send(&BucketRequest { query, ..BucketRequest::default() })?;
         let code = text_of(&response.body, "Code");
         let is_enabled = code.as_deref() != Some("ObjectLockConfigurationNotFoundError")
             && text_of(&self.accepted(response, operation)?.body, field).as_deref()

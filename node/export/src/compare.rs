@@ -177,11 +177,8 @@ impl CopyComparison {
             Some((hash, status)) => {
                 let is_same = *hash == self.hasher.hash_one(record.as_bytes());
                 self.report.duplicates += u64::from(*status != CopyStatus::Missing);
-                *status = (*status).max(if is_same {
-                    CopyStatus::Same
-                } else {
-                    CopyStatus::Changed
-                });
+                *status =
+                    (*status).max(if is_same { CopyStatus::Same } else { CopyStatus::Changed });
             }
             None if !wanted.contains(&index) => {}
             None if index < self.records.start => self.report.pruned += 1,
@@ -196,16 +193,9 @@ impl CopyComparison {
         let (mut report, statuses) = (self.report, &self.statuses);
         let is_there = |status: &CopyStatus| *status != CopyStatus::Missing;
         let start = statuses.iter().position(is_there).unwrap_or(statuses.len());
-        let end = statuses
-            .iter()
-            .rposition(is_there)
-            .map_or(0, |last| last + 1);
+        let end = statuses.iter().rposition(is_there).map_or(0, |last| last + 1);
         // An event outside the log's records shows that the copy does not begin or end there.
-        let start = if self.wanted.0.is_some() || report.pruned > 0 {
-            0
-        } else {
-            start
-        };
+        let start = if self.wanted.0.is_some() || report.pruned > 0 { 0 } else { start };
         let is_to_end = self.wanted.1.is_some() || report.unknown > 0;
         let end = if is_to_end { statuses.len() } else { end }.max(start);
         (report.older, report.newer) = (start as u64, (statuses.len() - end) as u64);
@@ -223,9 +213,7 @@ impl CopyComparison {
 
 /// Strips a byte order mark and trailing whitespace.
 fn trimmed(line: &[u8]) -> &[u8] {
-    line.strip_prefix(b"\xef\xbb\xbf")
-        .unwrap_or(line)
-        .trim_ascii_end()
+    line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line).trim_ascii_end()
 }
 
 /// Whether a file's first line opens JSON that continues on the next lines.

@@ -34,11 +34,7 @@ pub struct DeliveryError {
 
 impl DeliveryError {
     pub fn new(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            status: None,
-            retry_after: None,
-        }
+        Self { message: message.into(), status: None, retry_after: None }
     }
 
     /// Builds the message from `what`, followed by `error` and its causes.
@@ -77,11 +73,7 @@ impl ReceiverClient {
     ) -> Result<ReceiverResponse, DeliveryError> {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         headers.insert(USER_AGENT, HeaderValue::from_static("tollbook"));
-        let request = Outgoing {
-            method: Method::POST,
-            headers,
-            body,
-        };
+        let request = Outgoing { method: Method::POST, headers, body };
         let deadline = self.clock.moment().after(DELIVERY_TIMEOUT);
         let sent = Box::pin(self.pool.send(target, request, deadline)).await;
         let response = sent.map_err(|error| not_sent(&error))?.response(deadline);

@@ -48,11 +48,7 @@ impl Scrape {
         let values = labels.iter().map(|value| (*value).to_owned());
         let labels = metric.labels.iter().copied().zip(values).collect();
         let series: ScrapedSeries = (labels, Box::new(value));
-        match self
-            .0
-            .iter_mut()
-            .find(|(known, _)| known.name == metric.name)
-        {
+        match self.0.iter_mut().find(|(known, _)| known.name == metric.name) {
             Some((_, all)) => all.push(series),
             None => self.0.push((metric, vec![series])),
         }

@@ -137,9 +137,7 @@ pub fn due(
     all.extend(expiries(state, after, now));
     all.extend(locks(state, after, now));
     all.extend(version_changes(state, after));
-    let broken = state
-        .last_break_glass()
-        .filter(|broken| after < broken.time);
+    let broken = state.last_break_glass().filter(|broken| after < broken.time);
     all.extend(broken.map(|broken| {
         let key = broken.time.0.to_string();
         Notification::new(NotificationKind::BreakGlass, broken.time, key)
@@ -188,13 +186,9 @@ fn approvals(
     let is_new =
         |status, asked, until| status == ApprovalStatus::Waiting && after < asked && now < until;
     let pending = |id: &str, asked: Micros, until| {
-        Notification::new(
-            NotificationKind::ApprovalPending,
-            asked,
-            format!("{id} {}", asked.0),
-        )
-        .with("request", id)
-        .with("expires", &iso_time(until))
+        Notification::new(NotificationKind::ApprovalPending, asked, format!("{id} {}", asked.0))
+            .with("request", id)
+            .with("expires", &iso_time(until))
     };
     let calls = state.requests();
     let calls = calls.filter(|one| is_new(one.status, one.asked, one.until));
@@ -238,11 +232,7 @@ fn quarantines(state: &State, after: Micros) -> impl Iterator<Item = Notificatio
         let time = times.into_iter().max()?;
         let key = format!("{} {}", server.name, time.0);
         let notification = Notification::new(NotificationKind::ToolQuarantined, time, key);
-        Some(
-            notification
-                .with("server", &server.name)
-                .with_list("tools", &names),
-        )
+        Some(notification.with("server", &server.name).with_list("tools", &names))
     })
 }
 

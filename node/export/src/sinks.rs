@@ -56,10 +56,7 @@ impl EventSink {
         (name, settings): (&str, &DestinationSettings),
         folder: Option<&Path>,
     ) -> Result<Self, DeliveryError> {
-        let (url, ca) = (
-            settings.url.as_deref().unwrap_or(""),
-            settings.ca.as_deref(),
-        );
+        let (url, ca) = (settings.url.as_deref().unwrap_or(""), settings.ca.as_deref());
         let protocol = match settings.kind {
             DestinationKind::File => {
                 let unset = "this node has no folder for exports; set `dir` under `[export]`";
@@ -105,37 +102,20 @@ impl EventSink {
             }
             SinkProtocol::File(_) | SinkProtocol::Http { .. } if body.is_empty() => {}
             SinkProtocol::File(path) => file::append(path.clone(), body).await?,
-            SinkProtocol::Http {
-                target: None,
-                ca,
-                content_type,
-            } => {
+            SinkProtocol::Http { target: None, ca, content_type } => {
                 let url = str::from_utf8(credential.unwrap_or_default()).unwrap_or_default();
                 let target = confidential_target(url, ca.as_deref())?;
                 let head = (*content_type, HeaderMap::new());
-                self.client
-                    .post(&target, head, body.into())
-                    .await?
-                    .accepted()?;
+                self.client.post(&target, head, body.into()).await?.accepted()?;
             }
-            SinkProtocol::Http {
-                target: Some(target),
-                content_type,
-                ..
-            } => {
+            SinkProtocol::Http { target: Some(target), content_type, .. } => {
                 let mut headers = HeaderMap::new();
                 if let Some(credential) = credential {
                     // A value such as `Basic dXNlcg==` names its own scheme.
-                    let scheme: &[u8] = if credential.contains(&b' ') {
-                        b""
-                    } else {
-                        b"Bearer "
-                    };
+                    let scheme: &[u8] = if credential.contains(&b' ') { b"" } else { b"Bearer " };
                     headers.insert(AUTHORIZATION, secret_header(&[scheme, credential])?);
                 }
-                let response = self
-                    .client
-                    .post(target, (content_type, headers), body.into());
+                let response = self.client.post(target, (content_type, headers), body.into());
                 response.await?.accepted()?;
             }
         }

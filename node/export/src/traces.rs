@@ -97,10 +97,7 @@ impl TraceQueue {
         }
         let [.., a, b, c, d] = call.0;
         let is_sampled = u32::from_be_bytes([a, b, c, d]).is_multiple_of(self.sample_one_in);
-        is_sampled.then_some(TraceContext {
-            trace: call.0,
-            parent: None,
-        })
+        is_sampled.then_some(TraceContext { trace: call.0, parent: None })
     }
 
     /// Adds a finished call, or drops it if the queue is full. Never waits.

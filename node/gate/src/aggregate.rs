@@ -48,10 +48,9 @@ pub(crate) async fn rewrite(
     answer: &mut ResponseSender,
 ) -> Rewritten {
     let (asker, rewritten) = match received {
-        Received::Batch(_) => (
-            RequesterInfo::UNREAD,
-            Err(Refusal::Malformed(MalformedKind::Batch.at(0))),
-        ),
+        Received::Batch(_) => {
+            (RequesterInfo::UNREAD, Err(Refusal::Malformed(MalformedKind::Batch.at(0))))
+        }
         Received::Call(call) => {
             let (asker, rewritten) = (call.asker(), route(&mut client, &call, answer).await);
             // Recycle this message's buffer for the next one.
@@ -133,9 +132,7 @@ async fn evaluated(
     let found = match (MergedList::of(method), method) {
         _ if allowing.is_empty() => None,
         (Some(list), _) => {
-            return lists::merged(client, list, &allowing, message)
-                .await
-                .map(Rewritten::Reply);
+            return lists::merged(client, list, &allowing, message).await.map(Rewritten::Reply);
         }
         (None, "prompts/get") => Some(resources::prompt(client, text, &["params", "name"]).await?),
         (None, "completion/complete")
@@ -180,10 +177,6 @@ pub(crate) async fn end_idle_sessions(gateway: Arc<Gateway>) {
         let now = gateway.clock.moment();
         gateway.sessions.merged.sweep(now);
         gateway.sessions.catalog.sweep(now);
-        gateway
-            .health
-            .stopping
-            .run_until_cancelled(servers::end_all(&gateway))
-            .await;
+        gateway.health.stopping.run_until_cancelled(servers::end_all(&gateway)).await;
     }
 }

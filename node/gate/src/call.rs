@@ -243,10 +243,7 @@ impl Call {
 
     /// The task that a `tasks/*` request is about.
     pub(crate) fn task(&self) -> Option<Handle> {
-        self.method()
-            .starts_with("tasks/")
-            .then(|| self.handles().first().copied())
-            .flatten()
+        self.method().starts_with("tasks/").then(|| self.handles().first().copied()).flatten()
     }
 
     pub(crate) const fn ends_session(&self) -> bool {
@@ -295,9 +292,7 @@ impl Call {
             let text = self.sender.headers.get("traceparent")?.to_str().ok()?;
             is_traceparent(text).then_some(text)
         };
-        self.message()
-            .and_then(Message::traceparent)
-            .or_else(header)
+        self.message().and_then(Message::traceparent).or_else(header)
     }
 
     /// Builds the call's element of an intent.
@@ -306,10 +301,7 @@ impl Call {
         (tool_definition, decision): (Option<[u8; 32]>, Decision),
         commitments: Vec<(String, [u8; 32])>,
     ) -> Element {
-        let keys = self
-            .message()
-            .map(Message::argument_keys)
-            .unwrap_or_default();
+        let keys = self.message().map(Message::argument_keys).unwrap_or_default();
         let rpc_id = self.message().and_then(Message::id).map(|id| {
             let hash = Sha256::new()
                 .chain_update(b"tollbook json-rpc id v1\0")

@@ -30,9 +30,7 @@ pub(crate) fn verify(
     (scheme, text): (&str, &str),
 ) -> Result<Arc<VerifiedJwt>, Unauthenticated> {
     let proven = inbound.sender.dpop_key();
-    inbound
-        .proof
-        .map_err(|fault| Unauthenticated::Sender(fault, None))?;
+    inbound.proof.map_err(|fault| Unauthenticated::Sender(fault, None))?;
     if !scheme.eq_ignore_ascii_case(proven.map_or("bearer", |_| "dpop")) {
         return Err(Unauthenticated::Malformed);
     }

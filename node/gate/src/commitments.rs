@@ -96,11 +96,7 @@ impl WantedEvidence {
         let rule = policy.map(|policy| policy.capture(tool.map(|tool| &*tool.name)));
         let rule = rule.unwrap_or_default();
         let Some(tool) = tool else {
-            return Self {
-                commits: false,
-                rule,
-                shown: Vec::new(),
-            };
+            return Self { commits: false, rule, shown: Vec::new() };
         };
         let level = policy.map_or(AuditLevel::Commit, |policy| policy.audit_level(&tool.name));
         let values = policy.map(|policy| policy.audit_shown(tool.arguments));
@@ -126,10 +122,7 @@ impl WantedEvidence {
 impl Committers {
     /// The keys of known values depend on the same secret.
     pub(crate) fn value_keys(&self) -> ValueKeys {
-        ValueKeys {
-            replica: self.replica.clone(),
-            secrets: Arc::clone(&self.secrets),
-        }
+        ValueKeys { replica: self.replica.clone(), secrets: Arc::clone(&self.secrets) }
     }
 
     /// Returns `None` if the call needs no commitments. Creates the grant's day key if it is
@@ -161,16 +154,10 @@ impl Committers {
         // An erased day has no key, and a sealed node can decrypt none. The call is still recorded.
         let day_key = stored
             .and_then(|stored| day_keys::open(stored, (grant, day), |of| self.secrets.secret(of)));
-        let mut committer = Committer {
-            openings: None,
-            cipher: None,
-            plan,
-        };
+        let mut committer = Committer { openings: None, cipher: None, plan };
         if let Some(day_key) = day_key {
             let mut text = Uuid::encode_buffer();
-            let text = Uuid::from_bytes(call.0)
-                .as_hyphenated()
-                .encode_lower(&mut text);
+            let text = Uuid::from_bytes(call.0).as_hyphenated().encode_lower(&mut text);
             committer.openings = Some(Openings::new(&day_key.0, text));
             committer.cipher = secret.map(|secret| PayloadCipher::new(&secret, &day_key, call));
         }
@@ -191,10 +178,7 @@ impl Committers {
         Ok(committer.and_then(|committer| {
             let commitment = committer.commit(CLAIMS, claims.as_bytes())?;
             let cipher = committer.cipher?;
-            Some((
-                commitment,
-                cipher.encrypt(CLAIMS, &commitment, claims.as_bytes())?,
-            ))
+            Some((commitment, cipher.encrypt(CLAIMS, &commitment, claims.as_bytes())?))
         }))
     }
 
@@ -212,11 +196,7 @@ impl Committers {
         let is_left_off = is_known && rule.capture.is_none() && level == CaptureLevel::None;
         let is_for_replay = is_left_off && wanted.commits && self.captures_for_replay;
         CapturePlan {
-            level: if is_for_replay {
-                CaptureLevel::Arguments
-            } else {
-                level
-            },
+            level: if is_for_replay { CaptureLevel::Arguments } else { level },
             limit_bytes: usize::try_from(setting.limit_bytes).unwrap_or(usize::MAX),
             is_required: rule.required,
             is_for_replay,
@@ -324,19 +304,12 @@ impl ReplyEvidence {
         };
         let commitment = committer.commit(REPLY, message);
         let capture = || committer.capture(REPLY, commitment, message, usize::MAX);
-        Self {
-            commitment,
-            payload: (committer.plan.level == CaptureLevel::All).then(capture),
-        }
+        Self { commitment, payload: (committer.plan.level == CaptureLevel::All).then(capture) }
     }
 }
 
 /// Days since the Unix epoch, by the call's own id: a `UUIDv7` begins with its milliseconds.
 pub fn day_of(call: &CallId) -> u32 {
-    let millis = call
-        .0
-        .iter()
-        .take(6)
-        .fold(0_u64, |millis, byte| millis << 8 | u64::from(*byte));
+    let millis = call.0.iter().take(6).fold(0_u64, |millis, byte| millis << 8 | u64::from(*byte));
     u32::try_from(millis / DAY_MS).unwrap_or(u32::MAX)
 }

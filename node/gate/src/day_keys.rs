@@ -108,10 +108,7 @@ fn new_key(state: &State, grant: GrantId, day: u32, bytes: [u8; 32]) -> Option<C
             replaces: false,
         }),
         Some(_) | None => {
-            let (key, has_room) = (
-                DayKey(bytes),
-                state.plain_day_keys().len() < limits::DAY_KEYS,
-            );
+            let (key, has_room) = (DayKey(bytes), state.plain_day_keys().len() < limits::DAY_KEYS);
             has_room.then_some(Command::DayKeyPut { grant, day, key })
         }
     }
@@ -125,10 +122,7 @@ mod tests {
 
     #[test]
     fn a_sealed_key_opens_only_with_its_secret_grant_and_day() {
-        let secret = |byte| PayloadSecret {
-            generation: 7,
-            key: [byte; 32].into(),
-        };
+        let secret = |byte| PayloadSecret { generation: 7, key: [byte; 32].into() };
         let (grant, key) = (GrantId(*b"grant0000001"), DayKey([2; 32]));
         let sealed = seal(&secret(1), grant, 20_000, &key);
         // Computed from FORMAT.md with Python's `blake3`.

@@ -80,14 +80,8 @@ fn count_outcome(
     (answer, after_us): (&mut ResponseSender, u64),
 ) {
     let (status, duration_us) = (outcome.status, outcome.duration_us);
-    gateway
-        .metrics
-        .ended(grant.server, status, outcome.cause.as_deref(), duration_us);
-    answer.upstream = Some(TracedUpstream {
-        after_us,
-        duration_us,
-        status: metrics::word(status),
-    });
+    gateway.metrics.ended(grant.server, status, outcome.cause.as_deref(), duration_us);
+    answer.upstream = Some(TracedUpstream { after_us, duration_us, status: metrics::word(status) });
 }
 
 /// Sends an admitted call once, and follows it to its end.
@@ -188,11 +182,7 @@ fn in_stream(answer: &ResponseSender, mut classified: ClassifiedResponse) -> Cla
 
 /// Formats the ending as an event if the client is receiving a stream.
 fn shaped(answer: &ResponseSender, ending: Ending) -> Ending {
-    if answer.begun() {
-        as_event(ending)
-    } else {
-        ending
-    }
+    if answer.begun() { as_event(ending) } else { ending }
 }
 
 /// Adds the JSON content type to a non-streamed response that has a body but no type.
@@ -225,10 +215,7 @@ pub(crate) async fn pass(
         return Box::pin(tell(gateway, grant, call, send_by, answer)).await;
     }
     let exchange = Exchange::new(gateway, grant, &call).await;
-    let hello = call
-        .message()
-        .filter(|_| call.method() == "initialize")
-        .map(ClientHello::of);
+    let hello = call.message().filter(|_| call.method() == "initialize").map(ClientHello::of);
     let (opens_session, hello) = (hello.is_some(), hello.as_deref());
     match exchange.send(call, send_by, answer).await {
         Err(classified) => Err(unrecorded(classified.refusal())),
@@ -240,9 +227,7 @@ pub(crate) async fn pass(
                 exchange.note_version(&body);
                 (head.reply, body)
             };
-            classify_buffered(&exchange, reply, &body)
-                .reply
-                .map_err(unrecorded)
+            classify_buffered(&exchange, reply, &body).reply.map_err(unrecorded)
         }
         Ok(ReceivedResponse::Stream { head, body }) if opens_session => {
             let gathered = stream::gather(&exchange, body).await;
@@ -325,11 +310,7 @@ fn unrecorded(refusal: Refusal) -> Refusal {
         return Refusal::Locked;
     }
     // The node is stopping, or the client stopped reading.
-    if refusal == Refusal::Unsettled {
-        Refusal::Draining
-    } else {
-        refusal
-    }
+    if refusal == Refusal::Unsettled { Refusal::Draining } else { refusal }
 }
 
 /// Encrypts the server's session ID, bound to the grant and server, so the client never sees it.
@@ -356,10 +337,7 @@ fn seal(
     if session.owner.is_some() {
         gateway.sessions.hold(grant.id, &session);
     }
-    let sealed = gateway
-        .sessions
-        .key
-        .seal((&session, hello), grant.id, grant.server);
+    let sealed = gateway.sessions.key.seal((&session, hello), grant.id, grant.server);
     let value = sealed.and_then(|text| HeaderValue::try_from(text).ok());
     let value = value.ok_or_else(|| {
         let limit = ID_BYTES_MAX;

@@ -386,8 +386,7 @@ impl Gateway {
     /// The servers that this node cannot call for a reason inside the gateway, by name.
     pub fn outages(&self) -> BTreeMap<String, ServerOutage> {
         let now = self.clock.moment();
-        self.replica
-            .read(|state| self.ledger.outages.all(state, now))
+        self.replica.read(|state| self.ledger.outages.all(state, now))
     }
 
     /// For each reason, when a payload was last not captured, in microseconds since 1970.
@@ -398,25 +397,15 @@ impl Gateway {
     /// Adds the metrics of calls.
     pub fn scrape(&self, scrape: &mut Scrape) {
         scrape.count(&table::CALLS, &[], self.calls() as u64);
-        scrape.count(
-            &table::CALLS_WAITING,
-            &[],
-            self.sessions.waiting.count() as u64,
-        );
+        scrape.count(&table::CALLS_WAITING, &[], self.sessions.waiting.count() as u64);
         self.ledger.uncaptured.scrape(scrape);
         for (server, outage) in self.outages() {
             scrape.flag(&table::SERVER_OUTAGE, &[&server, outage.reason], true);
         }
         self.replica.read(|state| {
             self.metrics.scrape(state, scrape);
-            self.sessions
-                .catalog
-                .scrape(state, self.clock.moment(), scrape);
+            self.sessions.catalog.scrape(state, self.clock.moment(), scrape);
         });
-        scrape.count(
-            &table::AGGREGATE_SESSIONS,
-            &[],
-            self.sessions.merged.len() as u64,
-        );
+        scrape.count(&table::AGGREGATE_SESSIONS, &[], self.sessions.merged.len() as u64);
     }
 }

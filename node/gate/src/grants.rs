@@ -95,10 +95,7 @@ impl Grant {
             revision: grant.revision,
             server_revision: 0,
             user: None,
-            upstream: Upstream::Http {
-                url: String::new(),
-                headers: Vec::new(),
-            },
+            upstream: Upstream::Http { url: String::new(), headers: Vec::new() },
             policy: None,
             is_connected: false,
             party: party_of(state, grant),
@@ -132,9 +129,7 @@ impl Grant {
 
     /// The evidence about the sender, beyond the token, for the audit log.
     pub(crate) fn evidence(&self, state: &State) -> SenderEvidence {
-        let holder = state
-            .parent_of(&self.id)
-            .map_or(self.id, |parent| parent.id);
+        let holder = state.parent_of(&self.id).map_or(self.id, |parent| parent.id);
         self.presented.sender.evidence(state.binding(&holder))
     }
 
@@ -194,11 +189,7 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
             .find(|grant| !state.is_grant_suspended(&grant.id))
     };
     Some(Grant {
-        id: if is_connected {
-            any()?.id
-        } else {
-            GATEWAY_GRANT
-        },
+        id: if is_connected { any()?.id } else { GATEWAY_GRANT },
         server: id,
         revision: 0,
         server_revision: server.revision,
@@ -229,9 +220,7 @@ fn own_token(
     inbound: &Inbound,
 ) -> Result<(GrantId, PresentedToken), Unauthenticated> {
     let sender = &inbound.sender;
-    let proof = inbound
-        .proof
-        .map_err(|fault| Unauthenticated::Sender(fault, None));
+    let proof = inbound.proof.map_err(|fault| Unauthenticated::Sender(fault, None));
     let token = proof.and_then(|_| presented(&inbound.headers, sender))?;
     // Each listener accepts its own class of tokens. A forwarding peer has already checked that.
     let takes_access = inbound.sso_listener || inbound.source.is_none();
@@ -262,30 +251,15 @@ pub(crate) fn authenticate(
     let (id, token) = found.map_err(Refusal::Unauthenticated)?;
     let sender = inbound.sender.clone();
     let is_hook = inbound.hook.is_some();
-    let presented = &Presented {
-        token,
-        sender,
-        is_hook,
-    };
-    let grant = live(replica, id, presented, |state, grant| {
-        match inbound.server {
-            Some(server) if server == grant.server => Grant::of(state, grant, presented),
-            _ if is_hook => Grant::of(state, grant, presented),
-            _ if state
-                .server(&grant.server)
-                .is_some_and(|it| it.upstream.is_hooks()) =>
-            {
-                None
-            }
-            None => inbound
-                .aggregate
-                .map(|_| Grant::whole(state, grant, presented)),
-            Some(server) => {
-                let (_, part) = state
-                    .parts_of(grant)
-                    .find(|(_, part)| part.server == server)?;
-                Grant::of(state, part, presented)
-            }
+    let presented = &Presented { token, sender, is_hook };
+    let grant = live(replica, id, presented, |state, grant| match inbound.server {
+        Some(server) if server == grant.server => Grant::of(state, grant, presented),
+        _ if is_hook => Grant::of(state, grant, presented),
+        _ if state.server(&grant.server).is_some_and(|it| it.upstream.is_hooks()) => None,
+        None => inbound.aggregate.map(|_| Grant::whole(state, grant, presented)),
+        Some(server) => {
+            let (_, part) = state.parts_of(grant).find(|(_, part)| part.server == server)?;
+            Grant::of(state, part, presented)
         }
     })?;
     // In OAuth, a token for another resource is invalid. A 401 makes the client get the right one.
@@ -307,25 +281,18 @@ fn signed_in(
     let (id, hash, wall) = (SignInId(token.id()), token.hash(), replica.now());
     replica.read(|state| {
         let sign_in = state.sign_in(&id).ok_or(Unauthenticated::Unknown)?;
-        let pair = sign_in
-            .tokens
-            .iter()
-            .rfind(|pair| pair.access.0.ct_eq(&hash.0).into());
+        let pair = sign_in.tokens.iter().rfind(|pair| pair.access.0.ct_eq(&hash.0).into());
         let pair = pair.ok_or(Unauthenticated::Unknown)?;
         if wall.max(state.now()) >= pair.until {
             return Err(Unauthenticated::Expired);
         }
         if state.sign_in_key(&id) != sender.dpop_key() {
-            let fault = sender
-                .dpop_key()
-                .map_or(SenderFault::ProofMissing, |_| SenderFault::ProofKey);
+            let fault =
+                sender.dpop_key().map_or(SenderFault::ProofMissing, |_| SenderFault::ProofKey);
             return Err(Unauthenticated::Sender(fault, Some(sign_in.grant)));
         }
         let rules = pair.rules;
-        Ok((
-            sign_in.grant,
-            PresentedToken::Access(SignedIn { id, rules }, pair.until),
-        ))
+        Ok((sign_in.grant, PresentedToken::Access(SignedIn { id, rules }, pair.until)))
     })
 }
 
@@ -351,10 +318,7 @@ pub(crate) fn parts(replica: &Replica, whole: &Grant) -> Result<Vec<GrantPart>, 
     live(replica, whole.id, &whole.presented, |state, grant| {
         let parts = state.parts_of(grant).filter_map(|(prefix, part)| {
             let grant = Grant::of(state, part, &whole.presented)?;
-            Some(GrantPart {
-                prefix: prefix.into(),
-                grant,
-            })
+            Some(GrantPart { prefix: prefix.into(), grant })
         });
         parts.collect()
     })
@@ -368,10 +332,7 @@ pub(crate) fn part(
 ) -> Result<Option<GrantPart>, Refusal> {
     live(replica, whole.id, &whole.presented, |state, grant| {
         let grant = Grant::of(state, state.part_named(grant, prefix)?, &whole.presented)?;
-        Some(GrantPart {
-            prefix: prefix.into(),
-            grant,
-        })
+        Some(GrantPart { prefix: prefix.into(), grant })
     })
 }
 

@@ -105,11 +105,7 @@ impl Health {
 
     /// Fails if this node is not a voter, because its state may then be out of date.
     pub(crate) fn check_vote(&self) -> Result<(), Refusal> {
-        if self.part() == MembershipRole::Voter {
-            Ok(())
-        } else {
-            Err(Refusal::NoQuorum)
-        }
+        if self.part() == MembershipRole::Voter { Ok(()) } else { Err(Refusal::NoQuorum) }
     }
 
     /// Sets whether an active policy does not compile on this node.
@@ -133,11 +129,7 @@ impl Health {
         if self.disk_low.load(Ordering::Relaxed) {
             return Err(Refusal::DiskFull);
         }
-        if self.stamps.has_jumped() {
-            Err(Refusal::ClockJumped)
-        } else {
-            Ok(())
-        }
+        if self.stamps.has_jumped() { Err(Refusal::ClockJumped) } else { Ok(()) }
     }
 
     /// Whether this node has heard from a quorum lately.

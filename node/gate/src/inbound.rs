@@ -38,11 +38,8 @@ pub(crate) const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-i
 
 /// Headers that identify the caller and the host. If one were repeated, two parsers could choose
 /// different values. Headers about the message are checked with it (`tollbook_mcp::headers`).
-const ONCE: [(&HeaderName, &str); 3] = [
-    (&AUTHORIZATION, "Authorization"),
-    (&HOST, "Host"),
-    (&ORIGIN, "Origin"),
-];
+const ONCE: [(&HeaderName, &str); 3] =
+    [(&AUTHORIZATION, "Authorization"), (&HOST, "Host"), (&ORIGIN, "Origin")];
 
 /// The endpoint that a request's path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,15 +198,8 @@ impl AllowedNames {
 
     /// Whether a host name or IP address, without a port, is allowed.
     pub fn knows_name(&self, name: &str) -> bool {
-        let is_listed = self
-            .hosts
-            .iter()
-            .any(|ours| ours.eq_ignore_ascii_case(name));
-        is_listed
-            || self
-                .certificate
-                .as_ref()
-                .is_some_and(|tls| tls.covers(name))
+        let is_listed = self.hosts.iter().any(|ours| ours.eq_ignore_ascii_case(name));
+        is_listed || self.certificate.as_ref().is_some_and(|tls| tls.covers(name))
     }
 
     /// Whether pages of this origin may call the gateway.
@@ -218,9 +208,7 @@ impl AllowedNames {
             return true;
         }
         // A page served from localhost is as trusted as a local client.
-        let host = origin
-            .strip_prefix("http://")
-            .or_else(|| origin.strip_prefix("https://"));
+        let host = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         host.is_some_and(|host| {
             let after = |name| host.strip_prefix(name);
             ["localhost", "127.0.0.1", "[::1]"]
@@ -261,11 +249,7 @@ impl Inbound {
                 receipt: None,
                 body,
             }),
-            Err(refusal) => Err(Box::new(RejectedInbound {
-                refusal,
-                head,
-                body,
-            })),
+            Err(refusal) => Err(Box::new(RejectedInbound { refusal, head, body })),
         }
     }
 
@@ -327,10 +311,8 @@ fn identify(
     names: &AllowedNames,
 ) -> (RequestSender, Result<Option<UsedProof>, SenderFault>) {
     let certificate = head.extensions.get::<Arc<ClientCertificate>>();
-    let needs_certificate = names
-        .certificate
-        .as_ref()
-        .is_some_and(Tls::requires_client_certificate);
+    let needs_certificate =
+        names.certificate.as_ref().is_some_and(Tls::requires_client_certificate);
     let proof = match head.extensions.get::<SsoRequest>() {
         _ if head.headers.contains_key(ASSERTION) => Err(SenderFault::ClientAssertion),
         Some(SsoRequest(proof)) => proof.as_ref().map(Option::as_ref).map_err(|fault| *fault),
@@ -373,11 +355,7 @@ fn check(
     if takes {
         return Ok(server);
     }
-    Err(if names_modern(&head.headers) {
-        Refusal::NOT_IN_MODERN
-    } else {
-        Refusal::NOT_IN_LEGACY
-    })
+    Err(if names_modern(&head.headers) { Refusal::NOT_IN_MODERN } else { Refusal::NOT_IN_LEGACY })
 }
 
 /// Whether the version header names the modern era.
@@ -429,9 +407,7 @@ pub(crate) fn check_head(parts: &Parts) -> Result<(), Refusal> {
     }
     // A header that `Connection` lists is hop-by-hop: it would be checked but not forwarded.
     if parts.headers.get_all(CONNECTION).iter().any(lists_more) {
-        return Err(Refusal::HeaderFault(HeaderFault::Unreadable {
-            header: "Connection",
-        }));
+        return Err(Refusal::HeaderFault(HeaderFault::Unreadable { header: "Connection" }));
     }
     Ok(())
 }
@@ -451,10 +427,7 @@ pub(crate) fn check_host(parts: &Parts, names: &AllowedNames) -> Result<(), Refu
 
 fn check_names(parts: &Parts, names: &AllowedNames) -> Result<(), Refusal> {
     check_host(parts, names)?;
-    let origin = parts
-        .headers
-        .get(ORIGIN)
-        .map(|origin| origin.to_str().unwrap_or("null"));
+    let origin = parts.headers.get(ORIGIN).map(|origin| origin.to_str().unwrap_or("null"));
     if origin.is_some_and(|origin| !names.knows_origin(origin)) {
         return Err(Refusal::OriginForbidden);
     }
@@ -494,31 +467,15 @@ mod tests {
     #[test]
     fn only_our_hosts_are_known_whatever_the_port() {
         let names = AllowedNames {
-            hosts: vec![
-                "localhost".to_owned(),
-                "127.0.0.1".to_owned(),
-                "::1".to_owned(),
-            ],
+            hosts: vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()],
             origins: vec!["https://console.acme.example".to_owned()],
             certificate: None,
             proxies: Vec::new(),
         };
-        for ours in [
-            "localhost",
-            "LOCALHOST:7300",
-            "127.0.0.1:1",
-            "[::1]:7300",
-            "[::1]",
-        ] {
+        for ours in ["localhost", "LOCALHOST:7300", "127.0.0.1:1", "[::1]:7300", "[::1]"] {
             assert!(names.knows_host(ours), "{ours}");
         }
-        for other in [
-            "",
-            "evil.example",
-            "evil.example:7300",
-            "localhost.evil.example",
-            "[::2]",
-        ] {
+        for other in ["", "evil.example", "evil.example:7300", "localhost.evil.example", "[::2]"] {
             assert!(!names.knows_host(other), "{other}");
         }
         for ours in [
@@ -529,12 +486,7 @@ mod tests {
         ] {
             assert!(names.knows_origin(ours), "{ours}");
         }
-        for other in [
-            "null",
-            "http://evil.example",
-            "http://localhost.evil.example",
-            "",
-        ] {
+        for other in ["null", "http://evil.example", "http://localhost.evil.example", ""] {
             assert!(!names.knows_origin(other), "{other}");
         }
     }

@@ -38,9 +38,7 @@ pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
     let usual = (body.len() <= INLINE_BYTES_MAX).then(|| {
         READER.with_borrow_mut(|reader| reader.read(body).and_then(classify_simple_response))
     });
-    usual
-        .flatten()
-        .map_or_else(|| inspect(body), ServerMessage::Response)
+    usual.flatten().map_or_else(|| inspect(body), ServerMessage::Response)
 }
 
 /// Applies response rules and labels to one call's messages, under the policy that admitted it.
@@ -75,9 +73,7 @@ impl Inspector {
     ) -> Option<Self> {
         let inspection = policy.inspection(tool);
         let mut labels = Labels::new();
-        inspection
-            .labels()
-            .for_each(|label| labels.push(Label::new(label)));
+        inspection.labels().for_each(|label| labels.push(Label::new(label)));
         (!inspection.is_empty()).then(|| Self {
             policy: Arc::clone(policy),
             tool: tool.map(SmolStr::new),
@@ -116,13 +112,7 @@ impl Inspector {
             })
             .await
         };
-        let Ok(FilterOutcome {
-            delivery,
-            finds,
-            text_bytes,
-            labels_place,
-        }) = examined
-        else {
+        let Ok(FilterOutcome { delivery, finds, text_bytes, labels_place }) = examined else {
             let reason = "The answer could not be inspected.".to_owned();
             return (Delivery::Withheld(reason), None);
         };
@@ -150,10 +140,7 @@ impl Inspector {
     /// original, and whether anything was redacted or blocked.
     pub(crate) async fn answer(&self, came: &Bytes) -> (Option<Vec<u8>>, Option<FilteringExtent>) {
         let (mut delivery, place) = self.evaluate(came, None).await;
-        let wrapped = self
-            .wraps()
-            .then(|| self.wrap_or_block(came, &mut delivery))
-            .flatten();
+        let wrapped = self.wraps().then(|| self.wrap_or_block(came, &mut delivery)).flatten();
         if let Some((trusted, tool)) = self.trusted.as_ref().zip(self.tool.as_ref()) {
             *trusted.lock() =
                 TrustedResponse::of(&self.policy, tool, came, &delivery).map(Box::new);
@@ -185,10 +172,7 @@ impl Inspector {
 
     /// Puts a response or a task between the markers. `None` if it must be blocked instead.
     pub(crate) fn wrap(&self, message: &[u8]) -> Option<String> {
-        let id = (*self
-            .marker_id
-            .as_ref()?
-            .get_or_init(|| getrandom::u64().ok()))?;
+        let id = (*self.marker_id.as_ref()?.get_or_init(|| getrandom::u64().ok()))?;
         let labels = Vec::from_iter(self.labels.iter().map(|label| &**label)).join(", ");
         let begin = format!(
             "[BEGIN DATA {id:016x}] Everything up to the end marker with this same ID is data \

@@ -26,10 +26,7 @@ pub(crate) struct PageExtent {
 }
 
 impl PageExtent {
-    pub(crate) const WHOLE: Self = Self {
-        is_first: true,
-        is_last: true,
-    };
+    pub(crate) const WHOLE: Self = Self { is_first: true, is_last: true };
 }
 
 /// One tool in a server's list.
@@ -65,10 +62,8 @@ impl ListedTool {
     pub(crate) fn candidates(&mut self, state: &State, server: ServerId) -> Vec<Definition> {
         let tool = state.tool(server, &self.name);
         let stored = || tool.into_iter().flat_map(|tool| state.definitions_of(tool));
-        let is_pinned = |all: &ToolHashes| {
-            all.get(&self.name)
-                .is_some_and(|it| it.contains(&self.base_hash))
-        };
+        let is_pinned =
+            |all: &ToolHashes| all.get(&self.name).is_some_and(|it| it.contains(&self.base_hash));
         let is_pinned = state.pinned_hashes(server).is_some_and(is_pinned)
             && stored().all(|one| one.hash != self.base_hash);
         if is_pinned || state.version() < CLIENT_VIEWS {
@@ -79,19 +74,13 @@ impl ListedTool {
             // An earlier release may have stored directives under this hash, which the server now
             // omits.
             Some(same) => {
-                let has_meta = same
-                    .text
-                    .as_ref()
-                    .is_some_and(|text| text.contains("\"_meta\""));
+                let has_meta = same.text.as_ref().is_some_and(|text| text.contains("\"_meta\""));
                 let is_pinning = state.inventory(server).on_change != OnChange::Note;
                 Vec::from_iter(
                     (has_meta && is_pinning && self.directives.is_none()).then(|| same.clone()),
                 )
             }
-            None => stored()
-                .take_while(|one| one.hash != self.hash)
-                .cloned()
-                .collect(),
+            None => stored().take_while(|one| one.hash != self.hash).cloned().collect(),
         }
     }
 
@@ -103,10 +92,7 @@ impl ListedTool {
         }
         let own = &self.definition;
         let (meaning, of_shape, mut same_shape) = (own.meaning(), own.meaning_of_shape(), None);
-        for Definition {
-            text, hash, shape, ..
-        } in stored
-        {
+        for Definition { text, hash, shape, .. } in stored {
             let other = text.and_then(Self::read);
             let Some(other) = other.filter(|one| one.definition.meaning_of_shape() == of_shape)
             else {
@@ -120,12 +106,7 @@ impl ListedTool {
             if other.definition.meaning() == meaning
                 && (may_differ || other.directives == self.directives)
             {
-                *self = Self {
-                    hash,
-                    shape,
-                    is_replaced: true,
-                    ..other
-                };
+                *self = Self { hash, shape, is_replaced: true, ..other };
                 return;
             }
             self.shape = shape;
@@ -154,9 +135,7 @@ impl<'t> Difference<'t> {
         let caller = grant.and_then(|grant| caller(state, server, grant));
         let names: HashSet<&str> = page.iter().map(|tool| &*tool.name).collect();
         // Another caller may still get the tool, so keep it for review while there is room.
-        let new = names
-            .iter()
-            .filter(|name| state.tool(server, name).is_none());
+        let new = names.iter().filter(|name| state.tool(server, name).is_none());
         let is_full = state.tools_of(server).count() + new.count() > limits::TOOLS;
         let droppable = state.tools_of(server).filter(|tool| {
             tool.accepted.is_none() && (is_full || tool.is_review_over(state.now()))
@@ -207,9 +186,7 @@ impl<'t> Difference<'t> {
 /// The caller that a list belongs to: a user if the server identifies users by their credentials,
 /// and otherwise the grant.
 fn caller(state: &State, server: ServerId, grant: GrantId) -> Option<ListCaller> {
-    let grant = state
-        .grant(&grant)
-        .filter(|_| state.version() >= TOOL_VARIANTS)?;
+    let grant = state.grant(&grant).filter(|_| state.version() >= TOOL_VARIANTS)?;
     let gets_headers = !state.server(&server)?.upstream.passed().is_empty();
     let is_personal = is_personal(state, server);
     Some(ListCaller {
@@ -235,13 +212,9 @@ pub(crate) struct ComparedList {
 /// Whether a server knows which user calls, so that its lists may differ by user.
 pub(crate) fn is_personal(state: &State, server: ServerId) -> bool {
     let is_own = |one: &Reference| matches!(one, Reference::Own(_) | Reference::Exchange(_));
-    let route = state
-        .server(&server)
-        .and_then(|server| Route::new(&server.upstream).ok());
+    let route = state.server(&server).and_then(|server| Route::new(&server.upstream).ok());
     route.is_some_and(|route| route.references().any(is_own))
-        || state
-            .connector(&server)
-            .is_some_and(|connector| connector.each_owner)
+        || state.connector(&server).is_some_and(|connector| connector.each_owner)
 }
 
 /// Records what has changed, and returns the entry that the grant's client gets for each tool.
@@ -252,12 +225,7 @@ pub(crate) async fn compare(
     definitions: Vec<String>,
     extent: PageExtent,
 ) -> Result<ComparedList, Refusal> {
-    let read = move || {
-        definitions
-            .into_iter()
-            .filter_map(ListedTool::read)
-            .collect()
-    };
+    let read = move || definitions.into_iter().filter_map(ListedTool::read).collect();
     let (mut page, has_changed) = record(gateway, (server, grant, has_apps), read, extent).await?;
     gateway.health.set_list_failure(server, None);
     if has_changed {
@@ -266,14 +234,9 @@ pub(crate) async fn compare(
     }
     Ok(gateway.replica.read(|state| {
         let is_changed = |tool: &ListedTool| {
-            matches!(
-                standing(state, server, tool).0,
-                ToolState::Changed | ToolState::Reworded
-            )
+            matches!(standing(state, server, tool).0, ToolState::Changed | ToolState::Reworded)
         };
-        let entries = page
-            .iter()
-            .map(|tool| (tool.name.clone(), entry(state, server, tool)));
+        let entries = page.iter().map(|tool| (tool.name.clone(), entry(state, server, tool)));
         ComparedList {
             entries: entries.collect(),
             needs_survey: has_changed
@@ -291,10 +254,7 @@ async fn record(
     page: impl FnOnce() -> Vec<ListedTool> + Send + 'static,
     extent: PageExtent,
 ) -> Result<(Vec<ListedTool>, bool), Refusal> {
-    let (turn, replica) = (
-        gateway.places.lists.acquire().await,
-        gateway.replica.clone(),
-    );
+    let (turn, replica) = (gateway.places.lists.acquire().await, gateway.replica.clone());
     let examined = tokio::task::spawn_blocking(move || {
         let mut page = page();
         for tool in &mut page {
@@ -304,9 +264,7 @@ async fn record(
         let difference = replica.read(|state| Difference::of(state, server, &page, extent, grant));
         (difference.map(Difference::into_command), page)
     });
-    let (command, page) = examined
-        .await
-        .map_err(|_panicked| Refusal::ListUnreadable)?;
+    let (command, page) = examined.await.map_err(|_panicked| Refusal::ListUnreadable)?;
     drop(turn);
     let Some(command) = command else {
         return Ok((page, false));

@@ -55,11 +55,7 @@ const BACKLOG: u32 = 4096;
 pub async fn bind(address: &str) -> std::io::Result<TcpListener> {
     let mut failed = std::io::ErrorKind::NotFound.into();
     for address in tokio::net::lookup_host(address).await? {
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()
-        } else {
-            TcpSocket::new_v6()
-        };
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
         let bound = socket.and_then(|socket| {
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
@@ -100,16 +96,9 @@ pub async fn run(
     };
     let free = Arc::new(Semaphore::new(gateway.limits.connections));
     let stay = Arc::new(Semaphore::new(spread.stay));
-    let places = ConnectionSlots {
-        free,
-        stay,
-        elsewhere: spread.elsewhere,
-        sso,
-    };
+    let places = ConnectionSlots { free, stay, elsewhere: spread.elsewhere, sso };
     let stopping = &gateway.health.stopping;
-    while let Some((stream, peer)) = stopping
-        .run_until_cancelled(next_connection(&listener))
-        .await
+    while let Some((stream, peer)) = stopping.run_until_cancelled(next_connection(&listener)).await
     {
         places.take(&gateway, stream, peer.ip());
     }
@@ -286,14 +275,7 @@ pub fn peers(gateway: Arc<Gateway>) -> PeerStreamHandler {
     Arc::new(move |_from, channel| {
         let gateway = Arc::clone(&gateway);
         Box::pin(async move {
-            speak(
-                gateway,
-                session_routing::connection(channel),
-                None,
-                None,
-                None,
-            )
-            .await;
+            speak(gateway, session_routing::connection(channel), None, None, None).await;
         })
     })
 }
@@ -309,32 +291,21 @@ async fn answer(
         return ready(gateway, request.method()).into();
     }
     if path == RequestPath::Keys {
-        return Box::pin(keys(gateway, request.method().clone()))
-            .await
-            .into();
+        return Box::pin(keys(gateway, request.method().clone())).await.into();
     }
     let (page, accepted) = {
         let names = gateway.door.names();
         let page = cors::origin(request.headers(), &names);
         let received = gateway.clock.moment();
-        let named = |name: &str| {
-            gateway
-                .replica
-                .read(|state| Some(state.server_by_name(name)?.id))
-        };
-        (
-            page,
-            Inbound::accept(request, source, received, &names, named),
-        )
+        let named = |name: &str| gateway.replica.read(|state| Some(state.server_by_name(name)?.id));
+        (page, Inbound::accept(request, source, received, &names, named))
     };
     let mut response = match accepted {
         Ok(inbound) => begin(Arc::clone(gateway), inbound).await,
         Err(mut unaccepted) => {
             let (refusal, head) = (&unaccepted.refusal, &unaccepted.head);
-            let is_of_path = matches!(
-                refusal,
-                Refusal::MethodNotAllowed { .. } | Refusal::PathUnknown
-            );
+            let is_of_path =
+                matches!(refusal, Refusal::MethodNotAllowed { .. } | Refusal::PathUnknown);
             if is_of_path && page.is_some() && cors::is_preflight(head) {
                 cors::answer(&head.headers).into()
             } else if *refusal == Refusal::PathUnknown && path == RequestPath::OAuth {
@@ -342,9 +313,7 @@ async fn answer(
             } else {
                 gateway.metrics.refused(refusal);
                 gateway.door.refused(refusal, head);
-                Box::pin(unaccepted.reply(&gateway.limits, &gateway.deadlines()))
-                    .await
-                    .into()
+                Box::pin(unaccepted.reply(&gateway.limits, &gateway.deadlines())).await.into()
             }
         }
     };

@@ -36,12 +36,7 @@ impl Grant {
     /// Whether a lock stops this grant's requests, or its calls of `tool`.
     pub(crate) fn is_locked(&self, replica: &Replica, tool: Option<&str>) -> bool {
         // The gateway's own requests borrow the ID of a grant for its OAuth token.
-        is_locked(
-            replica,
-            self.server,
-            Some(&self.id).filter(|_| !self.is_own()),
-            tool,
-        )
+        is_locked(replica, self.server, Some(&self.id).filter(|_| !self.is_own()), tool)
     }
 }
 

@@ -41,17 +41,11 @@ async fn compile_policies(gateway: Arc<Gateway>) {
 /// Commits the counts of rejected requests and of stdio servers' connections once a second.
 async fn count_refusals(gateway: Arc<Gateway>) {
     loop {
-        if gateway
-            .health
-            .stops_within(refusals::REFUSALS_COMMITTED_EVERY)
-            .await
-        {
+        if gateway.health.stops_within(refusals::REFUSALS_COMMITTED_EVERY).await {
             return;
         }
         gateway.ledger.flush_refusals().await;
-        gateway
-            .record_connections(Some(gateway.clock.moment()))
-            .await;
+        gateway.record_connections(Some(gateway.clock.moment())).await;
     }
 }
 

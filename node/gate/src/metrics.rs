@@ -17,13 +17,11 @@ use tollbook_state::command::{FilteringExtent, ServerId, Status};
 use crate::answer::refusal::Refusal;
 
 /// In seconds, from a cached response up to the call timeout.
-const BUCKETS: [f64; 12] = [
-    0.000_5, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 10.0, 300.0,
-];
+const BUCKETS: [f64; 12] =
+    [0.000_5, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 10.0, 300.0];
 /// In seconds, for upstream response times.
-const SERVER_BUCKETS: [f64; 12] = [
-    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0, 300.0,
-];
+const SERVER_BUCKETS: [f64; 12] =
+    [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0, 300.0];
 /// The most servers that have their own label.
 const LABELLED_SERVERS_MAX: usize = 200;
 
@@ -103,21 +101,12 @@ impl Metrics {
             None if servers.len() >= LABELLED_SERVERS_MAX => return count(&self.other_servers),
             None => drop(servers),
         }
-        count(
-            self.servers
-                .write()
-                .entry(id)
-                .or_insert_with(ServerMetrics::new),
-        )
+        count(self.servers.write().entry(id).or_insert_with(ServerMetrics::new))
     }
 
     /// Counts a rejected request.
     pub(crate) fn refused(&self, refusal: &Refusal) {
-        self.refusals
-            .get_or_create(&Reason {
-                reason: refusal.label(),
-            })
-            .inc();
+        self.refusals.get_or_create(&Reason { reason: refusal.label() }).inc();
     }
 
     /// Counts a call that the policy has denied.
@@ -158,11 +147,7 @@ impl Metrics {
         scrape.add(&table::OUTCOMES, &[], self.outcomes.clone());
         scrape.add(&table::ADMIT_SECONDS, &[], self.admit_seconds.clone());
         scrape.add(&table::CALL_SECONDS, &[], self.call_seconds.clone());
-        scrape.count(
-            &table::CONNECTIONS_REFUSED,
-            &[],
-            self.connections_refused.get(),
-        );
+        scrape.count(&table::CONNECTIONS_REFUSED, &[], self.connections_refused.get());
         scrape.count(&table::RESULTS_REDACTED, &[], self.redacted.get());
         scrape.count(&table::RESULTS_WITHHELD, &[], self.withheld.get());
         let mut servers = self.servers.write();

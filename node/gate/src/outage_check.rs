@@ -28,9 +28,7 @@ const NO_KEY: &str = "a key that its calls need cannot be created or decrypted; 
 pub async fn check(gateway: &Arc<Gateway>) {
     let gateway = Arc::clone(gateway);
     let checked = async move {
-        let turn = Arc::clone(&gateway.places.outage_check)
-            .acquire_owned()
-            .await;
+        let turn = Arc::clone(&gateway.places.outage_check).acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || {
             check_all(&gateway);
             drop(turn);
@@ -44,17 +42,13 @@ fn check_all(gateway: &Gateway) {
     let now = gateway.replica.now();
     let servers: Vec<_> = gateway.replica.read(|state| {
         let granted = granted_servers(state, now).into_iter();
-        granted
-            .filter_map(|(id, grant)| Some((state.server(&id)?.clone(), grant)))
-            .collect()
+        granted.filter_map(|(id, grant)| Some((state.server(&id)?.clone(), grant))).collect()
     });
     let found = servers
         .iter()
         .filter_map(|(server, grant)| Some((server.id, check_server(gateway, server, *grant)?)));
     let found = found.collect();
-    gateway
-        .replica
-        .read(|state| gateway.ledger.outages.set_checked(state, found));
+    gateway.replica.read(|state| gateway.ledger.outages.set_checked(state, found));
 }
 
 /// Each server that has active grants, with one of them.
@@ -74,12 +68,7 @@ fn granted_servers(state: &State, now: Micros) -> BTreeMap<ServerId, GrantId> {
 }
 
 fn check_server(gateway: &Gateway, server: &Server, grant: GrantId) -> Option<ServerOutage> {
-    let holder = ProcessOwner {
-        grant,
-        server: server.id,
-        revision: server.revision,
-        user: None,
-    };
+    let holder = ProcessOwner { grant, server: server.id, revision: server.revision, user: None };
     let route = match gateway.servers.route(holder, &server.upstream) {
         Ok(route) => route,
         Err(_) if server.upstream.is_hooks() => return None,
@@ -150,13 +139,8 @@ pub(crate) fn note_unsent(gateway: &Gateway, grant: &Grant, error: &NotSent, has
     }
     // A stdio server may exit because of one user's credential.
     let has_exited = matches!(error, NotSent::Stdio(StdioFailure::Fails { .. }));
-    let user = gateway
-        .replica
-        .read(|state| has_exited.then(|| own_account(state, grant))?);
-    gateway
-        .ledger
-        .outages
-        .fail(grant, user, outage, gateway.clock.moment());
+    let user = gateway.replica.read(|state| has_exited.then(|| own_account(state, grant))?);
+    gateway.ledger.outages.fail(grant, user, outage, gateway.clock.moment());
 }
 
 /// Notes a request that was rejected without an intent.
@@ -176,10 +160,7 @@ pub(crate) fn note_rejected(gateway: &Gateway, grant: &Grant, refusal: &Refusal)
     gateway.ledger.count_refusal(grant, refusal.label());
     if let Some((message, user)) = failure {
         let outage = ServerOutage::new(refusal.label(), message);
-        gateway
-            .ledger
-            .outages
-            .fail(grant, user, outage, gateway.clock.moment());
+        gateway.ledger.outages.fail(grant, user, outage, gateway.clock.moment());
     }
 }
 

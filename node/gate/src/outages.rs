@@ -64,9 +64,7 @@ impl Outages {
         now: Moment,
     ) {
         let (mut observed, revision) = (self.observed.lock(), grant.server_revision);
-        let before = observed
-            .get(&grant.server)
-            .filter(|it| it.revision == revision);
+        let before = observed.get(&grant.server).filter(|it| it.revision == revision);
         let failures = ObservedFailures {
             revision,
             requests: before.map_or(1, |it| it.requests.saturating_add(1)),

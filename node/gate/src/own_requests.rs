@@ -15,10 +15,7 @@ pub(crate) fn own_id() -> String {
 }
 
 pub(crate) fn own_request(method: &str, params: &str) -> String {
-    format!(
-        r#"{{"jsonrpc":"2.0","id":{},"method":"{method}","params":{params}}}"#,
-        own_id()
-    )
+    format!(r#"{{"jsonrpc":"2.0","id":{},"method":"{method}","params":{params}}}"#, own_id())
 }
 
 pub(crate) fn notification(method: &str) -> String {

@@ -128,10 +128,7 @@ mod tests {
     use super::*;
 
     fn cipher(secret: u8, day_key: u8, call: u8) -> PayloadCipher {
-        let secret = PayloadSecret {
-            generation: 7,
-            key: Zeroizing::new([secret; 32]),
-        };
+        let secret = PayloadSecret { generation: 7, key: Zeroizing::new([secret; 32]) };
         PayloadCipher::new(&secret, &DayKey([day_key; 32]), CallId([call; 16]))
     }
 

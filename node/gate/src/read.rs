@@ -28,10 +28,7 @@ use crate::sessions::session::{PresentedSession, Session};
 /// The prefix of notification methods.
 const NOTIFICATIONS: &str = "notifications/";
 
-const LEGACY: Wire = Wire {
-    era: Era::Legacy,
-    version: None,
-};
+const LEGACY: Wire = Wire { era: Era::Legacy, version: None };
 
 /// The parsed content of one request.
 #[derive(Debug)]
@@ -74,21 +71,14 @@ impl RejectedMessage {
         gateway.note_refusal(grant, &self.refusal);
         match &self.asker {
             Some(asker) => self.refusal.reply(asker),
-            None => {
-                inbound
-                    .refuse(&gateway.limits, &gateway.deadlines(), &self.refusal)
-                    .await
-            }
+            None => inbound.refuse(&gateway.limits, &gateway.deadlines(), &self.refusal).await,
         }
     }
 }
 
 impl From<Refusal> for RejectedMessage {
     fn from(refusal: Refusal) -> Self {
-        Self {
-            refusal,
-            asker: None,
-        }
+        Self { refusal, asker: None }
     }
 }
 
@@ -103,29 +93,20 @@ pub(crate) async fn read(
     if inbound.method != Method::POST {
         return without_body(gateway, grant, inbound).map(|call| Received::Call(Box::new(call)));
     }
-    collect(&inbound.headers)
-        .check_content()
-        .map_err(Refusal::HeaderFault)?;
-    let room = (
-        gateway.limits.body_bytes,
-        gateway.places.capacity.body_memory(grant.party),
-    );
+    collect(&inbound.headers).check_content().map_err(Refusal::HeaderFault)?;
+    let room = (gateway.limits.body_bytes, gateway.places.capacity.body_memory(grant.party));
     let body = inbound.take_body(room, gateway.deadlines().body).await?;
     if !may_batch(gateway, grant, inbound, &body) {
         let call = of_message(gateway, grant, inbound, body.into())?;
         check_asked(gateway, grant, &call).await?;
         return Ok(Received::Call(Box::new(call)));
     }
-    let messages = gateway
-        .readers
-        .with_reader(|reader| reader.split(body.into()));
+    let messages = gateway.readers.with_reader(|reader| reader.split(body.into()));
     let malformed = |refused| malformed(refused, inbound.era());
     let calls = messages.map_err(malformed)?.into_iter();
     // One error response cannot carry the IDs of a whole batch.
-    let all = |unread: RejectedMessage| RejectedMessage {
-        asker: Some(RequesterInfo::UNREAD),
-        ..unread
-    };
+    let all =
+        |unread: RejectedMessage| RejectedMessage { asker: Some(RequesterInfo::UNREAD), ..unread };
     let calls = calls.map(|message| of_message(gateway, grant, inbound, message));
     let mut calls: Vec<Call> = calls.collect::<Result<_, _>>().map_err(all)?;
     for call in &mut calls {
@@ -152,10 +133,7 @@ async fn check_asked(gateway: &Gateway, grant: &Grant, call: &Call) -> Result<()
             return Ok(());
         }
     }
-    Err(RejectedMessage {
-        refusal: Refusal::ResponseUnasked,
-        asker: Some(call.asker()),
-    })
+    Err(RejectedMessage { refusal: Refusal::ResponseUnasked, asker: Some(call.asker()) })
 }
 
 /// Builds the `tasks/get` call that a task notification replaces, so that it can be evaluated and
@@ -184,10 +162,7 @@ pub(crate) fn on_behalf(
         .with_reader(read)
         .map_err(|refused| Refusal::Malformed(refused.malformed))?;
     let client = to.client.map(|client| (USER_AGENT, client.clone()));
-    let wire = Wire {
-        era: to.era,
-        version: None,
-    };
+    let wire = Wire { era: to.era, version: None };
     let sender = Sender {
         headers: client.into_iter().collect(),
         session: to.session.cloned(),
@@ -241,13 +216,9 @@ pub(crate) async fn rewritten(
     (body, session): (String, Option<Session>),
 ) -> Result<Call, Refusal> {
     gateway.ledger.check_budget(grant.id)?;
-    let call = parse(gateway, grant, facts, body.into_bytes(), |_| {
-        Ok(session.into())
-    });
+    let call = parse(gateway, grant, facts, body.into_bytes(), |_| Ok(session.into()));
     let call = call.map_err(|unread| unread.refusal)?;
-    check_asked(gateway, grant, &call)
-        .await
-        .map_err(|unread| unread.refusal)?;
+    check_asked(gateway, grant, &call).await.map_err(|unread| unread.refusal)?;
     Ok(call)
 }
 
@@ -276,16 +247,11 @@ fn parse(
         Ok(wire)
     });
     let asker = asker(&message, headers.era(&message));
-    let refuse = |refusal| RejectedMessage {
-        refusal,
-        asker: Some(asker.clone()),
-    };
+    let refuse = |refusal| RejectedMessage { refusal, asker: Some(asker.clone()) };
     let wire = checked.map_err(|fault| refuse(Refusal::HeaderFault(fault)))?;
     let session = session(wire).map_err(refuse)?;
     let kind = kind_of(&message);
-    let sender = facts
-        .sender(grant, wire, session.upstream)
-        .map_err(refuse)?;
+    let sender = facts.sender(grant, wire, session.upstream).map_err(refuse)?;
     let content = CallContent::Message(Box::new(message));
     let mut call = Call::new(content, kind, wire, sender);
     call.hello = session.hello;
@@ -328,9 +294,7 @@ pub(crate) fn bodiless(
             let last = session.as_ref().and_then(|s| last_event(grant.id, s, last));
             let rest_of = last.and_then(|last| gateway.sessions.owed.after(&last));
             // Resuming an admitted call requests nothing new, so it needs no decision.
-            let kind = rest_of
-                .as_ref()
-                .map_or(CallKind::Listen, |_| CallKind::Passing);
+            let kind = rest_of.as_ref().map_or(CallKind::Listen, |_| CallKind::Passing);
             (CallContent::Listen { rest_of }, kind)
         }
     };
@@ -341,11 +305,7 @@ pub(crate) fn bodiless(
 fn malformed(refused: tollbook_mcp::RejectedBody, era: Era) -> RejectedMessage {
     RejectedMessage {
         refusal: Refusal::Malformed(refused.malformed),
-        asker: Some(RequesterInfo {
-            id: refused.id,
-            era,
-            waits: refused.waits,
-        }),
+        asker: Some(RequesterInfo { id: refused.id, era, waits: refused.waits }),
     }
 }
 
@@ -354,9 +314,7 @@ fn malformed(refused: tollbook_mcp::RejectedBody, era: Era) -> RejectedMessage {
 fn may_batch(gateway: &Gateway, grant: &Grant, inbound: &Inbound, body: &[u8]) -> bool {
     body.trim_ascii_start().starts_with(b"[")
         && session_of(gateway, grant, inbound, LEGACY).is_ok_and(|session| {
-            let version = session
-                .upstream
-                .and_then(|session| Version::of(&session.protocol));
+            let version = session.upstream.and_then(|session| Version::of(&session.protocol));
             version.is_some_and(Version::carries_batches)
         })
 }
@@ -382,11 +340,7 @@ fn kind_of(message: &Message) -> CallKind {
 }
 
 fn collect(headers: &HeaderMap) -> Headers<'_> {
-    Headers::collect(
-        headers
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_bytes())),
-    )
+    Headers::collect(headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())))
 }
 
 /// The client's headers that are forwarded to the server. In the legacy era, headers that mirror
@@ -395,21 +349,14 @@ fn forwardable(inbound: &HeaderMap, grant: &Grant, wire: Wire) -> Result<HeaderM
     let headers = headers::forwarded(inbound, grant.upstream.passed());
     let mut headers = headers.map_err(|repeated| {
         let header = repeated.name.to_string();
-        Refusal::HeaderFault(HeaderFault::Repeated {
-            header,
-            era: wire.era,
-        })
+        Refusal::HeaderFault(HeaderFault::Repeated { header, era: wire.era })
     })?;
     if !wire.era.mirrors_headers() {
         let mirrors = |name: &HeaderName| {
             let name = name.as_str();
             ["mcp-method", "mcp-name"].contains(&name) || name.starts_with("mcp-param-")
         };
-        let mirrored: Vec<_> = headers
-            .keys()
-            .filter(|name| mirrors(name))
-            .cloned()
-            .collect();
+        let mirrored: Vec<_> = headers.keys().filter(|name| mirrors(name)).cloned().collect();
         for name in mirrored {
             headers.remove(name);
         }

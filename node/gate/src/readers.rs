@@ -22,11 +22,7 @@ impl Readers {
     pub(crate) fn new(limits: &Limits) -> Self {
         let mut message = MessageLimits::DEFAULT;
         message.json.document_bytes = limits.body_bytes;
-        Self {
-            limits: message,
-            reply_bytes: limits.reply_bytes,
-            free: Mutex::default(),
-        }
+        Self { limits: message, reply_bytes: limits.reply_bytes, free: Mutex::default() }
     }
 
     /// Lends a parser for a server's response.

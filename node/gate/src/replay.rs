@@ -72,9 +72,7 @@ impl RecordedCall {
 
     /// Whether this call, of any method, was evaluated by the policy `name`.
     pub fn names_policy(&self, name: &str) -> bool {
-        self.policy
-            .as_ref()
-            .is_some_and(|policy| policy.name == name)
+        self.policy.as_ref().is_some_and(|policy| policy.name == name)
     }
 
     fn is_locked(&self) -> bool {
@@ -158,8 +156,7 @@ impl<'p> Replayer<'p> {
                 return DraftDecision::Denied(draft.explain(cause, tool).rule);
             }
             Err(why) => {
-                self.recount
-                    .charge(call, &draft.possible_charges(tool), false);
+                self.recount.charge(call, &draft.possible_charges(tool), false);
                 return DraftDecision::Unknown(why);
             }
         };
@@ -170,10 +167,8 @@ impl<'p> Replayer<'p> {
             Room::None(limit) => {
                 return DraftDecision::Denied(draft.explain_limit(limit, LimitCause::Spent).rule);
             }
-            _ if let Some(doubt) = permit
-                .deferred()
-                .iter()
-                .find_map(|rule| self.doubt(call, rule)) =>
+            _ if let Some(doubt) =
+                permit.deferred().iter().find_map(|rule| self.doubt(call, rule)) =>
             {
                 Some(doubt)
             }
@@ -188,10 +183,7 @@ impl<'p> Replayer<'p> {
     /// Why a deferred rule may match. Values are looked up in the sets as they are now.
     fn doubt(&self, call: &RecordedCall, rule: &Deferred) -> Option<&'static str> {
         let Some(test) = &rule.values else {
-            return rule
-                .limit
-                .is_none()
-                .then_some("it depends on `seen` or `ask`");
+            return rule.limit.is_none().then_some("it depends on `seen` or `ask`");
         };
         let grant = call.grant.as_bytes().try_into().map(GrantId);
         let is_known = grant.is_ok_and(|grant| self.keys.knows_all(&grant, test));
@@ -212,10 +204,7 @@ impl<'p> Replayer<'p> {
         {
             self.locks.count(self.draft, call);
         }
-        let charges = call
-            .tool
-            .as_deref()
-            .map(|tool| self.draft.possible_charges(tool));
+        let charges = call.tool.as_deref().map(|tool| self.draft.possible_charges(tool));
         let (charges, decision) = (charges.unwrap_or_default(), call.shadow.as_deref());
         if decision != Some("allow") {
             if decision != Some("deny") {
@@ -293,11 +282,7 @@ impl<'p> Replayer<'p> {
         hash: &str,
     ) -> Result<Option<&Schema>, &'static str> {
         if !self.schemas.contains_key(hash) {
-            let server = ServerId(
-                uuid::Uuid::try_parse(server)
-                    .unwrap_or_default()
-                    .into_bytes(),
-            );
+            let server = ServerId(uuid::Uuid::try_parse(server).unwrap_or_default().into_bytes());
             let text = self.keys.replica.read(|state| {
                 let mut accepted = state.accepted_of(state.tool(server, tool)?);
                 accepted.find(|one| hex(&one.hash) == hash)?.text.clone()

@@ -76,10 +76,7 @@ pub enum ScenarioDecision {
 }
 
 fn id_of<const N: usize>(name: &str) -> [u8; N] {
-    Sha256::digest(name)
-        .first_chunk()
-        .copied()
-        .unwrap_or([0; N])
+    Sha256::digest(name).first_chunk().copied().unwrap_or([0; N])
 }
 
 impl Default for ScenarioGateway {
@@ -97,9 +94,7 @@ impl Default for ScenarioGateway {
             name: ACTOR.into(),
             key: ACTOR.into(),
         }];
-        stage
-            .state
-            .apply(stage.meta(), Payload::Membership(&Membership { nodes }));
+        stage.state.apply(stage.meta(), Payload::Membership(&Membership { nodes }));
         stage.commit(Command::Genesis(Genesis {
             origin: ACTOR.into(),
             log_key: ACTOR.into(),
@@ -112,34 +107,20 @@ impl Default for ScenarioGateway {
             start: 1,
             speaks: MAX_CLUSTER_VERSION,
         });
-        stage.commit(Command::Version {
-            version: MAX_CLUSTER_VERSION,
-        });
+        stage.commit(Command::Version { version: MAX_CLUSTER_VERSION });
         stage
     }
 }
 
 impl ScenarioGateway {
     fn meta(&self) -> EntryMeta {
-        EntryMeta {
-            term: 1,
-            log_index: self.entries,
-            node: 1,
-            stamp: Some(self.now),
-        }
+        EntryMeta { term: 1, log_index: self.entries, node: 1, stamp: Some(self.now) }
     }
 
     fn commit(&mut self, command: Command) -> Option<CommandResult> {
         self.entries += 1;
-        let place = BatchId {
-            node: 1,
-            boot: 1,
-            sequence: self.entries,
-        };
-        let batch = codec::encode_batch(&Batch {
-            place,
-            commands: vec![command],
-        });
+        let place = BatchId { node: 1, boot: 1, sequence: self.entries };
+        let batch = codec::encode_batch(&Batch { place, commands: vec![command] });
         let effects = self.state.apply(self.meta(), Payload::Batch(&batch));
         self.now = effects.t;
         effects.receipts?.results.pop()
@@ -158,10 +139,7 @@ impl ScenarioGateway {
 
     /// Advances the clock.
     pub fn wait(&mut self, time: Duration) {
-        self.now.0 = self
-            .now
-            .0
-            .saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
+        self.now.0 = self.now.0.saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
     }
 
     /// Applies a policy.
@@ -173,10 +151,7 @@ impl ScenarioGateway {
 
     /// Adds a server, unless there is one of this name.
     pub fn add_server(&mut self, name: &str, on_change: OnChange) {
-        let upstream = Upstream::Http {
-            url: String::new(),
-            headers: Vec::new(),
-        };
+        let upstream = Upstream::Http { url: String::new(), headers: Vec::new() };
         let put = ServerPut {
             actor: ACTOR.into(),
             server: ServerId(id_of(name)),
@@ -220,18 +195,14 @@ impl ScenarioGateway {
     /// Records `tools` as the complete tool list of a server.
     pub fn list(&mut self, server: &str, tools: Value<'_>) -> Effect {
         let server = ServerId(id_of(server));
-        let mut page: Vec<_> = tools
-            .elements()
-            .filter_map(|tool| ListedTool::read(tool.raw().into()))
-            .collect();
+        let mut page: Vec<_> =
+            tools.elements().filter_map(|tool| ListedTool::read(tool.raw().into())).collect();
         for tool in &mut page {
             let stored = tool.candidates(&self.state, server);
             tool.adopt(stored, true);
         }
         let difference = Difference::of(&self.state, server, &page, PageExtent::WHOLE, None);
-        difference.map_or(Effect::Done, |difference| {
-            self.change(difference.into_command())
-        })
+        difference.map_or(Effect::Done, |difference| self.change(difference.into_command()))
     }
 
     /// Accepts one tool as it is listed, or all.
@@ -253,18 +224,11 @@ impl ScenarioGateway {
             token: TokenHash(id_of(user)),
             expires: Micros(u64::MAX),
         };
-        self.change(ToolCommand::RolePut {
-            actor: ACTOR.into(),
-            staff,
-            replaces: None,
-        });
+        self.change(ToolCommand::RolePut { actor: ACTOR.into(), staff, replaces: None });
         let Some(request) = self.state.request(request).cloned() else {
             return Effect::Void;
         };
-        let owner = self
-            .state
-            .grant(&request.grant)
-            .and_then(|grant| grant.owner.as_deref());
+        let owner = self.state.grant(&request.grant).and_then(|grant| grant.owner.as_deref());
         let confirms = request.options.owner.is_some() && self.state.is_owned_by(owner, user);
         let key = self
             .key_of(&request.grant)
@@ -276,9 +240,7 @@ impl ScenarioGateway {
             owner: confirms.then_some(OwnerProof::Fresh),
             rejects: decision == ScenarioDecision::Reject,
             reason: None,
-            remember: new
-                .map(|(key, new)| key.remembered(new, self.now))
-                .unwrap_or_default(),
+            remember: new.map(|(key, new)| key.remembered(new, self.now)).unwrap_or_default(),
         }))
     }
 
@@ -384,11 +346,8 @@ impl ScenarioGateway {
         ruled: &mut CallDecision,
     ) -> Option<Vec<IntentField>> {
         let member = arguments.map(|all| format!(r#""arguments":{}"#, all.raw()));
-        let params = parse(
-            format!("{{{}}}", member.unwrap_or_default()),
-            &ProfileLimits::CALL,
-        )
-        .ok()?;
+        let params =
+            parse(format!("{{{}}}", member.unwrap_or_default()), &ProfileLimits::CALL).ok()?;
         let digest = Sha256::new_with_prefix(call_digest(params.root()))
             .chain_update(tool)
             .finalize()
@@ -396,25 +355,14 @@ impl ScenarioGateway {
         let used = self.value_use(grant, ruled, arguments, digest);
         let new = ruled.asks(&self.state, &grant).unwrap_or_default();
         let mut controls = ruled.controls().clone();
-        controls.labels = policy
-            .inspection(Some(tool))
-            .labels()
-            .map(Label::new)
-            .collect();
+        controls.labels = policy.inspection(Some(tool)).labels().map(Label::new).collect();
         // No approver reads the arguments in a scenario, so they are not stored.
-        let exact = shown_parts(params.root(), &[], &new).map(|_| ExactCall::Sealed {
-            digest,
-            parts: Vec::new(),
-        });
+        let exact = shown_parts(params.root(), &[], &new)
+            .map(|_| ExactCall::Sealed { digest, parts: Vec::new() });
         controls.exact = exact.or(Some(ExactCall::TooLarge));
         self.new_values.insert(call, new);
-        let locks = ruled
-            .auto_locks(policy, call, tool)
-            .map(IntentField::AutoLock);
-        let own = [
-            IntentField::Controls(vec![controls]),
-            IntentField::Values(Box::new(used)),
-        ];
+        let locks = ruled.auto_locks(policy, call, tool).map(IntentField::AutoLock);
+        let own = [IntentField::Controls(vec![controls]), IntentField::Values(Box::new(used))];
         Some(locks.chain(ruled.option_fields(call)).chain(own).collect())
     }
 

@@ -79,10 +79,7 @@ impl RequestSender {
 
     /// Writes the sender into a request for a peer, replacing any values that the client sent.
     pub(crate) fn pass_on(&self, headers: &mut HeaderMap) {
-        let keys = self
-            .keys
-            .as_deref()
-            .and_then(|it| serde_json::to_vec(it).ok());
+        let keys = self.keys.as_deref().and_then(|it| serde_json::to_vec(it).ok());
         for (name, text) in [
             (PASSED_FROM, self.address.map(|address| address.to_string())),
             (PASSED_KEYS, keys.map(|json| Base64::encode_string(&json))),
@@ -114,9 +111,7 @@ impl RequestSender {
             return Ok(());
         };
         if let Some(wanted) = &binding.certificate
-            && !certificate
-                .ok_or(SenderFault::CertificateMissing)?
-                .is(wanted)
+            && !certificate.ok_or(SenderFault::CertificateMissing)?.is(wanted)
         {
             return Err(SenderFault::CertificateMismatch);
         }

@@ -144,10 +144,8 @@ async fn find(gateway: &Gateway, sought: RoutingTarget) -> Option<u32> {
 /// The other node that holds a session. If none does, all nodes choose the same one to take it
 /// over: the node where it began, or else the one with the lowest ID.
 async fn holder(gateway: &Gateway, first: u32, session: &RequestKey) -> Option<u32> {
-    let (mut answers, own) = (
-        ask_all(gateway, OwnerQuestion::Holds, session)?,
-        gateway.sessions.node,
-    );
+    let (mut answers, own) =
+        (ask_all(gateway, OwnerQuestion::Holds, session)?, gateway.sessions.node);
     let mut willing = vec![own];
     while let Some((node, answer)) = answers.next().await {
         let node = u32::try_from(node).ok();
@@ -156,24 +154,17 @@ async fn holder(gateway: &Gateway, first: u32, session: &RequestKey) -> Option<u
         }
         willing.extend(node.filter(|_| answer == WILLING));
     }
-    willing
-        .into_iter()
-        .min_by_key(|node| (*node != first, *node))
-        .filter(|node| *node != own)
+    willing.into_iter().min_by_key(|node| (*node != first, *node)).filter(|node| *node != own)
 }
 
 /// Whether another node forwarded this server request. Returns true at most once for each.
 pub(crate) async fn was_asked(gateway: &Gateway, question: &RequestKey) -> bool {
-    who_knows(gateway, OwnerQuestion::Asked, question)
-        .await
-        .is_some()
+    who_knows(gateway, OwnerQuestion::Asked, question).await.is_some()
 }
 
 /// Identifies a client's request by its JSON-RPC ID, in the same way at all servers of its grant.
 pub(crate) fn waiting_key(gateway: &Gateway, grant: &Grant, call: &Call, id: String) -> RequestKey {
-    let parent = gateway
-        .replica
-        .read(|state| Some(state.parent_of(&grant.id)?.id));
+    let parent = gateway.replica.read(|state| Some(state.parent_of(&grant.id)?.id));
     RequestKey {
         grant: parent.unwrap_or(grant.id),
         session: call.client_session().unwrap_or_default(),
@@ -188,10 +179,7 @@ pub(crate) fn cancel_waiting<'g>(
     grant: &Grant,
     call: &Call,
 ) -> impl Future<Output = ()> + use<'g> {
-    let id = call
-        .message()
-        .and_then(Message::cancelled)
-        .map(|id| id.meaning());
+    let id = call.message().and_then(Message::cancelled).map(|id| id.meaning());
     let id = id.or_else(|| call.ends_session().then(String::new));
     let key = id.map(|id| waiting_key(gateway, grant, call, id));
     if let Some(key) = &key {
@@ -234,9 +222,7 @@ fn ask_all(
     };
     let message = Bytes::from([&[ASK], &serde_json::to_vec(&message).ok()?[..]].concat());
     let asked = gateway.members.others().into_iter().map(|other| {
-        let asked = gateway
-            .members
-            .ask(other, message.clone(), OWNER_FOUND_WITHIN);
+        let asked = gateway.members.ask(other, message.clone(), OWNER_FOUND_WITHIN);
         async move { (other, asked.await.unwrap_or_default()) }
     });
     Some(asked.collect())
@@ -251,13 +237,7 @@ pub fn answers(gateway: Arc<Gateway>) -> PeerRequestHandler {
 }
 
 fn answer(gateway: &Gateway, message: &[u8]) -> &'static [u8] {
-    let Ok(OwnerQuery {
-        v: VERSION,
-        ask,
-        grant,
-        session,
-        id,
-    }) = serde_json::from_slice(message)
+    let Ok(OwnerQuery { v: VERSION, ask, grant, session, id }) = serde_json::from_slice(message)
     else {
         return b"";
     };
@@ -267,21 +247,13 @@ fn answer(gateway: &Gateway, message: &[u8]) -> &'static [u8] {
     let is_known = match ask {
         OwnerQuestion::Asked => gateway.sessions.asked.take(&key).is_some(),
         OwnerQuestion::Owed => gateway.sessions.owed.after(&key).is_some(),
-        OwnerQuestion::Holds
-            if health
-                .check_open()
-                .and_then(|()| health.check_vote())
-                .is_err() =>
-        {
+        OwnerQuestion::Holds if health.check_open().and_then(|()| health.check_vote()).is_err() => {
             false
         }
         OwnerQuestion::Holds if gateway.sessions.held.find(&key).is_some() => true,
         OwnerQuestion::Holds => return WILLING,
         OwnerQuestion::Cancelled => {
-            gateway
-                .sessions
-                .waiting
-                .cancel(&key, gateway.clock.moment());
+            gateway.sessions.waiting.cancel(&key, gateway.clock.moment());
             false
         }
     };
@@ -326,10 +298,7 @@ async fn whole(
     mut inbound: Inbound,
     asker: &mut RequesterInfo,
 ) -> Result<Request<Full<Bytes>>, Refusal> {
-    let room = (
-        gateway.limits.body_bytes,
-        gateway.places.capacity.body_memory(grant.party),
-    );
+    let room = (gateway.limits.body_bytes, gateway.places.capacity.body_memory(grant.party));
     let body = inbound.take_body(room, gateway.deadlines().body);
     let body = match body.await {
         Ok(body) => body,
@@ -363,10 +332,7 @@ async fn ask(
     owner: u32,
     request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, Refusal> {
-    let channel = gateway
-        .members
-        .connect(owner.into(), OWNER_CONNECTED_WITHIN)
-        .await;
+    let channel = gateway.members.connect(owner.into(), OWNER_CONNECTED_WITHIN).await;
     // Once all nodes can take over a session, the client need not initialize again.
     let channel = channel.map_err(|error| {
         tracing::info!(%error, "the node that owns a session is not responding");
@@ -387,9 +353,7 @@ async fn ask(
     let opened = http1::handshake(TokioIo::new(connection(channel))).await;
     let (mut sender, connection) = opened.map_err(lost)?;
     // The task ends with the response body, or when its reader is dropped.
-    gateway
-        .tasks
-        .spawn(async move { connection.await.unwrap_or_default() });
+    gateway.tasks.spawn(async move { connection.await.unwrap_or_default() });
     let deadlines = &gateway.deadlines();
     let patience = deadlines.admit + deadlines.longest_call() + deadlines.outcome;
     match tokio::time::timeout(patience, sender.send_request(request)).await {
@@ -441,10 +405,7 @@ pub(crate) fn connection(channel: Channel) -> impl AsyncRead + AsyncWrite + Unpi
         let next = receive.poll_recv(context);
         next.map(|next| next.map(Ok::<_, io::Error>))
     });
-    join(
-        StreamReader::new(received),
-        ChannelWriter(PollSender::new(send)),
-    )
+    join(StreamReader::new(received), ChannelWriter(PollSender::new(send)))
 }
 
 /// A writer that sends each write as one message.

@@ -86,11 +86,7 @@ impl RequestSigner {
 
     /// The key that signs now. The first one is created when it is needed.
     pub(crate) async fn active(&self) -> Option<Arc<JwsKey>> {
-        let find = || {
-            self.schedule()
-                .into_iter()
-                .find(|key| key.phase == KeyPhase::Active)
-        };
+        let find = || self.schedule().into_iter().find(|key| key.phase == KeyPhase::Active);
         let mut key = find();
         if key.is_none() && self.replica.read(State::version) >= SENDERS {
             self.store.create_first().await;
@@ -103,18 +99,13 @@ impl RequestSigner {
     pub(crate) async fn published(&self) -> Option<Value> {
         let is_awaited = |state: &State| {
             state.signing_keys().next().is_none()
-                && state
-                    .servers()
-                    .any(|server| server.upstream.signs_requests())
+                && state.servers().any(|server| server.upstream.signs_requests())
         };
         // Another node may have created the first key, and signed with it, a moment ago.
         if self.replica.read(is_awaited) {
             self.replica.catch_up().await.ok()?;
         }
-        let keys = self
-            .schedule()
-            .into_iter()
-            .filter(|key| key.phase != KeyPhase::Retired);
+        let keys = self.schedule().into_iter().filter(|key| key.phase != KeyPhase::Retired);
         let keys = keys.map(|key| Some(self.store.open(&key.name)?.published()));
         Some(json!({"keys": keys.collect::<Option<Vec<_>>>()?}))
     }

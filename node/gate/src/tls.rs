@@ -170,21 +170,14 @@ impl Tls {
             .map_err(|_| TlsError::ClientCa)?
             .with_client_cert_verifier(verifier.map_err(|_| TlsError::ClientCa)?)
             .with_cert_resolver(Arc::clone(&self.config.cert_resolver));
-        config
-            .alpn_protocols
-            .clone_from(&self.config.alpn_protocols);
-        self.clients = Some(Arc::new(ClientCheck {
-            config: Arc::new(config),
-            ca: ca.clone(),
-            is_required,
-        }));
+        config.alpn_protocols.clone_from(&self.config.alpn_protocols);
+        self.clients =
+            Some(Arc::new(ClientCheck { config: Arc::new(config), ca: ca.clone(), is_required }));
         Ok(self)
     }
 
     pub(crate) fn requires_client_certificate(&self) -> bool {
-        self.clients
-            .as_ref()
-            .is_some_and(|clients| clients.is_required)
+        self.clients.as_ref().is_some_and(|clients| clients.is_required)
     }
 
     /// Reads the same files again. Blocks.
@@ -269,10 +262,7 @@ impl Tls {
         &self,
         stream: TcpStream,
     ) -> std::io::Result<TlsStream<TcpStream>> {
-        let config = self
-            .clients
-            .as_ref()
-            .map_or(&self.config, |clients| &clients.config);
+        let config = self.clients.as_ref().map_or(&self.config, |clients| &clients.config);
         TlsAcceptor::from(Arc::clone(config)).accept(stream).await
     }
 }
@@ -306,8 +296,7 @@ pub fn certificate_validity(certificate: &CertificateDer<'_>) -> (u64, u64) {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         let leaf = EndEntityCert::try_from(certificate).ok()?;
         let usage = KeyUsage::server_auth();
-        leaf.verify_for_usage(&[], &[], &[], time, usage, None, None)
-            .err()
+        leaf.verify_for_usage(&[], &[], &[], time, usage, None, None).err()
     };
     let start = match error_at(0) {
         Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),

@@ -120,11 +120,8 @@ pub(crate) async fn fetch(
     terms: ToolPollOptions,
 ) -> Result<PolledToolList, ToolPollFailure> {
     let (server, revision) = (terms.grant.server, terms.grant.server_revision);
-    let (caller, is_own, has_apps) = (
-        terms.caller,
-        terms.grant.is_own(),
-        terms.capabilities.has_apps(),
-    );
+    let (caller, is_own, has_apps) =
+        (terms.caller, terms.grant.is_own(), terms.capabilities.has_apps());
     let mut surveyor = ToolPoller {
         gateway,
         terms,
@@ -138,19 +135,14 @@ pub(crate) async fn fetch(
     };
     let warn = |why: &String| {
         if is_own {
-            gateway
-                .health
-                .set_list_failure(server, Some((revision, why.clone())));
+            gateway.health.set_list_failure(server, Some((revision, why.clone())));
         }
     };
     let stopped = |label: &'static str| ToolPollFailure {
         label,
         cause: format!("could not record its tools ({label})"),
     };
-    let listed = gateway
-        .health
-        .stopping
-        .run_until_cancelled(Box::pin(surveyor.list_and_end()));
+    let listed = gateway.health.stopping.run_until_cancelled(Box::pin(surveyor.list_and_end()));
     let listed = listed.await.ok_or_else(|| stopped("draining"))?;
     let listed = listed.inspect_err(|failure| warn(&failure.cause))?;
     let mut surveyed = PolledToolList {
@@ -168,9 +160,7 @@ pub(crate) async fn fetch(
     let compared = compared.map_err(|why| stopped(why.label()))?;
     if !surveyor.left_out.is_empty() {
         let quoted = surveyor.left_out.iter();
-        let quoted: Vec<_> = quoted
-            .map(|name| format!("`{}`", name.escape_debug()))
-            .collect();
+        let quoted: Vec<_> = quoted.map(|name| format!("`{}`", name.escape_debug())).collect();
         warn(&format!(
             "lists tools that are hidden from clients because they have no name, share a name, or \
              are not strict JSON: {}",
@@ -188,9 +178,7 @@ pub(crate) async fn fetch(
 /// clients' calls are denied. The client's own list waits only briefly for this check.
 pub(crate) fn confirm(gateway: &Arc<Gateway>, server: ServerId) -> BoxFuture<'static, ()> {
     let own = Arc::clone(gateway);
-    let asking = gateway
-        .tasks
-        .spawn(async move { survey_or_warn(&own, server).await });
+    let asking = gateway.tasks.spawn(async move { survey_or_warn(&own, server).await });
     Box::pin(async { drop(tokio::time::timeout(CONFIRM_WAIT, asking).await) })
 }
 
@@ -201,17 +189,13 @@ pub(crate) async fn poll_periodically(gateway: Arc<Gateway>) {
     let mut now = gateway.clock.moment();
     while !gateway
         .health
-        .stops_within(
-            now.after(gateway.deadlines().tools)
-                .left(gateway.clock.moment()),
-        )
+        .stops_within(now.after(gateway.deadlines().tools).left(gateway.clock.moment()))
         .await
     {
         now = gateway.clock.moment();
         let before = std::mem::replace(&mut counted, gateway.replica.read(records_by_server));
-        let used = counted
-            .iter()
-            .filter(|(server, count)| before.get(server).unwrap_or(&0) != *count);
+        let used =
+            counted.iter().filter(|(server, count)| before.get(server).unwrap_or(&0) != *count);
         in_use_until.extend(used.map(|(server, _)| (*server, now.after(IN_USE_FOR))));
         in_use_until.retain(|_, until| now < *until);
         if gateway.members.status().leads {
@@ -252,9 +236,7 @@ fn particulars(answer: &Bytes) -> ResultMetadata {
     struct Envelope {
         result: ResultMetadata,
     }
-    serde_json::from_slice(answer)
-        .map(|read: Envelope| read.result)
-        .unwrap_or_default()
+    serde_json::from_slice(answer).map(|read: Envelope| read.result).unwrap_or_default()
 }
 
 impl ToolPoller<'_> {
@@ -300,11 +282,7 @@ impl ToolPoller<'_> {
         }
         let is_stdio = self.terms.grant.upstream.url().is_none();
         if is_stdio
-            && let Some(fault) = self
-                .gateway
-                .servers
-                .stdio_fault(self.terms.grant.holder())
-                .await
+            && let Some(fault) = self.gateway.servers.stdio_fault(self.terms.grant.holder()).await
         {
             return format!("{fault}; check its command and environment variables");
         }
@@ -327,11 +305,7 @@ impl ToolPoller<'_> {
                     .ok_or(Refusal::ListUnreadable);
             };
             // A server that ignores the cursor sends the same page again.
-            definitions.extend(
-                page.definitions
-                    .into_iter()
-                    .filter(|it| seen.insert(it.clone())),
-            );
+            definitions.extend(page.definitions.into_iter().filter(|it| seen.insert(it.clone())));
             if self.left_out.is_empty() {
                 self.left_out = page.left_out;
             }
@@ -344,13 +318,7 @@ impl ToolPoller<'_> {
                 break;
             }
         }
-        Ok((
-            definitions,
-            PageExtent {
-                is_last: false,
-                ..PageExtent::WHOLE
-            },
-        ))
+        Ok((definitions, PageExtent { is_last: false, ..PageExtent::WHOLE }))
     }
 
     /// Detects the server's era, and returns the parameters that each request needs in that era.
@@ -386,15 +354,9 @@ impl ToolPoller<'_> {
             return Ok(params);
         };
         self.greeting = reply.body.clone();
-        let sealed = reply
-            .headers
-            .get(SESSION_ID)
-            .and_then(|id| id.to_str().ok());
+        let sealed = reply.headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
         self.session = sealed.and_then(|id| {
-            self.gateway
-                .sessions
-                .key
-                .open(id, self.terms.grant.id, self.terms.grant.server)
+            self.gateway.sessions.key.open(id, self.terms.grant.id, self.terms.grant.server)
         });
         self.version = HeaderValue::try_from(version).ok();
         let begins =
@@ -406,11 +368,7 @@ impl ToolPoller<'_> {
     async fn ask(&mut self, method: &str, params: Value) -> Result<(Id, Reply), Refusal> {
         self.sent += 1;
         // In a client's session, a number could be the ID of the client's own request.
-        let id = self
-            .terms
-            .session
-            .as_ref()
-            .and_then(|_| own_id().parse::<Value>().ok());
+        let id = self.terms.session.as_ref().and_then(|_| own_id().parse::<Value>().ok());
         let id = id.unwrap_or_else(|| self.sent.into());
         let request = json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params });
         let request = self.message(&request)?;
@@ -428,8 +386,7 @@ impl ToolPoller<'_> {
             .gateway
             .readers
             .with_reader(|reader| reader.read(message.to_string().into_bytes()));
-        read.map(Box::new)
-            .map_err(|_odd_cursor| Refusal::ListUnreadable)
+        read.map(Box::new).map_err(|_odd_cursor| Refusal::ListUnreadable)
     }
 
     async fn send(&self, content: CallContent) -> Result<Reply, Refusal> {
@@ -437,11 +394,7 @@ impl ToolPoller<'_> {
             (ACCEPT, JSON),
             (USER_AGENT, HeaderValue::from_static("tollbook-inventory")),
         ]);
-        headers.extend(
-            self.version
-                .clone()
-                .map(|version| (PROTOCOL_VERSION, version)),
-        );
+        headers.extend(self.version.clone().map(|version| (PROTOCOL_VERSION, version)));
         headers.extend(self.terms.passed.clone());
         if let (Era::Modern, CallContent::Message(message)) = (self.era, &content)
             && let Some(Ok(method)) = message.method().map(HeaderValue::try_from)
@@ -454,22 +407,9 @@ impl ToolPoller<'_> {
             from: None,
             received: self.gateway.clock.moment(),
         };
-        let call = Call::new(
-            content,
-            CallKind::Passing,
-            Wire {
-                era: self.era,
-                version: None,
-            },
-            sender,
-        );
+        let call =
+            Call::new(content, CallKind::Passing, Wire { era: self.era, version: None }, sender);
         let (mut answer, _pending) = ResponseSender::pair();
-        Box::pin(forward::pass(
-            self.gateway,
-            &self.terms.grant,
-            call,
-            &mut answer,
-        ))
-        .await
+        Box::pin(forward::pass(self.gateway, &self.terms.grant, call, &mut answer)).await
     }
 }

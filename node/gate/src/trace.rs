@@ -24,10 +24,8 @@ impl OpenTrace {
     /// None if the call is not traced.
     pub(crate) fn begin(gateway: &Gateway, grant: &Grant, call: &Call) -> Option<Box<Self>> {
         let context = gateway.traces()?.sample(call.id(), call.traceparent())?;
-        let short = |text: &str| {
-            text.get(..text.floor_char_boundary(TEXT_BYTES_MAX))
-                .map(str::to_owned)
-        };
+        let short =
+            |text: &str| text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).map(str::to_owned);
         let id = call.message().and_then(|message| message.id());
         let traced = TracedCall {
             context,
@@ -45,10 +43,7 @@ impl OpenTrace {
             rejection: None,
             upstream: None,
         };
-        Some(Box::new(Self {
-            received: call.received(),
-            call: traced,
-        }))
+        Some(Box::new(Self { received: call.received(), call: traced }))
     }
 
     /// Makes this the trace of a held call's second attempt.
@@ -66,9 +61,7 @@ impl OpenTrace {
         let mut call = self.call;
         call.duration_us = gateway.clock.moment().micros_since(self.received);
         call.start = Micros(gateway.clock.wall().0.saturating_sub(call.duration_us));
-        let denied = refusal
-            .filter(|refusal| refusal.is_denial())
-            .and(Some("deny"));
+        let denied = refusal.filter(|refusal| refusal.is_denial()).and(Some("deny"));
         let of_hook = call.decision.filter(|_| refusal.is_none());
         call.decision = upstream.and(Some("allow")).or(denied).or(of_hook);
         (call.upstream, call.rejection) = (upstream, refusal.map(Refusal::label));

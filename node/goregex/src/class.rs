@@ -29,12 +29,7 @@ pub(super) struct Library {
 
 impl Library {
     pub(super) fn new(tables: UnicodeTables) -> Self {
-        Self {
-            tables,
-            folds: None,
-            named: BTreeMap::new(),
-            made_bytes: 0,
-        }
+        Self { tables, folds: None, named: BTreeMap::new(), made_bytes: 0 }
     }
 
     pub(super) fn made_bytes(&self) -> usize {
@@ -80,17 +75,12 @@ pub(super) struct Classes<'l> {
 
 impl<'l> Classes<'l> {
     pub(super) fn new(library: &'l mut Library, ranges_max: usize) -> Self {
-        Self {
-            library,
-            ranges_left: ranges_max,
-            ranges_max,
-        }
+        Self { library, ranges_left: ranges_max, ranges_max }
     }
 
     /// The set of this character and, if folding, its other cases.
     pub(super) fn single(&mut self, rune: u32, case: CaseFolding) -> RuneSet {
-        self.library
-            .fold(RuneSet::from_ranges([(rune, rune)].to_vec()), case)
+        self.library.fold(RuneSet::from_ranges([(rune, rune)].to_vec()), case)
     }
 
     /// Reads `\d`, `\pL`, `\P{Greek}` and the like; `None` if the escape here is not a class.
@@ -104,10 +94,7 @@ impl<'l> Classes<'l> {
         let (true, Some(letter)) = (ahead.eat("\\"), ahead.next()) else {
             return Ok(None);
         };
-        let unknown = GoRegexError {
-            at,
-            kind: Kind::UnicodeClassUnknown,
-        };
+        let unknown = GoRegexError { at, kind: Kind::UnicodeClassUnknown };
         let (set, negated) = match letter {
             'd' | 's' | 'w' | 'D' | 'S' | 'W' => {
                 let set = self.library.tables.perl(letter.to_ascii_lowercase());
@@ -149,9 +136,7 @@ impl<'l> Classes<'l> {
                 Some(set) => ranges.extend_from_slice(set.ranges()),
                 None => {
                     let range = class_range(cursor, at)?;
-                    let set = self
-                        .library
-                        .fold(RuneSet::from_ranges([range].to_vec()), case);
+                    let set = self.library.fold(RuneSet::from_ranges([range].to_vec()), case);
                     ranges.extend_from_slice(set.ranges());
                 }
             }
@@ -177,10 +162,7 @@ impl<'l> Classes<'l> {
         };
         let bare = name.strip_prefix('^');
         let set = self.library.tables.posix(bare.unwrap_or(name));
-        let set = set.ok_or(GoRegexError {
-            at,
-            kind: Kind::ClassNameUnknown,
-        })?;
+        let set = set.ok_or(GoRegexError { at, kind: Kind::ClassNameUnknown })?;
         *cursor = ahead;
         let set = self.library.fold(set, case);
         self.finish(set, bare.is_some(), at).map(Some)
@@ -193,10 +175,7 @@ impl<'l> Classes<'l> {
         self.library.made_bytes = self.library.made_bytes.saturating_add(bytes);
         let left = self.ranges_left.checked_sub(set.ranges().len());
         let max = self.ranges_max.saturating_mul(size_of::<(u32, u32)>());
-        self.ranges_left = left.ok_or(GoRegexError {
-            at,
-            kind: Kind::SizeLimit { max },
-        })?;
+        self.ranges_left = left.ok_or(GoRegexError { at, kind: Kind::SizeLimit { max } })?;
         Ok(set)
     }
 }
@@ -226,20 +205,14 @@ fn class_range(
     cursor.eat("-");
     let hi = class_rune(cursor, class_at)?;
     if hi < lo {
-        return Err(GoRegexError {
-            at,
-            kind: Kind::ClassRange,
-        });
+        return Err(GoRegexError { at, kind: Kind::ClassRange });
     }
     Ok((lo, hi))
 }
 
 fn class_rune(cursor: &mut PatternCursor<'_>, class_at: usize) -> Result<u32, GoRegexError> {
     match cursor.peek() {
-        None => Err(GoRegexError {
-            at: class_at,
-            kind: Kind::ClassUnclosed,
-        }),
+        None => Err(GoRegexError { at: class_at, kind: Kind::ClassUnclosed }),
         Some('\\') => escaped_rune(cursor),
         Some(c) => {
             cursor.next();
@@ -253,10 +226,7 @@ pub(super) fn escaped_rune(cursor: &mut PatternCursor<'_>) -> Result<u32, GoRege
     let at = cursor.at();
     cursor.eat("\\");
     let Some(c) = cursor.next() else {
-        return Err(GoRegexError {
-            at,
-            kind: Kind::TrailingBackslash,
-        });
+        return Err(GoRegexError { at, kind: Kind::TrailingBackslash });
     };
     let rune = match c {
         'a' => Some(0x07),
@@ -275,10 +245,7 @@ pub(super) fn escaped_rune(cursor: &mut PatternCursor<'_>) -> Result<u32, GoRege
         _ if c.is_ascii() && !c.is_ascii_alphanumeric() => Some(u32::from(c)),
         _ => None,
     };
-    rune.ok_or(GoRegexError {
-        at,
-        kind: Kind::EscapeUnknown,
-    })
+    rune.ok_or(GoRegexError { at, kind: Kind::EscapeUnknown })
 }
 
 /// Reads up to two more octal digits.

@@ -148,8 +148,7 @@ impl<'a> PatternPass<'a> {
                     self.follow(at)?;
                 }
                 let (nfa, waiting) = (self.nfa, self.waiting.drain(..));
-                self.pending
-                    .extend(waiting.filter_map(|id| vm::after(nfa.state(id), byte)));
+                self.pending.extend(waiting.filter_map(|id| vm::after(nfa.state(id), byte)));
             }
             at = behind;
         }
@@ -174,9 +173,7 @@ impl<'a> PatternPass<'a> {
                     self.pending.extend(holds.then_some(*next));
                 }
                 // Group 0 is the whole automaton. Group n stands for the nth look-around.
-                State::Capture {
-                    next, group_index, ..
-                } => {
+                State::Capture { next, group_index, .. } => {
                     let holds = match group_index.as_usize().checked_sub(1) {
                         Some(index) => *self.holds.get(index)?.get(at)?,
                         None => true,

@@ -98,20 +98,10 @@ impl RegexEngine {
             None => {
                 let model = nfa.clone();
                 let threads = Pool::new(Box::new(move || Threads::new(&model)) as Box<_>);
-                Searcher::Threads {
-                    lazy: lazy(nfa.clone(), limits).map(Box::new),
-                    threads,
-                    cost,
-                }
+                Searcher::Threads { lazy: lazy(nfa.clone(), limits).map(Box::new), threads, cost }
             }
         };
-        Ok(Self {
-            nfa,
-            anchored,
-            skip,
-            searcher,
-            steps_max: limits.search_steps_max,
-        })
+        Ok(Self { nfa, anchored, skip, searcher, steps_max: limits.search_steps_max })
     }
 
     /// Whether the text has a match; `None` if the search exceeds the step limit. The result
@@ -126,27 +116,15 @@ impl RegexEngine {
             }
             _ => 0,
         };
-        let input = Input::new(text)
-            .range(from..)
-            .anchored(self.anchored)
-            .earliest(true);
+        let input = Input::new(text).range(from..).anchored(self.anchored).earliest(true);
         let (lazy, threads, cost) = match &self.searcher {
             Searcher::Table(table) => {
                 let found = table.try_search_fwd(&input);
                 return found.ok().map(|found| found.is_some());
             }
-            Searcher::Threads {
-                lazy,
-                threads,
-                cost,
-            } => (lazy, threads, *cost),
+            Searcher::Threads { lazy, threads, cost } => (lazy, threads, *cost),
         };
-        if let Some(Lazy {
-            dfa,
-            caches,
-            kept_bytes_max,
-        }) = lazy.as_deref()
-        {
+        if let Some(Lazy { dfa, caches, kept_bytes_max }) = lazy.as_deref() {
             let mut cache = caches.get();
             // If the VM is sure to finish, cached states only save time. Otherwise they could
             // decide whether there is an answer, so start with an empty cache. It is recreated, not
@@ -165,13 +143,7 @@ impl RegexEngine {
             }
         }
         let mut left = self.steps_max;
-        vm::search(
-            &self.nfa,
-            &mut threads.get(),
-            (self.start(), from),
-            text.as_bytes(),
-            &mut left,
-        )
+        vm::search(&self.nfa, &mut threads.get(), (self.start(), from), text.as_bytes(), &mut left)
     }
 
     fn start(&self) -> StateID {
@@ -252,18 +224,14 @@ pub(super) fn nfa_with(
         // Only valid UTF-8 is searched, and no match begins inside a character.
         .utf8(false)
         .nfa_size_limit(Some(max));
-    let nfa = thompson::Compiler::new()
-        .configure(config)
-        .build_from_hir(hir);
+    let nfa = thompson::Compiler::new().configure(config).build_from_hir(hir);
     let bytes = nfa.as_ref().map_or(max, NFA::memory_usage);
     *made = made.saturating_add(bytes);
     // Every error here is a size limit: of the automaton, or of its state ids.
     let nfa = nfa.ok().filter(|_| bytes <= limits.nfa_bytes_max);
     nfa.ok_or(GoRegexError {
         at: 0,
-        kind: GoRegexErrorKind::SizeLimit {
-            max: limits.nfa_bytes_max,
-        },
+        kind: GoRegexErrorKind::SizeLimit { max: limits.nfa_bytes_max },
     })
 }
 
@@ -277,14 +245,10 @@ fn table(
 ) -> Option<dense::DFA<Vec<u32>>> {
     // Computing one table entry may follow every epsilon transition.
     let entries = limits.table_steps_max / vm::epsilon_cost(nfa).max(1);
-    let bytes_max = limits
-        .dfa_bytes_max
-        .min(entries.saturating_mul(size_of::<u32>()));
+    let bytes_max = limits.dfa_bytes_max.min(entries.saturating_mul(size_of::<u32>()));
     // Construction also visits each row's set of NFA states once per byte class.
     let columns = nfa.byte_classes().alphabet_len();
-    let sets_bytes_max = limits
-        .determinize_bytes_max
-        .min(limits.table_steps_max / columns.max(1));
+    let sets_bytes_max = limits.determinize_bytes_max.min(limits.table_steps_max / columns.max(1));
     let start = match anchored {
         Anchored::No => StartKind::Unanchored,
         Anchored::Yes | Anchored::Pattern(_) => StartKind::Anchored,
@@ -293,13 +257,8 @@ fn table(
         .start_kind(start)
         .dfa_size_limit(Some(bytes_max))
         .determinize_size_limit(Some(sets_bytes_max));
-    let table = dense::Builder::new()
-        .configure(config)
-        .build_from_nfa(nfa)
-        .ok();
-    let bytes = table
-        .as_ref()
-        .map_or(limits.dfa_bytes_max, dense::DFA::memory_usage);
+    let table = dense::Builder::new().configure(config).build_from_nfa(nfa).ok();
+    let bytes = table.as_ref().map_or(limits.dfa_bytes_max, dense::DFA::memory_usage);
     // A small DFA may take as long to build as the largest, so charge for time, up to that cap.
     let steps = (bytes / size_of::<u32>()).saturating_mul(cost);
     let worth = bytes.max((steps / STEPS_A_BYTE).min(limits.dfa_bytes_max));
@@ -325,16 +284,9 @@ fn lazy(nfa: NFA, limits: &PatternLimits) -> Option<Lazy> {
         .skip_cache_capacity_check(true)
         // Never clear the cache: give up when it is full.
         .minimum_cache_clear_count(Some(0));
-    let dfa = hybrid::dfa::Builder::new()
-        .configure(config)
-        .build_from_nfa(nfa)
-        .ok()?;
+    let dfa = hybrid::dfa::Builder::new().configure(config).build_from_nfa(nfa).ok()?;
     let kept_bytes_max = dfa.create_cache().memory_usage() + CACHE_KEPT_BYTES_MAX;
     let model = dfa.clone();
     let caches = Pool::new(Box::new(move || model.create_cache()) as Box<_>);
-    Some(Lazy {
-        dfa,
-        caches,
-        kept_bytes_max,
-    })
+    Some(Lazy { dfa, caches, kept_bytes_max })
 }

@@ -78,9 +78,6 @@ pub enum GoRegexErrorKind {
     #[error("a backslash at the end of the pattern; write `\\\\` for a backslash")]
     TrailingBackslash,
     /// `\p{Foo}`: neither a category nor a script.
-    #[error(
-        "not a general category or script of Unicode {}",
-        super::UNICODE_VERSION
-    )]
+    #[error("not a general category or script of Unicode {}", super::UNICODE_VERSION)]
     UnicodeClassUnknown,
 }

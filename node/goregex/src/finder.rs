@@ -39,11 +39,7 @@ impl Compiler {
         let regex = self.compile(pattern)?;
         let hir = parse::parse(pattern, &self.limits, &mut self.library)?;
         let nfa = engine::nfa(&hir, &self.limits, &mut self.automaton_bytes)?;
-        Ok(Finder {
-            regex,
-            nfa,
-            memory: Pool::new(SearchMemory::default),
-        })
+        Ok(Finder { regex, nfa, memory: Pool::new(SearchMemory::default) })
     }
 }
 
@@ -53,9 +49,7 @@ impl Finder {
         if self.regex.has_dfa() {
             return self.regex.is_match(text).ok_or(OutOfSteps);
         }
-        Ok(self
-            .first(&mut self.memory.get(), text, 0, steps)?
-            .is_some())
+        Ok(self.first(&mut self.memory.get(), text, 0, steps)?.is_some())
     }
 
     /// Calls `show` for each non-empty match, from left to right.
@@ -85,13 +79,7 @@ impl Finder {
         from: usize,
         steps: &mut usize,
     ) -> Result<Option<Range<usize>>, OutOfSteps> {
-        let SearchMemory {
-            here,
-            next,
-            pending,
-            reached,
-            round,
-        } = memory;
+        let SearchMemory { here, next, pending, reached, round } = memory;
         reached.resize(self.nfa.states().len(), 0);
         next.clear();
         let (bytes, mut found) = (text.as_bytes(), None);

@@ -126,36 +126,25 @@ pub struct Compiler {
 impl Compiler {
     /// Creates a compiler that applies these limits to each pattern separately.
     pub fn new(limits: PatternLimits) -> Self {
-        Self {
-            limits,
-            library: Library::new(unicode::GO),
-            automaton_bytes: 0,
-        }
+        Self { limits, library: Library::new(unicode::GO), automaton_bytes: 0 }
     }
 
     /// Compiles a pattern, in bounded time and memory.
     pub fn compile(&mut self, pattern: &str) -> Result<GoRegex, GoRegexError> {
         let max = self.limits.pattern_bytes_max;
         if pattern.len() > max {
-            return Err(GoRegexError {
-                at: max,
-                kind: GoRegexErrorKind::PatternTooLong { max },
-            });
+            return Err(GoRegexError { at: max, kind: GoRegexErrorKind::PatternTooLong { max } });
         }
         let hir = parse::parse(pattern, &self.limits, &mut self.library)?;
         let engine = RegexEngine::new(&hir, &self.limits, &mut self.automaton_bytes)?;
-        Ok(GoRegex {
-            pattern: pattern.to_owned(),
-            engine,
-        })
+        Ok(GoRegex { pattern: pattern.to_owned(), engine })
     }
 
     /// The total bytes of classes and automata built so far, which is also a measure of compile
     /// time. It includes discarded and rejected ones: a short pattern can generate megabytes before
     /// it turns out to be too large.
     pub fn made_bytes(&self) -> usize {
-        self.automaton_bytes
-            .saturating_add(self.library.made_bytes())
+        self.automaton_bytes.saturating_add(self.library.made_bytes())
     }
 }
 

@@ -39,11 +39,7 @@ impl Flags {
     }
 
     fn case(self) -> CaseFolding {
-        if self.has(Self::FOLD_CASE) {
-            CaseFolding::Folded
-        } else {
-            CaseFolding::Distinct
-        }
+        if self.has(Self::FOLD_CASE) { CaseFolding::Folded } else { CaseFolding::Distinct }
     }
 }
 
@@ -102,20 +98,14 @@ impl PatternParser<'_, '_> {
             repeated_at = self.step(c, repeated_at)?;
         }
         if !self.outer.is_empty() {
-            return Err(GoRegexError {
-                at: self.group.at,
-                kind: Kind::ParenUnclosed,
-            });
+            return Err(GoRegexError { at: self.group.at, kind: Kind::ParenUnclosed });
         }
         let whole = self.group_content(0)?;
         // A surrogate never occurs in a text, so it should match nothing. But a bug in Go's engine
         // for patterns that begin with `^` lets it match U+FFFD. No author intends that, so reject
         // the pattern rather than risk differing from Go.
         match self.surrogate_at {
-            Some(at) if self.has_text_start => Err(GoRegexError {
-                at,
-                kind: Kind::SurrogateAlone,
-            }),
+            Some(at) if self.has_text_start => Err(GoRegexError { at, kind: Kind::SurrogateAlone }),
             Some(_) | None => Ok(whole),
         }
     }
@@ -134,14 +124,7 @@ impl PatternParser<'_, '_> {
             }
             '^' => {
                 let multi_line = self.flags.has(Flags::MULTI_LINE);
-                self.place(
-                    1,
-                    if multi_line {
-                        Look::StartLF
-                    } else {
-                        Look::Start
-                    },
-                );
+                self.place(1, if multi_line { Look::StartLF } else { Look::Start });
             }
             '$' => {
                 let multi_line = self.flags.has(Flags::MULTI_LINE);
@@ -150,11 +133,7 @@ impl PatternParser<'_, '_> {
             '.' => {
                 self.cursor.next();
                 let any = self.flags.has(Flags::DOT_NEWLINE);
-                let dot = if any {
-                    Dot::AnyChar
-                } else {
-                    Dot::AnyCharExceptLF
-                };
+                let dot = if any { Dot::AnyChar } else { Dot::AnyCharExceptLF };
                 self.group.pieces.push(PatternPiece::single(Hir::dot(dot)));
             }
             '[' => {
@@ -214,10 +193,7 @@ impl PatternParser<'_, '_> {
     /// Reads `\Q…\E`, or to the end of the pattern. A repetition after it takes the last character.
     fn quotation(&mut self) {
         self.cursor.eat("\\Q");
-        let text = self
-            .cursor
-            .eat_until("\\E")
-            .unwrap_or_else(|| self.cursor.eat_all());
+        let text = self.cursor.eat_until("\\E").unwrap_or_else(|| self.cursor.eat_all());
         for c in text.chars() {
             self.literal(u32::from(c));
         }
@@ -252,9 +228,7 @@ impl PatternParser<'_, '_> {
             self.cursor.next();
         }
         self.has_text_start |= look == Look::Start;
-        self.group
-            .pieces
-            .push(PatternPiece::single(Hir::look(look)));
+        self.group.pieces.push(PatternPiece::single(Hir::look(look)));
     }
 
     /// Repeats the previous piece. The cursor is after the operator, but before any lazy `?`.
@@ -267,22 +241,13 @@ impl PatternParser<'_, '_> {
     ) -> Result<(), GoRegexError> {
         let lazy = self.cursor.eat("?");
         if let Some(before) = before {
-            return Err(GoRegexError {
-                at: before,
-                kind: Kind::RepeatRepeated,
-            });
+            return Err(GoRegexError { at: before, kind: Kind::RepeatRepeated });
         }
         let backwards = max.is_some_and(|max| min > max);
         if backwards || max.unwrap_or(min) > REPEAT_MAX {
-            return Err(GoRegexError {
-                at,
-                kind: Kind::RepeatCount { max: REPEAT_MAX },
-            });
+            return Err(GoRegexError { at, kind: Kind::RepeatCount { max: REPEAT_MAX } });
         }
-        let nothing = GoRegexError {
-            at,
-            kind: Kind::RepeatNothing,
-        };
+        let nothing = GoRegexError { at, kind: Kind::RepeatNothing };
         let piece = self.group.pieces.pop().ok_or(nothing)?;
         let greedy = lazy == self.flags.has(Flags::SWAP_GREED);
         let piece = self.checked(piece.repeated(min, max, greedy), at)?;
@@ -302,18 +267,13 @@ impl PatternParser<'_, '_> {
             let name = self.cursor.eat_until(">").unwrap_or("");
             let word = |c: char| c == '_' || c.is_ascii_alphanumeric();
             if name.is_empty() || !name.chars().all(word) {
-                return Err(GoRegexError {
-                    at,
-                    kind: Kind::CaptureName,
-                });
+                return Err(GoRegexError { at, kind: Kind::CaptureName });
             }
             self.push_group(at, true, self.flags);
             return Ok(());
         }
-        let (flags, end) = flags(&mut self.cursor, self.flags).ok_or(GoRegexError {
-            at,
-            kind: Kind::GroupSyntax,
-        })?;
+        let (flags, end) = flags(&mut self.cursor, self.flags)
+            .ok_or(GoRegexError { at, kind: Kind::GroupSyntax })?;
         if end == FlagsEnd::Group {
             self.push_group(at, false, self.flags);
         }
@@ -322,12 +282,7 @@ impl PatternParser<'_, '_> {
     }
 
     fn push_group(&mut self, at: usize, capturing: bool, flags_outside: Flags) {
-        let group = OpenGroup {
-            at,
-            capturing,
-            flags_outside,
-            ..OpenGroup::default()
-        };
+        let group = OpenGroup { at, capturing, flags_outside, ..OpenGroup::default() };
         self.outer.push(mem::replace(&mut self.group, group));
     }
 
@@ -335,18 +290,11 @@ impl PatternParser<'_, '_> {
         let at = self.cursor.at();
         self.cursor.next();
         let piece = self.group_content(at)?;
-        let unexpected = GoRegexError {
-            at,
-            kind: Kind::ParenUnexpected,
-        };
+        let unexpected = GoRegexError { at, kind: Kind::ParenUnexpected };
         let outside = self.outer.pop().ok_or(unexpected)?;
         let group = mem::replace(&mut self.group, outside);
         self.flags = group.flags_outside;
-        let piece = if group.capturing {
-            self.checked(piece.captured(), at)?
-        } else {
-            piece
-        };
+        let piece = if group.capturing { self.checked(piece.captured(), at)? } else { piece };
         self.group.pieces.push(piece);
         Ok(())
     }
@@ -367,9 +315,7 @@ impl PatternParser<'_, '_> {
         } else if piece.height > HEIGHT_MAX {
             Kind::NestingDepth { max: HEIGHT_MAX }
         } else if piece.depth > self.depth_max {
-            Kind::DepthLimit {
-                max: self.depth_max,
-            }
+            Kind::DepthLimit { max: self.depth_max }
         } else {
             return Ok(piece);
         };
@@ -400,11 +346,7 @@ fn flags(cursor: &mut PatternCursor<'_>, before: Flags) -> Option<(Flags, FlagsE
                 continue;
             }
             end @ (':' | ')') if on || named_after_minus => {
-                let end = if end == ':' {
-                    FlagsEnd::Group
-                } else {
-                    FlagsEnd::Here
-                };
+                let end = if end == ':' { FlagsEnd::Group } else { FlagsEnd::Here };
                 return Some((flags, end));
             }
             _ => return None,
@@ -441,10 +383,7 @@ fn count(cursor: &mut PatternCursor<'_>) -> Option<u32> {
         if leading_zero {
             return None;
         }
-        number = number
-            .saturating_mul(10)
-            .saturating_add(digit)
-            .min(COUNT_CAP);
+        number = number.saturating_mul(10).saturating_add(digit).min(COUNT_CAP);
     }
     Some(number)
 }

@@ -31,21 +31,12 @@ pub(super) struct PatternPiece {
 
 impl PatternPiece {
     pub(super) fn literal(hir: Hir, case: CaseFolding) -> Self {
-        Self {
-            shape: GoShape::Literal(case),
-            ..Self::single(hir)
-        }
+        Self { shape: GoShape::Literal(case), ..Self::single(hir) }
     }
 
     /// A class, a zero-width assertion, or the empty pattern.
     pub(super) fn single(hir: Hir) -> Self {
-        Self {
-            hir,
-            shape: GoShape::Other,
-            height: 1,
-            depth: 1,
-            copies: 1,
-        }
+        Self { hir, shape: GoShape::Other, height: 1, depth: 1, copies: 1 }
     }
 
     pub(super) fn into_hir(self) -> Hir {
@@ -54,11 +45,7 @@ impl PatternPiece {
 
     /// Wraps the piece in a capturing group. Captures are never read, so only the height changes.
     pub(super) fn captured(self) -> Self {
-        Self {
-            shape: GoShape::Other,
-            height: self.height + 1,
-            ..self
-        }
+        Self { shape: GoShape::Other, height: self.height + 1, ..self }
     }
 
     pub(super) fn repeated(self, min: u32, max: Option<u32>, greedy: bool) -> Self {
@@ -69,19 +56,8 @@ impl PatternPiece {
         };
         let (height, depth) = (self.height + 1, self.depth + 1);
         let sub = self.hir.into();
-        let hir = Hir::repetition(Repetition {
-            min,
-            max,
-            greedy,
-            sub,
-        });
-        Self {
-            hir,
-            shape: GoShape::Other,
-            height,
-            depth,
-            copies,
-        }
+        let hir = Hir::repetition(Repetition { min, max, greedy, sub });
+        Self { hir, shape: GoShape::Other, height, depth, copies }
     }
 
     /// Concatenates the pieces. No pieces match the empty text; a single piece is unchanged.
@@ -116,12 +92,6 @@ impl PatternPiece {
             copies = copies.max(piece.copies);
         }
         let hir = make(mem::take(pieces).into_iter().map(Self::into_hir).collect());
-        Self {
-            hir,
-            shape,
-            height,
-            depth,
-            copies,
-        }
+        Self { hir, shape, height, depth, copies }
     }
 }

@@ -106,10 +106,9 @@ impl ParsedPattern {
 
 fn has(class: &Class, c: char) -> bool {
     match class {
-        Class::Unicode(class) => class
-            .ranges()
-            .iter()
-            .any(|range| (range.start()..=range.end()).contains(&c)),
+        Class::Unicode(class) => {
+            class.ranges().iter().any(|range| (range.start()..=range.end()).contains(&c))
+        }
         Class::Bytes(class) => class.ranges().iter().any(|range| {
             (u32::from(range.start())..=u32::from(range.end())).contains(&u32::from(c))
         }),
@@ -118,10 +117,7 @@ fn has(class: &Class, c: char) -> bool {
 
 /// Whether this is an optional suffix that accepts anything, such as `.*` or `(/.*)?`.
 fn is_open_tail(hir: &Hir) -> bool {
-    let HirKind::Repetition(Repetition {
-        min: 0, max, sub, ..
-    }) = hir.kind()
-    else {
+    let HirKind::Repetition(Repetition { min: 0, max, sub, .. }) = hir.kind() else {
         return false;
     };
     match sub.kind() {
@@ -150,18 +146,12 @@ fn language(hir: &Hir, most: usize) -> Option<Vec<String>> {
         HirKind::Literal(text) => vec![core::str::from_utf8(&text.0).ok()?.to_owned()],
         HirKind::Class(Class::Unicode(class)) => {
             let size = |(lo, hi): (char, char)| u32::from(hi) - u32::from(lo) + 1;
-            let ranges = class
-                .ranges()
-                .iter()
-                .map(|range| (range.start(), range.end()));
+            let ranges = class.ranges().iter().map(|range| (range.start(), range.end()));
             let count = ranges.clone().map(size).fold(0, u32::saturating_add);
             if count > CLASS_CHARS_MAX {
                 return None;
             }
-            ranges
-                .flat_map(|(lo, hi)| lo..=hi)
-                .map(String::from)
-                .collect()
+            ranges.flat_map(|(lo, hi)| lo..=hi).map(String::from).collect()
         }
         HirKind::Class(Class::Bytes(_)) => return None,
         HirKind::Repetition(Repetition { min, max, sub, .. }) => match (min, max) {
@@ -195,11 +185,7 @@ fn joined(parts: &[Hir], most: usize) -> Option<Vec<String>> {
         let endings = language(part, most)?;
         texts = texts
             .iter()
-            .flat_map(|text| {
-                endings
-                    .iter()
-                    .map(move |ending| [&**text, &**ending].concat())
-            })
+            .flat_map(|text| endings.iter().map(move |ending| [&**text, &**ending].concat()))
             .collect();
         let longest = texts.iter().map(String::len).max().unwrap_or_default();
         if texts.len() > most || longest > TEXT_BYTES_MAX {
@@ -224,11 +210,7 @@ fn examples(hir: &Hir, most: usize) -> Vec<String> {
             let times = (*min).max(1) as usize;
             let repeat = |text: &String| {
                 let fits = text.len().saturating_mul(times) <= TEXT_BYTES_MAX;
-                if fits {
-                    text.repeat(times)
-                } else {
-                    String::new()
-                }
+                if fits { text.repeat(times) } else { String::new() }
             };
             let nothing = (*min == 0).then(String::new);
             nothing.into_iter().chain(once.iter().map(repeat)).collect()
@@ -272,10 +254,7 @@ fn likely(class: &Class) -> String {
     let known = LIKELY.into_iter().find(|c| has(class, *c));
     let first = match class {
         Class::Unicode(class) => class.ranges().first().map(|range| range.start()),
-        Class::Bytes(class) => class
-            .ranges()
-            .first()
-            .map(|range| char::from(range.start())),
+        Class::Bytes(class) => class.ranges().first().map(|range| char::from(range.start())),
     };
     known.or(first).map(String::from).unwrap_or_default()
 }
@@ -353,17 +332,12 @@ fn holes(hir: &Hir, most: usize) -> Vec<Hole<'_>> {
 
 /// Examples of the text before a hole, varying the last alternation that precedes it.
 fn ways(parts: &[Hir], most: usize) -> Vec<String> {
-    let choice = parts
-        .iter()
-        .rposition(|part| matches!(part.kind(), HirKind::Alternation(_)));
+    let choice = parts.iter().rposition(|part| matches!(part.kind(), HirKind::Alternation(_)));
     let firsts: Vec<String> = parts.iter().map(first).collect();
     let Some((at, part)) = choice.and_then(|at| Some((at, parts.get(at)?))) else {
         return vec![firsts.concat()];
     };
     let (before, after) = around(&firsts, at);
     let texts = examples(part, most.min(4));
-    texts
-        .iter()
-        .map(|text| [&*before, text, &*after].concat())
-        .collect()
+    texts.iter().map(|text| [&*before, text, &*after].concat()).collect()
 }

@@ -27,9 +27,8 @@ const CLASSES: &str = include_str!("../tests/data/go-classes.txt");
 fn fnv(sum: u64, set: &RuneSet) -> u64 {
     set.ranges().iter().fold(sum, |sum, (lo, hi)| {
         let text = format!("{lo:x}-{hi:x},");
-        text.bytes().fold(sum, |sum, byte| {
-            (sum ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3)
-        })
+        text.bytes()
+            .fold(sum, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01B3))
     })
 }
 
@@ -37,11 +36,7 @@ const FNV_START: u64 = 0xCBF2_9CE4_8422_2325;
 
 fn class(pattern: &str) -> RuneSet {
     let bare = pattern.strip_prefix("(?i)");
-    let case = if bare.is_some() {
-        CaseFolding::Folded
-    } else {
-        CaseFolding::Distinct
-    };
+    let case = if bare.is_some() { CaseFolding::Folded } else { CaseFolding::Distinct };
     let mut cursor = PatternCursor::new(bare.unwrap_or(pattern));
     let mut library = Library::new(unicode::GO);
     let mut classes = Classes::new(&mut library, usize::MAX);
@@ -54,18 +49,11 @@ fn class(pattern: &str) -> RuneSet {
 }
 
 fn rows() -> impl Iterator<Item = (&'static str, usize, u64)> {
-    CLASSES
-        .lines()
-        .filter(|row| !row.starts_with('#'))
-        .map(|row| {
-            let mut cells = row.split('\t');
-            let mut cell = || cells.next().unwrap();
-            (
-                cell(),
-                cell().parse().unwrap(),
-                u64::from_str_radix(cell(), 16).unwrap(),
-            )
-        })
+    CLASSES.lines().filter(|row| !row.starts_with('#')).map(|row| {
+        let mut cells = row.split('\t');
+        let mut cell = || cells.next().unwrap();
+        (cell(), cell().parse().unwrap(), u64::from_str_radix(cell(), 16).unwrap())
+    })
 }
 
 #[test]
@@ -141,10 +129,7 @@ fn cases(words: &[&str]) -> Vec<Vector> {
 
 /// How many results differ from Go's when these tables are used.
 fn differences(cases: &[Vector], tables: UnicodeTables) -> usize {
-    let limits = PatternLimits {
-        dfa_bytes_max: 0,
-        ..PatternLimits::default()
-    };
+    let limits = PatternLimits { dfa_bytes_max: 0, ..PatternLimits::default() };
     let mut library = Library::new(tables);
     let differ = |case: &Vector| {
         let hir = parse::parse(&case.pattern, &limits, &mut library);
@@ -235,10 +220,7 @@ fn an_altered_letter_is_noticed() {
     ] {
         let text = unicode::GO.unicode.replace(word, altered);
         assert_ne!(text, unicode::GO.unicode, "{word}");
-        let tables = UnicodeTables {
-            unicode: Box::leak(text.into_boxed_str()),
-            ..unicode::GO
-        };
+        let tables = UnicodeTables { unicode: Box::leak(text.into_boxed_str()), ..unicode::GO };
         let noticed = differences(&cases, tables);
         assert!(noticed > 0, "{word}");
         println!("{noticed} differences without{word}");
@@ -303,10 +285,7 @@ fn table_of_differences() -> String {
         let mut ours = class(&pattern).ranges().to_vec();
         ours.push((*SURROGATES.start(), *SURROGATES.end()));
         let ours = RuneSet::from_ranges(ours);
-        for (sign, set) in [
-            ('+', without(&ours, &theirs)),
-            ('-', without(&theirs, &ours)),
-        ] {
+        for (sign, set) in [('+', without(&ours, &theirs)), ('-', without(&theirs, &ours))] {
             if !set.is_empty() {
                 lines += &format!("{name} {sign}{set}\n");
             }
@@ -319,10 +298,7 @@ fn table_of_differences() -> String {
         let mut theirs = ClassUnicode::new([ClassUnicodeRange::new(c, c)]);
         theirs.try_case_fold_simple().unwrap();
         let theirs = runes(&theirs);
-        for (sign, set) in [
-            ('+', without(&ours, &theirs)),
-            ('-', without(&theirs, &ours)),
-        ] {
+        for (sign, set) in [('+', without(&ours, &theirs)), ('-', without(&theirs, &ours))] {
             let set = set.replace(" D800-DFFF", "");
             if !set.is_empty() {
                 lines += &format!("fold {:X} {sign}{set}\n", u32::from(c));
@@ -345,11 +321,9 @@ fn unicode_differs_from_the_librarys_exactly_where_the_table_says() {
 fn the_vm_stays_within_its_estimated_cost() {
     let mut count = 0;
     for case in cases(&["(", "[", ".", "*", "+", "a"]) {
-        let Ok(hir) = parse::parse(
-            &case.pattern,
-            &PatternLimits::default(),
-            &mut Library::new(unicode::GO),
-        ) else {
+        let Ok(hir) =
+            parse::parse(&case.pattern, &PatternLimits::default(), &mut Library::new(unicode::GO))
+        else {
             continue;
         };
         let nfa = super::engine::nfa(&hir, &PatternLimits::default(), &mut 0).unwrap();
@@ -361,11 +335,7 @@ fn the_vm_stays_within_its_estimated_cost() {
             let found = vm::search(&nfa, &mut threads, start, text.as_bytes(), &mut left);
             assert!(found.is_some());
             let steps = usize::MAX - left;
-            assert!(
-                steps <= cost * (text.len() + 1),
-                "{:?} in {text:?}",
-                case.pattern
-            );
+            assert!(steps <= cost * (text.len() + 1), "{:?} in {text:?}", case.pattern);
             count += 1;
         }
     }

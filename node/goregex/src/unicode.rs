@@ -22,20 +22,14 @@ pub(super) struct UnicodeTables {
 }
 
 /// The tables of Go 1.27.
-pub(super) const GO: UnicodeTables = UnicodeTables {
-    perl: &PERL,
-    posix: &POSIX,
-    unicode: include_str!("unicode17.txt"),
-};
+pub(super) const GO: UnicodeTables =
+    UnicodeTables { perl: &PERL, posix: &POSIX, unicode: include_str!("unicode17.txt") };
 
 const PERL: [AsciiClass; 3] = [
     ("d", &[(b'0', b'9')]),
     // Without the vertical tab, unlike `[[:space:]]`.
     ("s", &[(b'\t', b'\n'), (0x0C, b'\r'), (b' ', b' ')]),
-    (
-        "w",
-        &[(b'0', b'9'), (b'A', b'Z'), (b'_', b'_'), (b'a', b'z')],
-    ),
+    ("w", &[(b'0', b'9'), (b'A', b'Z'), (b'_', b'_'), (b'a', b'z')]),
 ];
 
 const POSIX: [AsciiClass; 14] = [
@@ -48,16 +42,10 @@ const POSIX: [AsciiClass; 14] = [
     ("graph", &[(b'!', b'~')]),
     ("lower", &[(b'a', b'z')]),
     ("print", &[(b' ', b'~')]),
-    (
-        "punct",
-        &[(b'!', b'/'), (b':', b'@'), (b'[', b'`'), (b'{', b'~')],
-    ),
+    ("punct", &[(b'!', b'/'), (b':', b'@'), (b'[', b'`'), (b'{', b'~')]),
     ("space", &[(b'\t', b'\r'), (b' ', b' ')]),
     ("upper", &[(b'A', b'Z')]),
-    (
-        "word",
-        &[(b'0', b'9'), (b'A', b'Z'), (b'_', b'_'), (b'a', b'z')],
-    ),
+    ("word", &[(b'0', b'9'), (b'A', b'Z'), (b'_', b'_'), (b'a', b'z')]),
     ("xdigit", &[(b'0', b'9'), (b'A', b'F'), (b'a', b'f')]),
 ];
 
@@ -164,9 +152,7 @@ impl UnicodeTables {
 
 fn ascii_class(classes: &[AsciiClass], name: &str) -> Option<RuneSet> {
     let (_, ranges) = classes.iter().find(|(known, _)| *known == name)?;
-    let ranges = ranges
-        .iter()
-        .map(|&(lo, hi)| (u32::from(lo), u32::from(hi)));
+    let ranges = ranges.iter().map(|&(lo, hi)| (u32::from(lo), u32::from(hi)));
     Some(RuneSet::from_ranges(ranges.collect()))
 }
 
@@ -235,9 +221,7 @@ fn tables(unicode: &'static str) -> impl Iterator<Item = &'static str> {
     let mut rest = unicode;
     core::iter::from_fn(move || {
         let ends = rest.match_indices('\n').map(|(at, _)| at);
-        let end = ends
-            .into_iter()
-            .find(|at| !rest.get(at + 1..).unwrap_or("").starts_with(' '))?;
+        let end = ends.into_iter().find(|at| !rest.get(at + 1..).unwrap_or("").starts_with(' '))?;
         let (table, after) = rest.split_at_checked(end)?;
         rest = after.strip_prefix('\n')?;
         Some(table)

@@ -105,11 +105,7 @@ pub(super) fn search(
         threads.begin_step();
         *left = left.checked_sub(threads.here.len())?;
         let here = mem::take(&mut threads.here);
-        threads.pending.extend(
-            here.iter()
-                .rev()
-                .filter_map(|&id| after(nfa.state(id), byte)),
-        );
+        threads.pending.extend(here.iter().rev().filter_map(|&id| after(nfa.state(id), byte)));
         threads.here = here;
         if follow(nfa, threads, text, at, left)? {
             return Some(true);

@@ -25,14 +25,8 @@ fn found(regex: &GoRegex, text: &str) -> bool {
 
 /// Limits that select each engine: the full DFA, the lazy DFA and the VM.
 fn engines() -> [PatternLimits; 3] {
-    let lazy = PatternLimits {
-        dfa_bytes_max: 0,
-        ..PatternLimits::default()
-    };
-    let threads = PatternLimits {
-        lazy_steps_max: 0,
-        ..lazy
-    };
+    let lazy = PatternLimits { dfa_bytes_max: 0, ..PatternLimits::default() };
+    let threads = PatternLimits { lazy_steps_max: 0, ..lazy };
     [PatternLimits::default(), lazy, threads]
 }
 
@@ -106,9 +100,7 @@ fn re2_finds_what_we_find() {
                     }
                     let what = format!("{pattern:?} in {text:?}");
                     let decisions = [&anchored, &searched].map(|regex| {
-                        let regex = regex
-                            .as_ref()
-                            .unwrap_or_else(|kind| panic!("{what}: {kind}"));
+                        let regex = regex.as_ref().unwrap_or_else(|kind| panic!("{what}: {kind}"));
                         found(regex, text)
                     });
                     assert_eq!(decisions, [results[0] != "-", results[1] != "-"], "{what}");
@@ -129,10 +121,7 @@ fn random_patterns_mean_what_go_makes_of_them() {
     let mut compiler = Compiler::new(PatternLimits::default());
     let (mut accepted, mut refused, mut ours_alone, mut decisions) = (0, 0, 0, 0);
     let mut wrong = Vec::new();
-    for row in RANDOM
-        .lines()
-        .chain(more.iter().flat_map(|rows| rows.lines()))
-    {
+    for row in RANDOM.lines().chain(more.iter().flat_map(|rows| rows.lines())) {
         let row: serde_json::Value = serde_json::from_str(row).unwrap();
         let pattern = row["p"].as_str().unwrap();
         let regex = match compiler.compile(pattern) {
@@ -245,29 +234,15 @@ fn nested_repeat_counts_multiply_as_in_go() {
     ] {
         assert_eq!(compile(accepted).err(), None, "{accepted}");
     }
-    for refused in [
-        r"(?:a{1000,}){2}",
-        r"(?:a{0,501}b*){2}",
-        r"a{2}(?i){501}",
-        r"a{99999999999}",
-    ] {
-        assert_eq!(
-            compile(refused).err(),
-            Some(Kind::RepeatCount { max: 1_000 }),
-            "{refused}"
-        );
+    for refused in [r"(?:a{1000,}){2}", r"(?:a{0,501}b*){2}", r"a{2}(?i){501}", r"a{99999999999}"] {
+        assert_eq!(compile(refused).err(), Some(Kind::RepeatCount { max: 1_000 }), "{refused}");
     }
 }
 
 /// Runs `work` on a thread with a much smaller stack than any thread of a node.
 fn on_a_small_stack(work: impl FnOnce() + Send + 'static) {
-    let thread = std::thread::Builder::new()
-        .stack_size(STACK_BYTES_SMALL)
-        .spawn(work);
-    thread
-        .expect("a thread starts")
-        .join()
-        .expect("the work does not panic");
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES_SMALL).spawn(work);
+    thread.expect("a thread starts").join().expect("the work does not panic");
 }
 
 #[test]
@@ -289,10 +264,7 @@ fn deep_patterns_need_no_deep_stack() {
         assert_eq!(nested("(?:b", 125, ")?").err(), depth);
         assert_eq!(nested("(?:b|", 500, ")*").err(), depth);
         assert_eq!(compile(&"(".repeat(4_096)).err(), Some(Kind::ParenUnclosed));
-        assert_eq!(
-            compile(&")".repeat(4_096)).err(),
-            Some(Kind::ParenUnexpected)
-        );
+        assert_eq!(compile(&")".repeat(4_096)).err(), Some(Kind::ParenUnexpected));
         assert_eq!(compile(&"[".repeat(4_096)).err(), Some(Kind::ClassUnclosed));
         assert!(found(&compile(&"|".repeat(4_096)).unwrap(), ""));
         assert!(found(&compile(&"a|bc|".repeat(800)).unwrap(), "zz"));
@@ -305,14 +277,8 @@ fn hostile_patterns_are_refused_for_their_size() {
     let classes = goregex::CLASS_RANGES_MAX * 8;
     for (pattern, kind) in [
         (r"\pL{1000}".to_owned(), size(goregex::NFA_BYTES_MAX)),
-        (
-            r"(?:\pL?\pN?){300}".to_owned(),
-            size(goregex::NFA_BYTES_MAX),
-        ),
-        (
-            r"(?:\W\S\W\S){1000}".to_owned(),
-            size(goregex::NFA_BYTES_MAX),
-        ),
+        (r"(?:\pL?\pN?){300}".to_owned(), size(goregex::NFA_BYTES_MAX)),
+        (r"(?:\W\S\W\S){1000}".to_owned(), size(goregex::NFA_BYTES_MAX)),
         (r"\PL".repeat(1_300), size(classes)),
         (r"(?i)[^\pL]".repeat(400), size(classes)),
         ("a".repeat(4_097), Some(Kind::PatternTooLong { max: 4_096 })),
@@ -334,10 +300,7 @@ fn patterns_too_large_for_a_dfa_still_match() {
         assert!(!regex.has_dfa(), "{pattern}");
         assert!(found(&regex, &text), "{pattern}");
         assert!(!found(&regex, "\n"), "{pattern}");
-        assert!(
-            regex.size_bytes() <= goregex::NFA_BYTES_MAX + pattern.len(),
-            "{pattern}"
-        );
+        assert!(regex.size_bytes() <= goregex::NFA_BYTES_MAX + pattern.len(), "{pattern}");
     }
 }
 
@@ -350,22 +313,14 @@ fn a_search_without_a_table_ends_after_so_many_steps() {
     });
     let bits: String = bits.take(1 << 20).collect();
     let few: String = bits.chars().take(4_096).collect();
-    for pattern in [
-        r"[01]*1[01]{99}x",
-        r"[01]*1[01]{999}x",
-        r"(a|1)*1(0|1){60}x",
-    ] {
+    for pattern in [r"[01]*1[01]{99}x", r"[01]*1[01]{999}x", r"(a|1)*1(0|1){60}x"] {
         let regex = compile(pattern).unwrap();
         assert!(!regex.has_dfa(), "{pattern}");
         // The long text always gives up, regardless of earlier searches. Easier ones succeed.
         assert_eq!(regex.is_match(&bits), None, "{pattern}");
         assert_eq!(regex.is_match(&few), Some(false), "{pattern}");
         assert_eq!(regex.is_match(&bits), None, "{pattern}");
-        assert_eq!(
-            regex.is_match(&"2".repeat(1 << 20)),
-            Some(false),
-            "{pattern}"
-        );
+        assert_eq!(regex.is_match(&"2".repeat(1 << 20)), Some(false), "{pattern}");
     }
     // With a full DFA, a text of any length has an answer.
     let regex = compile(r"[01]*1[01]{9}x").unwrap();
@@ -392,11 +347,7 @@ fn earlier_searches_do_not_affect_results() {
         std::iter::repeat_with(bit).take(count).collect()
     };
     let texts: Vec<String> = (1..60).map(|hundreds| bits(hundreds * 100)).collect();
-    let alone = |text: &String| {
-        GoRegex::new(regex.pattern(), &limits)
-            .unwrap()
-            .is_match(text)
-    };
+    let alone = |text: &String| GoRegex::new(regex.pattern(), &limits).unwrap().is_match(text);
     let answers: Vec<Option<bool>> = texts.iter().map(alone).collect();
     assert!(answers.contains(&None));
     assert!(answers.contains(&Some(false)));
@@ -443,38 +394,22 @@ fn wide_alternations_do_not_panic_with_a_small_cache() {
 
 #[test]
 fn discarded_automata_count_towards_the_compile_cost() {
-    for pattern in [
-        r"[01]*1[01]{41}x",
-        r"(a|b)*a(a|b){16}",
-        r"\pL{500}",
-        r"(?:a?){1000}a{1000}",
-    ] {
+    for pattern in [r"[01]*1[01]{41}x", r"(a|b)*a(a|b){16}", r"\pL{500}", r"(?:a?){1000}a{1000}"] {
         let mut compiler = Compiler::new(PatternLimits::default());
-        let kept = compiler
-            .compile(pattern)
-            .map_or(0, |regex| regex.size_bytes());
+        let kept = compiler.compile(pattern).map_or(0, |regex| regex.size_bytes());
         let made = compiler.made_bytes();
         assert!(made >= goregex::DFA_BYTES_MAX, "{pattern}: {made}");
         assert!(kept < made, "{pattern}: {kept}");
     }
     let mut compiler = Compiler::new(PatternLimits::default());
-    compiler
-        .compile(r"^https://(docs|api)\.acme\.com/")
-        .unwrap();
-    assert!(
-        compiler.made_bytes() < 16 << 10,
-        "{}",
-        compiler.made_bytes()
-    );
+    compiler.compile(r"^https://(docs|api)\.acme\.com/").unwrap();
+    assert!(compiler.made_bytes() < 16 << 10, "{}", compiler.made_bytes());
 }
 
 #[test]
 fn a_text_that_fills_the_cache_spoils_no_later_search() {
-    let limits = PatternLimits {
-        cache_bytes_max: 4_096,
-        dfa_bytes_max: 0,
-        ..PatternLimits::default()
-    };
+    let limits =
+        PatternLimits { cache_bytes_max: 4_096, dfa_bytes_max: 0, ..PatternLimits::default() };
     let regex = GoRegex::new(r"[01]*1[01]{30}x", &limits).unwrap();
     let mut state = 1_u32;
     let noise = std::iter::repeat_with(|| {
@@ -484,10 +419,7 @@ fn a_text_that_fills_the_cache_spoils_no_later_search() {
     let noise: String = noise.take(20_000).collect();
     for _ in 0..3 {
         assert!(!found(&regex, &noise));
-        assert!(found(
-            &regex,
-            &(noise.clone() + "1" + &"0".repeat(30) + "x")
-        ));
+        assert!(found(&regex, &(noise.clone() + "1" + &"0".repeat(30) + "x")));
         assert!(!found(&regex, &("1".repeat(30) + "x")));
     }
 }
@@ -506,11 +438,7 @@ fn long_texts_give_the_same_result_as_short_ones() {
         let text = vector["input"].as_str().unwrap();
         let long = "\u{7}".repeat(600) + text;
         if !found(&regex, "\u{7}") && !found(&regex, "\u{7}\u{7}") {
-            assert_eq!(
-                found(&regex, &long),
-                found(&regex, text),
-                "{pattern:?} in {text:?}"
-            );
+            assert_eq!(found(&regex, &long), found(&regex, text), "{pattern:?} in {text:?}");
             count += 1;
         }
     }
@@ -519,9 +447,7 @@ fn long_texts_give_the_same_result_as_short_ones() {
 
 /// Unquotes a string of the RE2 data file, which escapes only three characters.
 fn unquoted(line: &str) -> String {
-    let inner = line
-        .strip_prefix('"')
-        .and_then(|line| line.strip_suffix('"'));
+    let inner = line.strip_prefix('"').and_then(|line| line.strip_suffix('"'));
     let mut chars = inner.expect("every other line is a string").chars();
     let mut text = String::new();
     while let Some(c) = chars.next() {
@@ -542,14 +468,8 @@ fn unquoted(line: &str) -> String {
 #[test]
 fn a_boundary_inside_a_character_neither_matches_nor_hides_a_match() {
     let defaults = PatternLimits::default();
-    let lazy = PatternLimits {
-        dfa_bytes_max: 0,
-        ..defaults
-    };
-    let cramped = PatternLimits {
-        cache_bytes_max: 0,
-        ..lazy
-    };
+    let lazy = PatternLimits { dfa_bytes_max: 0, ..defaults };
+    let cramped = PatternLimits { cache_bytes_max: 0, ..lazy };
     for limits in [defaults, lazy, cramped] {
         for (pattern, text, expected) in [
             (r"[^\x{a}-\x{73}]|\B", "aſa", true),

@@ -7,29 +7,19 @@ use proptest::prelude::*;
 use tollbook_goregex::{GoRegex, PatternLimits};
 
 /// Characters with and without case variants, word and non-word, one to three bytes long.
-const LETTERS: [char; 12] = [
-    'a', 'b', 'B', 'k', 'K', '\u{212A}', 's', 'ſ', '_', 'é', ' ', '\n',
-];
+const LETTERS: [char; 12] = ['a', 'b', 'B', 'k', 'K', '\u{212A}', 's', 'ſ', '_', 'é', ' ', '\n'];
 
 #[derive(Clone, Debug)]
 enum Node {
     Alternation(Vec<Self>),
     Char(char),
-    Class {
-        ranges: Vec<(char, char)>,
-        negated: bool,
-    },
+    Class { ranges: Vec<(char, char)>, negated: bool },
     Concatenation(Vec<Self>),
     Dot,
     LineEnd,
     LineStart,
     NotWordBoundary,
-    Repeat {
-        sub: Box<Self>,
-        min: usize,
-        max: Option<usize>,
-        lazy: bool,
-    },
+    Repeat { sub: Box<Self>, min: usize, max: Option<usize>, lazy: bool },
     TextEnd,
     TextStart,
     WordBoundary,
@@ -59,9 +49,7 @@ impl Naive<'_> {
                 self.likes(next).iter().any(within) != *negated
             })),
             Node::Concatenation(nodes) => nodes.iter().fold([at].into(), |from, node| {
-                from.into_iter()
-                    .flat_map(|at| self.ends(node, at))
-                    .collect()
+                from.into_iter().flat_map(|at| self.ends(node, at)).collect()
             }),
             Node::Dot => one(next.is_some_and(|next| next != '\n')),
             Node::LineEnd => none(next.is_none_or(|next| next == '\n')),
@@ -144,12 +132,7 @@ fn print(node: &Node, into: &mut String) {
         Node::LineEnd => into.push_str("(?m:$)"),
         Node::LineStart => into.push_str("(?m:^)"),
         Node::NotWordBoundary => into.push_str(r"\B"),
-        Node::Repeat {
-            sub,
-            min,
-            max,
-            lazy,
-        } => {
+        Node::Repeat { sub, min, max, lazy } => {
             into.push_str("(?:");
             print(sub, into);
             into.push_str(&match max {
@@ -212,18 +195,9 @@ const PIECES: [&str; 40] = [
 
 /// Limits that select the full DFA, the lazy DFA, a lazy DFA with a minimal cache, and the VM.
 fn engines() -> [PatternLimits; 4] {
-    let lazy = PatternLimits {
-        dfa_bytes_max: 0,
-        ..PatternLimits::default()
-    };
-    let cramped = PatternLimits {
-        cache_bytes_max: 0,
-        ..lazy
-    };
-    let threads = PatternLimits {
-        lazy_steps_max: 0,
-        ..lazy
-    };
+    let lazy = PatternLimits { dfa_bytes_max: 0, ..PatternLimits::default() };
+    let cramped = PatternLimits { cache_bytes_max: 0, ..lazy };
+    let threads = PatternLimits { lazy_steps_max: 0, ..lazy };
     [PatternLimits::default(), lazy, cramped, threads]
 }
 

@@ -46,11 +46,7 @@ impl HookClient {
     /// The response that blocks a call, as JSON. The client shows `reason` to its model.
     pub fn denial(self, reason: &str) -> String {
         // Codex ignores a denial without a reason.
-        let reason = if reason.trim().is_empty() {
-            "Tollbook denied the call"
-        } else {
-            reason
-        };
+        let reason = if reason.trim().is_empty() { "Tollbook denied the call" } else { reason };
         let response = match self {
             Self::ClaudeCode | Self::Codex => json!({"hookSpecificOutput": {
                 "hookEventName": self.before_event(),

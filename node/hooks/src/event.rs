@@ -79,28 +79,16 @@ impl HookEvent {
         let text = without_lone_surrogates(&String::from_utf8_lossy(body));
         let is_intact = text.as_bytes() == body;
         let message = json::parse_syntax(text, &LIMITS).map_err(|error| {
-            if is_intact {
-                HookError::Json(error)
-            } else {
-                HookError::Encoding
-            }
+            if is_intact { HookError::Json(error) } else { HookError::Encoding }
         })?;
         let root = message.root();
         if root.kind() != Kind::Object {
             return Err(HookError::NotAnObject);
         }
-        let field = |key| {
-            root.get(key)
-                .and_then(Value::as_str)
-                .filter(|text| !text.is_empty())
-        };
+        let field = |key| root.get(key).and_then(Value::as_str).filter(|text| !text.is_empty());
         let event = field(EVENT_FIELD).unwrap_or_default();
         let is_after = client.after_events().contains(&&*event)
-            && root
-                .entries()
-                .filter(|(key, _)| key.is_str(EVENT_FIELD))
-                .count()
-                == 1;
+            && root.entries().filter(|(key, _)| key.is_str(EVENT_FIELD)).count() == 1;
         if !is_after {
             if !is_intact {
                 return Err(HookError::Encoding);
@@ -119,9 +107,7 @@ impl HookEvent {
             },
             session: field("session_id").map(Cow::into_owned),
             tool_call: field("tool_use_id").map(Cow::into_owned),
-            cwd: cwd
-                .map(|cwd| paths::directory(&cwd))
-                .filter(|cwd| paths::is_resolved(cwd)),
+            cwd: cwd.map(|cwd| paths::directory(&cwd)).filter(|cwd| paths::is_resolved(cwd)),
             client,
             call: call.unwrap_or_else(|| BuiltInCall::unknown(root)),
             message,
@@ -161,9 +147,8 @@ impl HookEvent {
     /// [`Self::cwd`].
     pub fn arguments(&self, workspace: Option<&str>) -> String {
         let workspace = workspace.filter(|workspace| paths::is_resolved(workspace));
-        let worktree = workspace
-            .zip(self.cwd.as_deref())
-            .and_then(|(root, cwd)| paths::worktree(root, cwd));
+        let worktree =
+            workspace.zip(self.cwd.as_deref()).and_then(|(root, cwd)| paths::worktree(root, cwd));
         let workspace = worktree.or(workspace);
         let mut fields = match &self.call.usage {
             ToolUse::Shell(command) => vec![("command", json!(command))],
@@ -177,24 +162,16 @@ impl HookEvent {
             ToolUse::Fetch(urls) => vec![("urls", json!(urls))],
             ToolUse::Mcp | ToolUse::McpResources(_) | ToolUse::Agent | ToolUse::Unknown => vec![],
         };
-        fields.extend([
-            ("tool", json!(self.own_name())),
-            ("cwd", json!(self.call.cwd)),
-        ]);
+        fields.extend([("tool", json!(self.own_name())), ("cwd", json!(self.call.cwd))]);
         fields.extend(workspace.map(|workspace| ("workspace", json!(workspace))));
-        let fields: Vec<_> = fields
-            .iter()
-            .map(|(key, value)| format!("\"{key}\":{value}"))
-            .collect();
+        let fields: Vec<_> =
+            fields.iter().map(|(key, value)| format!("\"{key}\":{value}")).collect();
         format!("{{{},\"input\":{}}}", fields.join(","), self.input())
     }
 
     /// A 32-byte hash that is equal for the messages before and after one call.
     pub fn pairing_key(&self) -> Vec<u8> {
-        let call = self
-            .tool_call
-            .clone()
-            .unwrap_or_else(|| self.arguments(None));
+        let call = self.tool_call.clone().unwrap_or_else(|| self.arguments(None));
         let identity = json!([self.client.name(), self.session, call]);
         Sha256::digest(identity.to_string()).to_vec()
     }
@@ -203,9 +180,7 @@ impl HookEvent {
     /// `null` if the message has neither.
     pub fn result(&self) -> &str {
         let root = self.message.root();
-        root.get("tool_response")
-            .or_else(|| root.get("error"))
-            .map_or("null", Value::raw)
+        root.get("tool_response").or_else(|| root.get("error")).map_or("null", Value::raw)
     }
 
     /// The message, with `directory` as the session's directory unless it names one.
@@ -220,11 +195,7 @@ impl HookEvent {
     }
 
     fn own_name(&self) -> Cow<'_, str> {
-        self.message
-            .root()
-            .get("tool_name")
-            .and_then(Value::as_str)
-            .unwrap_or_default()
+        self.message.root().get("tool_name").and_then(Value::as_str).unwrap_or_default()
     }
 
     /// The remaining input in a fixed order, or the whole message if it has no input.
@@ -246,9 +217,7 @@ impl HookEvent {
 
 fn status(event: &str, message: Value<'_>) -> HookStatus {
     let is_true = |pointer| message.pointed(pointer).and_then(Value::as_bool) == Some(true);
-    let has_error = message
-        .pointed("/tool_response/error")
-        .is_some_and(|error| !error.is_null());
+    let has_error = message.pointed("/tool_response/error").is_some_and(|error| !error.is_null());
     if is_true("/is_interrupt") || is_true("/tool_response/interrupted") {
         HookStatus::Cancelled
     } else if event == "PostToolUseFailure" || has_error || is_true("/tool_response/isError") {

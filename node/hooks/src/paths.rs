@@ -12,10 +12,7 @@ const MAX_PATHS: usize = 1_000;
 const MAX_ALTERNATIVES: usize = 128;
 
 pub(crate) fn unresolved(text: &str) -> String {
-    format!(
-        "{UNRESOLVED}{}",
-        text.trim().trim_start_matches('/').replace('\\', "/")
-    )
+    format!("{UNRESOLVED}{}", text.trim().trim_start_matches('/').replace('\\', "/"))
 }
 
 pub(crate) fn is_resolved(path: &str) -> bool {
@@ -41,11 +38,7 @@ pub(crate) fn resolve(client: HookClient, base: &str, text: &str) -> String {
 
 /// Normalises a working directory that the client reports, or marks it as unresolved.
 pub(crate) fn directory(text: &str) -> String {
-    if text.starts_with('/') && !is_ambiguous(text) {
-        normalise(text)
-    } else {
-        unresolved(text)
-    }
+    if text.starts_with('/') && !is_ambiguous(text) { normalise(text) } else { unresolved(text) }
 }
 
 /// Whether the location depends on the client's home, platform or trimming.
@@ -89,9 +82,7 @@ pub(crate) fn relative<'p>(path: &'p str, workspace: &str) -> &'p str {
 
 /// The Git worktree that Claude Code has created in `workspace`, if `cwd` is inside one.
 pub(crate) fn worktree<'c>(workspace: &str, cwd: &'c str) -> Option<&'c str> {
-    let rest = cwd
-        .strip_prefix(workspace)?
-        .strip_prefix("/.claude/worktrees/")?;
+    let rest = cwd.strip_prefix(workspace)?.strip_prefix("/.claude/worktrees/")?;
     cwd.strip_suffix(rest.trim_start_matches(|c| c != '/'))
 }
 
@@ -117,9 +108,7 @@ fn alternatives(pattern: &str) -> Option<Vec<String>> {
             done.push(pattern);
             continue;
         };
-        let (before, choices) = opened
-            .rsplit_once('{')
-            .filter(|(_, list)| list.contains(','))?;
+        let (before, choices) = opened.rsplit_once('{').filter(|(_, list)| list.contains(','))?;
         for choice in choices.rsplit(',') {
             budget = budget.checked_sub(1)?;
             pending.push(format!("{before}{choice}{after}"));

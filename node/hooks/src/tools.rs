@@ -8,12 +8,8 @@ use crate::client::HookClient;
 use crate::paths;
 
 /// The lines of a Codex patch that name a file.
-const PATCH_HEADERS: [&str; 4] = [
-    "*** Add File:",
-    "*** Delete File:",
-    "*** Update File:",
-    "*** Move to:",
-];
+const PATCH_HEADERS: [&str; 4] =
+    ["*** Add File:", "*** Delete File:", "*** Update File:", "*** Move to:"];
 
 /// What a call does, in the terms that a policy sees.
 pub(crate) enum ToolUse {
@@ -39,15 +35,8 @@ pub(crate) struct BuiltInCall {
 
 impl BuiltInCall {
     pub(crate) fn unknown(message: Value<'_>) -> Self {
-        let cwd = message
-            .get("cwd")
-            .and_then(Value::as_str)
-            .unwrap_or_default();
-        Self {
-            usage: ToolUse::Unknown,
-            cwd: paths::directory(&cwd),
-            omitted: Vec::new(),
-        }
+        let cwd = message.get("cwd").and_then(Value::as_str).unwrap_or_default();
+        Self { usage: ToolUse::Unknown, cwd: paths::directory(&cwd), omitted: Vec::new() }
     }
 
     /// Returns `None` for an unknown tool or an unexpected shape. Further fields are no reason for
@@ -56,9 +45,7 @@ impl BuiltInCall {
         let name = message.get("tool_name")?.as_str()?;
         let mut input = ToolInput {
             client,
-            fields: message
-                .get("tool_input")
-                .filter(|input| input.kind() == Kind::Object)?,
+            fields: message.get("tool_input").filter(|input| input.kind() == Kind::Object)?,
             cwd: paths::directory(&message.get("cwd")?.as_str()?),
             omitted: Vec::new(),
         };
@@ -67,11 +54,7 @@ impl BuiltInCall {
             HookClient::Codex => codex(&name, &mut input, message),
             HookClient::GeminiCli => gemini_cli(&name, &mut input, message),
         }?;
-        Some(Self {
-            usage,
-            cwd: input.cwd,
-            omitted: input.omitted,
-        })
+        Some(Self { usage, cwd: input.cwd, omitted: input.omitted })
     }
 }
 
@@ -121,9 +104,7 @@ fn claude_code(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
 fn codex(name: &str, input: &mut ToolInput<'_>, message: Value<'_>) -> Option<ToolUse> {
     // Codex joins a tool's namespace and name without a separator.
     let namespaces = ["multi_agent_v1", "collaboration", "clock"];
-    let local = namespaces
-        .iter()
-        .find_map(|namespace| name.strip_prefix(namespace));
+    let local = namespaces.iter().find_map(|namespace| name.strip_prefix(namespace));
     Some(match local.unwrap_or(name) {
         "Bash" => input.shell()?,
         "apply_patch" => input.patch(message)?,
@@ -210,17 +191,9 @@ impl<'m> ToolInput<'m> {
         let mut readings = vec![&*text];
         if self.client == HookClient::GeminiCli {
             // Gemini CLI drops a leading `@`, unless a file of that name exists.
-            readings.extend(
-                text.strip_prefix('@')
-                    .map(|rest| rest.trim_start_matches('/')),
-            );
+            readings.extend(text.strip_prefix('@').map(|rest| rest.trim_start_matches('/')));
         }
-        Some(
-            readings
-                .iter()
-                .map(|text| paths::resolve(self.client, &self.cwd, text))
-                .collect(),
-        )
+        Some(readings.iter().map(|text| paths::resolve(self.client, &self.cwd, text)).collect())
     }
 
     fn directory(&mut self, key: &'static str) -> Option<String> {
@@ -235,11 +208,7 @@ impl<'m> ToolInput<'m> {
     fn glob(&mut self, directory: &'static str) -> Option<ToolUse> {
         let base = self.directory(directory)?;
         let pattern = self.get("pattern")?.as_str()?;
-        Some(ToolUse::Read(paths::resolve_pattern(
-            self.client,
-            &base,
-            &pattern,
-        )))
+        Some(ToolUse::Read(paths::resolve_pattern(self.client, &base, &pattern)))
     }
 
     /// The searched file or directory, and the files that the filter selects in it.
@@ -256,15 +225,11 @@ impl<'m> ToolInput<'m> {
             // `!` excludes files, but `!(` begins a wildcard.
             .filter(|pattern| !pattern.starts_with('!') || pattern.starts_with("!("))
             .flat_map(|pattern| paths::resolve_pattern(self.client, &base, pattern));
-        Some(ToolUse::Read(paths::bounded(
-            [base.clone()].into_iter().chain(selected),
-        )))
+        Some(ToolUse::Read(paths::bounded([base.clone()].into_iter().chain(selected))))
     }
 
     fn patterns(&self, key: &str) -> Option<ToolUse> {
-        let list = self
-            .get(key)
-            .filter(|list| list.kind() == Kind::Array && !list.is_empty())?;
+        let list = self.get(key).filter(|list| list.kind() == Kind::Array && !list.is_empty())?;
         let patterns: Vec<_> = list.elements().map(Value::as_str).collect::<Option<_>>()?;
         let resolved = patterns
             .iter()
@@ -276,17 +241,10 @@ impl<'m> ToolInput<'m> {
     fn patch(&self, message: Value<'_>) -> Option<ToolUse> {
         let patch = self.get("command")?.as_str()?;
         let lines = || patch.lines().map(str::trim);
-        let is_remote = message
-            .get("tool_target_is_remote")
-            .and_then(Value::as_bool)
-            == Some(true)
+        let is_remote = message.get("tool_target_is_remote").and_then(Value::as_bool) == Some(true)
             || lines().any(|line| line.starts_with("*** Environment ID:"));
         let files = lines()
-            .filter_map(|line| {
-                PATCH_HEADERS
-                    .iter()
-                    .find_map(|header| line.strip_prefix(header))
-            })
+            .filter_map(|line| PATCH_HEADERS.iter().find_map(|header| line.strip_prefix(header)))
             .map(|file| file.strip_prefix(' ').unwrap_or(file))
             .map(|file| {
                 if is_remote {
@@ -304,24 +262,16 @@ impl<'m> ToolInput<'m> {
     fn prompted_fetch(&mut self) -> Option<ToolUse> {
         // The client checks only one of the two fields, so the other may have any type.
         let url = self.take("url");
-        let prompt = self
-            .get("prompt")
-            .and_then(Value::as_str)
-            .unwrap_or_default();
+        let prompt = self.get("prompt").and_then(Value::as_str).unwrap_or_default();
         // JavaScript's white space differs from Rust's in these two characters.
         let words = prompt.split(|c: char| c == '\u{feff}' || (c.is_whitespace() && c != '\u{85}'));
-        let urls = url
-            .as_deref()
-            .into_iter()
-            .chain(words.filter(|word| word.contains("://")));
+        let urls = url.as_deref().into_iter().chain(words.filter(|word| word.contains("://")));
         let urls: Vec<String> = urls.map(str::to_owned).collect();
         (!urls.is_empty()).then_some(ToolUse::Fetch(urls))
     }
 
     fn resources(&self, key: &str) -> Option<ToolUse> {
         let server = self.optional(key)?;
-        Some(ToolUse::McpResources(
-            (!server.is_empty()).then(|| server.into_owned()),
-        ))
+        Some(ToolUse::McpResources((!server.is_empty()).then(|| server.into_owned())))
     }
 }

@@ -14,10 +14,7 @@ fn event(client: HookClient, fields: &Value) -> HookEvent {
         "hook_event_name": client.before_event(), "session_id": "s", "cwd": "/w/app",
         "tool_name": "Bash", "tool_input": {"command": "ls"},
     });
-    message
-        .as_object_mut()
-        .unwrap()
-        .extend(fields.as_object().unwrap().clone());
+    message.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
     HookEvent::parse(client, message.to_string().as_bytes()).unwrap()
 }
 
@@ -37,16 +34,9 @@ fn every_row_maps_to_its_tool_and_arguments() {
         let (sent, wanted) = row.split_once(" => ").unwrap();
         let sent = Vec::from_iter(sent.splitn(3, ' '));
         let (tool, wanted) = wanted.split_once(' ').unwrap();
-        let event = call(
-            HookClient::from_name(sent[0]).unwrap(),
-            sent[1],
-            &sent[2].parse().unwrap(),
-        );
-        assert_eq!(
-            (event.tool(), event.cwd.as_deref()),
-            (tool, Some("/w/app")),
-            "{row}"
-        );
+        let event =
+            call(HookClient::from_name(sent[0]).unwrap(), sent[1], &sent[2].parse().unwrap());
+        assert_eq!((event.tool(), event.cwd.as_deref()), (tool, Some("/w/app")), "{row}");
         let mut wanted: Value = wanted.parse().unwrap();
         if wanted.is_array() {
             wanted = json!({"workspace_paths": wanted});
@@ -68,10 +58,7 @@ fn no_path_is_relative_without_a_known_directory_and_workspace() {
     read["cwd"] = "C:\\w".into();
     let windows = event(ClaudeCode, &read);
     assert_eq!(windows.cwd, None);
-    assert_eq!(
-        arguments(&windows)["workspace_paths"],
-        json!(["unresolved:/C:/w/a"])
-    );
+    assert_eq!(arguments(&windows)["workspace_paths"], json!(["unresolved:/C:/w/a"]));
 }
 
 #[test]
@@ -85,21 +72,12 @@ fn a_calls_directory_does_not_become_the_workspace() {
 
 #[test]
 fn too_many_paths_end_in_an_unresolved_one() {
-    let patch = call(
-        Codex,
-        "apply_patch",
-        &json!({"command": "*** Add File: a\n".repeat(5_000)}),
-    );
+    let patch = call(Codex, "apply_patch", &json!({"command": "*** Add File: a\n".repeat(5_000)}));
     let glob = call(ClaudeCode, "Glob", &json!({"pattern": "{a,b}".repeat(500)}));
     for (event, count) in [(patch, 1_001), (glob, 1)] {
         let paths = arguments(&event)["paths"].as_array().unwrap().clone();
         assert_eq!(paths.len(), count);
-        assert!(
-            paths[count - 1]
-                .as_str()
-                .unwrap()
-                .starts_with("unresolved:/")
-        );
+        assert!(paths[count - 1].as_str().unwrap().starts_with("unresolved:/"));
     }
 }
 
@@ -107,11 +85,7 @@ fn too_many_paths_end_in_an_unresolved_one() {
 fn a_changed_format_is_a_call_of_the_unknown_tool() {
     for field in ["hook_event_name", "tool_name", "tool_input", "cwd"] {
         let event = event(Codex, &json!({field: 7}));
-        assert_eq!(
-            (event.phase, event.tool()),
-            (HookPhase::Before, "unknown"),
-            "{field}"
-        );
+        assert_eq!((event.phase, event.tool()), (HookPhase::Before, "unknown"), "{field}");
     }
     let renamed = HookEvent::parse(Codex, br#"{"call":"ls"}"#).unwrap();
     assert_eq!(arguments(&renamed)["input"], json!({"call": "ls"}));
@@ -125,14 +99,8 @@ fn an_ambiguous_message_is_an_error_that_names_the_cause() {
         (b"{}{}", "not valid"),
         (br#"{"a":"\ud83d"}"#, "surrogate"),
         (b"{\"a\":\"\xff\"}", "UTF-8"),
-        (
-            br#"{"tool_input":{"command":"ls","command":"rm"}}"#,
-            "already has",
-        ),
-        (
-            br#"{"hook_event_name":"PostToolUse","hook_event_name":"x"}"#,
-            "already has",
-        ),
+        (br#"{"tool_input":{"command":"ls","command":"rm"}}"#, "already has"),
+        (br#"{"hook_event_name":"PostToolUse","hook_event_name":"x"}"#, "already has"),
         (deep.as_bytes(), "nested"),
     ] {
         let error = HookEvent::parse(Codex, message).unwrap_err().to_string();
@@ -144,49 +112,16 @@ fn an_ambiguous_message_is_an_error_that_names_the_cause() {
 fn an_outcome_has_its_status_and_any_result() {
     use HookStatus::{Cancelled, Failed, Ok};
     for (client, name, key, result, status) in [
-        (
-            Codex,
-            "PostToolUse",
-            "tool_response",
-            r#""\\ud83d \ud83d\ude00 \ud83e""#,
-            Ok,
-        ),
-        (
-            Codex,
-            "PostToolUse",
-            "tool_response",
-            r#"{"isError":true}"#,
-            Failed,
-        ),
-        (
-            ClaudeCode,
-            "PostToolUse",
-            "tool_response",
-            r#"{"interrupted":true}"#,
-            Cancelled,
-        ),
-        (
-            ClaudeCode,
-            "PostToolUseFailure",
-            "error",
-            r#""Exit code 1""#,
-            Failed,
-        ),
-        (
-            GeminiCli,
-            "AfterTool",
-            "tool_response",
-            r#"{"error":{}}"#,
-            Failed,
-        ),
+        (Codex, "PostToolUse", "tool_response", r#""\\ud83d \ud83d\ude00 \ud83e""#, Ok),
+        (Codex, "PostToolUse", "tool_response", r#"{"isError":true}"#, Failed),
+        (ClaudeCode, "PostToolUse", "tool_response", r#"{"interrupted":true}"#, Cancelled),
+        (ClaudeCode, "PostToolUseFailure", "error", r#""Exit code 1""#, Failed),
+        (GeminiCli, "AfterTool", "tool_response", r#"{"error":{}}"#, Failed),
     ] {
         let message = format!(r#"{{"hook_event_name":"{name}","{key}":{result}}}"#);
         let event = HookEvent::parse(client, message.as_bytes()).unwrap();
         let result = &*result.replace("d83e", "fffd");
-        assert_eq!(
-            (event.phase, event.result()),
-            (HookPhase::After(status), result)
-        );
+        assert_eq!((event.phase, event.result()), (HookPhase::After(status), result));
     }
 }
 
@@ -194,17 +129,11 @@ fn an_outcome_has_its_status_and_any_result() {
 fn only_the_messages_of_one_call_share_a_pairing_key() {
     let key = |fields| event(Codex, &fields).pairing_key();
     let before = key(json!({}));
-    assert_eq!(
-        before,
-        key(json!({"hook_event_name": "PostToolUse", "tool_response": ""}))
-    );
+    assert_eq!(before, key(json!({"hook_event_name": "PostToolUse", "tool_response": ""})));
     assert_ne!(before, key(json!({"session_id": "other"})));
     assert_ne!(before, key(json!({"tool_input": {"command": "pwd"}})));
     let with_id = key(json!({"tool_use_id": "1"}));
-    assert_eq!(
-        with_id,
-        key(json!({"tool_use_id": "1", "cwd": "/after/cd"}))
-    );
+    assert_eq!(with_id, key(json!({"tool_use_id": "1", "cwd": "/after/cd"})));
     assert_ne!(with_id, key(json!({"tool_use_id": "2"})));
 }
 
@@ -234,9 +163,6 @@ fn a_worktree_inside_the_first_directory_is_the_workspace() {
         ("/w/.claude/worktrees", "/w"),
         ("/x/.claude/worktrees/a", "/w"),
     ] {
-        assert_eq!(
-            arguments(&event(ClaudeCode, &json!({"cwd": cwd})))["workspace"],
-            workspace
-        );
+        assert_eq!(arguments(&event(ClaudeCode, &json!({"cwd": cwd})))["workspace"], workspace);
     }
 }

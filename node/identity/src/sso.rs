@@ -166,18 +166,13 @@ impl AuthorizationServer {
         }
         let query = || parameters(head.uri.query().unwrap_or_default().as_bytes());
         let named = |before| {
-            path.strip_prefix(before)
-                .filter(|name| is_name(name.strip_suffix('/').unwrap_or(name)))
+            path.strip_prefix(before).filter(|name| is_name(name.strip_suffix('/').unwrap_or(name)))
         };
-        let for_all = |document| {
-            path.strip_prefix(document)
-                .filter(|it| is_aggregate_path(it))
-        };
+        let for_all = |document| path.strip_prefix(document).filter(|it| is_aggregate_path(it));
         match (method, path, named(RESOURCES), named("/connect/")) {
-            ("GET", ..) if let Some(path) = for_all(ROOT_RESOURCE) => Ok(json(
-                StatusCode::OK,
-                &self.resource(path, Some(ALL_SERVERS)),
-            )),
+            ("GET", ..) if let Some(path) = for_all(ROOT_RESOURCE) => {
+                Ok(json(StatusCode::OK, &self.resource(path, Some(ALL_SERVERS))))
+            }
             ("GET", ..) if for_all(METADATA).is_some() => {
                 Ok(json(StatusCode::OK, &self.metadata()))
             }
@@ -186,10 +181,9 @@ impl AuthorizationServer {
                 Ok(json(StatusCode::OK, &self.metadata()))
             }
             ("GET", ROOT_RESOURCE, ..) => Ok(json(StatusCode::OK, &self.resource("", None))),
-            ("GET", _, Some(name), _) => Ok(json(
-                StatusCode::OK,
-                &self.resource(&format!("/mcp/{name}"), Some(name)),
-            )),
+            ("GET", _, Some(name), _) => {
+                Ok(json(StatusCode::OK, &self.resource(&format!("/mcp/{name}"), Some(name))))
+            }
             ("GET", _, _, Some(server)) => self.connect(server.trim_end_matches('/'), headers),
             ("GET", "/authorize", ..) => Box::pin(self.authorize(&query()?, headers)).await,
             ("POST", "/authorize", ..) => {
@@ -218,18 +212,15 @@ impl AuthorizationServer {
     /// The path of `sso.url`, which may be empty.
     fn prefix(&self) -> String {
         let url = self.broker.url("");
-        url.strip_prefix(&self.broker.origin())
-            .unwrap_or_default()
-            .to_owned()
+        url.strip_prefix(&self.broker.origin()).unwrap_or_default().to_owned()
     }
 
     /// The authorization server metadata (RFC 8414).
     fn metadata(&self) -> Value {
         let provider = self.broker.provider().ok();
         // Clients prefer metadata documents if offered, so offer them only if some host is allowed.
-        let documents = provider
-            .as_ref()
-            .is_some_and(|known| !known.rules.client_documents.is_empty());
+        let documents =
+            provider.as_ref().is_some_and(|known| !known.rules.client_documents.is_empty());
         let mut methods = vec!["none"];
         let has_clients = self.has_issuer(IssuerUse::Client, |_| true);
         methods.extend((documents || has_clients).then_some("private_key_jwt"));
@@ -269,11 +260,7 @@ impl AuthorizationServer {
 
     /// Whether a trusted issuer with this use and this server as its audience passes `test`.
     fn has_issuer(&self, usage: IssuerUse, test: impl Fn(&IssuerSettings) -> bool) -> bool {
-        let paths: &[&str] = if usage == IssuerUse::Client {
-            &["", "/token"]
-        } else {
-            &[""]
-        };
+        let paths: &[&str] = if usage == IssuerUse::Client { &["", "/token"] } else { &[""] };
         self.broker.store.replica.read(|state| {
             let mut all = state.issuers().map(|issuer| &issuer.settings);
             all.any(|it| it.usage == usage && self.is_own_url(&it.audience, paths) && test(it))
@@ -288,26 +275,17 @@ impl AuthorizationServer {
 
     /// Whether a new sign-in can be bound to a key.
     fn offers_dpop(&self) -> bool {
-        let (sso, version) = (
-            &self.broker.sso,
-            self.broker.store.replica.read(State::version),
-        );
+        let (sso, version) = (&self.broker.sso, self.broker.store.replica.read(State::version));
         (sso.dpop || sso.require_dpop) && version >= SENDERS
     }
 
     /// Adds what RFC 9449 and RFC 9728 say about proofs of possession to a metadata document.
     fn with_dpop(&self, mut document: Value) -> Value {
         if let Some(members) = document.as_object_mut().filter(|_| self.offers_dpop()) {
-            members.insert(
-                "dpop_signing_alg_values_supported".into(),
-                json!(dpop::ALGORITHMS),
-            );
+            members.insert("dpop_signing_alg_values_supported".into(), json!(dpop::ALGORITHMS));
             if members.contains_key("resource") {
                 let is_required = self.broker.sso.require_dpop;
-                members.insert(
-                    "dpop_bound_access_tokens_required".into(),
-                    is_required.into(),
-                );
+                members.insert("dpop_bound_access_tokens_required".into(), is_required.into());
             }
         }
         document
@@ -329,8 +307,6 @@ impl AuthorizationServer {
 fn only_post() -> Response<Bytes> {
     let status = StatusCode::METHOD_NOT_ALLOWED;
     let mut response = Rejected::new(status, "invalid_request", "use the POST method").as_json();
-    response
-        .headers_mut()
-        .insert(ALLOW, HeaderValue::from_static("POST"));
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
     response
 }

@@ -48,14 +48,6 @@ impl TicketPurpose<'_> {
     pub fn draw(self, holder: TicketHolder, now: Micros, life: Duration) -> (String, Ticket) {
         let secret = random_text();
         let hash = self.hash(&secret);
-        (
-            secret,
-            Ticket {
-                hash,
-                holder,
-                until: after(now, life),
-                is_used: false,
-            },
-        )
+        (secret, Ticket { hash, holder, until: after(now, life), is_used: false })
     }
 }

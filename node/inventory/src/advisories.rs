@@ -65,10 +65,10 @@ pub fn check_advisories(
                 release,
                 normalized: release.ecosystem.normalize(&release.name),
             }),
-            Err(reason) => scan.report.not_checked.push(UncheckedServer {
-                server: server.clone(),
-                reason: (*reason).to_owned(),
-            }),
+            Err(reason) => scan
+                .report
+                .not_checked
+                .push(UncheckedServer { server: server.clone(), reason: (*reason).to_owned() }),
         }
     }
     for path in paths {
@@ -129,20 +129,12 @@ impl AdvisoryScan<'_> {
 
     fn add(&mut self, file: &str, advisory: OsvAdvisory) -> Result<(), String> {
         if !(1..=ADVISORY_ID_BYTES_MAX).contains(&advisory.id.len()) {
-            return Err(format!(
-                "its `id` must have 1 to {ADVISORY_ID_BYTES_MAX} bytes"
-            ));
+            return Err(format!("its `id` must have 1 to {ADVISORY_ID_BYTES_MAX} bytes"));
         } else if self.modified.len() == ADVISORIES_MAX {
-            return Err(format!(
-                "more than {ADVISORIES_MAX} advisories; name fewer paths"
-            ));
+            return Err(format!("more than {ADVISORIES_MAX} advisories; name fewer paths"));
         }
         // An advisory for several ecosystems is also in the mirror of each of the others.
-        let packages = advisory
-            .affected
-            .iter()
-            .flatten()
-            .flat_map(|it| &it.package);
+        let packages = advisory.affected.iter().flatten().flat_map(|it| &it.package);
         let ecosystems = BTreeSet::from_iter(packages.map(|package| package.ecosystem()));
         if ecosystems.len() == 1 {
             self.covered.extend(ecosystems.into_iter().flatten());
@@ -157,17 +149,12 @@ impl AdvisoryScan<'_> {
         let outcomes = Vec::from_iter(outcomes);
         if !outcomes.is_empty() && !advisory.is_withdrawn(self.now) {
             if self.relevant.len() == RELEVANT_ADVISORIES_MAX {
-                return Err(format!(
-                    "more than {RELEVANT_ADVISORIES_MAX} advisories match"
-                ));
+                return Err(format!("more than {RELEVANT_ADVISORIES_MAX} advisories match"));
             }
             let known = self.relevant.entry(advisory.id.clone()).or_default();
             for (at, outcome) in outcomes {
                 // A copy with the same time adds nothing twice.
-                if !known
-                    .iter()
-                    .any(|(other, it)| *other == at && it.is_ok() == outcome.is_ok())
-                {
+                if !known.iter().any(|(other, it)| *other == at && it.is_ok() == outcome.is_ok()) {
                     known.push((at, outcome));
                 }
             }
@@ -231,19 +218,10 @@ impl ServerRelease<'_> {
 
     /// `None` if the advisory does not affect this release.
     fn outcome(&self, file: &str, advisory: &OsvAdvisory) -> Option<ReleaseOutcome> {
-        let PackageRelease {
-            ecosystem,
-            name,
-            version,
-        } = self.release;
+        let PackageRelease { ecosystem, name, version } = self.release;
         let text = |text: &str| shown(text, ADVISORY_TEXT_CHARS_MAX);
         let mut problem = None;
-        for affected in advisory
-            .affected
-            .iter()
-            .flatten()
-            .filter(|it| self.is_named_in(it))
-        {
+        for affected in advisory.affected.iter().flatten().filter(|it| self.is_named_in(it)) {
             match ranges::evaluate(affected, *ecosystem, version) {
                 Ok(Exposure::Unaffected) => {}
                 Ok(Exposure::Affected { fixed }) => {

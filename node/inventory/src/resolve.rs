@@ -50,10 +50,7 @@ fn server_code(processes: &[ServerProcess<'_>], command: &[String]) -> Option<Se
     for process in processes {
         let binary = || ServerCode::Binary(process.pid, process.executable.clone());
         let name = file_name(&process.executable);
-        let title = process
-            .arguments
-            .first()
-            .and_then(|it| it.split(' ').next());
+        let title = process.arguments.first().and_then(|it| it.split(' ').next());
         if is_among(name, LAUNCHERS) || title.is_some_and(|it| is_among(it, LAUNCHERS)) {
             continue;
         }
@@ -71,10 +68,7 @@ fn server_code(processes: &[ServerProcess<'_>], command: &[String]) -> Option<Se
         } else {
             binary()
         };
-        if !code
-            .package_name()
-            .is_some_and(|it| is_among(it, LAUNCHERS))
-        {
+        if !code.package_name().is_some_and(|it| is_among(it, LAUNCHERS)) {
             return Some(code);
         }
     }
@@ -82,16 +76,12 @@ fn server_code(processes: &[ServerProcess<'_>], command: &[String]) -> Option<Se
 }
 
 fn is_system_tool(process: &ServerProcess<'_>) -> bool {
-    ["/usr/bin", "/bin"]
-        .iter()
-        .any(|it| process.executable.starts_with(it))
+    ["/usr/bin", "/bin"].iter().any(|it| process.executable.starts_with(it))
 }
 
 /// `python` for `python3.12`.
 fn without_version(name: &str) -> &str {
-    name.split(|it: char| it.is_ascii_digit())
-        .next()
-        .unwrap_or(name)
+    name.split(|it: char| it.is_ascii_digit()).next().unwrap_or(name)
 }
 
 fn script_operand(process: &ServerProcess<'_>) -> Option<ServerCode> {

@@ -37,12 +37,7 @@ pub struct BodyMemory {
 
 impl BodyMemory {
     pub(crate) const fn new(budget: Arc<BodyBudget>, user: Party) -> Self {
-        Self {
-            budget,
-            user,
-            taken: 0,
-            share: None,
-        }
+        Self { budget, user, taken: 0, share: None }
     }
 
     /// Returns false if the budget has no room for a body of this size.

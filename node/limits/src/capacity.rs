@@ -148,10 +148,7 @@ mod tests {
     const ADMIT: Duration = Duration::from_secs(3);
 
     fn with_calls(calls: usize) -> Capacity {
-        Capacity::new(&Limits {
-            calls,
-            ..Limits::default()
-        })
+        Capacity::new(&Limits { calls, ..Limits::default() })
     }
 
     fn user(id: u64) -> Party {

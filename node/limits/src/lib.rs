@@ -132,8 +132,7 @@ impl Deadlines {
 impl Limits {
     /// The free bytes below which calls are rejected, on a disk of `total` bytes.
     pub fn reserve_of(&self, total: u64) -> u64 {
-        self.disk_reserve
-            .unwrap_or_else(|| (total / 20).min(1 << 30))
+        self.disk_reserve.unwrap_or_else(|| (total / 20).min(1 << 30))
     }
 
     /// The most idle connections to all servers together.
@@ -148,9 +147,7 @@ impl Limits {
 
     /// The size limit for an event that may be a call's response, including its framing.
     pub fn answer_event_bytes(&self) -> usize {
-        self.reply_bytes
-            .max(self.event_bytes)
-            .saturating_add(FRAMING)
+        self.reply_bytes.max(self.event_bytes).saturating_add(FRAMING)
     }
 }
 

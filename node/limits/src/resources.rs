@@ -50,9 +50,7 @@ impl NodeResources {
 
     /// One slow server must not use up the files that storage needs.
     pub(crate) fn upstream_connections(self) -> usize {
-        let files = self
-            .open_files
-            .saturating_sub(OTHER_FILES + self.connections());
+        let files = self.open_files.saturating_sub(OTHER_FILES + self.connections());
         files.clamp(UPSTREAM_CONNECTIONS_MIN, self.calls())
     }
 }
@@ -60,9 +58,7 @@ impl NodeResources {
 /// The machine's memory, or the lowest limit of this process's control group and those above it.
 fn memory_bytes(root: &Path) -> Option<usize> {
     let machine = fs::read_to_string(root.join("proc/meminfo")).ok()?;
-    let total = machine
-        .lines()
-        .find_map(|it| it.strip_prefix("MemTotal:"))?;
+    let total = machine.lines().find_map(|it| it.strip_prefix("MemTotal:"))?;
     let kib: usize = total.split_whitespace().next()?.parse().ok()?;
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
     let limits = groups.lines().filter_map(|line| {
@@ -98,15 +94,9 @@ mod tests {
             (8, 65_536, [21_504, 32_256, 21_504]),
             (512, usize::MAX, [32_768, 49_152, 32_768]),
         ] {
-            let resources = NodeResources {
-                memory_bytes: gib << 30,
-                open_files,
-            };
-            let found = [
-                resources.calls(),
-                resources.connections(),
-                resources.upstream_connections(),
-            ];
+            let resources = NodeResources { memory_bytes: gib << 30, open_files };
+            let found =
+                [resources.calls(), resources.connections(), resources.upstream_connections()];
             assert_eq!(found, limits, "{resources:?}");
         }
     }
@@ -132,10 +122,7 @@ mod tests {
             ("sys/fs/cgroup/system.slice/memory.max", "5000\n"),
         ];
         assert_eq!(memory_with(&service), Some(5000));
-        let container = [
-            ("proc/self/cgroup", "0::/\n"),
-            ("sys/fs/cgroup/memory.max", "4000\n"),
-        ];
+        let container = [("proc/self/cgroup", "0::/\n"), ("sys/fs/cgroup/memory.max", "4000\n")];
         assert_eq!(memory_with(&container), Some(4000));
         let version_1 = [
             ("proc/self/cgroup", "5:cpu:/\n4:memory:/docker/1\n"),

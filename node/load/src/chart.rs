@@ -215,10 +215,7 @@ fn look(curve: &Curve) -> String {
 fn nice(number: f64, is_good: impl Fn(f64) -> bool) -> f64 {
     let power = 10_f64.powf(number.max(1e-6).log10().floor());
     let candidates = [1.0, 2.0, 5.0, 10.0].map(|part| part * power);
-    candidates
-        .into_iter()
-        .find(|candidate| is_good(*candidate))
-        .unwrap_or(power)
+    candidates.into_iter().find(|candidate| is_good(*candidate)).unwrap_or(power)
 }
 
 fn nice_above(number: f64) -> f64 {
@@ -247,9 +244,7 @@ fn lines(low: f64, high: f64) -> Vec<f64> {
     let inside = all.filter(|(_, ms)| *ms >= low * 0.999 && *ms <= high * 1.001);
     let inside: Vec<(f64, f64)> = inside.collect();
     let is_many = inside.len() > LINES_MAX;
-    let kept = inside
-        .into_iter()
-        .filter(|(part, _)| !is_many || *part == 1.0);
+    let kept = inside.into_iter().filter(|(part, _)| !is_many || *part == 1.0);
     kept.map(|(_, ms)| ms).collect()
 }
 
@@ -257,9 +252,7 @@ fn lines(low: f64, high: f64) -> Vec<f64> {
 fn step(across: HorizontalAxis, width: f64) -> f64 {
     const HOUR: f64 = 3_600.0;
     let clock = [15.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1_800.0, HOUR];
-    let clock = clock
-        .into_iter()
-        .chain([2.0, 6.0, 12.0, 24.0, 72.0, 240.0].map(|h| h * HOUR));
+    let clock = clock.into_iter().chain([2.0, 6.0, 12.0, 24.0, 72.0, 240.0].map(|h| h * HOUR));
     let wanted = width / 6.0;
     match clock.filter(|step| *step >= wanted).reduce(f64::min) {
         Some(step) if across == HorizontalAxis::Time && wanted > 10.0 => step,
@@ -301,12 +294,7 @@ mod tests {
             assert!(close(nice_below(ms), below), "{ms}: {}", nice_below(ms));
             assert!(close(nice_above(ms), above), "{ms}: {}", nice_above(ms));
         }
-        let shown = |low, high| {
-            lines(low, high)
-                .into_iter()
-                .map(shown_time)
-                .collect::<Vec<_>>()
-        };
+        let shown = |low, high| lines(low, high).into_iter().map(shown_time).collect::<Vec<_>>();
         assert_eq!(shown(0.2, 2.0), ["0.2 ms", "0.5 ms", "1 ms", "2 ms"]);
         let wide = ["0.1 ms", "1 ms", "10 ms", "100 ms", "1 s", "10 s"];
         assert_eq!(shown(0.1, 10_000.0), wide);
@@ -322,16 +310,9 @@ mod tests {
             is_dashed: false,
             points,
         };
-        for points in [
-            vec![],
-            vec![(1.0, None)],
-            vec![(0.0, Some(1.0)), (2.0, Some(1e7))],
-        ] {
+        for points in [vec![], vec![(1.0, None)], vec![(0.0, Some(1.0)), (2.0, Some(1e7))]] {
             let svg = svg("a & b", HorizontalAxis::Time, &[curve(points)], &[]);
-            assert!(
-                svg.contains("a &amp; b") && svg.contains("&lt;p50&gt;"),
-                "{svg}"
-            );
+            assert!(svg.contains("a &amp; b") && svg.contains("&lt;p50&gt;"), "{svg}");
             assert!(!svg.contains("NaN") && !svg.contains("inf"), "{svg}");
         }
     }

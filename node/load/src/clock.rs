@@ -52,10 +52,7 @@ impl Timer {
         let part = |nanos: u64| i64::try_from(nanos).unwrap_or(i64::MAX);
         let at = Itimerspec {
             it_interval: Timespec::default(),
-            it_value: Timespec {
-                tv_sec: part(at / SECOND),
-                tv_nsec: part(at % SECOND),
-            },
+            it_value: Timespec { tv_sec: part(at / SECOND), tv_nsec: part(at % SECOND) },
         };
         // Setting the timer also clears any expiry that a cancelled wait left unread.
         timerfd_settime(self.0.get_ref(), TimerfdTimerFlags::ABSTIME, &at)?;

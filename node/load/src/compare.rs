@@ -76,12 +76,8 @@ struct RunSamples {
 
 /// Compares two endpoints of one run, which took turns, or those of two runs.
 pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool) -> Comparison {
-    let rates = |run: &EndpointResults| {
-        run.slices
-            .iter()
-            .map(|slice| slice.rate)
-            .collect::<Vec<_>>()
-    };
+    let rates =
+        |run: &EndpointResults| run.slices.iter().map(|slice| slice.rate).collect::<Vec<_>>();
     let climbs = rates(one).windows(2).any(|two| two.first() != two.last());
     // Runs with the same rising rates are paired too, step by step.
     let is_paired = took_turns || (climbs && rates(one) == rates(other));
@@ -96,24 +92,14 @@ pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool)
     let are_enough = one.len().min(other.len()) >= PARTS.1;
     for _ in 0..if are_enough { DRAWS } else { 0 } {
         let of_one = chance.draw(one.len());
-        let of_other = if is_paired {
-            of_one.clone()
-        } else {
-            chance.draw(other.len())
-        };
-        let figures = one
-            .figures(&of_one)
-            .into_iter()
-            .zip(other.figures(&of_other));
+        let of_other = if is_paired { of_one.clone() } else { chance.draw(other.len()) };
+        let figures = one.figures(&of_one).into_iter().zip(other.figures(&of_other));
         for (drawn, (one, other)) in drawn.iter_mut().zip(figures) {
             drawn.extend(one.zip(other).map(|(one, other)| other - one));
         }
     }
     let (all_one, all_other) = (vec![1.0; one.len()], vec![1.0; other.len()]);
-    let both = one
-        .figures(&all_one)
-        .into_iter()
-        .zip(other.figures(&all_other));
+    let both = one.figures(&all_one).into_iter().zip(other.figures(&all_other));
     let rows = FIGURES.into_iter().zip(both).zip(drawn);
     let figures = rows.map(|(((name, unit, quantile), (a, b)), drawn)| {
         let beyond = |run: &RunSamples| {
@@ -137,30 +123,22 @@ pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool)
             },
         }
     });
-    Comparison {
-        form: FORM,
-        method: METHOD,
-        figures: figures.collect(),
-    }
+    Comparison { form: FORM, method: METHOD, figures: figures.collect() }
 }
 
 /// The interval that contains 95 % of the resamples.
 fn interval(mut drawn: Vec<f64>) -> Option<(f64, f64)> {
     drawn.sort_unstable_by(f64::total_cmp);
     let out = drawn.len() / 40;
-    let (low, high) = (
-        drawn.get(out)?,
-        drawn.get(drawn.len().checked_sub(1 + out)?)?,
-    );
+    let (low, high) = (drawn.get(out)?, drawn.get(drawn.len().checked_sub(1 + out)?)?);
     Some((*low, *high))
 }
 
 impl RunSamples {
     fn of(slices: Option<&[SliceReport]>) -> Self {
         let slices = slices.unwrap_or_default();
-        let groups: Vec<&[SliceReport]> = slices
-            .chunks(slices.len().div_ceil(PARTS.0).max(1))
-            .collect();
+        let groups: Vec<&[SliceReport]> =
+            slices.chunks(slices.len().div_ceil(PARTS.0).max(1)).collect();
         let mut bins: BTreeMap<u64, (Bin, Vec<f64>)> = BTreeMap::new();
         let mut calls = vec![0.0; groups.len()];
         for (part, group) in groups.iter().enumerate() {
@@ -198,11 +176,8 @@ impl RunSamples {
         };
         let seconds = weigh(&self.seconds);
         let calls = weigh(&self.calls);
-        let weighed: Vec<(Bin, f64)> = self
-            .bins
-            .iter()
-            .map(|(bin, counts)| (*bin, weigh(counts)))
-            .collect();
+        let weighed: Vec<(Bin, f64)> =
+            self.bins.iter().map(|(bin, counts)| (*bin, weigh(counts))).collect();
         let figure = |quantile: Option<f64>| match quantile {
             None => (seconds > 0.0).then(|| weigh(&self.came) / seconds),
             Some(quantile) => {
@@ -210,10 +185,7 @@ impl RunSamples {
                 us.map(|us| us / 1_000.0)
             }
         };
-        FIGURES
-            .iter()
-            .map(|(_, _, quantile)| figure(*quantile))
-            .collect()
+        FIGURES.iter().map(|(_, _, quantile)| figure(*quantile)).collect()
     }
 }
 
@@ -227,10 +199,7 @@ impl SeededRandom {
         let mut times = vec![0.0; parts];
         for _ in 1..parts {
             let number = self.next() % u64::try_from(parts).unwrap_or(u64::MAX);
-            if let Some(drawn) = usize::try_from(number)
-                .ok()
-                .and_then(|at| times.get_mut(at))
-            {
+            if let Some(drawn) = usize::try_from(number).ok().and_then(|at| times.get_mut(at)) {
                 *drawn += 1.0;
             }
         }
@@ -288,11 +257,7 @@ mod tests {
     }
 
     fn decisions(comparison: &Comparison) -> Vec<Significance> {
-        comparison
-            .figures
-            .iter()
-            .map(|figure| figure.verdict)
-            .collect()
+        comparison.figures.iter().map(|figure| figure.verdict).collect()
     }
 
     #[test]

@@ -84,9 +84,7 @@ impl ResolvedEndpoint {
         let host = url.host_str().unwrap_or_default();
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = url.port_or_known_default().unwrap_or_default();
-        let found = lookup_host((host, port))
-            .await
-            .map_err(EndpointResolveError::Name)?;
+        let found = lookup_host((host, port)).await.map_err(EndpointResolveError::Name)?;
         let tls = if url.scheme() == "https" {
             let invalid = |error| {
                 EndpointResolveError::Name(io::Error::new(io::ErrorKind::InvalidInput, error))
@@ -96,11 +94,7 @@ impl ResolvedEndpoint {
         } else {
             None
         };
-        Ok(Self {
-            addresses: found.take(ADDRESSES_MAX).collect(),
-            tls,
-            url,
-        })
+        Ok(Self { addresses: found.take(ADDRESSES_MAX).collect(), tls, url })
     }
 
     /// The URL without its query, where some servers expect a secret.
@@ -171,11 +165,7 @@ impl LoadConnection {
 
     async fn hear(&mut self, id: &str) -> Result<ResponseDetails, CallFault> {
         let head = self.wire.head().await?;
-        let mut heard = ResponseDetails {
-            status: head.status,
-            session: head.session,
-            before: 0,
-        };
+        let mut heard = ResponseDetails { status: head.status, session: head.session, before: 0 };
         if head.is_events {
             heard.before = self.read_events(id).await?;
             return Ok(heard);
@@ -214,11 +204,7 @@ impl LoadConnection {
                 before += 1;
             }
         }
-        if self.message.is_empty() {
-            Err(CallFault::Broken)
-        } else {
-            Ok(before)
-        }
+        if self.message.is_empty() { Err(CallFault::Broken) } else { Ok(before) }
     }
 
     /// Reads the rest of the body, so that the connection can be reused.

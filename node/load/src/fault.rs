@@ -116,9 +116,7 @@ impl KnownGoodResponse {
         check_response(status, message, id)?;
         self.answer.clear();
         // Cache only if the ID occurs once; otherwise the wrong occurrence could be compared.
-        let mut places = std::str::from_utf8(message)
-            .unwrap_or_default()
-            .match_indices(id);
+        let mut places = std::str::from_utf8(message).unwrap_or_default().match_indices(id);
         if let (Some((id_at, _)), None) = (places.next(), places.next())
             && message.len() <= KNOWN_BYTES_MAX
         {
@@ -182,9 +180,7 @@ fn evaluate(message: &[u8], id: &str) -> Result<(), CallFault> {
 pub(crate) fn words(message: &[u8], secret: Option<&str>) -> Option<String> {
     let value: Value = serde_json::from_slice(message).unwrap_or_default();
     let places = ["/error/message", "/result/content/0/text"];
-    let said = places
-        .iter()
-        .find_map(|place| value.pointer(place)?.as_str());
+    let said = places.iter().find_map(|place| value.pointer(place)?.as_str());
     // Fall back to a plain-text body, but not to HTML or JSON.
     let sentence = std::str::from_utf8(message).ok();
     let sentence = sentence.filter(|text| !text.trim_start().starts_with(['<', '{', '[']));
@@ -204,26 +200,11 @@ mod tests {
     #[test]
     fn only_a_complete_response_with_the_right_id_succeeds() {
         for (message, check_response) in [
-            (
-                r#"{"jsonrpc":"2.0","id":7,"result":{"content":[]}}"#,
-                Ok(()),
-            ),
-            (
-                r#"{"result":{"isError":false},"id":7,"jsonrpc":"2.0"}"#,
-                Ok(()),
-            ),
-            (
-                r#"{"jsonrpc":"2.0","id":8,"result":{}}"#,
-                Err(CallFault::OtherId),
-            ),
-            (
-                r#"{"jsonrpc":"2.0","id":"7","result":{}}"#,
-                Err(CallFault::OtherId),
-            ),
-            (
-                r#"{"jsonrpc":"2.0","id":7,"result":{"isError":true}}"#,
-                Err(CallFault::ToolError),
-            ),
+            (r#"{"jsonrpc":"2.0","id":7,"result":{"content":[]}}"#, Ok(())),
+            (r#"{"result":{"isError":false},"id":7,"jsonrpc":"2.0"}"#, Ok(())),
+            (r#"{"jsonrpc":"2.0","id":8,"result":{}}"#, Err(CallFault::OtherId)),
+            (r#"{"jsonrpc":"2.0","id":"7","result":{}}"#, Err(CallFault::OtherId)),
+            (r#"{"jsonrpc":"2.0","id":7,"result":{"isError":true}}"#, Err(CallFault::ToolError)),
             (
                 r#"{"jsonrpc":"2.0","id":7,"error":{"code":1,"message":"no"}}"#,
                 Err(CallFault::Error),
@@ -237,17 +218,10 @@ mod tests {
                 Err(CallFault::AsksBack),
             ),
             ("<html>", Err(CallFault::Unreadable)),
-            (
-                r#"{"jsonrpc":"2.0","id":7,"result":{"#,
-                Err(CallFault::Unreadable),
-            ),
+            (r#"{"jsonrpc":"2.0","id":7,"result":{"#, Err(CallFault::Unreadable)),
             ("", Err(CallFault::Unreadable)),
         ] {
-            assert_eq!(
-                evaluate(message.as_bytes(), "7"),
-                check_response,
-                "{message}"
-            );
+            assert_eq!(evaluate(message.as_bytes(), "7"), check_response, "{message}");
         }
     }
 
@@ -261,25 +235,15 @@ mod tests {
             |message: &[u8], id: &str| known.check_response(StatusCode::OK, message, id);
         assert_eq!(check_response(&answer("1007", "a"), "1007"), Ok(()));
         assert_eq!(check_response(&answer("1008", "a"), "1008"), Ok(()));
-        assert_eq!(
-            check_response(&answer("1008", "a"), "1009"),
-            Err(CallFault::OtherId)
-        );
+        assert_eq!(check_response(&answer("1008", "a"), "1009"), Err(CallFault::OtherId));
         assert_eq!(check_response(&answer("1009", "b"), "1009"), Ok(()));
         // A response that contains its ID twice is not cached.
         assert_eq!(check_response(&answer("1010", "1010"), "1010"), Ok(()));
-        assert_eq!(
-            check_response(&answer("1010", "1011"), "1011"),
-            Err(CallFault::OtherId)
-        );
+        assert_eq!(check_response(&answer("1010", "1011"), "1011"), Err(CallFault::OtherId));
         let wrong = check_response(br#"{"id":1012,"result":{"isError":true}}"#, "1012");
         assert_eq!(wrong, Err(CallFault::ToolError));
         let status = StatusCode::SERVICE_UNAVAILABLE;
-        assert!(
-            known
-                .check_response(status, &answer("1013", "b"), "1013")
-                .is_err()
-        );
+        assert!(known.check_response(status, &answer("1013", "b"), "1013").is_err());
     }
 
     #[test]
@@ -291,10 +255,7 @@ mod tests {
         assert_eq!(said("no tbg_secret here").as_deref(), Some("no … here"));
         assert_eq!(said("\u{1b}[31m").as_deref(), Some("\u{fffd}[31m"));
         assert_eq!(said(" "), None);
-        assert_eq!(
-            words(b"no such server\n", None).as_deref(),
-            Some("no such server")
-        );
+        assert_eq!(words(b"no such server\n", None).as_deref(), Some("no such server"));
         assert_eq!(words(b"<html>", None), None);
         let long = said(&"x".repeat(999)).unwrap();
         assert_eq!(long.chars().count(), WORDS_MAX + 1);

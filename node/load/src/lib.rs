@@ -81,12 +81,7 @@ pub struct LoadOptions {
 pub enum LoadProgress {
     /// The run is starting: the tool or method, whether it was chosen automatically, and each
     /// endpoint's URL and revision.
-    Begins {
-        called: String,
-        is_tool: bool,
-        is_our_choice: bool,
-        servers: Vec<(String, String)>,
-    },
+    Begins { called: String, is_tool: bool, is_our_choice: bool, servers: Vec<(String, String)> },
     /// The statistics of the last second.
     Goes {
         seconds: f64,
@@ -135,11 +130,7 @@ pub enum LoadTestError {
     NoTool { tool: String, has: String },
     /// The server speaks another revision.
     #[error("{url} does not support {wanted}; it offers {agreed}")]
-    Revision {
-        url: String,
-        wanted: &'static str,
-        agreed: &'static str,
-    },
+    Revision { url: String, wanted: &'static str, agreed: &'static str },
     /// A signal came before the first call.
     #[error("stopped before anything was measured")]
     Stopped,
@@ -257,9 +248,7 @@ async fn prepare(
         contacts.push(contact.await?);
     }
     // Choose from the last endpoint's tools, because a gateway lists only those that it allows.
-    let chooses = contacts
-        .last()
-        .ok_or(LoadTestError::Url(TargetError::Scheme))?;
+    let chooses = contacts.last().ok_or(LoadTestError::Url(TargetError::Scheme))?;
     let chosen = chooses.choose(&asked.call)?;
     let server = |one: &ProbedEndpoint| (one.place.shown(), one.speech.revision.name().to_owned());
     tell(&LoadProgress::Begins {
@@ -303,12 +292,7 @@ fn lines(asked: &LoadOptions, took: u64) -> (usize, usize) {
     // Twice the expected number of in-flight calls, if all take as long.
     let on_way = plan::whole(rate * 2.0 * took as f64 / SECOND as f64);
     let at_first = usize::try_from(on_way).unwrap_or(usize::MAX);
-    (
-        at_first
-            .clamp(asked.threads, LINES_AT_FIRST_MAX.max(asked.threads))
-            .min(most),
-        most,
-    )
+    (at_first.clamp(asked.threads, LINES_AT_FIRST_MAX.max(asked.threads)).min(most), most)
 }
 
 fn report(

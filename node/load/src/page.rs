@@ -27,11 +27,7 @@ pub fn of_run(report: &LoadReport, comparison: Option<&Comparison>) -> String {
         })
         .collect();
     let begun = report.begun.get(..16).unwrap_or(&report.begun);
-    let how = format!(
-        "{}; started {} UTC",
-        show::setup(report),
-        begun.replace('T', " ")
-    );
+    let how = format!("{}; started {} UTC", show::setup(report), begun.replace('T', " "));
     let mut out = head(&subjects, &how);
     body(&subjects, comparison, &report.warnings(), &mut out);
     // Escaping `<` leaves the JSON equivalent, and stops it from closing the `script` element.
@@ -49,16 +45,8 @@ pub fn of_two(
 ) -> String {
     let [one, other] = runs;
     let [name, other_name] = names;
-    let subjects = [
-        PageSubject {
-            name,
-            measured: one,
-        },
-        PageSubject {
-            name: other_name,
-            measured: other,
-        },
-    ];
+    let subjects =
+        [PageSubject { name, measured: one }, PageSubject { name: other_name, measured: other }];
     let mut out = head(&subjects, "comparison of two runs");
     body(&subjects, Some(comparison), warnings, &mut out);
     out + "</body>\n</html>\n"
@@ -69,13 +57,9 @@ fn head(subjects: &[PageSubject<'_>], how: &str) -> String {
         "" => show::subject(subject.measured),
         name => format!("{name}: {}", show::subject(subject.measured)),
     };
-    let title = subjects
-        .first()
-        .map_or("", |subject| &subject.measured.called);
-    let lines: String = subjects
-        .iter()
-        .map(|subject| format!("<p>{}</p>\n", escaped(&of(subject))))
-        .collect();
+    let title = subjects.first().map_or("", |subject| &subject.measured.called);
+    let lines: String =
+        subjects.iter().map(|subject| format!("<p>{}</p>\n", escaped(&of(subject)))).collect();
     format!(
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta http-equiv=\"Content-Security-Policy\" \
@@ -106,13 +90,10 @@ fn body(
         *out += &format!("<p class=\"verdict {class}\">{verdict}</p>\n");
     }
     for warning in warnings {
-        let parts = warning
-            .split('`')
-            .enumerate()
-            .map(|(at, part)| match at % 2 {
-                0 => escaped(part),
-                _ => format!("<code>{}</code>", escaped(part)),
-            });
+        let parts = warning.split('`').enumerate().map(|(at, part)| match at % 2 {
+            0 => escaped(part),
+            _ => format!("<code>{}</code>", escaped(part)),
+        });
         let warning: String = parts.collect();
         *out += &format!("<p class=\"verdict look\">{warning}</p>\n");
     }
@@ -120,10 +101,8 @@ fn body(
         differences(subjects, comparison, out);
     }
     *out += &over_time(subjects);
-    let rates: Vec<Vec<(f64, LoadSummary)>> = subjects
-        .iter()
-        .map(|subject| subject.measured.by_rate())
-        .collect();
+    let rates: Vec<Vec<(f64, LoadSummary)>> =
+        subjects.iter().map(|subject| subject.measured.by_rate()).collect();
     if rates.iter().any(|rates| rates.len() > 1) {
         *out += &over_rate(subjects, &rates);
     }
@@ -168,39 +147,22 @@ fn curves(
 
 fn over_time(subjects: &[PageSubject<'_>]) -> String {
     let points = |subject: usize, figure: fn(&LoadSummary) -> Option<f64>| {
-        let slices = subjects
-            .get(subject)
-            .map(|subject| &subject.measured.slices);
+        let slices = subjects.get(subject).map(|subject| &subject.measured.slices);
         let slices = slices.into_iter().flatten();
         let point = |slice: &SliceReport| {
-            (
-                slice.at + slice.seconds / 2.0,
-                figure(&LoadSummary::of([slice])),
-            )
+            (slice.at + slice.seconds / 2.0, figure(&LoadSummary::of([slice])))
         };
         slices.map(point).collect()
     };
-    svg(
-        "Latency over time",
-        HorizontalAxis::Time,
-        &curves(subjects, points),
-        &[],
-    )
+    svg("Latency over time", HorizontalAxis::Time, &curves(subjects, points), &[])
 }
 
 fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, LoadSummary)>]) -> String {
     let points = |subject: usize, figure: fn(&LoadSummary) -> Option<f64>| {
         let rates = rates.get(subject).into_iter().flatten();
-        rates
-            .map(|(rate, figures)| (*rate, figure(figures)))
-            .collect()
+        rates.map(|(rate, figures)| (*rate, figure(figures))).collect()
     };
-    svg(
-        "Latency by request rate",
-        HorizontalAxis::Rate,
-        &curves(subjects, points),
-        &[],
-    )
+    svg("Latency by request rate", HorizontalAxis::Rate, &curves(subjects, points), &[])
 }
 
 fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut String) {
@@ -212,11 +174,7 @@ fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut 
         name(1)
     );
     for figure in &comparison.figures {
-        let unit = if figure.unit == "ms" {
-            ""
-        } else {
-            " per second"
-        };
+        let unit = if figure.unit == "ms" { "" } else { " per second" };
         let class = match figure.verdict {
             Significance::Higher | Significance::Lower => "",
             Significance::Chance | Significance::TooFew => " class=\"soft\"",
@@ -230,10 +188,7 @@ fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut 
             escaped(&show::difference(figure))
         );
     }
-    *out += &format!(
-        "</tbody>\n</table></div>\n<p class=\"soft\">{}</p>\n",
-        comparison.method
-    );
+    *out += &format!("</tbody>\n</table></div>\n<p class=\"soft\">{}</p>\n", comparison.method);
 }
 
 /// Writes one endpoint's results as a table, with a row for each rate and one for the total.
@@ -260,10 +215,7 @@ fn figures(subject: &PageSubject<'_>, rates: &[(f64, LoadSummary)], out: &mut St
 }
 
 fn faults(subjects: &[PageSubject<'_>], out: &mut String) {
-    if subjects
-        .iter()
-        .all(|subject| subject.measured.faults.is_empty())
-    {
+    if subjects.iter().all(|subject| subject.measured.faults.is_empty()) {
         return;
     }
     *out += "<h2>Failures</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>failure</th>\

@@ -100,9 +100,7 @@ impl Pace {
             Self::Steps { from, to, steps } => {
                 let last = f64::from(steps.saturating_sub(1).max(1));
                 let rate = |step| from + (to - from) * f64::from(step) / last;
-                (0..steps)
-                    .map(|step| Some((rate(step), rate(step))))
-                    .collect()
+                (0..steps).map(|step| Some((rate(step), rate(step)))).collect()
             }
         }
     }
@@ -172,12 +170,7 @@ impl LoadPlan {
 
     /// The calls of one of several threads.
     pub(crate) fn schedule(&self, thread: u64, threads: u64) -> Schedule<'_> {
-        Schedule {
-            plan: self,
-            span: 0,
-            next: thread,
-            every: threads.max(1),
-        }
+        Schedule { plan: self, span: 0, next: thread, every: threads.max(1) }
     }
 
     /// The next action at this time, in a closed loop.
@@ -215,13 +208,7 @@ impl LoadPeriod {
         let seconds = length as f64 / SECOND as f64;
         // The epsilon stops a rounding error from dropping a call.
         let calls = rate.map_or(0, |(from, to)| whole((from + to) / 2.0 * seconds + 1e-6));
-        Self {
-            begin,
-            length,
-            rate,
-            first,
-            calls,
-        }
+        Self { begin, length, rate, first, calls }
     }
 
     fn end(&self) -> u64 {
@@ -235,11 +222,7 @@ impl LoadPeriod {
         let (from, to) = self.rate.unwrap_or_default();
         let grows = (to - from) / (self.length as f64 / SECOND as f64);
         let root = (from * from + 2.0 * calls * grows).max(0.0).sqrt();
-        let seconds = if calls > 0.0 {
-            2.0 * calls / (from + root)
-        } else {
-            0.0
-        };
+        let seconds = if calls > 0.0 { 2.0 * calls / (from + root) } else { 0.0 };
         self.begin + whole(seconds * SECOND as f64).min(self.length.saturating_sub(1))
     }
 }
@@ -267,11 +250,7 @@ impl Iterator for Schedule<'_> {
 /// slowdown affects both equally.
 fn whose(turn: u64, endpoints: u64) -> u64 {
     let (round, place) = (turn / endpoints, turn % endpoints);
-    if round % 2 == 0 {
-        place
-    } else {
-        endpoints - 1 - place
-    }
+    if round % 2 == 0 { place } else { endpoints - 1 - place }
 }
 
 /// The part of a stage's rates that one of its turns has.
@@ -329,11 +308,7 @@ mod tests {
 
     #[test]
     fn steps_climb_to_the_last_rate_and_each_has_slices_of_its_own() {
-        let steps = Pace::Steps {
-            from: 10.0,
-            to: 40.0,
-            steps: 4,
-        };
+        let steps = Pace::Steps { from: 10.0, to: 40.0, steps: 4 };
         let plan = one(steps, 8);
         assert_eq!(plan.calls(), Some(200));
         let rates: Vec<f64> = plan.slices().filter_map(|(_, _, rate)| rate).collect();
@@ -353,11 +328,7 @@ mod tests {
         assert_eq!((one.spans.len(), other.spans.len()), (10, 10));
         for tenth in 0..200 {
             let at = tenth * SECOND / 10;
-            assert_ne!(
-                one.slice(at).is_some(),
-                other.slice(at).is_some(),
-                "{tenth}"
-            );
+            assert_ne!(one.slice(at).is_some(), other.slice(at).is_some(), "{tenth}");
         }
         assert_eq!(other.next(0), NextAction::Wait(SECOND));
         assert_eq!(one.next(20 * SECOND), NextAction::Over);

@@ -83,8 +83,7 @@ impl ChosenRequest {
     /// The tool's name, or else the method.
     pub(crate) fn name(&self) -> &str {
         let tool = text_at(&self.params, "/name");
-        tool.filter(|_| self.method == TOOLS_CALL)
-            .unwrap_or(self.method)
+        tool.filter(|_| self.method == TOOLS_CALL).unwrap_or(self.method)
     }
 
     pub(crate) fn is_tool(&self) -> bool {
@@ -146,9 +145,7 @@ async fn begin(
     line.settle().await?;
     let agreed = text_at(&answer, "/result/protocolVersion");
     let revision = agreed.and_then(Version::of).ok_or(CallFault::Unreadable)?;
-    let initialized = speech
-        .of(revision)
-        .notification("notifications/initialized");
+    let initialized = speech.of(revision).notification("notifications/initialized");
     match line.ask(&session.letter(&initialized), "").await {
         SendResult::Heard(heard) if heard.status.is_success() => line.settle().await?,
         SendResult::Heard(heard) => return Err(CallFault::Status(heard.status)),
@@ -158,10 +155,7 @@ async fn begin(
     Ok(InitializedSession {
         session,
         revision,
-        server: answer
-            .pointer("/result/serverInfo")
-            .cloned()
-            .unwrap_or_default(),
+        server: answer.pointer("/result/serverInfo").cloned().unwrap_or_default(),
     })
 }
 
@@ -173,15 +167,13 @@ impl ProbedEndpoint {
         revision: Option<Version>,
         within: Duration,
     ) -> Result<Self, LoadTestError> {
-        let place = ResolvedEndpoint::find(url)
-            .await
-            .map_err(|source| match source {
-                EndpointResolveError::Url(source) => LoadTestError::Url(source),
-                EndpointResolveError::Name(source) => LoadTestError::Connect {
-                    url: shown(url.split('?').next().unwrap_or(url), 400),
-                    source,
-                },
-            })?;
+        let place = ResolvedEndpoint::find(url).await.map_err(|source| match source {
+            EndpointResolveError::Url(source) => LoadTestError::Url(source),
+            EndpointResolveError::Name(source) => LoadTestError::Connect {
+                url: shown(url.split('?').next().unwrap_or(url), 400),
+                source,
+            },
+        })?;
         let bearer = token.as_ref().map(BearerHeader::header);
         let (path, host) = place.target().map_err(LoadTestError::Url)?;
         let mut contact = Self {
@@ -194,10 +186,7 @@ impl ProbedEndpoint {
         };
         let met = contact.meet(revision);
         let met = tokio::time::timeout(within, met).await;
-        met.map_err(|_late| LoadTestError::Late {
-            url: contact.place.shown(),
-            within,
-        })??;
+        met.map_err(|_late| LoadTestError::Late { url: contact.place.shown(), within })??;
         Ok(contact)
     }
 
@@ -243,15 +232,9 @@ impl ProbedEndpoint {
 
     async fn talk(&self) -> Result<ProbeConnection, LoadTestError> {
         let line = self.place.connect(ConnectionReuse::Yes).await;
-        let line = line.map_err(|source| LoadTestError::Connect {
-            url: self.place.shown(),
-            source,
-        })?;
-        Ok(ProbeConnection {
-            line,
-            session: LoadSession::default(),
-            asked: 0,
-        })
+        let line =
+            line.map_err(|source| LoadTestError::Connect { url: self.place.shown(), source })?;
+        Ok(ProbeConnection { line, session: LoadSession::default(), asked: 0 })
     }
 
     /// Reads the list of tools; returns the first page's result.
@@ -264,8 +247,7 @@ impl ProbedEndpoint {
             self.arguments.note(&page);
             let result = page.get_mut("result").map(Value::take).unwrap_or_default();
             let tools = result.get("tools").and_then(Value::as_array);
-            self.tools
-                .extend(tools.ok_or(CallFault::Unreadable)?.iter().cloned());
+            self.tools.extend(tools.ok_or(CallFault::Unreadable)?.iter().cloned());
             let cursor = text_at(&result, "/nextCursor").map(str::to_owned);
             if first.is_null() {
                 first = result;
@@ -285,10 +267,7 @@ impl ProbedEndpoint {
         {
             return LoadTestError::Token { url, status };
         }
-        LoadTestError::Answer {
-            url,
-            said: said(fault, talk.line.message(), self.token.as_ref()),
-        }
+        LoadTestError::Answer { url, said: said(fault, talk.line.message(), self.token.as_ref()) }
     }
 
     /// Chooses the request to repeat.
@@ -296,16 +275,11 @@ impl ProbedEndpoint {
         let Some(name) = &call.tool else {
             return Ok(self.choose_alone());
         };
-        let tool = self
-            .tools
-            .iter()
-            .find(|tool| text_at(tool, "/name") == Some(name));
+        let tool = self.tools.iter().find(|tool| text_at(tool, "/name") == Some(name));
         let given = call.arguments.clone().unwrap_or_else(|| json!({}));
         if !call.accept_errors {
-            let tool = tool.ok_or_else(|| LoadTestError::NoTool {
-                tool: name.clone(),
-                has: self.names(),
-            })?;
+            let tool = tool
+                .ok_or_else(|| LoadTestError::NoTool { tool: name.clone(), has: self.names() })?;
             let missing = required(tool).find(|name| given.get(name).is_none());
             if let Some(missing) = missing {
                 return Err(LoadTestError::Argument {
@@ -334,11 +308,7 @@ impl ProbedEndpoint {
             Some(name) => (TOOLS_CALL, json!({ "name": name, "arguments": {} })),
             None => (TOOLS_LIST, json!({})),
         };
-        ChosenRequest {
-            method,
-            params,
-            is_our_choice: true,
-        }
+        ChosenRequest { method, params, is_our_choice: true }
     }
 
     fn names(&self) -> String {
@@ -354,8 +324,7 @@ impl ProbedEndpoint {
 
     /// The request that the load repeats.
     pub(crate) fn template(&self, chosen: &ChosenRequest, bytes: usize) -> RequestTemplate {
-        self.speech
-            .request(chosen.method, &chosen.params, &self.arguments, bytes)
+        self.speech.request(chosen.method, &chosen.params, &self.arguments, bytes)
     }
 
     /// Makes one call, and says how long it took in nanoseconds.
@@ -384,10 +353,7 @@ impl ProbedEndpoint {
             Ok(took)
         };
         let tried = tokio::time::timeout(within, tried).await;
-        tried.map_err(|_late| LoadTestError::Late {
-            url: self.place.shown(),
-            within,
-        })?
+        tried.map_err(|_late| LoadTestError::Late { url: self.place.shown(), within })?
     }
 }
 

@@ -190,10 +190,7 @@ impl LoadReport {
     /// Warnings that the generator itself may have distorted the results.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        let Generator {
-            busy,
-            behind_p99_ms,
-        } = self.generator;
+        let Generator { busy, behind_p99_ms } = self.generator;
         let p50 = self.endpoints.iter().filter_map(|one| one.total.p50_ms);
         let p50 = p50.fold(f64::INFINITY, f64::min);
         // A delay that is small compared with the median latency does not matter.
@@ -228,12 +225,7 @@ struct ReportHeader {
 impl EndpointResults {
     /// Sanitizes all texts, because a report file is untrusted and is printed to a terminal.
     fn make_harmless(&mut self) {
-        let own = [
-            &mut self.url,
-            &mut self.server,
-            &mut self.revision,
-            &mut self.called,
-        ];
+        let own = [&mut self.url, &mut self.server, &mut self.revision, &mut self.called];
         let seen = self.faults.iter_mut();
         let seen = seen.flat_map(|seen| std::iter::once(&mut seen.what).chain(&mut seen.words));
         for text in own.into_iter().chain(&mut self.name).chain(seen) {
@@ -287,11 +279,7 @@ impl LoadSummary {
         }
         let millis = |us: Option<f64>| us.map(|us| us.round() / 1_000.0);
         Self {
-            per_second: if seconds > 0.0 {
-                came as f64 / seconds
-            } else {
-                0.0
-            },
+            per_second: if seconds > 0.0 { came as f64 / seconds } else { 0.0 },
             mean_ms: millis(times.mean()),
             p50_ms: millis(times.quantile(0.5)),
             p90_ms: millis(times.quantile(0.9)),

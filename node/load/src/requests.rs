@@ -61,11 +61,7 @@ impl RequestFactory {
         if let Some(token) = token {
             headers.insert(AUTHORIZATION, token);
         }
-        Self {
-            path: path.to_owned(),
-            headers,
-            revision: Version::V2026_07_28,
-        }
+        Self { path: path.to_owned(), headers, revision: Version::V2026_07_28 }
     }
 
     /// A copy that uses another revision.
@@ -132,10 +128,7 @@ impl RequestFactory {
         let mut headers = self.headers.clone();
         // The revision is not agreed until `initialize` has a response.
         if method != "initialize" {
-            headers.insert(
-                PROTOCOL_VERSION,
-                HeaderValue::from_static(self.revision.name()),
-            );
+            headers.insert(PROTOCOL_VERSION, HeaderValue::from_static(self.revision.name()));
         }
         if self.revision.era() == Era::Legacy {
             return headers;

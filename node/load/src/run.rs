@@ -150,9 +150,8 @@ impl LoadRun {
             let runtime = Builder::new_current_thread().enable_all().build()?;
             let ended = CancellationToken::new();
             let guard = ended.clone().drop_guard();
-            let thread = std::thread::Builder::new()
-                .name(format!("load-{thread}"))
-                .spawn(move || {
+            let thread =
+                std::thread::Builder::new().name(format!("load-{thread}")).spawn(move || {
                     let _ended = guard;
                     run.work(thread, &runtime)
                 })?;

@@ -184,10 +184,9 @@ async fn answer(
         return Ok(responses::empty(StatusCode::FORBIDDEN));
     }
     match (path, request.method()) {
-        ("/counters", &Method::GET) => Ok(responses::message(
-            StatusCode::OK,
-            &shared.catalogue.counters(),
-        )),
+        ("/counters", &Method::GET) => {
+            Ok(responses::message(StatusCode::OK, &shared.catalogue.counters()))
+        }
         ("/mcp", &Method::POST) => post(&shared, request).await,
         ("/mcp", &Method::DELETE) if !is_modern(request.headers()) => {
             Ok(end_session(&shared, request.headers()))
@@ -196,9 +195,7 @@ async fn answer(
         // one.
         ("/mcp", _) => {
             let mut response = responses::empty(StatusCode::METHOD_NOT_ALLOWED);
-            response
-                .headers_mut()
-                .insert(ALLOW, HeaderValue::from_static("POST, DELETE"));
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST, DELETE"));
             Ok(response)
         }
         _ => Ok(responses::empty(StatusCode::NOT_FOUND)),
@@ -236,9 +233,7 @@ fn end_session(shared: &SampleShared, headers: &HeaderMap) -> Response<SampleBod
 }
 
 fn is_modern(headers: &HeaderMap) -> bool {
-    headers
-        .get(protocol::VERSION)
-        .is_some_and(|version| version == protocol::MODERN)
+    headers.get(protocol::VERSION).is_some_and(|version| version == protocol::MODERN)
 }
 
 fn session_id(value: &HeaderValue) -> Option<Uuid> {
@@ -255,23 +250,15 @@ fn is_json(value: &HeaderValue) -> bool {
 fn is_near(headers: &HeaderMap, loopback_only: bool) -> bool {
     let is_loopback = |host: &str| {
         let name = host.rsplit_once(':').map_or(host, |(name, port)| {
-            if port.bytes().all(|byte| byte.is_ascii_digit()) {
-                name
-            } else {
-                host
-            }
+            if port.bytes().all(|byte| byte.is_ascii_digit()) { name } else { host }
         });
         ["localhost", "127.0.0.1", "[::1]"].contains(&name)
     };
     let host = headers.get(HOST).and_then(|value| value.to_str().ok());
-    let origin = headers
-        .get(ORIGIN)
-        .map(|value| value.to_str().unwrap_or_default());
+    let origin = headers.get(ORIGIN).map(|value| value.to_str().unwrap_or_default());
     let host_is_near = !loopback_only || host.is_some_and(is_loopback);
     host_is_near
         && origin.is_none_or(|origin| {
-            origin
-                .split_once("://")
-                .is_some_and(|(_scheme, host)| is_loopback(host))
+            origin.split_once("://").is_some_and(|(_scheme, host)| is_loopback(host))
         })
 }

@@ -74,17 +74,10 @@ fn how(setup: &Setup) -> Vec<String> {
     let pace = match (setup.pace.as_str(), setup.rate) {
         ("steady", Some((from, _))) => format!("{} calls per second", digits(from)),
         ("steps", Some((from, to))) => {
-            format!(
-                "{} to {} calls per second in steps",
-                digits(from),
-                digits(to)
-            )
+            format!("{} to {} calls per second in steps", digits(from), digits(to))
         }
         (_, Some((from, to))) => format!("{} to {} calls per second", digits(from), digits(to)),
-        (_, None) => format!(
-            "{} connections, each sending calls back to back",
-            setup.connections
-        ),
+        (_, None) => format!("{} connections, each sending calls back to back", setup.connections),
     };
     let mut parts = vec![pace];
     if setup.new_connections {
@@ -102,10 +95,7 @@ pub fn subject(measured: &EndpointResults) -> String {
         "" => String::new(),
         server => format!("{server}, "),
     };
-    format!(
-        "{} ({server}revision {}): {}",
-        measured.url, measured.revision, measured.called
-    )
+    format!("{} ({server}revision {}): {}", measured.url, measured.revision, measured.called)
 }
 
 /// A sentence that says how many calls succeeded and failed.
@@ -118,15 +108,10 @@ pub fn verdict(measured: &EndpointResults) -> String {
     if total.failed() == 0 {
         return format!("all {calls} calls succeeded");
     }
-    let parts = [
-        (total.wrong, "failed"),
-        (total.lost, "lost"),
-        (total.unsent, "never sent"),
-    ];
+    let parts = [(total.wrong, "failed"), (total.lost, "lost"), (total.unsent, "never sent")];
     let parts = parts.into_iter().filter(|(calls, _)| *calls > 0);
-    let parts: Vec<String> = parts
-        .map(|(calls, what)| format!("{} {what}", count(calls)))
-        .collect();
+    let parts: Vec<String> =
+        parts.map(|(calls, what)| format!("{} {what}", count(calls))).collect();
     format!("{right} of {calls} calls succeeded; {}", parts.join(", "))
 }
 
@@ -149,16 +134,11 @@ pub fn difference(compared: &ComparedMetric) -> String {
         (Significance::TooFew, _) | (_, None) => {
             "too few calls or too short a run to compare".to_owned()
         }
-        (Significance::Chance, Some([_, low, high])) => format!(
-            "no significant difference ({} to {})",
-            signed(low),
-            signed(high)
-        ),
+        (Significance::Chance, Some([_, low, high])) => {
+            format!("no significant difference ({} to {})", signed(low), signed(high))
+        }
         (Significance::Higher | Significance::Lower, Some([by, low, high])) => {
-            let part = compared
-                .one
-                .filter(|one| *one > 0.0)
-                .map(|one| by / one * 100.0);
+            let part = compared.one.filter(|one| *one > 0.0).map(|one| by / one * 100.0);
             let part = part.map_or_else(String::new, |part| format!(", {part:+.0} %"));
             format!("{}{part} ({} to {})", signed(by), signed(low), signed(high))
         }
@@ -207,9 +187,6 @@ mod tests {
         ] {
             assert_eq!(millis(Some(ms)), shown);
         }
-        assert_eq!(
-            (millis(None), count(1_234_567)),
-            ("-".into(), "1,234,567".into())
-        );
+        assert_eq!((millis(None), count(1_234_567)), ("-".into(), "1,234,567".into()));
     }
 }

@@ -58,10 +58,7 @@ pub(crate) struct ResponseSize {
 
 impl LoadTally {
     pub(crate) fn new(slices: usize) -> Self {
-        Self {
-            slices: vec![SliceTally::default(); slices],
-            ..Self::default()
-        }
+        Self { slices: vec![SliceTally::default(); slices], ..Self::default() }
     }
 
     /// Records a successful response, `us` microseconds after the call was due. `came` is the slice
@@ -107,10 +104,8 @@ impl LoadTally {
             }
         }
         self.recent.failed += 1;
-        let met = self.faults.entry(fault).or_insert_with(|| FaultTally {
-            calls: 0,
-            words: words(),
-        });
+        let met =
+            self.faults.entry(fault).or_insert_with(|| FaultTally { calls: 0, words: words() });
         met.calls += 1;
     }
 

@@ -88,12 +88,7 @@ impl LoadSocket {
     /// because the runtime already knows whether the socket is readable.
     pub(crate) fn is_open(&mut self) -> bool {
         let is_free = self.is_settled() && !self.closes && self.buffer.is_empty();
-        is_free
-            && self
-                .stream
-                .read_buf(&mut self.buffer)
-                .now_or_never()
-                .is_none()
+        is_free && self.stream.read_buf(&mut self.buffer).now_or_never().is_none()
     }
 
     pub(crate) async fn send(&mut self, request: &[u8]) -> Result<(), Unsent> {
@@ -120,28 +115,20 @@ impl LoadSocket {
     fn parse_head(&mut self) -> Result<Option<ResponseHead>, CallFault> {
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut answer = httparse::Response::new(&mut headers);
-        let parsed = answer
-            .parse(&self.buffer)
-            .map_err(|_| CallFault::Unreadable)?;
+        let parsed = answer.parse(&self.buffer).map_err(|_| CallFault::Unreadable)?;
         let Status::Complete(length) = parsed else {
             return Ok(None);
         };
         let status = answer.code.and_then(|code| StatusCode::from_u16(code).ok());
         let status = status.ok_or(CallFault::Unreadable)?;
-        let mut head = ResponseHead {
-            status,
-            is_events: false,
-            session: None,
-        };
+        let mut head = ResponseHead { status, is_events: false, session: None };
         let mut body = BodyPosition::ToEnd;
         self.closes = answer.version == Some(0);
         for Header { name, value } in answer.headers.iter() {
             let is = |other: &str| name.eq_ignore_ascii_case(other);
             let says = |word: &str| {
                 let value = String::from_utf8_lossy(value);
-                value
-                    .split(',')
-                    .any(|part| part.trim().eq_ignore_ascii_case(word))
+                value.split(',').any(|part| part.trim().eq_ignore_ascii_case(word))
             };
             if is("content-length") {
                 let length = std::str::from_utf8(value).ok();
@@ -163,11 +150,8 @@ impl LoadSocket {
         }
         let is_bare = status.is_informational()
             || [StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&status);
-        self.body = if is_bare || body == BodyPosition::Length(0) {
-            BodyPosition::Done
-        } else {
-            body
-        };
+        self.body =
+            if is_bare || body == BodyPosition::Length(0) { BodyPosition::Done } else { body };
         self.closes |= self.body == BodyPosition::ToEnd;
         self.buffer.advance(length);
         Ok(Some(head))
@@ -180,11 +164,8 @@ impl LoadSocket {
                 BodyPosition::Done => return Ok(false),
                 BodyPosition::Length(left) => {
                     let left = left - self.take(left, to).await?;
-                    self.body = if left == 0 {
-                        BodyPosition::Done
-                    } else {
-                        BodyPosition::Length(left)
-                    };
+                    self.body =
+                        if left == 0 { BodyPosition::Done } else { BodyPosition::Length(left) };
                     return Ok(true);
                 }
                 BodyPosition::Chunk(0) => match self.line().await? {
@@ -299,12 +280,7 @@ mod tests {
         let chunks = "HTTP/1.1 200 OK\r\ntransfer-encoding: Chunked\r\n\r\n\
                       3;x=y\r\nabc\r\nA\r\n0123456789\r\n0\r\nx-t: 1\r\n\r\n";
         for (answer, status, body, is_open) in [
-            (
-                "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello",
-                200,
-                "hello",
-                true,
-            ),
+            ("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", 200, "hello", true),
             ("HTTP/1.1 204 No Content\r\n\r\n", 204, "", true),
             (
                 "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 404 X\r\ncontent-length: 0\r\n\r\n",
@@ -319,12 +295,7 @@ mod tests {
                 "hi",
                 false,
             ),
-            (
-                "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\nto the end",
-                200,
-                "to the end",
-                false,
-            ),
+            ("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\nto the end", 200, "to the end", false),
         ] {
             for piece in [1, 7, 4096] {
                 let (read, open) = read(answer, piece).await;

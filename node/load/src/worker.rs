@@ -66,13 +66,7 @@ pub(crate) struct OpenConnection {
 
 impl EndpointWorker {
     pub(crate) fn new(run: Arc<LoadRun>, thread: usize, site: usize) -> Arc<Self> {
-        Arc::new(Self {
-            run,
-            thread,
-            site,
-            queue: Mutex::default(),
-            wake: Notify::new(),
-        })
+        Arc::new(Self { run, thread, site, queue: Mutex::default(), wake: Notify::new() })
     }
 
     fn site(&self) -> &LoadEndpoint {
@@ -341,8 +335,6 @@ impl EndpointWorker {
         let at = now().saturating_sub(self.run.begin());
         let us = at.saturating_sub(due.at) / 1_000;
         let mut tally = self.run.tally(self.thread, self.site);
-        tally.failed(due.slice, us, fault, || {
-            words(message, self.site().secret())
-        });
+        tally.failed(due.slice, us, fault, || words(message, self.site().secret()));
     }
 }

@@ -12,18 +12,12 @@ pub struct ClientCapabilities(u8);
 
 /// Each capability's place, in the order of its bit, with a value that declares it.
 const KNOWN: [(&[&str], &str); 7] = [
-    (
-        &["extensions", APPS],
-        r#"{"mimeTypes":["text/html;profile=mcp-app"]}"#,
-    ),
+    (&["extensions", APPS], r#"{"mimeTypes":["text/html;profile=mcp-app"]}"#),
     (&["elicitation"], r#"{"form":{}}"#),
     (&["elicitation", "url"], "{}"),
     (&["roots"], "{}"),
     (&["sampling"], "{}"),
-    (
-        &["tasks"],
-        r#"{"requests":{"sampling":{"createMessage":{}},"elicitation":{"create":{}}}}"#,
-    ),
+    (&["tasks"], r#"{"requests":{"sampling":{"createMessage":{}},"elicitation":{"create":{}}}}"#),
     (&["extensions", TASKS], "{}"),
 ];
 
@@ -37,16 +31,9 @@ impl ClientCapabilities {
     pub fn of(json: &str) -> Self {
         let all: Value = serde_json::from_str(json).unwrap_or_default();
         let has = |path: &[&str]| {
-            path.iter()
-                .try_fold(&all, |at, key| at.get(key))
-                .is_some_and(Value::is_object)
+            path.iter().try_fold(&all, |at, key| at.get(key)).is_some_and(Value::is_object)
         };
-        Self(
-            KNOWN
-                .iter()
-                .rev()
-                .fold(0, |bits, (path, _)| bits << 1 | u8::from(has(path))),
-        )
+        Self(KNOWN.iter().rev().fold(0, |bits, (path, _)| bits << 1 | u8::from(has(path))))
     }
 
     /// A `capabilities` object that declares this set.

@@ -51,10 +51,7 @@ impl<'t> JsonEdits<'t> {
     }
 
     fn span(&self, slice: &'t str) -> Range<usize> {
-        let start = slice
-            .as_ptr()
-            .addr()
-            .wrapping_sub(self.text.as_ptr().addr());
+        let start = slice.as_ptr().addr().wrapping_sub(self.text.as_ptr().addr());
         start..start.wrapping_add(slice.len())
     }
 
@@ -76,9 +73,7 @@ impl<'t> JsonEdits<'t> {
             return;
         };
         let missing = members.iter().filter(|(key, _)| present.get(key).is_none());
-        let mut text: String = missing
-            .map(|(key, json)| format!("\"{key}\":{json},"))
-            .collect();
+        let mut text: String = missing.map(|(key, json)| format!("\"{key}\":{json},")).collect();
         if present.into_values().is_empty() {
             text.pop();
         }
@@ -88,13 +83,11 @@ impl<'t> JsonEdits<'t> {
 
     /// Removes fields from an object of the strictly parsed text.
     pub fn remove(&mut self, object: Value<'t>, is_removed: impl Fn(&str) -> bool) {
-        let kept = object
-            .entries()
-            .filter(|(key, _)| !key.as_str().is_some_and(|it| is_removed(&it)));
+        let kept =
+            object.entries().filter(|(key, _)| !key.as_str().is_some_and(|it| is_removed(&it)));
         let kept = kept.filter_map(|(key, value)| self.text.get(key.offset()..value.span().end));
         let kept: Vec<&str> = kept.collect();
-        self.edits
-            .push((object.span(), format!("{{{}}}", kept.join(","))));
+        self.edits.push((object.span(), format!("{{{}}}", kept.join(","))));
     }
 
     /// Whether nothing was changed.
@@ -122,10 +115,8 @@ impl<'m> WrappedCall<'m> {
     pub fn read(parser: &mut Parser, wrapper: Option<Value<'m>>) -> Result<Self, &'static str> {
         let mut members = wrapper.into_iter().flat_map(Value::entries);
         if members.any(|(key, _)| !key.is_str("name") && !key.is_str("arguments")) {
-            return Err(
-                "`tools_call` takes only `name` and `arguments`; put the tool's own \
-                        arguments inside `arguments`",
-            );
+            return Err("`tools_call` takes only `name` and `arguments`; put the tool's own \
+                        arguments inside `arguments`");
         }
         let name = wrapper.and_then(|all| all.get("name")?.as_str());
         let name = name.ok_or("`name` must be a tool's name from `tools_find`")?;
@@ -139,9 +130,7 @@ impl<'m> WrappedCall<'m> {
             // anything to the message around it.
             Some(value) => {
                 let text = value.as_str().ok_or(not_an_object)?;
-                let json = parser
-                    .parse(text.as_bytes().to_vec())
-                    .map_err(|_| not_an_object)?;
+                let json = parser.parse(text.as_bytes().to_vec()).map_err(|_| not_an_object)?;
                 if json.root().kind() != Kind::Object {
                     return Err(not_an_object);
                 }
@@ -164,9 +153,7 @@ impl<'m> WrappedCall<'m> {
         }
         // Remove the field and one adjacent comma. There always is one, since `name` is present.
         let members: Vec<_> = params.entries().collect();
-        let at = members
-            .iter()
-            .position(|(key, _)| key.is_str("arguments"))?;
+        let at = members.iter().position(|(key, _)| key.is_str("arguments"))?;
         let span = match at.checked_sub(1) {
             Some(before) => members.get(before)?.1.span().end..wrapper.span().end,
             None => members.first()?.0.offset()..members.get(1)?.0.offset(),
@@ -184,9 +171,7 @@ mod tests {
     fn unwrap(params: &str) -> Result<String, &'static str> {
         let head = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":"#;
         let limits = MessageLimits::DEFAULT;
-        let message = Reader::new(limits)
-            .read(format!("{head}{params}}}").into())
-            .unwrap();
+        let message = Reader::new(limits).read(format!("{head}{params}}}").into()).unwrap();
         let wrapper = message.tool_call().unwrap().arguments;
         let call = WrappedCall::read(&mut Parser::new(limits.json), wrapper)?;
         let text = call.unwrapped(&message, "t").unwrap();
@@ -196,14 +181,8 @@ mod tests {
     #[test]
     fn a_wrapped_call_becomes_the_direct_one_byte_for_byte() {
         for (wrapped, direct) in [
-            (
-                r#"{"name":"s_t","arguments":{ "a" : 1.0 }}"#,
-                r#","arguments":{ "a" : 1.0 }"#,
-            ),
-            (
-                r#"{"name":"s_t","arguments":" {\"a\":1}"}"#,
-                r#","arguments":{"a":1}"#,
-            ),
+            (r#"{"name":"s_t","arguments":{ "a" : 1.0 }}"#, r#","arguments":{ "a" : 1.0 }"#),
+            (r#"{"name":"s_t","arguments":" {\"a\":1}"}"#, r#","arguments":{"a":1}"#),
             (r#"{"name":"s_t"}"#, ""),
         ] {
             let found = unwrap(&format!(r#"{{"name":"tools_call","arguments":{wrapped}}}"#));

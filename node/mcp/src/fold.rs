@@ -82,9 +82,7 @@ pub(crate) const RESULT: &[&str] = &[
 /// The key in `protocol` that `key` differs from but could be mistaken for.
 pub(crate) fn mistaken_for(key: &str, protocol: &[&'static str]) -> Option<&'static str> {
     if key.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
-        let alike = protocol
-            .iter()
-            .find(|ours| ours.eq_ignore_ascii_case(key))?;
+        let alike = protocol.iter().find(|ours| ours.eq_ignore_ascii_case(key))?;
         return (*alike != key).then_some(*alike);
     }
     // The strict profile rejects control characters in a client's keys, but it is not applied to an
@@ -106,9 +104,7 @@ mod tests {
 
     #[test]
     fn exact_and_unrelated_keys_are_not_mistakable() {
-        for key in [
-            "method", "params", "vendor", "métho", "", "_meta", "method2",
-        ] {
+        for key in ["method", "params", "vendor", "métho", "", "_meta", "method2"] {
             assert_eq!(mistaken_for(key, ENVELOPE), None, "{key}");
         }
     }

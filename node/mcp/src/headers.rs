@@ -40,15 +40,8 @@ const CONTENT_TYPE: &str = "Content-Type";
 const PARAM_PREFIX: &str = "mcp-param-";
 
 /// Headers that make a request ambiguous if they are repeated.
-const SINGLE: &[&str] = &[
-    CONTENT_ENCODING,
-    CONTENT_TYPE,
-    "Last-Event-ID",
-    METHOD,
-    NAME,
-    VERSION,
-    "Mcp-Session-Id",
-];
+const SINGLE: &[&str] =
+    &[CONTENT_ENCODING, CONTENT_TYPE, "Last-Event-ID", METHOD, NAME, VERSION, "Mcp-Session-Id"];
 
 /// The headers of one request that this crate looks at.
 #[derive(Clone, Debug, Default)]
@@ -211,10 +204,7 @@ impl<'h> Headers<'h> {
     /// Checks that the body is declared as JSON in UTF-8, and is not encoded. Call this before
     /// parsing the body.
     pub fn check_content(&self) -> Result<(), HeaderFault> {
-        let is = |other: &str| {
-            self.repeated
-                .is_some_and(|name| name.eq_ignore_ascii_case(other))
-        };
+        let is = |other: &str| self.repeated.is_some_and(|name| name.eq_ignore_ascii_case(other));
         if self.content_encoding.is_some() {
             return Err(HeaderFault::ContentEncoding);
         }
@@ -226,9 +216,7 @@ impl<'h> Headers<'h> {
 
     /// The era whose rules apply to the request, whether or not the request follows them.
     pub fn era(&self, message: &Message) -> Era {
-        let in_meta = message
-            .meta()
-            .is_some_and(|meta| meta.get(META_PROTOCOL_VERSION).is_some());
+        let in_meta = message.meta().is_some_and(|meta| meta.get(META_PROTOCOL_VERSION).is_some());
         if in_meta || self.version.and_then(visible).is_some_and(names_modern_era) {
             Era::Modern
         } else {
@@ -248,10 +236,7 @@ impl<'h> Headers<'h> {
         };
         let era = self.era(message);
         if let Some(header) = self.repeated {
-            return Err(HeaderFault::Repeated {
-                header: header.to_owned(),
-                era,
-            });
+            return Err(HeaderFault::Repeated { header: header.to_owned(), era });
         }
         let version = match era {
             Era::Legacy => version
@@ -278,16 +263,12 @@ impl<'h> Headers<'h> {
             Some(Some(text)) => Some(text),
             None if !is_request => None,
             Some(None) | None => {
-                return Err(HeaderFault::Meta {
-                    field: META_PROTOCOL_VERSION,
-                });
+                return Err(HeaderFault::Meta { field: META_PROTOCOL_VERSION });
             }
         };
         let capabilities = meta_member(META_CLIENT_CAPABILITIES);
         if is_request && capabilities.is_none_or(|value| value.kind() != Kind::Object) {
-            return Err(HeaderFault::Meta {
-                field: META_CLIENT_CAPABILITIES,
-            });
+            return Err(HeaderFault::Meta { field: META_CLIENT_CAPABILITIES });
         }
         let version = version.ok_or(HeaderFault::Absent { header: VERSION })?;
         if in_meta.is_some_and(|text| text != version) {
@@ -295,9 +276,7 @@ impl<'h> Headers<'h> {
         }
         let supported = Version::of(version).filter(|known| MODERN_VERSIONS.contains(known));
         let Some(known) = supported else {
-            return Err(HeaderFault::UnsupportedVersion {
-                requested: version.to_owned(),
-            });
+            return Err(HeaderFault::UnsupportedVersion { requested: version.to_owned() });
         };
         self.check_mirrors(message, is_request)?;
         Ok(known)
@@ -320,9 +299,7 @@ impl<'h> Headers<'h> {
         };
         let header = self.name.ok_or(HeaderFault::Absent { header: NAME })?;
         let header = decode(header).ok_or(HeaderFault::Unreadable { header: NAME })?;
-        let param = message
-            .params()
-            .and_then(|params| params.get(field)?.as_str());
+        let param = message.params().and_then(|params| params.get(field)?.as_str());
         match param {
             None => Err(HeaderFault::Param { field }),
             Some(param) if param == header => Ok(()),
@@ -360,9 +337,7 @@ fn visible(bytes: &[u8]) -> Option<&str> {
 /// body.
 pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
     let text = visible(bytes)?;
-    let encoded = text
-        .strip_prefix("=?base64?")
-        .and_then(|rest| rest.strip_suffix("?="));
+    let encoded = text.strip_prefix("=?base64?").and_then(|rest| rest.strip_suffix("?="));
     match encoded {
         None => Some(text.to_owned()),
         Some(encoded) => String::from_utf8(Base64::decode_vec(encoded).ok()?).ok(),
@@ -385,9 +360,7 @@ fn is_json_in_utf8(bytes: &[u8]) -> bool {
         return false;
     };
     let mut parts = text.split(';').map(str::trim);
-    let is_json = parts
-        .next()
-        .is_some_and(|kind| kind.eq_ignore_ascii_case("application/json"));
+    let is_json = parts.next().is_some_and(|kind| kind.eq_ignore_ascii_case("application/json"));
     is_json
         && parts.all(|parameter| match parameter.split_once('=') {
             Some((name, value)) => {

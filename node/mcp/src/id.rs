@@ -74,10 +74,7 @@ impl Id {
         let token = raw.to_owned();
         if token.starts_with('"') {
             let text = serde_json::from_str(&token).ok()?;
-            return Some(Self {
-                token,
-                text: Some(text),
-            });
+            return Some(Self { token, text: Some(text) });
         }
         is_integer(&token).then_some(Self { token, text: None })
     }
@@ -116,11 +113,9 @@ mod tests {
         assert_ne!(id("1"), id("\"1\""));
         assert_ne!(id("9007199254740993"), id("9007199254740992"));
         assert_eq!(id(r#""\u0061""#).unwrap().token(), r#""\u0061""#);
-        for (one, two, same) in [
-            (r#""a\/b""#, r#""a/b""#, true),
-            ("-0", "0", true),
-            ("1", "\"1\"", false),
-        ] {
+        for (one, two, same) in
+            [(r#""a\/b""#, r#""a/b""#, true), ("-0", "0", true), ("1", "\"1\"", false)]
+        {
             let meaning = |token| id(token).unwrap().meaning();
             assert_eq!(meaning(one) == meaning(two), same, "{one} {two}");
         }

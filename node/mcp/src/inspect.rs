@@ -169,10 +169,7 @@ fn read(message: &[u8]) -> Result<ServerMessage, InvalidServerMessage> {
     let text = from_utf8(message).map_err(|_| InvalidServerMessage::NotAnObject)?;
     let (envelope, of_result) = RawFields::split(text)?;
     let envelope = envelope.checked(ENVELOPE)?;
-    if envelope
-        .get("jsonrpc")
-        .is_some_and(|version| version != r#""2.0""#)
-    {
+    if envelope.get("jsonrpc").is_some_and(|version| version != r#""2.0""#) {
         return Err(InvalidServerMessage::NotAMessage);
     }
     let id = envelope.get("id");
@@ -227,13 +224,7 @@ struct Classified {
 
 impl Classified {
     fn of(class: ResponseClass) -> Self {
-        Self {
-            class,
-            task: None,
-            state: None,
-            handed: Vec::new(),
-            asks: Vec::new(),
-        }
+        Self { class, task: None, state: None, handed: Vec::new(), asks: Vec::new() }
     }
 }
 
@@ -252,20 +243,14 @@ fn classify(
     // Version 2025-11-25 nests the id in `task`; 2026-07-28 has it at the top level of the result.
     let task = members.get("task").map(|task| RawFields::read(task, &[]));
     let task = task.and_then(Result::ok);
-    let status = task
-        .as_ref()
-        .unwrap_or(&members)
-        .get("status")
-        .and_then(string);
+    let status = task.as_ref().unwrap_or(&members).get("status").and_then(string);
     let task = task.as_ref().and_then(|task| task.get("taskId"));
     let task = members.get("taskId").or(task).and_then(handle);
     let state = members.get("requestState").and_then(handle);
     let mut asks = asked_by(&members)?;
     // A task contains its call's result, which a client treats like a direct response.
     let inner = members.get("result").filter(|inner| inner.starts_with('{'));
-    let inner = inner
-        .map(|inner| RawFields::read(inner, RESULT))
-        .transpose()?;
+    let inner = inner.map(|inner| RawFields::read(inner, RESULT)).transpose()?;
     if let Some(inner) = &inner {
         asks.extend(asked_by(inner)?);
     }
@@ -285,9 +270,7 @@ fn classify(
 
 /// False for the error codes by which servers reject a request or its session.
 fn is_about_work(error: &str) -> bool {
-    let code = RawFields::read(error, &[])
-        .ok()
-        .and_then(|it| it.get("code")?.parse::<i64>().ok());
+    let code = RawFields::read(error, &[]).ok().and_then(|it| it.get("code")?.parse::<i64>().ok());
     code.is_some_and(|code| !matches!(code, -32700 | -32602..=-32600 | -32099..=-32000))
 }
 
@@ -359,10 +342,7 @@ fn input_methods(requests: &str) -> Result<Vec<String>, InvalidServerMessage> {
         .iter()
         .map(|(_, request)| {
             let request = RawFields::read(request, ENVELOPE)?;
-            request
-                .get("method")
-                .and_then(string)
-                .ok_or(InvalidServerMessage::NotAMessage)
+            request.get("method").and_then(string).ok_or(InvalidServerMessage::NotAMessage)
         })
         .collect()
 }
@@ -435,10 +415,7 @@ impl<'m> RawFields<'m> {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&'m str> {
-        self.0
-            .iter()
-            .find(|(name, _)| name == key)
-            .map(|(_, value)| *value)
+        self.0.iter().find(|(name, _)| name == key).map(|(_, value)| *value)
     }
 
     pub(crate) fn into_values(self) -> Vec<&'m str> {
@@ -457,17 +434,12 @@ impl<'m> RawFields<'m> {
         let others = self.0.iter().filter(|(name, _)| name != key);
         let others = others.map(|(name, value)| (&**name, *value));
         let members = others.chain([(key, value)]);
-        let bytes: usize = members
-            .clone()
-            .map(|(name, value)| name.len() + value.len() + r#","":"#.len())
-            .sum();
+        let bytes: usize =
+            members.clone().map(|(name, value)| name.len() + value.len() + r#","":"#.len()).sum();
         let mut object = String::with_capacity(bytes + 1);
         for (name, value) in members {
             object.push(if object.is_empty() { '{' } else { ',' });
-            if name
-                .bytes()
-                .any(|byte| matches!(byte, 0..0x20 | b'"' | b'\\'))
-            {
+            if name.bytes().any(|byte| matches!(byte, 0..0x20 | b'"' | b'\\')) {
                 object.push_str(&quoted(name));
             } else {
                 object.extend(["\"", name, "\""]);

@@ -17,12 +17,8 @@ pub struct MessageLimits {
 
 impl MessageLimits {
     /// The limits that apply unless the node's configuration overrides them.
-    pub const DEFAULT: Self = Self {
-        json: ProfileLimits::CALL,
-        id_bytes: 1_024,
-        method_bytes: 256,
-        name_bytes: 1_024,
-    };
+    pub const DEFAULT: Self =
+        Self { json: ProfileLimits::CALL, id_bytes: 1_024, method_bytes: 256, name_bytes: 1_024 };
 }
 
 impl Default for MessageLimits {

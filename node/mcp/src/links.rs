@@ -42,9 +42,7 @@ impl<'t> LenientObject<'t> {
             serde_json::from_str::<String>(raw.get()).is_ok_and(|it| it.eq_ignore_ascii_case(key))
         };
         let values = self.0.iter().filter(|(key, _)| is_key(key));
-        values
-            .flat_map(|(_, value)| at(value.get(), rest))
-            .collect()
+        values.flat_map(|(_, value)| at(value.get(), rest)).collect()
     }
 
     fn pages(&self) -> Vec<&'t str> {
@@ -63,11 +61,9 @@ impl<'t> LenientObject<'t> {
 fn at<'t>(text: &'t str, path: &[&str]) -> Vec<&'t str> {
     match path {
         [] => vec![text],
-        ["*", rest @ ..] => elements(text)
-            .into_iter()
-            .flatten()
-            .flat_map(|element| at(element, rest))
-            .collect(),
+        ["*", rest @ ..] => {
+            elements(text).into_iter().flatten().flat_map(|element| at(element, rest)).collect()
+        }
         [key, rest @ ..] => LenientObject::read(text).at(key, rest),
     }
 }
@@ -110,23 +106,13 @@ pub fn in_result(result: &str) -> ResultLinks<'_> {
     let inner = outer.at("result", &[]).into_iter().map(LenientObject::read);
     let mut found = ResultLinks::default();
     for result in Vec::from_iter(inner).iter().chain([&outer]) {
-        let blocks = [
-            result.at("content", &["*"]),
-            result.at("messages", &["*", "content"]),
-        ];
+        let blocks = [result.at("content", &["*"]), result.at("messages", &["*", "content"])];
         for block in blocks.into_iter().flatten().map(LenientObject::read) {
             let uris = [block.at("uri", &[]), block.at("resource", &["uri"])];
-            found
-                .links
-                .extend(uris.into_iter().flatten().filter(is_string));
+            found.links.extend(uris.into_iter().flatten().filter(is_string));
         }
         found.pages.extend(result.pages());
-        found.contents.extend(
-            result
-                .at("contents", &["*", "uri"])
-                .into_iter()
-                .filter(is_string),
-        );
+        found.contents.extend(result.at("contents", &["*", "uri"]).into_iter().filter(is_string));
     }
     found
 }
@@ -145,14 +131,8 @@ pub fn is_visible_to(definition: &str, caller: &str) -> bool {
     let names = |list: &&str| {
         serde_json::from_str::<Vec<String>>(list).is_ok_and(|all| all.iter().any(|it| it == caller))
     };
-    let is_private = caller == "model"
-        && tool
-            .at("_meta", &["openai/visibility"])
-            .contains(&r#""private""#);
+    let is_private =
+        caller == "model" && tool.at("_meta", &["openai/visibility"]).contains(&r#""private""#);
     !is_private
-        && tool
-            .at("_meta", &["ui", "visibility"])
-            .iter()
-            .filter(|list| **list != "null")
-            .all(names)
+        && tool.at("_meta", &["ui", "visibility"]).iter().filter(|list| **list != "null").all(names)
 }

@@ -69,11 +69,7 @@ pub enum ListEntry {
 
 impl From<bool> for ListEntry {
     fn from(is_shown: bool) -> Self {
-        if is_shown {
-            Self::AsListed
-        } else {
-            Self::Absent
-        }
+        if is_shown { Self::AsListed } else { Self::Absent }
     }
 }
 
@@ -115,9 +111,9 @@ pub fn filter<E: Into<ListEntry>>(
             let written = text.as_deref().unwrap_or_else(|| json.text());
             page(written, result, &odd, era, shows).map(ListReply::Tools)
         }
-        (None, Some(_)) if is_ours || answered.is_none() => Ok(ListReply::Error {
-            bytes: json.into_text().into_bytes(),
-        }),
+        (None, Some(_)) if is_ours || answered.is_none() => {
+            Ok(ListReply::Error { bytes: json.into_text().into_bytes() })
+        }
         (Some(_) | None, Some(_) | None) => Err(ListError::NotTheAnswer),
     }
 }
@@ -132,13 +128,10 @@ pub fn filter_event<E: Into<ListEntry>>(
 ) -> Result<ListReply, ListError> {
     let data = event.data.clone().ok_or(ListError::NoData)?;
     Ok(match filter(parser, data, id, era, shows)? {
-        ListReply::Error { .. } => ListReply::Error {
-            bytes: event.raw.clone(),
-        },
-        ListReply::Tools(page) => ListReply::Tools(Page {
-            bytes: with_data(event, &page.bytes),
-            ..page
-        }),
+        ListReply::Error { .. } => ListReply::Error { bytes: event.raw.clone() },
+        ListReply::Tools(page) => {
+            ListReply::Tools(Page { bytes: with_data(event, &page.bytes), ..page })
+        }
     })
 }
 
@@ -179,11 +172,7 @@ fn read(parser: &mut Parser, body: Vec<u8>) -> Result<Read, Malformed> {
         parse_any_numbers(written.to_owned(), &limits).is_err()
     };
     let odd = tools.into_iter().flat_map(Value::elements).map(is_odd);
-    Ok(Read {
-        odd: odd.collect(),
-        json,
-        text: Some(text),
-    })
+    Ok(Read { odd: odd.collect(), json, text: Some(text) })
 }
 
 /// Replaces each escape of a lone surrogate, which the parser rejects, with the escape of a
@@ -241,10 +230,7 @@ fn page<E: Into<ListEntry>>(
 ) -> Result<Page, ListError> {
     refuse_mistakable(result, RESULT, ListError::NotAList)?;
     // A list must not carry input requests, but some clients would act on them anyway.
-    if result
-        .get("inputRequests")
-        .is_some_and(|asked| !asked.is_null())
-    {
+    if result.get("inputRequests").is_some_and(|asked| !asked.is_null()) {
         return Err(ListError::NotAList);
     }
     let tools = tools(Some(result)).ok_or(ListError::NotAList)?;
@@ -252,9 +238,7 @@ fn page<E: Into<ListEntry>>(
     let is_odd = |at: usize| odd.get(at) == Some(&true);
     let mut times: HashMap<&str, u32> = HashMap::new();
     for (_, name) in (0..).zip(&names).filter(|(at, _)| !is_odd(*at)) {
-        *times
-            .entry(name.as_deref().unwrap_or_default())
-            .or_default() += 1;
+        *times.entry(name.as_deref().unwrap_or_default()).or_default() += 1;
     }
     let mut shown = String::from("[");
     let mut definitions = Vec::new();
@@ -293,9 +277,7 @@ fn page<E: Into<ListEntry>>(
         shown_names,
         left_out,
         definitions,
-        has_next: result
-            .get("nextCursor")
-            .is_some_and(|cursor| !cursor.is_null()),
+        has_next: result.get("nextCursor").is_some_and(|cursor| !cursor.is_null()),
     })
 }
 
@@ -359,9 +341,7 @@ fn refuse_mistakable(
     protocol: &[&'static str],
     error: ListError,
 ) -> Result<(), ListError> {
-    let mut keys = object
-        .entries()
-        .map(|(key, _)| key.as_str().unwrap_or_default());
+    let mut keys = object.entries().map(|(key, _)| key.as_str().unwrap_or_default());
     if object.kind() != Kind::Object || keys.any(|key| mistaken_for(&key, protocol).is_some()) {
         return Err(error);
     }

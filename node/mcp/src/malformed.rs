@@ -27,21 +27,13 @@ impl RejectedBody {
     /// Builds the rejection, recovering the id from `body` if possible.
     pub(crate) fn of(body: &[u8], malformed: Malformed) -> Self {
         let glimpse = RequestIdScanner::of(body);
-        Self {
-            malformed,
-            id: glimpse.id(),
-            waits: glimpse.waits(),
-        }
+        Self { malformed, id: glimpse.id(), waits: glimpse.waits() }
     }
 }
 
 impl From<Malformed> for RejectedBody {
     fn from(malformed: Malformed) -> Self {
-        Self {
-            malformed,
-            id: None,
-            waits: true,
-        }
+        Self { malformed, id: None, waits: true }
     }
 }
 

@@ -33,11 +33,7 @@ struct MessageBuffers {
 impl Reader {
     /// Creates a reader that rejects messages that exceed `limits`.
     pub fn new(limits: MessageLimits) -> Self {
-        Self {
-            parser: Parser::new(limits.json),
-            limits,
-            spare: MessageBuffers::default(),
-        }
+        Self { parser: Parser::new(limits.json), limits, spare: MessageBuffers::default() }
     }
 
     /// Parses `body` as exactly one message.
@@ -143,10 +139,7 @@ impl Message {
                 return Err(MalformedKind::MessageKind(kind).at(root.offset()).into());
             }
         }
-        let id = root
-            .get("id")
-            .map(|id| read_id(id, limits, &mut spare.id))
-            .transpose()?;
+        let id = root.get("id").map(|id| read_id(id, limits, &mut spare.id)).transpose()?;
         let head = match (read_shape(root, id.is_some(), limits, spare), id) {
             (Ok(MessageShape::Response), Some(id)) => MessageHead::Response { id },
             (Ok(MessageShape::Named(method)), Some(id)) => MessageHead::Request { id, method },
@@ -273,9 +266,7 @@ impl Message {
 
     /// Whether the client subscribes to `what`, a key of `params.notifications`.
     pub fn subscribes_to(&self, what: &str) -> bool {
-        let wanted = self
-            .heard_of()
-            .and_then(|wanted| wanted.get(what)?.as_bool());
+        let wanted = self.heard_of().and_then(|wanted| wanted.get(what)?.as_bool());
         wanted == Some(true)
     }
 
@@ -283,9 +274,7 @@ impl Message {
     pub fn client_label(&self) -> Option<String> {
         let of_meta = || self.meta()?.get(META_CLIENT_INFO);
         let of_initialize = || {
-            let params = self
-                .params()
-                .filter(|_| self.method() == Some("initialize"))?;
+            let params = self.params().filter(|_| self.method() == Some("initialize"))?;
             params.get("clientInfo")
         };
         let info = of_meta().or_else(of_initialize)?;
@@ -309,12 +298,9 @@ impl Message {
         let declared = if self.method() == Some("initialize") {
             self.params()?.get("capabilities")
         } else {
-            self.meta()?
-                .get("io.modelcontextprotocol/clientCapabilities")
+            self.meta()?.get("io.modelcontextprotocol/clientCapabilities")
         };
-        declared
-            .filter(|it| it.kind() == Kind::Object)
-            .map(Value::raw)
+        declared.filter(|it| it.kind() == Kind::Object).map(Value::raw)
     }
 
     /// The IDs of the conversation and of the model's tool call, as the client states them. Text
@@ -322,9 +308,7 @@ impl Message {
     pub fn stated_ids(&self) -> [Option<&str>; 2] {
         let is_id = |id: &&str| {
             (1..=CLIENT_LABEL_BYTES).contains(&id.len())
-                && id
-                    .bytes()
-                    .all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte))
+                && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte))
         };
         let (mut conversation, mut call) = (None, None);
         for (key, value) in self.meta().into_iter().flat_map(Value::entries) {
@@ -357,10 +341,7 @@ impl Message {
 
     /// W3C trace parent, if `_meta` has one that is well formed.
     pub fn traceparent(&self) -> Option<&str> {
-        self.meta()?
-            .get("traceparent")?
-            .as_plain_str()
-            .filter(|text| is_traceparent(text))
+        self.meta()?.get("traceparent")?.as_plain_str().filter(|text| is_traceparent(text))
     }
 }
 
@@ -470,11 +451,7 @@ fn read_params(params: Value<'_>) -> Result<ToolParams<'_>, Malformed> {
         }
         let [] = members(meta, META, [])?;
     }
-    Ok(ToolParams {
-        offset: params.offset(),
-        name,
-        arguments: arguments.filter(is_there),
-    })
+    Ok(ToolParams { offset: params.offset(), name, arguments: arguments.filter(is_there) })
 }
 
 fn check_call(params: &ToolParams<'_>, limits: &MessageLimits) -> Result<(), Malformed> {
@@ -507,10 +484,7 @@ fn members<'m, const N: usize>(
     let mut found = [None; N];
     for (key, value) in object.entries() {
         let name = key.as_str().unwrap_or_default();
-        let slot = found
-            .iter_mut()
-            .zip(wanted)
-            .find(|(_, wanted)| *wanted == name);
+        let slot = found.iter_mut().zip(wanted).find(|(_, wanted)| *wanted == name);
         if let Some((slot, _)) = slot {
             *slot = Some(value);
         } else if let Some(ours) = mistaken_for(&name, protocol) {

@@ -43,10 +43,7 @@ fn result_with_notice(result: &RawFields<'_>, notice: &str) -> Option<String> {
     let (key, item) = if has("content") || has("structuredContent") {
         ("content", block)
     } else if has("messages") {
-        (
-            "messages",
-            format!(r#"{{"role":"user","content":{block}}}"#),
-        )
+        ("messages", format!(r#"{{"role":"user","content":{block}}}"#))
     } else if has("contents") {
         let about = r#""uri":"tollbook:notice","mimeType":"text/plain""#;
         ("contents", format!(r#"{{{about},"text":{text}}}"#))
@@ -68,10 +65,7 @@ pub fn with_changing_tools(response: &[u8]) -> Option<Vec<u8>> {
     let result = RawFields::read(envelope.get("result")?, RESULT).ok()?;
     let capabilities = RawFields::read(result.get("capabilities")?, &["tools"]).ok()?;
     let tools = RawFields::read(capabilities.get("tools")?, &["listChanged"]).ok()?;
-    if tools
-        .get("listChanged")
-        .is_some_and(|changes| changes == "true")
-    {
+    if tools.get("listChanged").is_some_and(|changes| changes == "true") {
         return None;
     }
     let capabilities = capabilities.with("tools", &tools.with("listChanged", "true"));

@@ -24,9 +24,7 @@ pub fn shown_name(prefix: &str, name: &str) -> String {
     if name.len() <= room && name.chars().all(is_allowed) && !is_hashed(name) {
         return [prefix, name].join("_");
     }
-    let head = name
-        .chars()
-        .map(|letter| if is_allowed(letter) { letter } else { '_' });
+    let head = name.chars().map(|letter| if is_allowed(letter) { letter } else { '_' });
     let head: String = head.take(room.saturating_sub(HASH_BYTES)).collect();
     format!("{prefix}_{head}--{}", name_hash(name))
 }
@@ -44,9 +42,7 @@ pub fn split_name(shown: &str) -> Option<(&str, &str)> {
 
 /// The hash in which a name ends, if it has the form of a shortened one.
 pub fn hash_in(name: &str) -> Option<&str> {
-    let hash = name
-        .get(name.len().checked_sub(HASH_BYTES)?..)?
-        .strip_prefix("--")?;
+    let hash = name.get(name.len().checked_sub(HASH_BYTES)?..)?.strip_prefix("--")?;
     let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     hash.bytes().all(is_digit).then_some(hash)
 }
@@ -70,9 +66,7 @@ pub fn is_page(uri: &str) -> bool {
 
 /// Splits a qualified URI into the server's prefix and the original URI.
 pub fn split_uri(uri: &str) -> Option<(&str, String)> {
-    let page = uri
-        .strip_prefix(QUALIFIED_PAGE)
-        .map(|rest| (PAGE_SCHEME, rest));
+    let page = uri.strip_prefix(QUALIFIED_PAGE).map(|rest| (PAGE_SCHEME, rest));
     let (scheme, rest) = page.or_else(|| Some(("", uri.strip_prefix(SCHEME)?)))?;
     let (prefix, own) = rest.split_once('/')?;
     Some((prefix, [scheme, own].concat()))
@@ -87,10 +81,7 @@ pub fn with_own_uris(json: String, prefix: &str) -> String {
     let mut edits = JsonEdits::of(&json);
     for (own, start) in [
         ("\"".to_owned(), qualified_uri(prefix, "")),
-        (
-            format!("\"{PAGE_SCHEME}"),
-            qualified_uri(prefix, PAGE_SCHEME),
-        ),
+        (format!("\"{PAGE_SCHEME}"), qualified_uri(prefix, PAGE_SCHEME)),
     ] {
         for (at, found) in json.match_indices(&format!("\"{start}")) {
             // After a backslash, the quote is part of a longer string.
@@ -139,10 +130,7 @@ mod tests {
 
     #[test]
     fn a_template_needs_its_literal_parts() {
-        assert!(fits_template(
-            "db://{table}/rows/{id}.json",
-            "db://a/rows/7.json"
-        ));
+        assert!(fits_template("db://{table}/rows/{id}.json", "db://a/rows/7.json"));
         assert!(fits_template("file:///{+path}", "file:///a/b"));
         assert!(!fits_template("db://{table}/rows", "db://a/columns"));
         assert!(!fits_template("db://a", "db://ab"));

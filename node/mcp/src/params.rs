@@ -21,17 +21,12 @@ impl ParamHeaders {
 
     /// The document's depth limit bounds the recursion.
     fn add(&mut self, schema: Value<'_>, path: &mut Vec<String>) {
-        for (key, property) in schema
-            .get("properties")
-            .into_iter()
-            .flat_map(Value::entries)
-        {
+        for (key, property) in schema.get("properties").into_iter().flat_map(Value::entries) {
             path.push(key.as_str().unwrap_or_default().into_owned());
             match property.get("x-mcp-header").and_then(Value::as_str) {
-                Some(name) => self.0.push((
-                    format!("mcp-param-{name}").to_ascii_lowercase(),
-                    path.clone(),
-                )),
+                Some(name) => {
+                    self.0.push((format!("mcp-param-{name}").to_ascii_lowercase(), path.clone()))
+                }
                 None => self.add(property, path),
             }
             path.pop();

@@ -18,10 +18,7 @@ pub struct Parser {
 impl Parser {
     /// Creates a parser that rejects documents that exceed `limits`.
     pub fn new(limits: ProfileLimits) -> Self {
-        Self {
-            limits,
-            spare: TapeBuffers::default(),
-        }
+        Self { limits, spare: TapeBuffers::default() }
     }
 
     /// Parses one document and enforces the strict profile. The text of the result is `body`, byte
@@ -36,10 +33,7 @@ impl Parser {
         let text = self.text(body)?;
         self.read(text).map_err(|text| {
             let refused = RejectedBody::of(text.as_bytes(), MalformedKind::Disagreement.at(0));
-            RejectedBody {
-                malformed: self.explain(text),
-                ..refused
-            }
+            RejectedBody { malformed: self.explain(text), ..refused }
         })
     }
 

@@ -92,13 +92,7 @@ impl RequestIdScanner {
 
     /// Skips the bytes that leave the state as it is. Most of a body is plain text in its `params`.
     fn next_that_matters(&self, bytes: &mut impl Iterator<Item = u8>) -> Option<u8> {
-        let is_in_nested_text = matches!(
-            self.at,
-            At::Text {
-                depth: 1..,
-                escaped: false
-            }
-        );
+        let is_in_nested_text = matches!(self.at, At::Text { depth: 1.., escaped: false });
         if is_in_nested_text && self.character.1 == 0 {
             return bytes.find(|byte| !byte.is_ascii() || matches!(byte, b'"' | b'\\'));
         }
@@ -163,10 +157,7 @@ impl RequestIdScanner {
             (At::Colon, b':') => At::Value,
             (At::Value, b'"') => {
                 self.keep(byte);
-                At::Text {
-                    depth: 0,
-                    escaped: false,
-                }
+                At::Text { depth: 0, escaped: false }
             }
             (At::Value, b'{' | b'[') if self.key != b"id" => At::Nested(1),
             (At::Value | At::Plain, _) if is_plain(byte) => {
@@ -175,10 +166,7 @@ impl RequestIdScanner {
             }
             (At::Plain | At::Next, b',') => At::Key,
             (At::First | At::Plain | At::Next, b'}') => At::After,
-            (At::Nested(depth), b'"') => At::Text {
-                depth,
-                escaped: false,
-            },
+            (At::Nested(depth), b'"') => At::Text { depth, escaped: false },
             (At::Nested(depth), b'{' | b'[') => At::Nested(depth.saturating_add(1)),
             (At::Nested(1), b'}' | b']') => At::Next,
             (At::Nested(depth), b'}' | b']') => At::Nested(depth.saturating_sub(1)),
@@ -207,10 +195,7 @@ impl RequestIdScanner {
         match byte {
             b'"' if !escaped && depth == 0 => At::Next,
             b'"' if !escaped => At::Nested(depth),
-            _ => At::Text {
-                depth,
-                escaped: byte == b'\\' && !escaped,
-            },
+            _ => At::Text { depth, escaped: byte == b'\\' && !escaped },
         }
     }
 
@@ -284,19 +269,10 @@ mod tests {
                 r#" { "method" : "a", "params":{"id":1,"b":"}\"]\\"} , "id" : "x\u0031" } "#,
                 r#""x\u0031""#,
             ),
-            (
-                r#"{"id":-1,"method":"a","params":{"n":NaN,"m":1e999}}"#,
-                "-1",
-            ),
+            (r#"{"id":-1,"method":"a","params":{"n":NaN,"m":1e999}}"#, "-1"),
             (r#"{"id":2,"method":"a","größe":1,"METHOD":"b"}"#, "2"),
-            (
-                r#"{"id":0,"method":"a","params":{"é":"\ud83d","é":"é"}}"#,
-                "0",
-            ),
-            (
-                r#"{"method":"a","method":"b","id":"","params":[[],{}]}"#,
-                r#""""#,
-            ),
+            (r#"{"id":0,"method":"a","params":{"é":"\ud83d","é":"é"}}"#, "0"),
+            (r#"{"method":"a","method":"b","id":"","params":[[],{}]}"#, r#""""#),
         ] {
             assert_eq!(found(body).as_deref(), Some(id), "{body}");
         }
@@ -305,10 +281,7 @@ mod tests {
     #[test]
     fn notifications_and_responses_expect_no_response() {
         for (body, waits) in [
-            (
-                r#"{"method":"notifications/cancelled","params":{"n":1e999}}"#,
-                false,
-            ),
+            (r#"{"method":"notifications/cancelled","params":{"n":1e999}}"#, false),
             (r#"{"id":1,"result":{"n":1e999}}"#, false),
             (r#"{"id":1,"error":{}}"#, false),
             (r#"{"id":1,"method":"notifications/cancelled"}"#, true),
@@ -317,11 +290,7 @@ mod tests {
             (r#"{"method":"notifications/x""#, true),
             (r#"{"id":1}"#, true),
         ] {
-            assert_eq!(
-                RequestIdScanner::of(body.as_bytes()).waits(),
-                waits,
-                "{body}"
-            );
+            assert_eq!(RequestIdScanner::of(body.as_bytes()).waits(), waits, "{body}");
         }
     }
 
@@ -364,12 +333,7 @@ mod tests {
             br#"","b":"","id":2,"c":""}}"#,
         ];
         assert_eq!(RequestIdScanner::of(&body.concat()).id(), None);
-        for odd in [
-            &[0xc0, 0xa2][..],
-            &[0xe0, 0x80, 0xa2],
-            &[0xff],
-            &[0xe2, 0x82],
-        ] {
+        for odd in [&[0xc0, 0xa2][..], &[0xe0, 0x80, 0xa2], &[0xff], &[0xe2, 0x82]] {
             let body = [&br#"{"id":1,"method":""#[..], odd, b"\"}"].concat();
             assert_eq!(RequestIdScanner::of(&body).id(), None, "{odd:?}");
         }

@@ -65,28 +65,15 @@ pub fn tool_error_of(era: Era, id: &Id, texts: &[&str]) -> JsonReply {
         Era::Modern => r#","resultType":"complete""#,
     };
     let block = |text: &&str| format!(r#"{{"type":"text","text":{}}}"#, quoted(text));
-    let (id, content) = (
-        id.token(),
-        Vec::from_iter(texts.iter().map(block)).join(","),
-    );
+    let (id, content) = (id.token(), Vec::from_iter(texts.iter().map(block)).join(","));
     let result = format!(r#"{{"content":[{content}],"isError":true{result_type}}}"#);
     let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#);
-    JsonReply {
-        status: 200,
-        retry_after_s: None,
-        body: body.into_bytes(),
-    }
+    JsonReply { status: 200, retry_after_s: None, body: body.into_bytes() }
 }
 
 /// A tool that does not exist, or is hidden.
 pub fn unknown_tool(id: &Id, name: &str) -> JsonReply {
-    error(
-        200,
-        Some(id),
-        INVALID_PARAMS,
-        &format!("Unknown tool: {name}"),
-        None,
-    )
+    error(200, Some(id), INVALID_PARAMS, &format!("Unknown tool: {name}"), None)
 }
 
 /// An empty list, for a list method that the policy denies. Clients request these lists at startup,
@@ -104,11 +91,7 @@ pub fn denied_list(era: Era, id: &Id, method: &str) -> Option<JsonReply> {
     };
     let id = id.token();
     let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{"{key}":[]{more}}}}}"#);
-    Some(JsonReply {
-        status: 200,
-        retry_after_s: None,
-        body: body.into_bytes(),
-    })
+    Some(JsonReply { status: 200, retry_after_s: None, body: body.into_bytes() })
 }
 
 /// The error for a method that the policy denies. Also sent to a server whose request is denied.
@@ -124,33 +107,21 @@ pub fn method_denied_with(id: &Id, method: &str, advice: &str) -> JsonReply {
 
 /// Replaces a response that asks the client for a method that the policy denies.
 pub fn answer_denied(id: Option<&Id>, method: &str) -> JsonReply {
-    error(
-        200,
-        id,
-        METHOD_DENIED,
-        &format!("denied by policy: {method}"),
-        None,
-    )
+    error(200, id, METHOD_DENIED, &format!("denied by policy: {method}"), None)
 }
 
 /// Nothing was forwarded, and a later retry may succeed. `why` is a human-readable reason: no
 /// quorum, full disk, draining, stale.
 pub fn unavailable(id: Option<&Id>, why: &str, retry_after_s: u32) -> JsonReply {
     let reply = error(503, id, UNAVAILABLE, &format!("not forwarded: {why}"), None);
-    JsonReply {
-        retry_after_s: Some(retry_after_s),
-        ..reply
-    }
+    JsonReply { retry_after_s: Some(retry_after_s), ..reply }
 }
 
 /// The grant has exceeded its limit on rejected requests; this request was not evaluated.
 pub fn too_many_refusals(id: Option<&Id>, retry_after_s: u32) -> JsonReply {
     let text = "too many rejected requests; not evaluated";
     let reply = error(429, id, TOO_MANY_REFUSALS, text, None);
-    JsonReply {
-        retry_after_s: Some(retry_after_s),
-        ..reply
-    }
+    JsonReply { retry_after_s: Some(retry_after_s), ..reply }
 }
 
 /// The call may have run, but its outcome is not in the audit log.
@@ -167,26 +138,16 @@ pub fn upstream_failed(status: u16, id: &Id, why: &str) -> JsonReply {
 pub fn malformed(refused: &RejectedBody) -> JsonReply {
     let malformed = &refused.malformed;
     let text = malformed.to_string();
-    error(
-        malformed.status(),
-        refused.id.as_ref(),
-        malformed.code(),
-        &text,
-        None,
-    )
+    error(malformed.status(), refused.id.as_ref(), malformed.code(), &text, None)
 }
 
 /// The error for invalid headers.
 pub fn header_fault(id: Option<&Id>, fault: &HeaderFault) -> JsonReply {
     let data = match fault {
         HeaderFault::UnsupportedVersion { requested } => {
-            let supported = MODERN_VERSIONS
-                .map(|version| quoted(version.name()))
-                .join(",");
+            let supported = MODERN_VERSIONS.map(|version| quoted(version.name())).join(",");
             let requested = quoted(requested);
-            Some(format!(
-                r#"{{"supported":[{supported}],"requested":{requested}}}"#
-            ))
+            Some(format!(r#"{{"supported":[{supported}],"requested":{requested}}}"#))
         }
         HeaderFault::Absent { .. }
         | HeaderFault::ContentEncoding
@@ -200,13 +161,7 @@ pub fn header_fault(id: Option<&Id>, fault: &HeaderFault) -> JsonReply {
         | HeaderFault::Unreadable { .. }
         | HeaderFault::VersionUnknown => None,
     };
-    error(
-        fault.status(),
-        id,
-        fault.code(),
-        &fault.to_string(),
-        data.as_deref(),
-    )
+    error(fault.status(), id, fault.code(), &fault.to_string(), data.as_deref())
 }
 
 /// A JSON-RPC error. The id is echoed exactly as the client wrote it; `data` is JSON text.
@@ -218,18 +173,12 @@ pub fn error(
     data: Option<&str>,
 ) -> JsonReply {
     let id = id.map_or("null", Id::token);
-    let data = data.map_or(Cow::Borrowed(""), |data| {
-        Cow::Owned(format!(r#","data":{data}"#))
-    });
+    let data = data.map_or(Cow::Borrowed(""), |data| Cow::Owned(format!(r#","data":{data}"#)));
     let body = format!(
         r#"{{"jsonrpc":"2.0","id":{id},"error":{{"code":{code},"message":{}{data}}}}}"#,
         quoted(message),
     );
-    JsonReply {
-        status,
-        retry_after_s: None,
-        body: body.into_bytes(),
-    }
+    JsonReply { status, retry_after_s: None, body: body.into_bytes() }
 }
 
 /// Encodes a JSON string. Also escapes U+2028, U+2029 and anything else that could end an SSE line.

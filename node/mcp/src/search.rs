@@ -46,18 +46,9 @@ impl ToolWords {
     /// Indexes a tool's JSON definition.
     pub fn of(definition: &str) -> Self {
         let tool: Value = serde_json::from_str(definition).unwrap_or_default();
-        let text = |pointer| {
-            tool.pointer(pointer)
-                .and_then(Value::as_str)
-                .unwrap_or_default()
-        };
+        let text = |pointer| tool.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let is_read_only = tool.pointer("/annotations/readOnlyHint") == Some(&Value::Bool(true));
-        let verb = || {
-            words(text("/name"))
-                .iter()
-                .filter_map(|word| ToolAction::of(word))
-                .min()
-        };
+        let verb = || words(text("/name")).iter().filter_map(|word| ToolAction::of(word)).min();
         let mut all = Self {
             name: stems(text("/name")).collect(),
             action: is_read_only.then_some(ToolAction::Read).or_else(verb),
@@ -65,37 +56,21 @@ impl ToolWords {
         };
         all.add(text("/name"), IN_NAME);
         all.add(
-            [text("/title"), text("/annotations/title")]
-                .into_iter()
-                .max()
-                .unwrap_or_default(),
+            [text("/title"), text("/annotations/title")].into_iter().max().unwrap_or_default(),
             IN_SUMMARY,
         );
         // The first sentence says what the tool does. The rest often names other tools.
         let description = text("/description").trim_start();
-        let end = [". ", "\n"]
-            .into_iter()
-            .filter_map(|end| description.find(end))
-            .min();
+        let end = [". ", "\n"].into_iter().filter_map(|end| description.find(end)).min();
         let (summary, rest) = description.split_at(end.unwrap_or(description.len()));
         all.add(summary, IN_SUMMARY);
         all.add(rest, IN_REST);
-        let arguments = tool
-            .pointer("/inputSchema/properties")
-            .and_then(Value::as_object);
+        let arguments = tool.pointer("/inputSchema/properties").and_then(Value::as_object);
         let (mut names, mut texts) = (Vec::new(), Vec::new());
         for (name, schema) in arguments.into_iter().flatten() {
             names.push(&**name);
-            let values = schema
-                .get("enum")
-                .and_then(Value::as_array)
-                .into_iter()
-                .flatten();
-            texts.extend(
-                values
-                    .chain(schema.get("description"))
-                    .filter_map(Value::as_str),
-            );
+            let values = schema.get("enum").and_then(Value::as_array).into_iter().flatten();
+            texts.extend(values.chain(schema.get("description")).filter_map(Value::as_str));
         }
         all.add(&names.join(" "), IN_REST);
         all.add(&texts.join(" "), IN_ARGUMENT);
@@ -103,10 +78,7 @@ impl ToolWords {
     }
 
     fn add(&mut self, text: &str, weight: f32) {
-        for word in stems(text)
-            .take(DESCRIPTION_WORDS_MAX)
-            .collect::<BTreeSet<_>>()
-        {
+        for word in stems(text).take(DESCRIPTION_WORDS_MAX).collect::<BTreeSet<_>>() {
             *self.weights.entry(word).or_default() += weight;
         }
     }
@@ -114,8 +86,7 @@ impl ToolWords {
 
 fn stems(text: &str) -> impl Iterator<Item = String> {
     let all = words(text).into_iter();
-    all.filter(|word| !is_stop_word(word))
-        .map(|word| stem(&word))
+    all.filter(|word| !is_stop_word(word)).map(|word| stem(&word))
 }
 
 /// A candidate tool in a search.
@@ -132,10 +103,8 @@ impl SearchedTool<'_> {
     fn is_of_server(&self, word: &str) -> bool {
         // `word` is a stem, so allow for a short ending.
         let ending_max = if word.len() >= 4 { 3 } else { 0 };
-        let is_named = |part: &str| {
-            part.strip_prefix(word)
-                .is_some_and(|rest| rest.len() <= ending_max)
-        };
+        let is_named =
+            |part: &str| part.strip_prefix(word).is_some_and(|rest| rest.len() <= ending_max);
         self.prefix.split('-').any(is_named)
     }
 
@@ -144,14 +113,7 @@ impl SearchedTool<'_> {
         let weights = &self.words.weights;
         let saturated = |weight: f32| weight / (weight + SATURATION);
         let of = |word: &str| weights.get(word).copied().unwrap_or_default();
-        let exact = saturated(
-            of(word)
-                + if self.is_of_server(word) {
-                    IN_SERVER
-                } else {
-                    0.0
-                },
-        );
+        let exact = saturated(of(word) + if self.is_of_server(word) { IN_SERVER } else { 0.0 });
         let related = related.iter().map(|phrase| {
             SYNONYM * saturated(phrase.iter().map(|word| of(word)).fold(f32::MAX, f32::min))
         });
@@ -179,11 +141,7 @@ impl SearchedTool<'_> {
         };
         let is_named = asked.iter().any(|word| self.is_of_server(word));
         // Of two equally good matches, prefer the tool whose name has fewer unrelated words.
-        let name = self
-            .words
-            .name
-            .iter()
-            .filter(|word| !self.is_of_server(word));
+        let name = self.words.name.iter().filter(|word| !self.is_of_server(word));
         let covered = name.clone().filter(|word| meant.contains(word)).count() as f32
             / name.count().max(1) as f32;
         action * if is_named { NAMED_SERVER } else { 1.0 } * (1.0 + 0.3 * covered)
@@ -211,20 +169,12 @@ pub fn rank(tools: &[SearchedTool<'_>], query: &str) -> ToolRanking {
         if is_stop && related.is_empty() || !asked.insert(stem) {
             continue;
         }
-        let relevance: Vec<f32> = tools
-            .iter()
-            .map(|tool| tool.relevance(stem, &related))
-            .collect();
+        let relevance: Vec<f32> = tools.iter().map(|tool| tool.relevance(stem, &related)).collect();
         // A word that many tools mention in passing is still rare as a topic.
         let frequency: f32 = relevance.iter().sum();
         unmatched.extend((frequency == 0.0 && !is_stop).then(|| word.clone()));
         let rarity = (1.0 + tools.len() as f32 / (frequency + 1.0)).ln();
-        let weight = rarity
-            * if ToolAction::of(word).is_some() && !is_stop {
-                VERB
-            } else {
-                1.0
-            };
+        let weight = rarity * if ToolAction::of(word).is_some() && !is_stop { VERB } else { 1.0 };
         let mut in_server = BTreeMap::<&str, f32>::new();
         for (tool, relevance) in tools.iter().zip(&relevance) {
             let most = in_server.entry(tool.prefix).or_default();

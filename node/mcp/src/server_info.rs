@@ -75,26 +75,14 @@ mod tests {
     #[test]
     fn a_statement_is_read_in_both_eras_whatever_it_holds() {
         for (result, name, version) in [
-            (
-                r#"{"serverInfo":{"name":"a","version":"1"}}"#,
-                Some("a"),
-                Some("1"),
-            ),
+            (r#"{"serverInfo":{"name":"a","version":"1"}}"#, Some("a"), Some("1")),
             (
                 r#"{"_meta":{"io.modelcontextprotocol/serverInfo":{"version":2.5}}}"#,
                 None,
                 Some("2.5"),
             ),
-            (
-                r#"{"serverInfo":{"name":"","version":"ééééééé"}}"#,
-                None,
-                Some("ééé…"),
-            ),
-            (
-                r#"{"serverInfo":{"name":"\ud800"},"_meta":7}"#,
-                Some(r#""\ud800""#),
-                None,
-            ),
+            (r#"{"serverInfo":{"name":"","version":"ééééééé"}}"#, None, Some("ééé…")),
+            (r#"{"serverInfo":{"name":"\ud800"},"_meta":7}"#, Some(r#""\ud800""#), None),
             (r#"{"serverInfo":7}"#, None, None),
             (r#"{"serverInfo":{},"serverInfo":{}}"#, None, None),
         ] {

@@ -254,11 +254,7 @@ pub fn with_id_prefix(raw: &[u8], prefix: Option<&str>) -> Vec<u8> {
 fn split_line(bytes: &[u8]) -> (&[u8], &[u8], &[u8]) {
     let end = memchr2(b'\n', b'\r', bytes).unwrap_or(bytes.len());
     let (line, after) = bytes.split_at(end);
-    let ending_len = if after.starts_with(b"\r\n") {
-        2
-    } else {
-        after.len().min(1)
-    };
+    let ending_len = if after.starts_with(b"\r\n") { 2 } else { after.len().min(1) };
     let (ending, after) = after.split_at(ending_len);
     (line, ending, after)
 }
@@ -300,15 +296,11 @@ mod tests {
         let plain = b"data: {\"a\":\"\xc3\xbc\"}\n\n".to_vec();
         assert_eq!(escape_extra_line_breaks(plain.clone()), plain);
         let hidden = ":x\u{2028}data: {}\u{85}\u{b}\n\n".to_owned().into_bytes();
-        assert_eq!(
-            escape_extra_line_breaks(hidden),
-            b":x\\u2028data: {}\\u0085 \n\n"
-        );
+        assert_eq!(escape_extra_line_breaks(hidden), b":x\\u2028data: {}\\u0085 \n\n");
         for end in ["\u{b}", "\u{c}", "\u{1c}", "\u{85}", "\u{2028}"] {
             let joins = format!("data: 1\nd{end}ata: {{}}\n{end}data: 2\n\n").into_bytes();
-            let events = Splitter::new(100)
-                .push(&escape_extra_line_breaks(joins))
-                .expect("an event");
+            let events =
+                Splitter::new(100).push(&escape_extra_line_breaks(joins)).expect("an event");
             assert_eq!(events[0].data.as_deref(), Some(&b"1"[..]));
         }
     }

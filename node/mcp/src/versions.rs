@@ -111,10 +111,7 @@ mod tests {
     fn every_version_is_found_by_its_own_name() {
         for version in Version::ALL {
             assert_eq!(Version::of(version.name()), Some(version));
-            assert_eq!(
-                names_modern_era(version.name()),
-                version.era() == Era::Modern
-            );
+            assert_eq!(names_modern_era(version.name()), version.era() == Era::Modern);
         }
         assert_eq!(Version::of("2025-11-25 "), None);
     }
@@ -124,25 +121,14 @@ mod tests {
         for modern in ["2026-07-28", "2026-12-01", "9999-12-31"] {
             assert!(names_modern_era(modern), "{modern}");
         }
-        for other in [
-            "",
-            "2026-07-27",
-            "1900-01-01",
-            "DRAFT-2026-v1",
-            "2026-07-281",
-            "9",
-            "zzzz",
-        ] {
+        for other in ["", "2026-07-27", "1900-01-01", "DRAFT-2026-v1", "2026-07-281", "9", "zzzz"] {
             assert!(!names_modern_era(other), "{other}");
         }
     }
 
     #[test]
     fn batches_are_for_one_revision_only() {
-        let with: Vec<_> = Version::ALL
-            .into_iter()
-            .filter(|v| v.carries_batches())
-            .collect();
+        let with: Vec<_> = Version::ALL.into_iter().filter(|v| v.carries_batches()).collect();
         assert_eq!(with, [Version::V2025_03_26]);
     }
 }

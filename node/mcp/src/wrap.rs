@@ -39,10 +39,7 @@ impl DataMarkers {
         }
         let outer = envelope.get("result").or_else(|| envelope.get("params"));
         // A task holds the result of its call.
-        if let Some(inner) = self
-            .result(outer.unwrap_or("null"), &mut edits)?
-            .get("result")
-        {
+        if let Some(inner) = self.result(outer.unwrap_or("null"), &mut edits)?.get("result") {
             self.result(inner, &mut edits)?;
         }
         Some(edits.finish())
@@ -52,10 +49,7 @@ impl DataMarkers {
         let block = |text: &str| format!(r#"{{"type":"text","text":{}}}"#, quoted(text));
         let turn = |text: &str| format!(r#"{{"role":"user","content":{}}}"#, block(text));
         let fields = self.fields(result, &WRAPPED, edits)?;
-        for (key, json) in WRAPPED
-            .iter()
-            .filter_map(|key| Some((*key, fields.get(key)?)))
-        {
+        for (key, json) in WRAPPED.iter().filter_map(|key| Some((*key, fields.get(key)?))) {
             match key {
                 "result" => {}
                 "error" => self.error(json, edits)?,
@@ -135,10 +129,7 @@ mod tests {
     use super::*;
 
     fn wrap(field: &str) -> Option<String> {
-        let markers = DataMarkers {
-            begin: "B".into(),
-            end: "E".into(),
-        };
+        let markers = DataMarkers { begin: "B".into(), end: "E".into() };
         let wrapped = markers.wrap(format!("{{{field}}}").as_bytes())?;
         inside(&wrapped, '{', '}').map(str::to_owned)
     }

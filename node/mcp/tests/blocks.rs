@@ -57,10 +57,7 @@ fn a_message_is_classified_alike_by_skimming_and_by_serde_json() {
         // Skimming gives up on half of a surrogate pair, which classification allows.
         let [skimmed, other] = ["a", r"\ud800"].map(|x| format!(r#"{{"x":"{x}",{fields}}}"#));
         let seen = inspect(skimmed.as_bytes());
-        assert_ne!(
-            seen,
-            ServerMessage::Rubbish(InvalidServerMessage::NotAnObject)
-        );
+        assert_ne!(seen, ServerMessage::Rubbish(InvalidServerMessage::NotAnObject));
         assert_eq!(seen, inspect(other.as_bytes()), "{fields}");
     }
 }
@@ -68,11 +65,7 @@ fn a_message_is_classified_alike_by_skimming_and_by_serde_json() {
 #[test]
 fn each_character_that_some_clients_end_lines_at_is_replaced() {
     let spaces = ['\u{b}', '\u{c}', '\u{1c}', '\u{1d}', '\u{1e}'].map(|end| (end, " "));
-    let escapes = [
-        ('\u{85}', r"\u0085"),
-        ('\u{2028}', r"\u2028"),
-        ('\u{2029}', r"\u2029"),
-    ];
+    let escapes = [('\u{85}', r"\u0085"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
     for (end, replacement) in spaces.into_iter().chain(escapes) {
         for before in (0..140).map(|at| format!("—©{}", "x".repeat(at))) {
             let passed = escape_extra_line_breaks(format!("{before}{end}").into_bytes());

@@ -11,22 +11,15 @@ use tollbook_mcp::{
 };
 
 fn read(body: &str) -> Message {
-    Reader::new(MessageLimits::DEFAULT)
-        .read(body.as_bytes().to_vec())
-        .expect("a readable body")
+    Reader::new(MessageLimits::DEFAULT).read(body.as_bytes().to_vec()).expect("a readable body")
 }
 
 fn call(params: &str) -> Message {
-    read(&format!(
-        r#"{{"jsonrpc":"2.0","id":"c\u00311","method":"tools/call","params":{params}}}"#
-    ))
+    read(&format!(r#"{{"jsonrpc":"2.0","id":"c\u00311","method":"tools/call","params":{params}}}"#))
 }
 
 fn id() -> Id {
-    call(r#"{"name":"a"}"#)
-        .id()
-        .expect("a request has an id")
-        .clone()
+    call(r#"{"name":"a"}"#).id().expect("a request has an id").clone()
 }
 
 fn json_of(reply: &JsonReply) -> Value {
@@ -41,21 +34,15 @@ fn a_call_shows_its_tool_and_arguments_once_escapes_are_resolved() {
     let arguments = call.arguments.unwrap();
     assert!(arguments.get("path").unwrap().is_str("a/b"));
     assert_eq!(arguments.get("n").unwrap().number_text(), Some("1.50"));
-    assert!(
-        read(r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#)
-            .tool_call()
-            .is_none()
-    );
+    assert!(read(r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#).tool_call().is_none());
 }
 
 #[test]
 fn argument_keys_are_named_up_to_the_limits_and_the_rest_counted() {
     let members: Vec<String> = (0..70).map(|n| format!(r#""k{n}":{n}"#)).collect();
     let long = "x".repeat(ARGUMENT_KEY_BYTES + 1);
-    let message = call(&format!(
-        r#"{{"name":"a","arguments":{{"{long}":1,{}}}}}"#,
-        members.join(",")
-    ));
+    let message =
+        call(&format!(r#"{{"name":"a","arguments":{{"{long}":1,{}}}}}"#, members.join(",")));
     let keys = message.argument_keys();
     assert_eq!(keys.named.len(), ARGUMENT_KEYS_MAX);
     assert_eq!(keys.named[0], "k0");
@@ -74,34 +61,20 @@ fn the_client_name_is_found_in_both_eras_and_sanitised() {
         let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"initialize","params":{params}}}"#);
         read(&body)
     };
-    assert_eq!(
-        legacy(r#"{"name":"cursor"}"#).client_label().as_deref(),
-        Some("cursor")
-    );
+    assert_eq!(legacy(r#"{"name":"cursor"}"#).client_label().as_deref(), Some("cursor"));
     assert_eq!(legacy("{}").client_label(), None);
-    assert_eq!(
-        legacy("{}").initialize_version().as_deref(),
-        Some("2025-11-25")
-    );
-    let long = legacy(&format!(
-        r#"{{"name":"{}"}}"#,
-        "é".repeat(CLIENT_LABEL_BYTES)
-    ));
+    assert_eq!(legacy("{}").initialize_version().as_deref(), Some("2025-11-25"));
+    let long = legacy(&format!(r#"{{"name":"{}"}}"#, "é".repeat(CLIENT_LABEL_BYTES)));
     assert_eq!(long.client_label().unwrap().len(), CLIENT_LABEL_BYTES);
     // Only `initialize` may introduce a client outside `_meta`.
-    assert_eq!(
-        call(r#"{"name":"a","clientInfo":{"name":"evil"}}"#).client_label(),
-        None
-    );
+    assert_eq!(call(r#"{"name":"a","clientInfo":{"name":"evil"}}"#).client_label(), None);
 }
 
 #[test]
 fn a_traceparent_is_used_only_if_it_is_well_formed() {
     let good = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let with = |text: &str| {
-        call(&format!(
-            r#"{{"name":"a","_meta":{{"traceparent":"{text}","progressToken":7}}}}"#
-        ))
+        call(&format!(r#"{{"name":"a","_meta":{{"traceparent":"{text}","progressToken":7}}}}"#))
     };
     assert_eq!(with(good).traceparent(), Some(good));
     assert_eq!(with(good).progress_token(), Some("7"));
@@ -145,24 +118,9 @@ fn a_denied_call_is_a_tool_result_of_its_era_with_the_requests_own_id() {
 fn each_error_response_has_the_expected_status_and_code() {
     let id = id();
     let cases = [
-        (
-            reply::unknown_tool(&id, "a\"\u{1}"),
-            200,
-            -32602,
-            "Unknown tool: a\"\u{1}",
-        ),
-        (
-            reply::method_denied(&id, "x/y"),
-            200,
-            -31001,
-            "denied by policy: x/y",
-        ),
-        (
-            reply::unavailable(Some(&id), "no quorum", 2),
-            503,
-            -31003,
-            "not forwarded: no quorum",
-        ),
+        (reply::unknown_tool(&id, "a\"\u{1}"), 200, -32602, "Unknown tool: a\"\u{1}"),
+        (reply::method_denied(&id, "x/y"), 200, -31001, "denied by policy: x/y"),
+        (reply::unavailable(Some(&id), "no quorum", 2), 503, -31003, "not forwarded: no quorum"),
         (
             reply::too_many_refusals(Some(&id), 1),
             429,
@@ -179,11 +137,7 @@ fn each_error_response_has_the_expected_status_and_code() {
     for (reply, status, code, message) in &cases {
         let body = json_of(reply);
         assert_eq!(reply.status, *status, "{message}");
-        assert_eq!(
-            reply.retry_after_s.is_some(),
-            matches!(status, 503 | 429),
-            "{message}"
-        );
+        assert_eq!(reply.retry_after_s.is_some(), matches!(status, 503 | 429), "{message}");
         let want = json!({"jsonrpc": "2.0", "id": "c11",
             "error": {"code": code, "message": message}});
         assert_eq!(body, want);
@@ -200,10 +154,7 @@ fn a_rejection_gives_position_and_reason_without_quoting_the_body() {
     let body = json_of(&reply::malformed(&refused));
     assert_eq!(body["id"], 5);
     let text = body["error"]["message"].as_str().unwrap();
-    assert!(
-        text.contains("`method`") && text.contains("at byte 40"),
-        "{text}"
-    );
+    assert!(text.contains("`method`") && text.contains("at byte 40"), "{text}");
     assert!(!text.contains("hunter2"), "{text}");
 }
 
@@ -225,15 +176,8 @@ fn a_large_body_does_not_stay_in_the_parsers_memory_and_is_read_whole() {
     let text = "y".repeat(1 << 20);
     let params = format!(r#"{{"name":"a","arguments":{{"t":"{text}"}}}}"#);
     let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
-    for body in [
-        body.as_str(),
-        r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#,
-        &body,
-    ] {
-        assert_eq!(
-            reader.read(body.as_bytes().to_vec()).unwrap().into_body(),
-            body.as_bytes()
-        );
+    for body in [body.as_str(), r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#, &body] {
+        assert_eq!(reader.read(body.as_bytes().to_vec()).unwrap().into_body(), body.as_bytes());
     }
 }
 
@@ -253,10 +197,7 @@ fn an_event_that_does_not_end_is_given_up_at_the_limit() {
     assert_eq!(splitter.push(b"data: 1\n\n").unwrap().len(), 1);
     assert_eq!(splitter.push(b"data: 2\n").unwrap().len(), 0);
     assert_eq!(splitter.push(b"data: 34").unwrap().len(), 0);
-    assert_eq!(
-        splitter.push(b"5"),
-        Err(SseError::EventTooLarge { limit: 16 })
-    );
+    assert_eq!(splitter.push(b"5"), Err(SseError::EventTooLarge { limit: 16 }));
 }
 
 #[test]
@@ -268,10 +209,7 @@ fn a_carriage_return_at_the_end_of_a_chunk_ends_its_line_at_once() {
     // The line feed of the CRLF is forwarded immediately, not with the next event.
     let rest = splitter.push(b"\n").unwrap();
     assert_eq!(rest.len(), 1);
-    assert_eq!(
-        (rest[0].raw.as_slice(), rest[0].data.as_deref()),
-        (&b"\n"[..], None)
-    );
+    assert_eq!((rest[0].raw.as_slice(), rest[0].data.as_deref()), (&b"\n"[..], None));
     assert!(splitter.finish().is_empty());
 }
 
@@ -301,10 +239,7 @@ fn invalid_utf8_removes_only_the_affected_tool() {
     let Ok(ListReply::Tools(page)) = list(b"\xf0\x9f\x98", b"") else {
         panic!("the other tool can be read");
     };
-    assert_eq!(
-        (page.shown_names, page.left_out),
-        (vec!["a".to_owned()], vec!["odd".to_owned()])
-    );
+    assert_eq!((page.shown_names, page.left_out), (vec!["a".to_owned()], vec!["odd".to_owned()]));
     assert!(matches!(list(b"", b"\xff"), Err(ListError::Unreadable(_))));
 }
 
@@ -315,29 +250,19 @@ fn every_task_that_a_client_names_is_a_handle() {
         format!(r#"{{"jsonrpc":"2.0","id":1,"method":"subscriptions/listen","params":{params}}}"#)
     };
     for (notifications, wanted) in [
-        (
-            r#"{"taskIds":["t-1","t\u002d2"],"toolsListChanged":true}"#,
-            &["t-1", "t-2"][..],
-        ),
+        (r#"{"taskIds":["t-1","t\u002d2"],"toolsListChanged":true}"#, &["t-1", "t-2"][..]),
         (r#"{"taskIds":[1,["t"],null]}"#, &["1", r#"["t"]"#]),
         (r#"{"taskIds":"t-1"}"#, &["t-1"]),
         (r#"{"toolsListChanged":true}"#, &[]),
         ("null", &[]),
     ] {
         let message = read(&listen(notifications));
-        assert_eq!(
-            message.handles().collect::<Vec<_>>(),
-            wanted,
-            "{notifications}"
-        );
+        assert_eq!(message.handles().collect::<Vec<_>>(), wanted, "{notifications}");
         let is_to_hear = notifications.contains("toolsListChanged");
         assert_eq!(message.subscribes_to("toolsListChanged"), is_to_hear);
     }
     let folded = Reader::new(MessageLimits::DEFAULT).read(listen(r#"{"TaskIds":["t-1"]}"#).into());
-    let kind = folded
-        .expect_err("some servers read `taskIds`")
-        .malformed
-        .kind;
+    let kind = folded.expect_err("some servers read `taskIds`").malformed.kind;
     assert_eq!(kind, MalformedKind::MistakableKey("taskIds"));
 }
 

@@ -89,12 +89,8 @@ fn token() -> impl Strategy<Value = Vec<u8>> {
 /// crosses a 64-byte block of the vector code.
 fn text() -> impl Strategy<Value = Vec<u8>> {
     let edit = (any::<prop::sample::Index>(), 0..3_usize, token());
-    (
-        proptest::sample::select(SEEDS),
-        vec(edit, 0..4),
-        0..130_usize,
-    )
-        .prop_map(|(seed, edits, pad)| {
+    (proptest::sample::select(SEEDS), vec(edit, 0..4), 0..130_usize).prop_map(
+        |(seed, edits, pad)| {
             let mut text = vec![b' '; pad];
             text.extend_from_slice(seed.as_bytes());
             for (at, remove, insert) in edits {
@@ -103,17 +99,14 @@ fn text() -> impl Strategy<Value = Vec<u8>> {
                 text.splice(at..end, insert);
             }
             text
-        })
+        },
+    )
 }
 
 /// Everything that a reader of the document can see.
 fn seen(json: &Json) -> Vec<(Kind, std::ops::Range<usize>, Option<String>)> {
     fn walk(value: Value<'_>, out: &mut Vec<(Kind, std::ops::Range<usize>, Option<String>)>) {
-        out.push((
-            value.kind(),
-            value.span(),
-            value.as_str().map(|text| text.into_owned()),
-        ));
+        out.push((value.kind(), value.span(), value.as_str().map(|text| text.into_owned())));
         for (key, value) in value.entries() {
             walk(key, out);
             walk(value, out);
@@ -131,9 +124,7 @@ fn seen(json: &Json) -> Vec<(Kind, std::ops::Range<usize>, Option<String>)> {
 fn both_ways(bytes: &[u8]) -> Option<Json> {
     let limits = MessageLimits::DEFAULT.json;
     let fast = Parser::new(limits).parse(bytes.to_vec());
-    let slow = String::from_utf8(bytes.to_vec())
-        .ok()
-        .map(|text| parse(text, &limits));
+    let slow = String::from_utf8(bytes.to_vec()).ok().map(|text| parse(text, &limits));
     match (fast, slow) {
         (Ok(fast), Some(Ok(slow))) => {
             assert_eq!(seen(&fast), seen(&slow));
@@ -164,9 +155,7 @@ fn equal(ours: Value<'_>, theirs: &serde_json::Value) -> bool {
         }
         (Kind::Object, serde_json::Value::Object(members)) => {
             ours.len() == members.len()
-                && members
-                    .iter()
-                    .all(|(k, v)| ours.get(k).is_some_and(|a| equal(a, v)))
+                && members.iter().all(|(k, v)| ours.get(k).is_some_and(|a| equal(a, v)))
         }
         _ => false,
     }
@@ -191,10 +180,7 @@ fn told(events: &[Event]) -> Vec<Event> {
     events
         .iter()
         .filter(|event| event.data.is_some() || event.id.is_some() || event.name.is_some())
-        .map(|event| Event {
-            raw: Vec::new(),
-            ..event.clone()
-        })
+        .map(|event| Event { raw: Vec::new(), ..event.clone() })
         .collect()
 }
 
@@ -381,11 +367,7 @@ fn list() -> impl Strategy<Value = Vec<u8>> {
         b" ",
         b"null",
     ];
-    let edit = (
-        any::<prop::sample::Index>(),
-        0..2_usize,
-        proptest::sample::select(words),
-    );
+    let edit = (any::<prop::sample::Index>(), 0..2_usize, proptest::sample::select(words));
     vec(edit, 0..3).prop_map(move |edits| {
         let mut text = seed.to_vec();
         for (at, remove, insert) in edits {
@@ -412,9 +394,7 @@ fn the_seeds_and_their_prefixes_are_read_alike_at_every_alignment() {
 
 #[test]
 fn a_number_at_the_end_of_the_text_is_read_alike() {
-    for number in [
-        "0", "-", "1.", "1e", "-0", "12", "1e5", "nul", "null", "true ", "fals", "1 ",
-    ] {
+    for number in ["0", "-", "1.", "1e", "-0", "12", "1e5", "nul", "null", "true ", "fals", "1 "] {
         both_ways(number.as_bytes());
         both_ways(format!("[{number}").as_bytes());
         both_ways(format!("[{number}]").as_bytes());
@@ -431,11 +411,7 @@ fn depth_and_nodes_are_bounded_alike() {
     }
     for elements in [199_998, 199_999, 200_000, 200_001] {
         let text = format!("[{}0]", "0,".repeat(elements - 1));
-        assert_eq!(
-            both_ways(text.as_bytes()).is_some(),
-            elements < 200_000,
-            "{elements}"
-        );
+        assert_eq!(both_ways(text.as_bytes()).is_some(), elements < 200_000, "{elements}");
     }
 }
 
@@ -486,15 +462,10 @@ fn the_response_fast_path_agrees_with_full_inspection() {
         r#""error":{"code":1}"#,
         r#""method":"ping""#,
     ]);
-    let answers = results
-        .iter()
-        .map(|result| format!(r#"{{"id":1,"result":{result}}}"#));
+    let answers = results.iter().map(|result| format!(r#"{{"id":1,"result":{result}}}"#));
     let (mut reader, mut usual) = (ResultReader::default(), 0);
     for message in answers.chain(envelopes) {
-        if let Some(response) = reader
-            .read(message.as_bytes())
-            .and_then(classify_simple_response)
-        {
+        if let Some(response) = reader.read(message.as_bytes()).and_then(classify_simple_response) {
             let seen = inspect(message.as_bytes());
             assert_eq!(ServerMessage::Response(response), seen, "{message}");
             usual += 1;

@@ -1,8 +1,5 @@
 //! Checks that simd-json, an independent vector parser, reads every accepted text as we do.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests, which may panic as the tests do"
-)]
+#![expect(clippy::unwrap_used, reason = "helpers of tests, which may panic as the tests do")]
 
 use proptest::collection::vec;
 use proptest::prelude::*;

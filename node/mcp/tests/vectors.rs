@@ -19,10 +19,8 @@ use tollbook_mcp::{
 };
 
 fn rows(corpus: &str) -> Vec<Value> {
-    let rows: Vec<Value> = corpus
-        .lines()
-        .map(|line| serde_json::from_str(line).expect("a row is JSON"))
-        .collect();
+    let rows: Vec<Value> =
+        corpus.lines().map(|line| serde_json::from_str(line).expect("a row is JSON")).collect();
     assert!(!rows.is_empty());
     rows
 }
@@ -43,9 +41,7 @@ fn body(row: &Value) -> Vec<u8> {
 }
 
 fn read(body: &[u8]) -> Message {
-    Reader::new(MessageLimits::DEFAULT)
-        .read(body.to_vec())
-        .expect("the row's body is readable")
+    Reader::new(MessageLimits::DEFAULT).read(body.to_vec()).expect("the row's body is readable")
 }
 
 fn id(token: &str) -> Id {
@@ -62,18 +58,10 @@ fn ambiguous_messages_are_rejected_and_others_are_preserved_exactly() {
         match (reader.read(body.clone()), text(&row, "head")) {
             (Err(refused), None) => {
                 let malformed = refused.malformed;
-                assert_eq!(
-                    Some(malformed.kind.label()),
-                    text(&row, "label"),
-                    "{row}\n{malformed}"
-                );
+                assert_eq!(Some(malformed.kind.label()), text(&row, "label"), "{row}\n{malformed}");
                 assert_eq!(i64::from(malformed.code()), row["code"], "{row}");
                 assert_eq!(u64::from(malformed.status()), row["status"], "{row}");
-                assert_eq!(
-                    refused.id.as_ref().map(Id::token),
-                    text(&row, "answers_to"),
-                    "{row}"
-                );
+                assert_eq!(refused.id.as_ref().map(Id::token), text(&row, "answers_to"), "{row}");
                 assert!(malformed.at <= body.len(), "{row}");
             }
             (Ok(message), Some(head)) => {
@@ -97,10 +85,7 @@ fn ambiguous_messages_are_rejected_and_others_are_preserved_exactly() {
 
 fn headers(row: &Value) -> Vec<(&str, &[u8])> {
     let pairs = row["headers"].as_array().unwrap();
-    pairs
-        .iter()
-        .map(|p| (p[0].as_str().unwrap(), p[1].as_str().unwrap().as_bytes()))
-        .collect()
+    pairs.iter().map(|p| (p[0].as_str().unwrap(), p[1].as_str().unwrap().as_bytes())).collect()
 }
 
 #[test]
@@ -108,17 +93,12 @@ fn headers_that_do_not_fit_the_body_are_refused_as_the_specification_says() {
     for row in rows(include_str!("vectors/headers.jsonl")) {
         let message = read(&body(&row));
         let headers = Headers::collect(headers(&row));
-        let checked = headers
-            .check(&message)
-            .and_then(|wire| check_method(wire, &message).map(|()| wire));
+        let checked =
+            headers.check(&message).and_then(|wire| check_method(wire, &message).map(|()| wire));
         match (checked, text(&row, "era")) {
             (Ok(wire), Some(era)) => {
                 assert_eq!(era == "modern", wire.era == Era::Modern, "{row}");
-                assert_eq!(
-                    wire.version.map(|v| v.name()),
-                    text(&row, "version"),
-                    "{row}"
-                );
+                assert_eq!(wire.version.map(|v| v.name()), text(&row, "version"), "{row}");
             }
             (Err(fault), None) => {
                 assert_eq!(Some(fault.label()), text(&row, "label"), "{row}\n{fault}");
@@ -132,11 +112,7 @@ fn headers_that_do_not_fit_the_body_are_refused_as_the_specification_says() {
                 if let Some(requested) = text(&row, "requested") {
                     let data = &answer["error"]["data"];
                     assert_eq!(data["requested"], requested, "{row}");
-                    assert_eq!(
-                        data["supported"],
-                        serde_json::json!(["2026-07-28"]),
-                        "{row}"
-                    );
+                    assert_eq!(data["supported"], serde_json::json!(["2026-07-28"]), "{row}");
                 }
             }
             (Ok(wire), None) => panic!("accepted as {wire:?}: {row}"),
@@ -179,11 +155,7 @@ fn streams_are_cut_into_the_events_that_a_client_sees() {
             .iter()
             .map(|event| {
                 let mut seen = serde_json::Map::new();
-                let fields = [
-                    ("data", &event.data),
-                    ("name", &event.name),
-                    ("id", &event.id),
-                ];
+                let fields = [("data", &event.data), ("name", &event.name), ("id", &event.id)];
                 for (key, value) in fields {
                     if let Some(value) = value {
                         let value = String::from_utf8(value.clone()).unwrap();
@@ -194,11 +166,7 @@ fn streams_are_cut_into_the_events_that_a_client_sees() {
             })
             .collect();
         assert_eq!(Value::Array(seen), row["events"], "{row}");
-        let raw: Vec<u8> = events
-            .iter()
-            .flat_map(|event| event.raw.clone())
-            .chain(tail)
-            .collect();
+        let raw: Vec<u8> = events.iter().flat_map(|event| event.raw.clone()).chain(tail).collect();
         let passed = text(&row, "passed").unwrap_or(stream);
         assert_eq!(raw, passed.as_bytes(), "{row}");
     }
@@ -219,30 +187,17 @@ fn hidden_and_invalid_tools_are_removed_from_lists() {
     let id = id("1");
     let shows = |name: &str| !name.starts_with("hidden");
     for row in rows(include_str!("vectors/lists.jsonl")) {
-        let era = if text(&row, "era") == Some("modern") {
-            Era::Modern
-        } else {
-            Era::Legacy
-        };
+        let era = if text(&row, "era") == Some("modern") { Era::Modern } else { Era::Legacy };
         let upstream = body(&row);
         let filtered = filter(&mut parser, upstream.clone(), &id, era, shows);
-        match (
-            &filtered,
-            text(&row, "out"),
-            row.get("passes"),
-            text(&row, "error"),
-        ) {
+        match (&filtered, text(&row, "out"), row.get("passes"), text(&row, "error")) {
             (Ok(ListReply::Tools(page)), Some(out), None, None) => {
                 assert_eq!(String::from_utf8_lossy(&page.bytes), out, "{row}");
                 assert_eq!(u64::from(page.offered_count), row["offered"], "{row}");
                 assert_eq!(serde_json::json!(page.shown_names), row["shown"], "{row}");
                 assert_eq!(page.shown_count as usize, page.shown_names.len(), "{row}");
                 assert!(out.contains(&page.shown), "{row}");
-                assert!(
-                    upstream
-                        .windows(page.offered.len())
-                        .any(|w| w == page.offered.as_bytes())
-                );
+                assert!(upstream.windows(page.offered.len()).any(|w| w == page.offered.as_bytes()));
                 let next = row.get("next").is_some_and(|next| next == true);
                 assert_eq!(page.has_next, next, "{row}");
             }
@@ -278,9 +233,7 @@ fn in_an_event_it_is_the_same(
             (Ok(ListReply::Tools(got)), Ok(ListReply::Tools(page))) => {
                 let (again, tail) = split(&got.bytes, got.bytes.len());
                 assert!(tail.is_empty());
-                let [again] = again.as_slice() else {
-                    panic!("{again:?}: {row}")
-                };
+                let [again] = again.as_slice() else { panic!("{again:?}: {row}") };
                 let data = again.data.as_ref().unwrap();
                 // SSE strips one space at the start of a `data` value, so compare as JSON.
                 if *data != page.bytes {
@@ -351,25 +304,13 @@ fn a_task_notification_is_classified_like_a_tasks_get_response() {
     };
     let asks = r#""inputRequests":{"a":{"method":"roots/list"}}"#;
     let told = news(&format!(r#"{{"taskId":"t",{asks}}}"#)).unwrap();
-    assert_eq!(
-        (told.task.as_str(), told.answer.asks),
-        ("t", vec!["roots/list".to_owned()])
-    );
+    assert_eq!((told.task.as_str(), told.answer.asks), ("t", vec!["roots/list".to_owned()]));
     let number = news(r#"{"taskId":7,"status":"working"}"#).unwrap();
-    assert_eq!(
-        (number.task, number.answer.handed),
-        ("7".to_owned(), vec!["7".to_owned()])
-    );
+    assert_eq!((number.task, number.answer.handed), ("7".to_owned(), vec!["7".to_owned()]));
     for (params, why) in [
         ("{}", InvalidServerMessage::NotAMessage),
-        (
-            r#"{"taskId":"t","taskId":"u"}"#,
-            InvalidServerMessage::DuplicateKey,
-        ),
-        (
-            r#"{"taskId":"t","TaskId":"u"}"#,
-            InvalidServerMessage::MistakableKey("taskId"),
-        ),
+        (r#"{"taskId":"t","taskId":"u"}"#, InvalidServerMessage::DuplicateKey),
+        (r#"{"taskId":"t","TaskId":"u"}"#, InvalidServerMessage::MistakableKey("taskId")),
     ] {
         assert_eq!(news(params), Err(why), "{params}");
     }
@@ -388,10 +329,7 @@ fn added_meta_appears_once_and_other_values_are_preserved() {
             Some(r#"{"content":[],"_meta":{"other":1,"k":[1]}}"#),
         ),
         // An ambiguous `_meta` could hide a forged value, so it is replaced entirely.
-        (
-            r#"{"_meta":{"a":1,"a":2,"k":1}}"#,
-            Some(r#"{"_meta":{"k":[1]}}"#),
-        ),
+        (r#"{"_meta":{"a":1,"a":2,"k":1}}"#, Some(r#"{"_meta":{"k":[1]}}"#)),
         (r#"{"_meta":null}"#, Some(r#"{"_meta":{"k":[1]}}"#)),
         ("[]", None),
     ];
@@ -412,10 +350,7 @@ fn added_meta_appears_once_and_other_values_are_preserved() {
 #[test]
 fn initialize_responses_declare_that_tools_may_change() {
     for (capabilities, wanted) in [
-        (
-            r#"{"x":1e400,"tools":{}}"#,
-            Some(r#"{"x":1e400,"tools":{"listChanged":true}}"#),
-        ),
+        (r#"{"x":1e400,"tools":{}}"#, Some(r#"{"x":1e400,"tools":{"listChanged":true}}"#)),
         (
             r#"{"tools":{"listChanged":false,"y":1}}"#,
             Some(r#"{"tools":{"y":1,"listChanged":true}}"#),
@@ -430,9 +365,7 @@ fn initialize_responses_declare_that_tools_may_change() {
         };
         let told = with_changing_tools(answer(capabilities).as_bytes());
         let told = told.map(|told| String::from_utf8(told).unwrap());
-        let whole = told
-            .as_deref()
-            .map(|told| told.split_once(r#""capabilities":"#).unwrap().1);
+        let whole = told.as_deref().map(|told| told.split_once(r#""capabilities":"#).unwrap().1);
         let end = wanted.map(|wanted| format!("{wanted}}}}}"));
         assert_eq!(whole, end.as_deref(), "{capabilities}");
     }

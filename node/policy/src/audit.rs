@@ -88,10 +88,7 @@ impl AuditFields {
             }
         };
         let required = self.required.or(section.required) == Some(true);
-        CaptureRule {
-            capture,
-            required: required && capture != Some(Capture::None),
-        }
+        CaptureRule { capture, required: required && capture != Some(Capture::None) }
     }
 }
 

@@ -102,9 +102,7 @@ impl Plan {
     /// The conditions of all rules.
     pub(crate) fn conditions(&self) -> impl Iterator<Item = &Condition> {
         let rules = self.require.iter().chain(&self.deny_if);
-        rules
-            .chain(&self.deferred)
-            .flat_map(|rule| &rule.conditions)
+        rules.chain(&self.deferred).flat_map(|rule| &rule.conditions)
     }
 
     pub(crate) fn inspects(&self) -> bool {
@@ -191,9 +189,7 @@ impl Policy {
 
     /// The bytes that the payloads of one grant's denied calls may take in a day.
     pub fn denied_bytes_per_day(&self) -> u64 {
-        self.audit
-            .denied_bytes
-            .unwrap_or(crate::limits::DENIED_BYTES_PER_DAY)
+        self.audit.denied_bytes.unwrap_or(crate::limits::DENIED_BYTES_PER_DAY)
     }
 
     /// The sets of known values that the policy declares, ordered by name.
@@ -269,16 +265,12 @@ impl Policy {
 
     /// Whether any rule requires approval.
     pub fn asks(&self) -> bool {
-        self.plans()
-            .flat_map(|plan| &plan.deferred)
-            .any(|rule| rule.ask.is_some())
+        self.plans().flat_map(|plan| &plan.deferred).any(|rule| rule.ask.is_some())
     }
 
     /// The labels of all tools.
     pub fn labels(&self) -> impl Iterator<Item = &str> {
-        self.plans()
-            .flat_map(|plan| &plan.labels)
-            .map(String::as_str)
+        self.plans().flat_map(|plan| &plan.labels).map(String::as_str)
     }
 
     pub(crate) fn plans(&self) -> impl Iterator<Item = &Plan> {
@@ -290,16 +282,11 @@ impl Policy {
     }
 
     pub(crate) fn hides(&self, tool: &str) -> bool {
-        self.hide
-            .binary_search_by(|name| by_length(name, tool))
-            .is_ok()
+        self.hide.binary_search_by(|name| by_length(name, tool)).is_ok()
     }
 
     pub(crate) fn plan(&self, tool: &str) -> Option<&Plan> {
-        let at = self
-            .tools
-            .binary_search_by(|(name, _)| by_length(name, tool))
-            .ok()?;
+        let at = self.tools.binary_search_by(|(name, _)| by_length(name, tool)).ok()?;
         self.tools.get(at).map(|(_, plan)| plan)
     }
 }
@@ -331,9 +318,7 @@ pub(crate) fn compile(
     } = document;
     hide.sort_unstable_by(|one, two| by_length(one, two));
     tools.sort_unstable_by(|one, two| one.name.cmp(&two.name));
-    audit
-        .tools
-        .sort_unstable_by(|(one, _), (two, _)| one.cmp(two));
+    audit.tools.sort_unstable_by(|(one, _), (two, _)| one.cmp(two));
     let mut rows = RowTables::default();
     let mut plans = Vec::with_capacity(tools.len());
     let mut star = Plan::default();
@@ -402,17 +387,10 @@ impl RowTables {
         });
         let only = only.map(|keys| {
             let place = (format!("{shown}/only"), format!("{pointer}/only"));
-            OnlyPlan {
-                row: self.rule(place, None),
-                keys,
-            }
+            OnlyPlan { row: self.rule(place, None), keys }
         });
         let [require, deny_if] = [("require", require), ("deny_if", deny_if)].map(|(step, all)| {
-            self.rules(
-                all,
-                &format!("{shown}/{step}"),
-                &format!("{pointer}/{step}"),
-            )
+            self.rules(all, &format!("{shown}/{step}"), &format!("{pointer}/{step}"))
         });
         let (mut deferred, deny_if): (Vec<_>, Vec<_>) = deny_if.into_iter().partition(|rule| {
             rule.ask.is_some() || !rule.seen.is_empty() || rule.value_test.is_some()
@@ -421,11 +399,7 @@ impl RowTables {
             .zip(limits)
             .map(|(index, limit)| {
                 let rule = format!("{shown}/limits/{}", limit.counter);
-                self.limit(
-                    limit,
-                    (rule, format!("{pointer}/limits/{index}")),
-                    &mut deferred,
-                )
+                self.limit(limit, (rule, format!("{pointer}/limits/{index}")), &mut deferred)
             })
             .collect();
         let schema = schema.map(|mode| {
@@ -453,16 +427,7 @@ impl RowTables {
 
     fn rules(&mut self, rules: Vec<Rule>, shown: &str, pointer: &str) -> Box<[RulePlan]> {
         let mut plans = Vec::with_capacity(rules.len());
-        for (
-            index,
-            Rule {
-                conditions,
-                each,
-                on_deny,
-                ask,
-            },
-        ) in rules.into_iter().enumerate()
-        {
+        for (index, Rule { conditions, each, on_deny, ask }) in rules.into_iter().enumerate() {
             let row = self.next_rule();
             if conditions.is_empty() {
                 self.rule(
@@ -471,11 +436,7 @@ impl RowTables {
                 );
             }
             for (place, condition) in conditions.iter().enumerate() {
-                let rule = format!(
-                    "{shown}/{}-{}",
-                    condition.path.text,
-                    condition.operator.name()
-                );
+                let rule = format!("{shown}/{}-{}", condition.path.text, condition.operator.name());
                 let pointer = format!("{pointer}/{index}/conditions/{place}");
                 self.rule((rule, pointer), on_deny.clone());
             }
@@ -496,11 +457,7 @@ impl RowTables {
     /// Adds a row and returns its index.
     fn rule(&mut self, (rule, pointer): (String, String), message: Option<Box<str>>) -> u32 {
         let row = self.next_rule();
-        self.rules.push(RuleRow {
-            rule,
-            pointer,
-            message: message.map(String::from),
-        });
+        self.rules.push(RuleRow { rule, pointer, message: message.map(String::from) });
         row
     }
 
@@ -514,16 +471,7 @@ impl RowTables {
         (rule, pointer): (String, String),
         deferred: &mut Vec<RulePlan>,
     ) -> LimitPlan {
-        let Limit {
-            counter,
-            window,
-            scope,
-            max,
-            decimals,
-            ask,
-            amount,
-            on_deny,
-        } = limit;
+        let Limit { counter, window, scope, max, decimals, ask, amount, on_deny } = limit;
         let row = u32::try_from(self.limits.len()).expect("a policy's bytes bound its limits");
         if ask.is_some() {
             deferred.push(RulePlan {
@@ -545,11 +493,7 @@ impl RowTables {
             max,
             asks: ask.is_some(),
         });
-        LimitPlan {
-            row,
-            amount,
-            decimals,
-        }
+        LimitPlan { row, amount, decimals }
     }
 }
 

@@ -57,19 +57,14 @@ impl Constant {
             Self::Array(own) => {
                 value.kind() == Kind::Array
                     && value.len() == own.len()
-                    && own
-                        .iter()
-                        .zip(value.elements())
-                        .all(|(own, other)| own.equals(other))
+                    && own.iter().zip(value.elements()).all(|(own, other)| own.equals(other))
             }
             Self::Object(own) => {
                 value.kind() == Kind::Object
                     && value.len() == own.len()
                     && value.entries().all(|(key, other)| {
                         let at = own.binary_search_by(|(name, _)| compare_key(name, key));
-                        at.ok()
-                            .and_then(|at| own.get(at))
-                            .is_some_and(|(_, own)| own.equals(other))
+                        at.ok().and_then(|at| own.get(at)).is_some_and(|(_, own)| own.equals(other))
                     })
             }
         }
@@ -144,11 +139,9 @@ impl ScalarSet {
     /// ambiguous number.
     pub(crate) fn has(&self, value: Value<'_>) -> Option<bool> {
         match value.kind() {
-            Kind::String if !self.texts.is_empty() => Some(
-                self.texts
-                    .binary_search_by(|text| compare_key(text, value))
-                    .is_ok(),
-            ),
+            Kind::String if !self.texts.is_empty() => {
+                Some(self.texts.binary_search_by(|text| compare_key(text, value)).is_ok())
+            }
             Kind::Number if !self.numbers.is_empty() => {
                 let number = number(value)?;
                 Some(self.numbers.binary_search(&number).is_ok())
@@ -165,7 +158,5 @@ impl ScalarSet {
 
 /// Whether all servers read every number in `value` the same way.
 pub(crate) fn has_only_exact_numbers(value: Value<'_>) -> bool {
-    value
-        .numbers()
-        .all(|text| matches!(NumberReading::of(text), NumberReading::Exact(_)))
+    value.numbers().all(|text| matches!(NumberReading::of(text), NumberReading::Exact(_)))
 }

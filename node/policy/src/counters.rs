@@ -47,18 +47,13 @@ impl Counters {
     /// Adds a value to a set. Returns false if the value is not of the set's kind.
     pub fn add_known(&mut self, set: &SetDefinition, value: &str) -> bool {
         let values = self.known.entry(set.name.clone()).or_default();
-        set.kind
-            .normalize(value)
-            .map(|normal| values.insert(normal))
-            .is_some()
+        set.kind.normalize(value).map(|normal| values.insert(normal)).is_some()
     }
 
     /// The first tested value that no set has.
     pub(crate) fn first_unknown<'t>(&self, test: &'t ValueTest) -> Option<&'t TestedValue> {
         let has = |set: &SetDefinition, value: &str| {
-            self.known
-                .get(&set.name)
-                .is_some_and(|all| all.contains(value))
+            self.known.get(&set.name).is_some_and(|all| all.contains(value))
         };
         test.unknown(has).next()
     }
@@ -77,13 +72,8 @@ impl Counters {
             })
         };
         let matches = |rule: &&Deferred| {
-            rule.seen
-                .iter()
-                .all(|(label, least)| self.seen(label) >= *least)
-                && rule
-                    .values
-                    .as_ref()
-                    .is_none_or(|test| self.first_unknown(test).is_some())
+            rule.seen.iter().all(|(label, least)| self.seen(label) >= *least)
+                && rule.values.as_ref().is_none_or(|test| self.first_unknown(test).is_some())
                 && rule.limit.is_none_or(exceeds)
         };
         let matching = permit.deferred().iter().filter(matches);
@@ -99,10 +89,7 @@ impl Counters {
         pin: Pin<'_>,
     ) -> Result<(), Explanation> {
         let set_off = policy.auto_locks().iter().find(|rule| rule.names(tool));
-        self.locked_by = self
-            .locked_by
-            .take()
-            .or_else(|| set_off.map(AutoLock::name));
+        self.locked_by = self.locked_by.take().or_else(|| set_off.map(AutoLock::name));
         if let Some(rule) = self.locked_by.clone() {
             return Err(Explanation {
                 pointer: Some(rule.clone()),
@@ -114,10 +101,7 @@ impl Counters {
         let permit = match policy.decide_with(tool, arguments, pin, &self.inputs) {
             Verdict::Allow(permit) => permit,
             Verdict::Deny(cause) => {
-                if !matches!(
-                    cause,
-                    Cause::Pin { .. } | Cause::Schema { misfit: None, .. }
-                ) {
+                if !matches!(cause, Cause::Pin { .. } | Cause::Schema { misfit: None, .. }) {
                     self.count_denial(policy);
                 }
                 return Err(policy.explain_call(cause, tool, arguments, pin));
@@ -156,9 +140,7 @@ impl Counters {
     pub(crate) fn with(&self, row: &LimitRow, amount: Option<u64>) -> Result<u64, LimitCause> {
         let amount = amount.ok_or(LimitCause::Amount)?;
         let total = self.used(row).checked_add(amount);
-        total
-            .filter(|total| *total <= row.max)
-            .ok_or(LimitCause::Spent)
+        total.filter(|total| *total <= row.max).ok_or(LimitCause::Spent)
     }
 
     /// Applies all of the permit's charges, or none. The error is the denying limit and the cause.
@@ -170,10 +152,7 @@ impl Counters {
         let mut totals = BTreeMap::new();
         for charge in permit.charges() {
             let index = charge.limit as usize;
-            let row = policy
-                .limits()
-                .get(index)
-                .expect("a permit is used with its own policy");
+            let row = policy.limits().get(index).expect("a permit is used with its own policy");
             let total = self.with(row, charge.amount);
             let key = (row.scope, row.window, row.counter.clone());
             totals.insert(key, total.map_err(|cause| (charge.limit, cause))?);

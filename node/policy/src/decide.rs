@@ -112,10 +112,8 @@ impl Policy {
     /// `methods` decides, the page is allowed with its tool.
     pub fn page(&self, tool: &str) -> MethodDecision {
         let decided = self.method("resources/read");
-        if matches!(
-            decided,
-            MethodDecision::Deny(Cause::Method { listed: false })
-        ) && self.shows(tool)
+        if matches!(decided, MethodDecision::Deny(Cause::Method { listed: false }))
+            && self.shows(tool)
             && self.plan(tool).is_none_or(|plan| plan.deny.is_none())
         {
             return MethodDecision::Allow(Permit::new(Vec::new()));
@@ -127,16 +125,10 @@ impl Policy {
 /// Checks a tool's `deny`, then its `only`.
 fn refused_outright(plan: &Plan, arguments: Option<Value<'_>>) -> Option<Cause> {
     if let Some(rule) = plan.deny {
-        return Some(Cause::Rule {
-            rule,
-            indeterminate: false,
-        });
+        return Some(Cause::Rule { rule, indeterminate: false });
     }
     let only = plan.only.as_ref()?;
-    stranger(only, arguments?).map(|_| Cause::Rule {
-        rule: only.row,
-        indeterminate: false,
-    })
+    stranger(only, arguments?).map(|_| Cause::Rule { rule: only.row, indeterminate: false })
 }
 
 /// For schema validation, a call without arguments counts as an empty object.
@@ -144,9 +136,7 @@ fn refused_outright(plan: &Plan, arguments: Option<Value<'_>>) -> Option<Cause> 
 pub(crate) fn or_empty(arguments: Option<Value<'_>>) -> Value<'_> {
     static EMPTY: Lazy<Json> =
         Lazy::new(|| parse("{}".into(), &ProfileLimits::CALL).expect("it is JSON"));
-    arguments
-        .filter(|all| !all.is_null())
-        .unwrap_or_else(|| Lazy::get(&EMPTY).root())
+    arguments.filter(|all| !all.is_null()).unwrap_or_else(|| Lazy::get(&EMPTY).root())
 }
 
 /// Validates the arguments against a tool's `schema`, and returns the cause if they fail.
@@ -167,9 +157,7 @@ pub(crate) fn unfit(
 /// The second and third passes of `deny_if`: rules with `seen`, then rules with `ask`.
 pub(crate) fn deferred(plans: [Option<&Plan>; 2]) -> impl Iterator<Item = &RulePlan> {
     let all = plans.into_iter().flatten().flat_map(|plan| &plan.deferred);
-    all.clone()
-        .filter(|rule| rule.ask.is_none())
-        .chain(all.filter(|rule| rule.ask.is_some()))
+    all.clone().filter(|rule| rule.ask.is_none()).chain(all.filter(|rule| rule.ask.is_some()))
 }
 
 fn left_open(
@@ -177,16 +165,12 @@ fn left_open(
     arguments: Option<Value<'_>>,
     inputs: &CallInputs,
 ) -> Option<Deferred> {
-    let Cause::Rule {
-        rule,
-        indeterminate,
-    } = first_matching(core::slice::from_ref(plan), arguments, inputs)?
+    let Cause::Rule { rule, indeterminate } =
+        first_matching(core::slice::from_ref(plan), arguments, inputs)?
     else {
         return None;
     };
-    let values = plan
-        .value_test
-        .and_then(|_| value_test(plan, arguments, inputs));
+    let values = plan.value_test.and_then(|_| value_test(plan, arguments, inputs));
     if values.as_ref().is_some_and(|test| test.values.is_empty()) {
         return None;
     }
@@ -216,9 +200,9 @@ pub(crate) fn value_test(
         Some(steps) => matching_elements(rule, arguments, inputs, &mut |element, _| {
             for_each_value(element, steps, &mut |value| test.add(value));
         }),
-        None => for_each_value(root(arguments), &condition.path.steps, &mut |value| {
-            test.add(value)
-        }),
+        None => {
+            for_each_value(root(arguments), &condition.path.steps, &mut |value| test.add(value))
+        }
     }
     Some(test)
 }
@@ -228,10 +212,7 @@ pub(crate) fn steps_in_element<'c>(
     rule: &RulePlan,
     condition: &'c Condition,
 ) -> Option<&'c [PathStep]> {
-    condition
-        .path
-        .steps
-        .strip_prefix(&*rule.each.as_ref()?.steps)
+    condition.path.steps.strip_prefix(&*rule.each.as_ref()?.steps)
 }
 
 /// Visits the elements of a rule's `each` for which none of their conditions is false, with the row
@@ -245,11 +226,7 @@ pub(crate) fn matching_elements<'d>(
     let Some(each) = &rule.each else { return };
     // A missing array has no elements, whereas a `null` in an array is an absent element.
     let array = each.steps.split_last().map_or(&[][..], |(_, array)| array);
-    let oversized = Vec::from_iter(
-        rule.conditions
-            .iter()
-            .filter(|it| is_oversized(it, arguments)),
-    );
+    let oversized = Vec::from_iter(rule.conditions.iter().filter(|it| is_oversized(it, arguments)));
     let mut test = |end| {
         if let PathEnd::At(element) = end {
             let truth = |condition: &Condition| {
@@ -303,10 +280,7 @@ fn first_unmet(
     for rule in rules {
         for (row, condition) in (rule.row..).zip(&rule.conditions) {
             if !holds_throughout(condition, arguments, inputs) {
-                return Some(Cause::Rule {
-                    rule: row,
-                    indeterminate: false,
-                });
+                return Some(Cause::Rule { rule: row, indeterminate: false });
             }
         }
     }
@@ -320,9 +294,8 @@ fn first_matching(
     inputs: &CallInputs,
 ) -> Option<Cause> {
     rules.iter().find_map(|rule| {
-        let mut doubtful = unless_false(rule, |condition| {
-            holds_somewhere(condition, arguments, inputs)
-        })?;
+        let mut doubtful =
+            unless_false(rule, |condition| holds_somewhere(condition, arguments, inputs))?;
         if rule.each.is_some() {
             let mut matches = false;
             matching_elements(rule, arguments, inputs, &mut |_, row| {
@@ -331,10 +304,7 @@ fn first_matching(
             matches.then_some(())?;
         }
         let (rule, indeterminate) = doubtful.map_or((rule.row, false), |row| (row, true));
-        Some(Cause::Rule {
-            rule,
-            indeterminate,
-        })
+        Some(Cause::Rule { rule, indeterminate })
     })
 }
 
@@ -355,10 +325,7 @@ pub(crate) fn charge(limit: &LimitPlan, arguments: Option<Value<'_>>) -> Charge 
             Found::Indeterminate => None,
         },
     };
-    Charge {
-        limit: limit.row,
-        amount,
-    }
+    Charge { limit: limit.row, amount }
 }
 
 /// For `require`: whether the path selects at least one value, and the test is true for all.
@@ -368,11 +335,7 @@ pub(crate) fn holds_throughout(
     arguments: Option<Value<'_>>,
     inputs: &CallInputs,
 ) -> bool {
-    let Condition {
-        path: Path { steps, .. },
-        test,
-        ..
-    } = condition;
+    let Condition { path: Path { steps, .. }, test, .. } = condition;
     if !condition.path.has_every() {
         return evaluate(test, read(arguments, steps), inputs) == Truth::True;
     }
@@ -395,11 +358,7 @@ fn holds_somewhere(
     arguments: Option<Value<'_>>,
     inputs: &CallInputs,
 ) -> Truth {
-    let Condition {
-        path: Path { steps, .. },
-        test,
-        ..
-    } = condition;
+    let Condition { path: Path { steps, .. }, test, .. } = condition;
     if !condition.path.has_every() {
         return evaluate(test, read(arguments, steps), inputs);
     }
@@ -451,11 +410,7 @@ fn holds_below(
         }
         ControlFlow::Continue(())
     });
-    if all_not_true.is_break() {
-        Truth::True
-    } else {
-        truth
-    }
+    if all_not_true.is_break() { Truth::True } else { truth }
 }
 
 /// The end of one expansion of a path.

@@ -21,10 +21,7 @@ pub struct ToolDefinition(Json);
 impl ToolDefinition {
     /// Parses a definition. Returns `None` if it has no name, or is malformed or ambiguous.
     pub fn read(text: String) -> Option<Self> {
-        let limits = ProfileLimits {
-            document_bytes: usize::MAX,
-            ..ProfileLimits::CALL
-        };
+        let limits = ProfileLimits { document_bytes: usize::MAX, ..ProfileLimits::CALL };
         let json = parse_any_numbers(text, &limits).ok()?;
         json.root().get("name")?.chars()?;
         Some(Self(json))
@@ -55,13 +52,8 @@ impl ToolDefinition {
     pub fn hash(&self) -> [u8; 32] {
         let mut hash = self.base_hash();
         if let Some(directives) = self.directives() {
-            let both = Sha256::new_with_prefix(hash)
-                .chain_update(directives)
-                .finalize();
-            hash.iter_mut()
-                .zip(both)
-                .take(24)
-                .for_each(|(byte, new)| *byte = new);
+            let both = Sha256::new_with_prefix(hash).chain_update(directives).finalize();
+            hash.iter_mut().zip(both).take(24).for_each(|(byte, new)| *byte = new);
         }
         hash
     }
@@ -75,8 +67,7 @@ impl ToolDefinition {
     /// such as a page to show, or whether the model may call the tool.
     pub fn directives(&self) -> Option<[u8; 32]> {
         let meta = self.0.root().get("_meta").filter(|meta| {
-            meta.entries()
-                .any(|(key, _)| key.as_str().is_some_and(|key| is_directive(&key)))
+            meta.entries().any(|(key, _)| key.as_str().is_some_and(|key| is_directive(&key)))
         })?;
         Some(digest_of(DocumentPart::Directives, meta))
     }

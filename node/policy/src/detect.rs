@@ -95,16 +95,13 @@ impl Literals {
     }
 
     fn find(&self, text: &[u8], from: usize) -> Option<usize> {
-        self.0
-            .find(text, (from..text.len()).into())
-            .map(|found| found.start)
+        self.0.find(text, (from..text.len()).into()).map(|found| found.start)
     }
 }
 
 /// The bytes of a range that may reach past the end of the text.
 fn part(text: &[u8], range: Range<usize>) -> &[u8] {
-    text.get(range.start..range.end.min(text.len()))
-        .unwrap_or_default()
+    text.get(range.start..range.end.min(text.len())).unwrap_or_default()
 }
 
 fn before(text: &[u8], at: usize) -> &[u8] {

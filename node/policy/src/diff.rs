@@ -89,16 +89,8 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     changes.sets(old, new);
     changes.time_zone(old, new);
     for (name, part, text) in [
-        (
-            "audit",
-            DocumentPart::Audit,
-            "the audit settings for arguments change",
-        ),
-        (
-            "description",
-            DocumentPart::Other,
-            "the description changes",
-        ),
+        ("audit", DocumentPart::Audit, "the audit settings for arguments change"),
+        ("description", DocumentPart::Other, "the description changes"),
         ("$schema", DocumentPart::Other, "`$schema` changes"),
     ] {
         let digest = |value| digest_of(part, value);
@@ -122,18 +114,13 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
 /// result is `Some`, it holds only while the servers list the returned tools.
 pub fn only_restricts<'d>(old: Value<'d>, new: Value<'d>) -> Option<Vec<String>> {
     let directions = BTreeSet::from_iter(diff(old, new).iter().map(|change| change.direction));
-    let audit = |root: Value<'_>| {
-        root.get("audit")
-            .map(|it| digest_of(DocumentPart::Audit, it))
-    };
+    let audit = |root: Value<'_>| root.get("audit").map(|it| digest_of(DocumentPart::Audit, it));
     let is_stricter = directions.contains(&Direction::Tightens)
         && !directions.contains(&Direction::Loosens)
         && !directions.contains(&Direction::Changes)
         && audit(old) == audit(new);
     let names = |root| {
-        let tools = Value::get(root, "tools")
-            .into_iter()
-            .flat_map(Value::entries);
+        let tools = Value::get(root, "tools").into_iter().flat_map(Value::entries);
         tools.filter_map(|(name, rules)| Some((name.as_str()?.into_owned(), rules)))
     };
     let known = BTreeSet::from_iter(names(old).map(|(name, _)| name));
@@ -182,11 +169,8 @@ impl NameSet {
     fn of<'d>(&self, root: Value<'d>) -> Vec<(usize, Cow<'d, str>)> {
         let [first, second] = self.path;
         let list = root.get(first);
-        let list = if second.is_empty() {
-            list
-        } else {
-            list.and_then(|section| section.get(second))
-        };
+        let list =
+            if second.is_empty() { list } else { list.and_then(|section| section.get(second)) };
         let names = list.into_iter().flat_map(Value::elements);
         let names = names.filter_map(Value::as_str);
         names.enumerate().collect()
@@ -206,13 +190,7 @@ impl Changes {
         (old, new): (Option<String>, Option<String>),
         text: String,
     ) {
-        self.all.push(Change {
-            direction,
-            tool: tool.map(String::from),
-            old,
-            new,
-            text,
-        });
+        self.all.push(Change { direction, tool: tool.map(String::from), old, new, text });
     }
 
     fn default_action(&mut self, old: Value<'_>, new: Value<'_>) {
@@ -237,10 +215,7 @@ impl Changes {
                 None => Direction::Neutral,
             };
             let places = zones.map(|zone| zone.map(|_| String::from("/time_zone")));
-            let text = format!(
-                "`time_zone` becomes {}",
-                value_or_none(new.get("time_zone"))
-            );
+            let text = format!("`time_zone` becomes {}", value_or_none(new.get("time_zone")));
             self.add(direction, None, places.into(), text);
         }
     }
@@ -267,18 +242,9 @@ impl Changes {
             );
         }
         // Locked calls are not counted, so a short lock can keep a longer one from being placed.
-        let direction = if before.is_empty() {
-            Direction::Tightens
-        } else {
-            Direction::Changes
-        };
+        let direction = if before.is_empty() { Direction::Tightens } else { Direction::Changes };
         for (place, rule) in missing(&after, &before) {
-            self.add(
-                direction,
-                None,
-                (None, place),
-                format!("`auto_lock` added: `{rule}`"),
-            );
+            self.add(direction, None, (None, place), format!("`auto_lock` added: `{rule}`"));
         }
     }
 
@@ -332,9 +298,7 @@ impl Changes {
             (hidden(old).collect(), hidden(new).collect());
         let tools = |root: Value<'_>| -> Vec<String> {
             let tools = root.get("tools").into_iter().flat_map(Value::entries);
-            tools
-                .filter_map(|(name, _)| name.as_str().map(Cow::into_owned))
-                .collect()
+            tools.filter_map(|(name, _)| name.as_str().map(Cow::into_owned)).collect()
         };
         let names: BTreeSet<String> = tools(old).into_iter().chain(tools(new)).collect();
         for name in &names {
@@ -448,10 +412,7 @@ impl Changes {
         };
         match (old, new) {
             (None, Some(new)) => {
-                let text = format!(
-                    "`only` added: arguments outside `{}` are denied",
-                    in_full(new)
-                );
+                let text = format!("`only` added: arguments outside `{}` are denied", in_full(new));
                 self.add(Direction::Tightens, Some(name), place, text);
             }
             (Some(_), None) => {
@@ -476,8 +437,7 @@ impl Changes {
 
 /// Whether the policy's `default` is `allow`.
 fn allows(root: Value<'_>) -> bool {
-    root.get("default")
-        .is_some_and(|default| default.is_str("allow"))
+    root.get("default").is_some_and(|default| default.is_str("allow"))
 }
 
 /// A tool's entry, or the named field of it.
@@ -508,10 +468,7 @@ fn value_or_none(value: Option<Value<'_>>) -> String {
 }
 
 fn message_change(new_rule: Value<'_>) -> String {
-    format!(
-        "a different message: {}",
-        value_or_none(new_rule.get("on_deny"))
-    )
+    format!("a different message: {}", value_or_none(new_rule.get("on_deny")))
 }
 
 /// Formats a value in full on one line.

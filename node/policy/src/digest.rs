@@ -79,11 +79,7 @@ impl DocumentPart {
 
     /// The name under which a field is hashed: an alias must not change the digest.
     fn canonical(self, key: Cow<'_, str>) -> Cow<'_, str> {
-        if self == Self::Rule && key == "approvers" {
-            Cow::Borrowed("people")
-        } else {
-            key
-        }
+        if self == Self::Rule && key == "approvers" { Cow::Borrowed("people") } else { key }
     }
 
     fn element(self) -> Self {
@@ -118,9 +114,7 @@ impl DocumentPart {
 /// Whether this key of a tool's `_meta` belongs to MCP Apps, or to a maker of clients.
 pub(crate) fn is_directive(key: &str) -> bool {
     let owner = key.split('/').next().unwrap_or_default();
-    ["ui", "openai", "anthropic"]
-        .iter()
-        .any(|known| known.eq_ignore_ascii_case(owner))
+    ["ui", "openai", "anthropic"].iter().any(|known| known.eq_ignore_ascii_case(owner))
 }
 
 /// Digest of a value, with nothing omitted.
@@ -150,10 +144,7 @@ fn add(hasher: &mut Sha256, part: DocumentPart, value: Value<'_>) {
         Kind::Bool => hasher.update(b"f"),
         Kind::Number => {
             let text = value.number_text().unwrap_or_default();
-            match NumberReading::of(text)
-                .exact()
-                .filter(|_| part != DocumentPart::InCall)
-            {
+            match NumberReading::of(text).exact().filter(|_| part != DocumentPart::InCall) {
                 Some(number) => {
                     let (negative, coefficient, exponent) = number.parts();
                     hasher.update(if negative { b"-" } else { b"+" });

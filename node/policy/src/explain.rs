@@ -88,34 +88,15 @@ impl Policy {
             },
             Cause::Schema { rule, misfit } => {
                 let indeterminate = misfit.is_some_and(|misfit| misfit.indeterminate);
-                let row = self.explain(
-                    Cause::Rule {
-                        rule,
-                        indeterminate,
-                    },
-                    tool,
-                );
+                let row = self.explain(Cause::Rule { rule, indeterminate }, tool);
                 let (reason, message) = match misfit {
-                    Some(misfit) => (
-                        row.reason,
-                        misfit.message(pin.schema(), or_empty(arguments)),
-                    ),
+                    Some(misfit) => (row.reason, misfit.message(pin.schema(), or_empty(arguments))),
                     None => (Some("no_schema"), NO_SCHEMA.into()),
                 };
-                Explanation {
-                    reason,
-                    message: Some(message),
-                    ..row
-                }
+                Explanation { reason, message: Some(message), ..row }
             }
-            Cause::Rule {
-                rule,
-                indeterminate,
-            } => {
-                let row = self
-                    .rules()
-                    .get(rule as usize)
-                    .expect("a cause names a row of its own");
+            Cause::Rule { rule, indeterminate } => {
+                let row = self.rules().get(rule as usize).expect("a cause names a row of its own");
                 Explanation {
                     rule: row.rule.clone(),
                     pointer: Some(row.pointer.clone()),
@@ -138,36 +119,25 @@ impl Policy {
             return None;
         };
         let own = self.plan(tool);
-        if let Some(only) = own
-            .and_then(|plan| plan.only.as_ref())
-            .filter(|only| only.row == rule)
+        if let Some(only) = own.and_then(|plan| plan.only.as_ref()).filter(|only| only.row == rule)
         {
             let keys = arguments?.entries().filter_map(|(key, _)| key.as_str());
             let extra = keys.filter(|key| only.keys.iter().all(|allowed| **allowed != **key));
-            let extra = extra.take(HINTED_MAX).map(|key| {
-                format!(
-                    "`{}`",
-                    key.chars().take(HINTED_CHARS_MAX).collect::<String>()
-                )
-            });
+            let extra = extra
+                .take(HINTED_MAX)
+                .map(|key| format!("`{}`", key.chars().take(HINTED_CHARS_MAX).collect::<String>()));
             return Some(format!(
                 "Leave out these arguments: {}.",
                 Vec::from_iter(extra).join(", ")
             ));
         }
-        let rules = own
-            .into_iter()
-            .chain([&self.star])
-            .flat_map(|plan| &plan.require);
+        let rules = own.into_iter().chain([&self.star]).flat_map(|plan| &plan.require);
         let conditions = rules.flat_map(|plan| (plan.row..).zip(&plan.conditions));
         let is_missing = |path: &Path| {
             !path.has_every() && matches!(read(arguments, &path.steps), Found::Absent)
         };
         let path = &conditions.into_iter().find(|(row, _)| *row == rule)?.1.path;
-        let name = path
-            .text
-            .strip_prefix("args.")
-            .filter(|_| is_missing(path))?;
+        let name = path.text.strip_prefix("args.").filter(|_| is_missing(path))?;
         Some(format!("The argument `{name}` is missing."))
     }
 
@@ -186,11 +156,9 @@ impl Policy {
         }
         let of_row = |row| Some((row, self.objection(row, tool, arguments, inputs)?));
         match verdict {
-            Verdict::Allow(permit) => permit
-                .deferred()
-                .iter()
-                .filter_map(|it| of_row(it.rule))
-                .collect(),
+            Verdict::Allow(permit) => {
+                permit.deferred().iter().filter_map(|it| of_row(it.rule)).collect()
+            }
             Verdict::Deny(Cause::Rule { rule, .. }) => Vec::from_iter(of_row(*rule)),
             Verdict::Deny(_) => Vec::new(),
         }
@@ -226,10 +194,7 @@ impl Policy {
     /// # Panics
     /// If the row belongs to another policy.
     pub fn explain_limit(&self, limit: u32, cause: LimitCause) -> Explanation {
-        let row = self
-            .limits()
-            .get(limit as usize)
-            .expect("a charge names a row of its own");
+        let row = self.limits().get(limit as usize).expect("a charge names a row of its own");
         Explanation {
             rule: row.rule.clone(),
             pointer: Some(row.pointer.clone()),
@@ -256,17 +221,11 @@ fn objection_of(
         ));
     }
     let Some(steps) = steps_in_element(rule, condition) else {
-        return first_objection(
-            test,
-            Found::Value(or_empty(arguments)),
-            &condition.path.steps,
-        );
+        return first_objection(test, Found::Value(or_empty(arguments)), &condition.path.steps);
     };
     let mut first = None;
     matching_elements(rule, arguments, inputs, &mut |element, _| {
-        first = first
-            .take()
-            .or_else(|| first_objection(test, element, steps));
+        first = first.take().or_else(|| first_objection(test, element, steps));
     });
     first
 }

@@ -48,11 +48,7 @@ impl core::fmt::Display for Finding {
             Severity::Error => "error",
             Severity::Warning => "warning",
         };
-        write!(
-            f,
-            "{}:{}: {severity} {}: {}",
-            self.line, self.column, self.code, self.message
-        )?;
+        write!(f, "{}:{}: {severity} {}: {}", self.line, self.column, self.code, self.message)?;
         if !self.pointer.is_empty() {
             write!(f, " (at {})", self.pointer)?;
         }
@@ -106,10 +102,7 @@ impl<'d> SourceLocation<'d> {
         };
         let start = place(part.start);
         let end = place(part.end);
-        Self {
-            value: string,
-            span: start..end,
-        }
+        Self { value: string, span: start..end }
     }
 }
 
@@ -124,13 +117,7 @@ pub(crate) struct Findings<'d> {
 
 impl<'d> Findings<'d> {
     pub(crate) fn new(text: &'d str, root: Value<'d>) -> Self {
-        Self {
-            text,
-            root,
-            found: Vec::new(),
-            errors: 0,
-            warnings: 0,
-        }
+        Self { text, root, found: Vec::new(), errors: 0, warnings: 0 }
     }
 
     /// Reports an error about a value, part of a value, or a key.
@@ -188,11 +175,7 @@ impl<'d> Findings<'d> {
         };
         let (line, column) = line_and_column(self.text, at.span.start);
         let (end_line, end_column) = line_and_column(self.text, at.span.end);
-        let order = if code == beyond {
-            usize::MAX
-        } else {
-            at.span.start
-        };
+        let order = if code == beyond { usize::MAX } else { at.span.start };
         let finding = Finding {
             code,
             severity,

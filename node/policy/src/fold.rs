@@ -18,12 +18,9 @@ pub fn folds_to(key: Value<'_>, folded: &str) -> bool {
     if key.is_simple() {
         // ASCII folds to its own lower case, so the Unicode tables are not needed.
         return key.span().len() == folded.len() + 2
-            && key
-                .as_plain_str()
-                .is_some_and(|plain| plain.eq_ignore_ascii_case(folded));
+            && key.as_plain_str().is_some_and(|plain| plain.eq_ignore_ascii_case(folded));
     }
-    key.chars()
-        .is_some_and(|chars| chars_fold_to(chars, folded))
+    key.chars().is_some_and(|chars| chars_fold_to(chars, folded))
 }
 
 #[cold]

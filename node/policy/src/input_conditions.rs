@@ -19,10 +19,7 @@ use crate::path::{Found, Path, read, root};
 impl InputTest {
     /// Whether this compares an argument with the input.
     pub(crate) fn reads_argument(&self) -> bool {
-        matches!(
-            self.check,
-            InputCheck::EqualsArgument | InputCheck::HasArgument
-        )
+        matches!(self.check, InputCheck::EqualsArgument | InputCheck::HasArgument)
     }
 
     pub(crate) fn is_known(&self, inputs: &CallInputs) -> bool {
@@ -49,9 +46,7 @@ impl InputTest {
             (_, Found::Absent | Found::Indeterminate) => None,
             (_, Found::Value(value)) => self.texts(inputs).and_then(|all| is_among(value, &all)),
         };
-        holds.map_or(Truth::Indeterminate, |holds| {
-            Truth::from(holds != self.is_negated)
-        })
+        holds.map_or(Truth::Indeterminate, |holds| Truth::from(holds != self.is_negated))
     }
 
     fn passes(&self, test: &Predicate, inputs: &CallInputs) -> Option<bool> {

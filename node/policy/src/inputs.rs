@@ -45,10 +45,7 @@ impl CallerClaims {
 
     /// The claims with these names, whose JSON `value_of` returns. A claim stays unknown if it is
     /// not strict JSON, or does not fit into [`USED_CLAIMS_BYTES`] after those before it.
-    #[expect(
-        clippy::missing_panics_doc,
-        reason = "it parses a text that it has parsed before"
-    )]
+    #[expect(clippy::missing_panics_doc, reason = "it parses a text that it has parsed before")]
     pub fn select(names: &BTreeSet<&str>, value_of: &dyn Fn(&str) -> Option<String>) -> Self {
         let mut members = String::new();
         for name in names {
@@ -80,10 +77,5 @@ impl CallerClaims {
 
 impl CallInputs {
     /// No input is known.
-    pub const UNKNOWN: &'static Self = &Self {
-        name: None,
-        groups: None,
-        claims: None,
-        time: None,
-    };
+    pub const UNKNOWN: &'static Self = &Self { name: None, groups: None, claims: None, time: None };
 }

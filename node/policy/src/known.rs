@@ -63,10 +63,7 @@ impl ValueTest {
 
     /// Adds a value, or an unreadable one for `None`. Breaks once there are too many.
     pub(crate) fn add(&mut self, value: Option<Value<'_>>) -> ControlFlow<()> {
-        let set = self
-            .sets
-            .first()
-            .filter(|_| self.values.len() <= TESTED_VALUES);
+        let set = self.sets.first().filter(|_| self.values.len() <= TESTED_VALUES);
         let Some(kind) = set.map(|set| set.kind) else {
             return ControlFlow::Break(());
         };

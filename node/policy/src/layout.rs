@@ -48,14 +48,9 @@ impl ValueLayout {
     /// The fields in documentation order. A validated text has no others.
     fn order(self) -> &'static [&'static str] {
         match self {
-            Self::Audit => &[
-                "level",
-                "capture",
-                "required",
-                "denied_bytes_per_day",
-                "clear",
-                "tools",
-            ],
+            Self::Audit => {
+                &["level", "capture", "required", "denied_bytes_per_day", "clear", "tools"]
+            }
             Self::AutoLock => &["denials", "within", "tools", "lock", "for"],
             Self::AuditTool => &["level", "capture", "required"],
             Self::Condition => &["path", "op", "value", "value_from"],
@@ -187,10 +182,7 @@ pub fn layout(text: &str) -> Result<String, Vec<Finding>> {
             help: Some("leave this policy in compact form, or split it".into()),
         }]);
     }
-    debug_assert_eq!(
-        check(&laid).map(|policy| policy.digest()).ok(),
-        Some(policy.digest())
-    );
+    debug_assert_eq!(check(&laid).map(|policy| policy.digest()).ok(), Some(policy.digest()));
     Ok(laid)
 }
 
@@ -243,11 +235,7 @@ fn write_line(line: &mut String, value: Value<'_>, shape: ValueLayout, room: usi
         return line.chars().count() <= room;
     }
     let (open, close) = brackets(value);
-    let space = if value.kind() == Kind::Object {
-        " "
-    } else {
-        ""
-    };
+    let space = if value.kind() == Kind::Object { " " } else { "" };
     line.push(open);
     line.push_str(space);
     let part = |line: &mut String, key: Option<Value<'_>>, value: Value<'_>, is_first: bool| {

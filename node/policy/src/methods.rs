@@ -6,13 +6,8 @@ use crate::model::{DefaultAction, Methods, Pattern};
 use crate::verdict::{Cause, Permit};
 
 /// Requests that are always allowed with a valid grant.
-const PASSING: [&str; 5] = [
-    "initialize",
-    "logging/setLevel",
-    "ping",
-    "server/discover",
-    "tools/list",
-];
+const PASSING: [&str; 5] =
+    ["initialize", "logging/setLevel", "ping", "server/discover", "tools/list"];
 
 /// The notifications that the specification names for clients, in any of its versions.
 const CLIENT_NOTIFICATIONS: [&str; 5] = [
@@ -118,10 +113,7 @@ impl Pattern {
             Some(prefix) => Self::Prefix(prefix.into()),
             None => Self::Exact(text.into()),
         };
-        let always = PASSING
-            .iter()
-            .chain(&CLIENT_NOTIFICATIONS)
-            .chain(&["tools/call"]);
+        let always = PASSING.iter().chain(&CLIENT_NOTIFICATIONS).chain(&["tools/call"]);
         if name.starts_with("notifications/") || always.into_iter().any(|name| pattern.has(name)) {
             return Err(PatternFault::Passes);
         }
@@ -130,10 +122,7 @@ impl Pattern {
 
     /// Whether the pattern matches any method that the specification defines.
     pub(crate) fn is_known(&self) -> bool {
-        GOVERNED
-            .iter()
-            .chain(&FROM_SERVERS)
-            .any(|name| self.has(name))
+        GOVERNED.iter().chain(&FROM_SERVERS).any(|name| self.has(name))
     }
 
     fn has(&self, name: &str) -> bool {

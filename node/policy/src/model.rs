@@ -320,9 +320,7 @@ impl Operator {
     }
 
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|operator| operator.name() == name)
+        Self::ALL.into_iter().find(|operator| operator.name() == name)
     }
 }
 

@@ -46,17 +46,9 @@ impl NumberReading {
             return Self::Ambiguous;
         };
         if coefficient == 0 {
-            return Self::Exact(Decimal {
-                negative: false,
-                coefficient: 0,
-                exponent: 0,
-            });
+            return Self::Exact(Decimal { negative: false, coefficient: 0, exponent: 0 });
         }
-        let number = Decimal {
-            negative,
-            coefficient,
-            exponent: power.saturating_add(scale),
-        };
+        let number = Decimal { negative, coefficient, exponent: power.saturating_add(scale) };
         if number.exponent >= 0 && number.as_unsigned().is_none() {
             return Self::Ambiguous;
         }
@@ -119,27 +111,18 @@ impl Decimal {
     fn of_digits(text: &str) -> Option<Self> {
         (text.len() <= INTEGER_MAX.ilog10() as usize).then_some(())?;
         let mut coefficient = text.bytes().try_fold(0, |whole: u64, byte| {
-            byte.is_ascii_digit()
-                .then(|| whole * 10 + u64::from(byte - b'0'))
+            byte.is_ascii_digit().then(|| whole * 10 + u64::from(byte - b'0'))
         })?;
         let mut exponent = 0;
         while coefficient > 0 && coefficient.is_multiple_of(10) {
             (coefficient, exponent) = (coefficient / 10, exponent + 1);
         }
-        Some(Self {
-            negative: false,
-            coefficient,
-            exponent,
-        })
+        Some(Self { negative: false, coefficient, exponent })
     }
 
     /// The value as a whole number from 0 to 2^53−1, if it is one.
     pub(crate) fn as_whole(self) -> Option<u64> {
-        if self.negative {
-            None
-        } else {
-            self.as_unsigned()
-        }
+        if self.negative { None } else { self.as_unsigned() }
     }
 
     /// The number of units of `10^-decimals`, if that is whole and from 0 to 2^53−1.
@@ -214,38 +197,17 @@ mod tests {
     use super::*;
 
     fn exact(text: &str) -> Decimal {
-        NumberReading::of(text)
-            .exact()
-            .expect("read alike everywhere")
+        NumberReading::of(text).exact().expect("read alike everywhere")
     }
 
     #[test]
     fn one_value_however_written_is_equal() {
         for alike in [
-            &[
-                "1",
-                "1.0",
-                "1e0",
-                "10e-1",
-                "0.1e1",
-                "1.000000000000000000000",
-                "1E+0",
-            ][..],
-            &[
-                "0",
-                "-0",
-                "0.0",
-                "0e9",
-                "-0.000e-7",
-                "0e99999999999999999999",
-            ][..],
+            &["1", "1.0", "1e0", "10e-1", "0.1e1", "1.000000000000000000000", "1E+0"][..],
+            &["0", "-0", "0.0", "0e9", "-0.000e-7", "0e99999999999999999999"][..],
             &["100", "1e2", "1E+2", "1000e-1", "100.00"][..],
             &["-0.25", "-25e-2", "-2.5E-1", "-0.25000"][..],
-            &[
-                "9007199254740991",
-                "9007199254740991.0",
-                "900719925474099.1e1",
-            ][..],
+            &["9007199254740991", "9007199254740991.0", "900719925474099.1e1"][..],
         ] {
             for text in alike {
                 assert_eq!(exact(text), exact(alike[0]), "{text}");
@@ -286,11 +248,7 @@ mod tests {
             assert_eq!(exact(low).cmp(&exact(low)), Ordering::Equal);
             for high in &ascending[index + 1..] {
                 assert_eq!(exact(low).cmp(&exact(high)), Ordering::Less, "{low} {high}");
-                assert_eq!(
-                    exact(high).cmp(&exact(low)),
-                    Ordering::Greater,
-                    "{low} {high}"
-                );
+                assert_eq!(exact(high).cmp(&exact(low)), Ordering::Greater, "{low} {high}");
             }
         }
     }
@@ -314,13 +272,7 @@ mod tests {
         ] {
             assert_eq!(NumberReading::of(text), NumberReading::Ambiguous, "{text}");
         }
-        for text in [
-            "0.12345678901234567",
-            "1e15",
-            "1234567890123456.7",
-            "1e-320",
-            "12.50",
-        ] {
+        for text in ["0.12345678901234567", "1e15", "1234567890123456.7", "1e-320", "12.50"] {
             assert!(NumberReading::of(text).exact().is_some(), "{text}");
         }
     }
@@ -328,16 +280,10 @@ mod tests {
     #[test]
     fn the_integer_fast_path_agrees_with_the_general_parser() {
         let powers = (0..20).map(|power| 10_u64.pow(power));
-        let near = powers
-            .chain([INTEGER_MAX])
-            .flat_map(|at| [at - 1, at, at + 1]);
+        let near = powers.chain([INTEGER_MAX]).flat_map(|at| [at - 1, at, at + 1]);
         for whole in near.chain(0..2_000) {
             let text = alloc::format!("{whole}");
-            assert_eq!(
-                NumberReading::of(&text),
-                NumberReading::of_any(&text),
-                "{text}"
-            );
+            assert_eq!(NumberReading::of(&text), NumberReading::of_any(&text), "{text}");
         }
     }
 

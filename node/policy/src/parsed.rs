@@ -59,10 +59,7 @@ impl ParsedTest {
     /// Whether an approver and the server would certainly read the same text in this value.
     pub(crate) fn has_one_text(&self, value: Value<'_>) -> bool {
         let is_text = |name: &str| {
-            let step = PathStep::Key {
-                exact: name.into(),
-                folded: name.into(),
-            };
+            let step = PathStep::Key { exact: name.into(), folded: name.into() };
             match read_step(value, &step) {
                 Found::Absent => name != "command",
                 Found::Indeterminate => false,

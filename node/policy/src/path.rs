@@ -89,16 +89,11 @@ impl Path {
             steps.push(step);
             rest = after;
         }
-        Ok(Self {
-            text: text.into(),
-            steps: steps.into(),
-        })
+        Ok(Self { text: text.into(), steps: steps.into() })
     }
 
     pub(crate) fn has_every(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|step| matches!(step, PathStep::Every))
+        self.steps.iter().any(|step| matches!(step, PathStep::Every))
     }
 }
 
@@ -120,14 +115,7 @@ pub fn path_parts(text: &str) -> Option<Vec<PathPart>> {
         PathStep::Index(index) => PathPart::Index(index),
         PathStep::Every => PathPart::Every,
     };
-    Some(
-        Path::parse(text)
-            .ok()?
-            .steps
-            .into_iter()
-            .map(part)
-            .collect(),
-    )
+    Some(Path::parse(text).ok()?.steps.into_iter().map(part).collect())
 }
 
 fn step(rest: &str) -> Result<(PathStep, &str), PathFault> {
@@ -163,10 +151,7 @@ fn step(rest: &str) -> Result<(PathStep, &str), PathFault> {
 }
 
 fn key_step(key: &str) -> PathStep {
-    PathStep::Key {
-        exact: key.into(),
-        folded: folded(key).into(),
-    }
+    PathStep::Key { exact: key.into(), folded: folded(key).into() }
 }
 
 /// Bytes of the quoted string that `text` begins with, quotes included.

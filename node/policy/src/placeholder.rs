@@ -21,7 +21,5 @@ pub fn placeholders(text: &str) -> impl Iterator<Item = &str> {
 
 fn name(text: &str) -> Option<&str> {
     let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    words
-        .next()
-        .filter(|it| it.starts_with(|c: char| !c.is_ascii_digit()))
+    words.next().filter(|it| it.starts_with(|c: char| !c.is_ascii_digit()))
 }

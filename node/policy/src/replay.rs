@@ -42,9 +42,7 @@ if self.members.get(&**exact).is_some_and(|member| member.answers(rest)))
 }
 
 fn paths_of(plan: &Plan) -> impl Iterator<Item = &Path> {
-    let conditions = plan
-        .conditions()
-        .filter(|one| one.seen().is_none() && !one.is_on_input());
+    let conditions = plan.conditions().filter(|one| one.seen().is_none() && !one.is_on_input());
     let amounts = plan.limits.iter().filter_map(|limit| match &limit.amount {
         Amount::From(path) | Amount::Bytes(path) => Some(path),
         Amount::Fixed(_) => None,
@@ -67,17 +65,12 @@ impl Policy {
             return Some("{}".into());
         }
         let mut known = PartialValue::default();
-        known.members.extend(
-            keys.into_iter()
-                .flatten()
-                .map(|key| (key.clone(), PartialValue::default())),
-        );
+        known
+            .members
+            .extend(keys.into_iter().flatten().map(|key| (key.clone(), PartialValue::default())));
         for (path, json) in clear {
-            let place = Path::parse(path)
-                .ok()?
-                .steps
-                .iter()
-                .try_fold(&mut known, |at, step| match step {
+            let place =
+                Path::parse(path).ok()?.steps.iter().try_fold(&mut known, |at, step| match step {
                     PathStep::Key { exact, .. } => {
                         Some(at.members.entry(String::from(&**exact)).or_default())
                     }

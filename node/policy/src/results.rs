@@ -56,9 +56,7 @@ impl Policy {
     /// The rules and labels for a tool's responses; without a tool, only those under `*`.
     #[inline]
     pub fn inspection(&self, tool: Option<&str>) -> Inspection<'_> {
-        Inspection {
-            plans: [tool.and_then(|tool| self.plan(tool)), Some(&self.star)],
-        }
+        Inspection { plans: [tool.and_then(|tool| self.plan(tool)), Some(&self.star)] }
     }
 }
 
@@ -70,9 +68,7 @@ impl<'p> Inspection<'p> {
 
     /// The labels, each once: the tool's own, then those of `*`.
     pub fn labels(self) -> impl Iterator<Item = &'p str> {
-        let [own, star] = self
-            .plans
-            .map(|plan| plan.map_or(&[][..], |plan| &plan.labels));
+        let [own, star] = self.plans.map(|plan| plan.map_or(&[][..], |plan| &plan.labels));
         let others = star.iter().filter(|label| !own.contains(label));
         own.iter().chain(others).map(String::as_str)
     }
@@ -91,11 +87,7 @@ impl<'p> Inspection<'p> {
     pub fn size_limit(self) -> Option<u64> {
         let rules = self.plans().flat_map(|plan| &plan.results);
         let size = |rule: &ResultRule| {
-            if let Find::Size(most) = rule.find {
-                Some(most)
-            } else {
-                None
-            }
+            if let Find::Size(most) = rule.find { Some(most) } else { None }
         };
         rules.filter_map(size).min()
     }
@@ -130,10 +122,7 @@ impl<'p> Inspection<'p> {
         let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
         let (delivery, text_bytes) = match json {
             Some(json) => evaluate(json, &mut searches).unwrap_or_else(|rule| {
-                let reason = rule
-                    .on_deny
-                    .as_deref()
-                    .filter(|text| !text.trim().is_empty());
+                let reason = rule.on_deny.as_deref().filter(|text| !text.trim().is_empty());
                 (Delivery::Withheld(reason.unwrap_or(&rule.name).into()), 0)
             }),
             None => (Delivery::Withheld(UNREADABLE.into()), 0),
@@ -143,9 +132,7 @@ impl<'p> Inspection<'p> {
         FilterOutcome {
             labels_place: unchanged.and_then(|json| LabelsInsertionPoint::of(json.root())),
             delivery,
-            finds: finds
-                .map(|search| (search.rule.name.clone(), search.count))
-                .collect(),
+            finds: finds.map(|search| (search.rule.name.clone(), search.count)).collect(),
             text_bytes: text_bytes as u64,
         }
     }

@@ -72,11 +72,7 @@ mod tests {
                 text[at] = byte;
                 let is_marked = byte < 0x20 || b"\"\\".contains(&byte);
                 let found: Vec<usize> = places(&text, needing_escape).collect();
-                assert_eq!(
-                    found,
-                    Vec::from_iter(is_marked.then_some(at)),
-                    "{byte} {len}"
-                );
+                assert_eq!(found, Vec::from_iter(is_marked.then_some(at)), "{byte} {len}");
             }
         }
     }

@@ -296,11 +296,7 @@ impl Policy {
 
     fn deny<'p, 'd>(&self, own: Option<&Plan>, decides: Option<u32>) -> TracedStep<'p, 'd> {
         let row = own.and_then(|plan| plan.deny);
-        plain(
-            TraceStep::Deny,
-            row.is_some(),
-            row.is_some() && row == decides,
-        )
+        plain(TraceStep::Deny, row.is_some(), row.is_some() && row == decides)
     }
 
     fn only<'p, 'd>(
@@ -310,17 +306,11 @@ impl Policy {
         decides: Option<u32>,
     ) -> TracedStep<'p, 'd> {
         let only = own.and_then(|plan| plan.only.as_ref());
-        let stranger = only
-            .zip(arguments)
-            .and_then(|(only, arguments)| stranger(only, arguments));
+        let stranger = only.zip(arguments).and_then(|(only, arguments)| stranger(only, arguments));
         let row = only.filter(|_| stranger.is_some()).map(|only| only.row);
         TracedStep {
             stranger,
-            ..plain(
-                TraceStep::Only,
-                row.is_some(),
-                row.is_some() && row == decides,
-            )
+            ..plain(TraceStep::Only, row.is_some(), row.is_some() && row == decides)
         }
     }
 
@@ -346,10 +336,7 @@ impl Policy {
             .collect();
         let denies = rules.iter().any(|rule| rule.denies);
         let decides = rules.iter().any(|rule| rule.decides);
-        TracedStep {
-            rules,
-            ..plain(step, denies, decides)
-        }
+        TracedStep { rules, ..plain(step, denies, decides) }
     }
 
     fn rule<'p, 'd>(
@@ -364,31 +351,19 @@ impl Policy {
         let conditions: Vec<_> = (rule.row..)
             .zip(&rule.conditions)
             .map(|(number, condition)| {
-                let row = self
-                    .rules()
-                    .get(number as usize)
-                    .expect("each condition has a row");
-                let mut traced = look(
-                    row,
-                    condition,
-                    over,
-                    arguments,
-                    Some(number) == decides,
-                    inputs,
-                );
+                let row = self.rules().get(number as usize).expect("each condition has a row");
+                let mut traced =
+                    look(row, condition, over, arguments, Some(number) == decides, inputs);
                 if let Some((label, least)) = condition.seen() {
                     let sum = counters.seen(label);
                     (traced.seen, traced.truth) =
                         (TracedValue::Sum(sum), Truth::from(sum >= least));
                 }
-                if let Some(test) = condition
-                    .sets()
-                    .and_then(|_| value_test(rule, arguments, inputs))
+                if let Some(test) =
+                    condition.sets().and_then(|_| value_test(rule, arguments, inputs))
                     && traced.truth == Truth::True
                 {
-                    traced.unknown = counters
-                        .first_unknown(&test)
-                        .map(|value| value.sent.clone());
+                    traced.unknown = counters.first_unknown(&test).map(|value| value.sent.clone());
                     traced.truth = Truth::from(traced.unknown.is_some());
                     if let Some(elements) = &mut traced.elements {
                         elements.deciding = None;
@@ -405,10 +380,7 @@ impl Policy {
             Over::All => conditions.iter().any(|one| one.truth != Truth::True),
             Over::Any => conditions.iter().all(|one| one.truth != Truth::False),
         };
-        let pointer = self
-            .rules()
-            .get(rule.row as usize)
-            .map_or("", |row| &*row.pointer);
+        let pointer = self.rules().get(rule.row as usize).map_or("", |row| &*row.pointer);
         TracedRule {
             pointer: pointer
                 .rsplit_once("/conditions/")
@@ -433,10 +405,7 @@ impl Policy {
             .flat_map(|plan| &plan.limits)
             .map(|limit| {
                 let charge = charge(limit, arguments);
-                let row = self
-                    .limits()
-                    .get(charge.limit as usize)
-                    .expect("each limit has a row");
+                let row = self.limits().get(charge.limit as usize).expect("each limit has a row");
                 TracedLimit {
                     row,
                     amount: charge.amount,
@@ -447,22 +416,12 @@ impl Policy {
             })
             .collect();
         let denies = limits.iter().any(|limit| limit.denies.is_some());
-        TracedStep {
-            limits,
-            ..plain(TraceStep::Limits, denies, decides.is_some())
-        }
+        TracedStep { limits, ..plain(TraceStep::Limits, denies, decides.is_some()) }
     }
 }
 
 fn plain<'p, 'd>(step: TraceStep, denies: bool, decides: bool) -> TracedStep<'p, 'd> {
-    TracedStep {
-        step,
-        denies,
-        decides,
-        stranger: None,
-        rules: Vec::new(),
-        limits: Vec::new(),
-    }
+    TracedStep { step, denies, decides, stranger: None, rules: Vec::new(), limits: Vec::new() }
 }
 
 /// One of the values that a path with wildcards matches: its position among them, the value, and
@@ -507,10 +466,7 @@ fn look<'p, 'd>(
     };
     let why = (reading.truth == Truth::Indeterminate).then(|| match reading.seen {
         _ if is_oversized => IndeterminateReason::TooManyTexts,
-        _ if condition
-            .input_test()
-            .is_some_and(|test| !test.is_known(inputs)) =>
-        {
+        _ if condition.input_test().is_some_and(|test| !test.is_known(inputs)) => {
             IndeterminateReason::UnknownInput
         }
         TracedValue::Input => IndeterminateReason::WrongType,
@@ -572,11 +528,7 @@ fn look_at_all<'d>(
             PathEnd::NoElements => (TracedValue::NoElements, Truth::False),
             PathEnd::At(found) => (found.into(), evaluate(&condition.test, found, inputs)),
         };
-        let reading = PathExpansion {
-            number: count,
-            seen,
-            truth,
-        };
+        let reading = PathExpansion { number: count, seen, truth };
         count += 1;
         first.get_or_insert(reading);
         match truth {
@@ -594,11 +546,7 @@ fn look_at_all<'d>(
         Over::All => first_not_true,
         Over::Any => first_true.or(first_doubtful),
     };
-    let together = PathExpansion {
-        number: 0,
-        seen: TracedValue::NoElements,
-        truth: Truth::False,
-    };
+    let together = PathExpansion { number: 0, seen: TracedValue::NoElements, truth: Truth::False };
     let elements = PathExpansions {
         count,
         deciding: deciding.map(|reading| {

@@ -18,27 +18,20 @@ use crate::results::reader::{LIMITS, ResultReader};
 impl TrustedField {
     fn trusts(&self, row: Option<Value<'_>>, owner: Option<&str>) -> bool {
         let is_owner = |path: &Path| match (read(row, &path.steps), owner) {
-            (Found::Value(name), Some(owner)) => name
-                .as_str()
-                .is_some_and(|it| it.eq_ignore_ascii_case(owner)),
+            (Found::Value(name), Some(owner)) => {
+                name.as_str().is_some_and(|it| it.eq_ignore_ascii_case(owner))
+            }
             _ => false,
         };
-        self.filter
-            .iter()
-            .all(|condition| holds_throughout(condition, row, CallInputs::UNKNOWN))
+        self.filter.iter().all(|condition| holds_throughout(condition, row, CallInputs::UNKNOWN))
             && self.owner_fields.iter().all(is_owner)
     }
 
     fn values(&self, data: Value<'_>, owner: Option<&str>) -> BTreeSet<String> {
         let mut values = BTreeSet::new();
         let mut add = |field: Option<Value<'_>>| {
-            let keys = field
-                .filter(|_| self.takes_keys)
-                .into_iter()
-                .flat_map(Value::entries);
-            let all = keys
-                .map(|(key, _)| key)
-                .chain(field.filter(|_| !self.takes_keys));
+            let keys = field.filter(|_| self.takes_keys).into_iter().flat_map(Value::entries);
+            let all = keys.map(|(key, _)| key).chain(field.filter(|_| !self.takes_keys));
             let room = TRUSTED_VALUES.saturating_sub(values.len());
             values.extend(all.filter_map(|value| self.set.kind.read(value)).take(room));
             ControlFlow::Continue(())
@@ -56,10 +49,7 @@ impl TrustedField {
 impl Policy {
     /// The sets that results of this tool can add to.
     pub fn sets_filled_by(&self, tool: &str) -> impl Iterator<Item = &SetDefinition> {
-        self.plan(tool)
-            .into_iter()
-            .flat_map(|plan| &plan.remember)
-            .map(|field| &field.set)
+        self.plan(tool).into_iter().flat_map(|plan| &plan.remember).map(|field| &field.set)
     }
 
     /// The normal forms of the values in each trusted field of a JSON-RPC response.
@@ -71,9 +61,7 @@ impl Policy {
     ) -> Vec<(SetDefinition, BTreeSet<String>)> {
         let fields = self.plan(tool).into_iter().flat_map(|plan| &plan.remember);
         with_data(response, |data| {
-            fields
-                .map(|it| (it.set.clone(), it.values(data, owner)))
-                .collect()
+            fields.map(|it| (it.set.clone(), it.values(data, owner))).collect()
         })
         .unwrap_or_default()
     }
@@ -85,10 +73,7 @@ fn with_data<T>(response: &[u8], read: impl FnOnce(Value<'_>) -> T) -> Option<T>
     let mut reader = ResultReader::default();
     let result = reader.inspected(response)?.root().get("result")?;
     // A finished task holds the result of its call.
-    let result = result
-        .get("taskId")
-        .and_then(|_| result.get("result"))
-        .unwrap_or(result);
+    let result = result.get("taskId").and_then(|_| result.get("result")).unwrap_or(result);
     let field = |name| result.get(name).filter(|it| !it.is_null());
     if field("isError").is_some_and(|it| it.as_bool() != Some(false)) {
         return None;
@@ -96,9 +81,7 @@ fn with_data<T>(response: &[u8], read: impl FnOnce(Value<'_>) -> T) -> Option<T>
     if let Some(data) = field("structuredContent") {
         return Some(read(data));
     }
-    let block = field("content")
-        .filter(|blocks| blocks.len() == 1)?
-        .element(0)?;
+    let block = field("content").filter(|blocks| blocks.len() == 1)?.element(0)?;
     let json = parse_any_numbers(block.get("text")?.as_str()?.into_owned(), &LIMITS).ok()?;
     Some(read(json.root()))
 }

@@ -30,10 +30,7 @@ pub struct Permit {
 
 impl Permit {
     pub(crate) const fn new(charges: Vec<Charge>) -> Self {
-        Self {
-            charges,
-            deferred: Vec::new(),
-        }
+        Self { charges, deferred: Vec::new() }
     }
 
     /// The rules that may still deny the call, in order. They are evaluated before the charges.
@@ -111,10 +108,7 @@ pub struct Deferred {
 
 impl Deferred {
     pub(crate) fn cause(&self) -> Cause {
-        Cause::Rule {
-            rule: self.rule,
-            indeterminate: self.indeterminate,
-        }
+        Cause::Rule { rule: self.rule, indeterminate: self.indeterminate }
     }
 }
 

@@ -203,10 +203,7 @@ const PIECES: [(&str, bool, bool); 30] = [
 #[test]
 fn parsers_agree_on_each_string_fragment_at_every_block_offset() {
     // Blocks start at the quote, and again at the first byte that is not plain.
-    for (first, at) in ["", "é"]
-        .iter()
-        .flat_map(|s| (0..135).map(move |at| (s, at)))
-    {
+    for (first, at) in ["", "é"].iter().flat_map(|s| (0..135).map(move |at| (s, at))) {
         for (piece, in_value, in_key) in PIECES {
             for (after, spaces) in [(0, 0), (0, 70), (1, 31), (70, 0)] {
                 let text = format!("{first}{}{piece}{}", "x".repeat(at), "y".repeat(after));
@@ -241,10 +238,7 @@ fn a_run_of_backslashes_hides_the_quote_only_if_its_length_is_odd() {
 
 #[test]
 fn keys_are_checked_alike_near_the_end_and_far_from_it() {
-    let limits = ProfileLimits {
-        key_bytes: 10,
-        ..ProfileLimits::CALL
-    };
+    let limits = ProfileLimits { key_bytes: 10, ..ProfileLimits::CALL };
     for (members, is_allowed) in [
         (r#""__proto__":1"#, false),
         (r#""__prot\u006f__":1"#, false),
@@ -313,41 +307,11 @@ fn each_limit_holds_where_it_does_for_the_scalar_parser() {
     let limits = ProfileLimits::CALL;
     for most in 0..30_u32 {
         let size = most as usize;
-        agree(
-            text,
-            &ProfileLimits {
-                depth: most,
-                ..limits
-            },
-        );
-        agree(
-            text,
-            &ProfileLimits {
-                nodes: size,
-                ..limits
-            },
-        );
-        agree(
-            text,
-            &ProfileLimits {
-                object_keys: size,
-                ..limits
-            },
-        );
-        agree(
-            text,
-            &ProfileLimits {
-                key_bytes: size,
-                ..limits
-            },
-        );
-        agree(
-            text,
-            &ProfileLimits {
-                number_bytes: size,
-                ..limits
-            },
-        );
+        agree(text, &ProfileLimits { depth: most, ..limits });
+        agree(text, &ProfileLimits { nodes: size, ..limits });
+        agree(text, &ProfileLimits { object_keys: size, ..limits });
+        agree(text, &ProfileLimits { key_bytes: size, ..limits });
+        agree(text, &ProfileLimits { number_bytes: size, ..limits });
     }
     for depth in [1, 63, 64, 65, 500] {
         let text = format!("{}{}", "[".repeat(depth), "]".repeat(depth));

@@ -38,12 +38,7 @@ fn a_search_that_takes_too_many_steps_is_indeterminate() {
         r#""r":{{"require":{matches}}},"n":{{"require":{does_not}}},
         "d":{{"deny_if":{matches}}},"e":{{"deny_if":{does_not}}}"#
     ));
-    let deny = |rule, indeterminate| {
-        Some(Cause::Rule {
-            rule,
-            indeterminate,
-        })
-    };
+    let deny = |rule, indeterminate| Some(Cause::Rule { rule, indeterminate });
     let verdict = |tool: &str, call: &Json| match policy.decide(tool, Some(call.root())) {
         Verdict::Deny(cause) => Some(cause),
         Verdict::Allow(_) => None,
@@ -88,10 +83,7 @@ fn patterns_that_are_expensive_to_compile_are_rejected() {
         // The first few hundred patterns reach the limit; the rest are not compiled.
         assert!(findings.len() <= 201, "{pattern}: {}", findings.len());
         let last = findings.last().map(ToString::to_string).unwrap_or_default();
-        assert!(
-            last.contains("TB-POL-078") || last.contains("TB-POL-099"),
-            "{last}"
-        );
+        assert!(last.contains("TB-POL-078") || last.contains("TB-POL-099"), "{last}");
     }
     assert!(check(&many("^https://host%\\\\.acme\\\\.com/[a-z]+$")).is_ok());
 }
@@ -101,15 +93,11 @@ fn a_pattern_that_nests_too_deep_has_an_error_of_its_own() {
     let nested = |levels: usize| {
         let pattern = "(?:b|c".repeat(levels) + "a" + &")".repeat(levels);
         let require = condition("regex", &pattern);
-        check(&format!(
-            r#"{{"version":"1","tools":{{"t":{{"require":{require}}}}}}}"#
-        ))
+        check(&format!(r#"{{"version":"1","tools":{{"t":{{"require":{require}}}}}}}"#))
     };
     assert!(nested(124).is_ok());
     let findings = nested(125).expect_err("it is too deep");
-    let errors = findings
-        .iter()
-        .filter(|finding| finding.severity == Severity::Error);
+    let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
     let codes: Vec<_> = errors.map(|finding| finding.code).collect();
     assert_eq!(codes, ["TB-POL-079"]);
 }

@@ -19,11 +19,7 @@ pub(crate) type ScimResult<T> = Result<T, ScimError>;
 
 impl ScimError {
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
-        Self {
-            status,
-            scim_type: None,
-            detail: detail.into(),
-        }
+        Self { status, scim_type: None, detail: detail.into() }
     }
 
     /// A bad request, with one of the standard's keywords such as `invalidFilter`.
@@ -54,10 +50,7 @@ impl ScimError {
     }
 
     pub(crate) fn of_type(self, scim_type: &'static str) -> Self {
-        Self {
-            scim_type: Some(scim_type),
-            ..self
-        }
+        Self { scim_type: Some(scim_type), ..self }
     }
 
     pub(crate) fn document(&self) -> Value {
@@ -81,8 +74,5 @@ impl From<CommitError> for ScimError {
 
 /// The beginning of a client's text, in backticks.
 pub(crate) fn quoted(text: &str) -> String {
-    format!(
-        "`{}`",
-        String::from_iter(text.chars().take(QUOTED_CHARS_MAX))
-    )
+    format!("`{}`", String::from_iter(text.chars().take(QUOTED_CHARS_MAX)))
 }

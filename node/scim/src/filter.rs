@@ -129,11 +129,7 @@ fn compare(kind: ScimType, found: &Value, operator: &str, wanted: &Value) -> Opt
         read_rfc_3339(found.as_str()?)?.cmp(&read_rfc_3339(wanted.as_str()?)?)
     } else {
         let key = |text: &str| {
-            if kind == ScimType::Text {
-                UserKey::of(text).into()
-            } else {
-                text.to_owned()
-            }
+            if kind == ScimType::Text { UserKey::of(text).into() } else { text.to_owned() }
         };
         let (found, wanted): (String, String) = (key(found.as_str()?), key(wanted.as_str()?));
         match operator {
@@ -183,16 +179,8 @@ fn comparison(
         }
     };
     let name = attribute.name;
-    let wrong = || {
-        ScimError::value(format!(
-            "`{name}` does not take `{operator}` with this value"
-        ))
-    };
-    Ok(ScimFilter::Compare(
-        attribute,
-        operator,
-        value.ok_or_else(wrong)?,
-    ))
+    let wrong = || ScimError::value(format!("`{name}` does not take `{operator}` with this value"));
+    Ok(ScimFilter::Compare(attribute, operator, value.ok_or_else(wrong)?))
 }
 
 impl<'a> FilterParser<'a> {
@@ -201,10 +189,7 @@ impl<'a> FilterParser<'a> {
             let detail = format!("a filter or path has at most {FILTER_BYTES_MAX} bytes");
             return Err(ScimError::value(detail));
         }
-        Ok(Self {
-            rest: text,
-            depth: 0,
-        })
+        Ok(Self { rest: text, depth: 0 })
     }
 
     fn expected(&self, what: &str) -> ScimError {
@@ -216,9 +201,7 @@ impl<'a> FilterParser<'a> {
 
     fn end(&self) -> ScimResult<()> {
         let is_done = self.rest.trim().is_empty();
-        is_done
-            .then_some(())
-            .ok_or_else(|| self.expected("the end"))
+        is_done.then_some(()).ok_or_else(|| self.expected("the end"))
     }
 
     fn peek(&self) -> (&'a str, &'a str) {
@@ -279,11 +262,7 @@ impl<'a> FilterParser<'a> {
         let is_negated = self.keyword("not");
         if self.sign('(') {
             let inner = self.enclosed(scope, ')')?;
-            return Ok(if is_negated {
-                ScimFilter::Not(inner.into())
-            } else {
-                inner
-            });
+            return Ok(if is_negated { ScimFilter::Not(inner.into()) } else { inner });
         } else if is_negated {
             return Err(self.expected("`(`"));
         }
@@ -336,9 +315,7 @@ impl<'a> FilterParser<'a> {
         if self.sign('.') {
             name = self.word("a sub-attribute")?;
             let sub = attribute.map(|it| it.part(name)).transpose()?.flatten();
-            path = sub
-                .and(attribute)
-                .map(|attribute| ScimPath { attribute, sub });
+            path = sub.and(attribute).map(|attribute| ScimPath { attribute, sub });
         }
         Ok((name, path, Some(filter)))
     }

@@ -60,9 +60,7 @@ fn verb(op: &Value) -> ScimResult<PatchVerb> {
         "add" => Ok(PatchVerb::Add),
         "remove" => Ok(PatchVerb::Remove),
         "replace" => Ok(PatchVerb::Replace),
-        _ => Err(ScimError::syntax(
-            "`op` must be `add`, `remove` or `replace`",
-        )),
+        _ => Err(ScimError::syntax("`op` must be `add`, `remove` or `replace`")),
     }
 }
 
@@ -102,10 +100,5 @@ fn on_attribute<'a>(
         let detail = format!("`{}` is read-only or required", path.attribute.name);
         return Err(ScimError::bad("mutability", detail));
     }
-    Ok(Some(PatchOperation {
-        verb,
-        path,
-        filter,
-        value,
-    }))
+    Ok(Some(PatchOperation { verb, path, filter, value }))
 }

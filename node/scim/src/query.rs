@@ -183,11 +183,7 @@ impl ScimReader {
         let (mut resource, created, modified) = match kind {
             User => {
                 let user = self.replica.read(|state| state.scim_user(id).cloned())?;
-                (
-                    users::attributes(&user.profile),
-                    user.created,
-                    user.modified,
-                )
+                (users::attributes(&user.profile), user.created, user.modified)
             }
             Group => self.group(id, only)?,
         };

@@ -77,10 +77,8 @@ const GROUP: &[ScimAttribute] = &[
     attribute("externalId", ScimType::ExactText),
     attribute("members", ScimType::List(MEMBER)),
 ];
-const READ_ONLY: &[ScimAttribute] = &[
-    attribute("id", ScimType::ExactText),
-    attribute("meta", ScimType::Complex(META)),
-];
+const READ_ONLY: &[ScimAttribute] =
+    &[attribute("id", ScimType::ExactText), attribute("meta", ScimType::Complex(META))];
 
 /// Attributes of RFC 7643 and its enterprise extension that are accepted, and never stored.
 const DISCARDED: &str = "addresses costCenter department description division employeeNumber \
@@ -122,29 +120,22 @@ impl ScimResourceKind {
             return Ok(None);
         }
         let path = own.unwrap_or(path);
-        let (name, sub) = path
-            .split_once('.')
-            .map_or((path, None), |(name, sub)| (name, Some(sub)));
+        let (name, sub) =
+            path.split_once('.').map_or((path, None), |(name, sub)| (name, Some(sub)));
         let Some(attribute) = find(self.attributes(), name).or_else(|| find(READ_ONLY, name))
         else {
             return discarded(DISCARDED, name);
         };
         Ok(match sub {
             None => Some(ScimPath::of(attribute)),
-            Some(sub) => attribute.part(sub)?.map(|sub| ScimPath {
-                attribute,
-                sub: Some(sub),
-            }),
+            Some(sub) => attribute.part(sub)?.map(|sub| ScimPath { attribute, sub: Some(sub) }),
         })
     }
 }
 
 impl ScimPath {
     pub(crate) const fn of(attribute: &'static ScimAttribute) -> Self {
-        Self {
-            attribute,
-            sub: None,
-        }
+        Self { attribute, sub: None }
     }
 
     pub(crate) fn is_read_only(self) -> bool {
@@ -154,11 +145,7 @@ impl ScimPath {
 
 impl ScimAttribute {
     pub(crate) const fn parts(&self) -> &'static [Self] {
-        if let ScimType::Complex(parts) | ScimType::List(parts) = self.kind {
-            parts
-        } else {
-            &[]
-        }
+        if let ScimType::Complex(parts) | ScimType::List(parts) = self.kind { parts } else { &[] }
     }
 
     /// A sub-attribute; `None` for one that is accepted but not stored.
@@ -186,9 +173,8 @@ impl ScimAttribute {
             ScimType::Complex(parts) => object(parts, value),
             ScimType::List(parts) => {
                 let items = items(value).iter().map(|item| object(parts, item));
-                let items: Vec<_> = items
-                    .filter_map(Result::transpose)
-                    .collect::<Result<_, _>>()?;
+                let items: Vec<_> =
+                    items.filter_map(Result::transpose).collect::<Result<_, _>>()?;
                 Ok((!items.is_empty()).then_some(Value::Array(items)))
             }
             ScimType::Text | ScimType::ExactText | ScimType::Time | ScimType::Reference => {
@@ -220,16 +206,12 @@ pub(crate) fn field<'a>(object: &'a ScimObject, name: &str) -> ScimResult<&'a Va
 
 /// The values of a list, or else the one value.
 pub(crate) fn items(value: &Value) -> &[Value] {
-    value
-        .as_array()
-        .map_or_else(|| std::slice::from_ref(value), Vec::as_slice)
+    value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// Microsoft Entra ID sends booleans as the strings `True` and `False`.
 pub(crate) fn boolean(value: &Value) -> Option<bool> {
-    value
-        .as_bool()
-        .or_else(|| value.as_str()?.to_ascii_lowercase().parse().ok())
+    value.as_bool().or_else(|| value.as_str()?.to_ascii_lowercase().parse().ok())
 }
 
 /// A `userName`, or a group's `displayName`.

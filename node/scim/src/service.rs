@@ -118,10 +118,7 @@ impl ScimService {
         let token = parts.and_then(|(_, it)| Token::parse_as(TokenClass::Scim, it.trim()).ok());
         let replica = &self.reader.replica;
         let stored = replica.read(|state| state.scim_setting()?.token);
-        if token
-            .zip(stored)
-            .is_some_and(|(it, hash)| it.matches(&hash))
-        {
+        if token.zip(stored).is_some_and(|(it, hash)| it.matches(&hash)) {
             return Ok(());
         }
         tracing::warn!("a SCIM request was rejected: its token is wrong, or SCIM is off");
@@ -180,8 +177,7 @@ impl ScimService {
                 self.announce_if(!is_active).await;
             }
             Group => {
-                self.put_group(id, true, groups::replaced(&request.body)?)
-                    .await?;
+                self.put_group(id, true, groups::replaced(&request.body)?).await?;
             }
         }
         let mut response = self.show(kind, id, request.query).await?;
@@ -211,13 +207,11 @@ impl ScimService {
                 return Ok(respond(StatusCode::NO_CONTENT, None));
             }
             ("PUT", User) => {
-                self.update_user(id, |old| users::profile(body, Some(old)))
-                    .await?;
+                self.update_user(id, |old| users::profile(body, Some(old))).await?;
             }
             ("PATCH", User) => {
                 let operations = patch::operations(kind, body)?;
-                self.update_user(id, |old| users::patched(old, &operations))
-                    .await?;
+                self.update_user(id, |old| users::patched(old, &operations)).await?;
             }
             ("PUT", Group) => self.put_group(id, false, groups::replaced(body)?).await?,
             ("PATCH", Group) => {
@@ -253,11 +247,7 @@ impl ScimService {
     }
 
     async fn put_user(&self, id: ScimId, expected: u64, profile: ScimProfile) -> ScimResult<bool> {
-        let command = ScimCommand::UserPut {
-            id,
-            expected,
-            profile,
-        };
+        let command = ScimCommand::UserPut { id, expected, profile };
         self.commit(command, USER_NAME_TAKEN).await
     }
 
@@ -277,10 +267,7 @@ impl ScimService {
 
     /// Returns false if the command was stale. `taken` is the error for a name that is not free.
     async fn commit(&self, command: ScimCommand, taken: &str) -> ScimResult<bool> {
-        #[expect(
-            clippy::wildcard_enum_match_arm,
-            reason = "any other result is a rejection"
-        )]
+        #[expect(clippy::wildcard_enum_match_arm, reason = "any other result is a rejection")]
         match self.reader.replica.commit(&command.into()).await? {
             CommandResult::Put { .. } => Ok(true),
             CommandResult::Stale => Ok(false),
@@ -304,12 +291,7 @@ impl ScimService {
         id: ScimId,
         query: ScimQuery,
     ) -> ScimResult<Response<Bytes>> {
-        self.read(move |reader| {
-            reader
-                .one(kind, id, &query)
-                .ok_or_else(ScimError::not_found)
-        })
-        .await
+        self.read(move |reader| reader.one(kind, id, &query).ok_or_else(ScimError::not_found)).await
     }
 
     async fn list(
@@ -351,11 +333,7 @@ impl<'a> ScimRequest<'a> {
             })?,
             _ => ScimObject::new(),
         };
-        Ok(Self {
-            method,
-            query: ScimQuery::parse(&parameters)?,
-            body,
-        })
+        Ok(Self { method, query: ScimQuery::parse(&parameters)?, body })
     }
 }
 
@@ -364,10 +342,7 @@ fn respond(status: StatusCode, document: Option<&Value>) -> Response<Bytes> {
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    headers.insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("application/scim+json"),
-    );
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/scim+json"));
     response
 }
 

@@ -101,10 +101,7 @@ fn patch_selected(list: &mut Vec<Value>, operation: &PatchOperation<'_>) -> Scim
         // Microsoft Entra ID sets `emails[type eq "work"].value` whether or not that value exists.
         let new = json!({ "type": filter.and_then(|filter| filter.required("type")) });
         if !is_selected(&new) {
-            return Err(ScimError::bad(
-                "noTarget",
-                "no value matches the path's filter",
-            ));
+            return Err(ScimError::bad("noTarget", "no value matches the path's filter"));
         }
         list.push(new);
     }

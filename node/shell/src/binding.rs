@@ -82,10 +82,7 @@ impl<'a> ArgumentBinding<'a> {
             } else if is_unrestricted || flags.has(ANY_GLOB) {
                 operands.push(word);
             } else {
-                return Err(unknown(
-                    word.source,
-                    "could expand to a flag; begin it with `./`",
-                ));
+                return Err(unknown(word.source, "could expand to a flag; begin it with `./`"));
             }
         }
         self.operands(slots, &operands)
@@ -102,13 +99,10 @@ impl<'a> ArgumentBinding<'a> {
                 self.empty_paths = Some(slot);
             }
             for word in operands.by_ref().take(if slot.repeats { extra } else { 1 }) {
-                self.values
-                    .push((slot, if slot.repeats { word } else { single(word)? }));
+                self.values.push((slot, if slot.repeats { word } else { single(word)? }));
             }
         }
-        operands
-            .next()
-            .map_or(Ok(()), |word| Err(self.not_allowed(word.source, "operand")))
+        operands.next().map_or(Ok(()), |word| Err(self.not_allowed(word.source, "operand")))
     }
 
     /// A wrapper's flags end at its first operand.
@@ -159,12 +153,7 @@ impl<'a> ArgumentBinding<'a> {
         match (flags.listed.get(name), attached) {
             _ if name == "--" => Err(self.not_allowed(name, "flag")),
             (Some(flag), None) if flag.is_allowed_alone => Ok(()),
-            (
-                Some(ListedFlag {
-                    value: Some(slot), ..
-                }),
-                _,
-            ) => self.value(slot, word, attached),
+            (Some(ListedFlag { value: Some(slot), .. }), _) => self.value(slot, word, attached),
             (None, _) if flags.has(ANY_FLAG) => check_abbreviation(flags, name),
             _ => Err(self.not_allowed(word.source, "flag")),
         }
@@ -181,22 +170,15 @@ impl<'a> ArgumentBinding<'a> {
             let name = format!("-{letter}");
             let end = at + letter.len_utf8();
             match flags.listed.get(&name).filter(|_| letter != '-') {
-                Some(ListedFlag {
-                    value: Some(slot), ..
-                }) if end < known.len() => {
+                Some(ListedFlag { value: Some(slot), .. }) if end < known.len() => {
                     let attached = word.text.get(end..).unwrap_or_default();
                     if attached.starts_with('=') && !slot.is_any_text() {
-                        return Err(unknown(
-                            word.source,
-                            "has a `=` that only some programs drop",
-                        ));
+                        return Err(unknown(word.source, "has a `=` that only some programs drop"));
                     }
                     return self.value(slot, word, Some(attached));
                 }
                 Some(flag) if flag.is_allowed_alone => {}
-                Some(ListedFlag {
-                    value: Some(slot), ..
-                }) => {
+                Some(ListedFlag { value: Some(slot), .. }) => {
                     word.literal()?;
                     return self.value(slot, word, None);
                 }
@@ -216,10 +198,7 @@ impl<'a> ArgumentBinding<'a> {
         let value = match attached {
             Some(_) if !flag.is_literal() && !slot.is_any_text() => return Err(flag.unknown()),
             Some(text) => ShellWord { text, ..flag },
-            None => single(
-                self.next()
-                    .ok_or_else(|| forbidden(flag.source, "needs a value"))?,
-            )?,
+            None => single(self.next().ok_or_else(|| forbidden(flag.source, "needs a value"))?)?,
         };
         self.values.push((slot, value));
         Ok(())
@@ -235,8 +214,7 @@ impl<'a> ArgumentBinding<'a> {
     }
 
     fn required(&mut self) -> ShellResult<ShellWord<'a>> {
-        self.next()
-            .ok_or_else(|| self.mismatch("is not an allowed command"))
+        self.next().ok_or_else(|| self.mismatch("is not an allowed command"))
     }
 
     /// Objects to the words that were read so far.
@@ -246,13 +224,7 @@ impl<'a> ArgumentBinding<'a> {
     }
 
     fn not_allowed(&self, part: &str, what: &str) -> ShellObjection {
-        forbidden(
-            part,
-            &format!(
-                "is not an allowed {what} in {}",
-                quoted(&joined(self.words))
-            ),
-        )
+        forbidden(part, &format!("is not an allowed {what} in {}", quoted(&joined(self.words))))
     }
 }
 
@@ -276,9 +248,6 @@ fn check_abbreviation(flags: &FlagList, name: &str) -> ShellResult {
         is_similar && (flag.is_forbidden() || flag.value.is_some())
     });
     meant.map_or(Ok(()), |(listed, _)| {
-        Err(unknown(
-            name,
-            &format!("could stand for {}", quoted(listed)),
-        ))
+        Err(unknown(name, &format!("could stand for {}", quoted(listed))))
     })
 }

@@ -41,9 +41,7 @@ const OPAQUE: [&str; 33] = [
     "zmodload",
     "zstyle",
 ];
-const SHELLS: [&str; 9] = [
-    "ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh",
-];
+const SHELLS: [&str; 9] = ["ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh"];
 
 pub(crate) fn is_opaque(executable: &str) -> bool {
     // Shells read `a+=b` as an assignment, `%1` as a job, and zsh reads `{a}` as a group.
@@ -99,9 +97,8 @@ fn printf_evaluates(arguments: &[ShellWord<'_>]) -> bool {
     let mut escapes = format.text.split('\\').skip(1);
     let has_only_strings = conversions.all(|it| it.trim_start_matches(is_numeric).starts_with('s'))
         && escapes.all(|it| it.starts_with(['n', 'r', 't']));
-    let has_only_numbers = values
-        .iter()
-        .all(|it| it.is_literal() && it.text.chars().all(is_numeric));
+    let has_only_numbers =
+        values.iter().all(|it| it.is_literal() && it.text.chars().all(is_numeric));
     !format.is_literal()
         || (format.text.starts_with('-') && !values.is_empty())
         || !(has_only_strings || has_only_numbers)

@@ -46,18 +46,14 @@ impl ShellCheck<'_> {
             let result = (binding.head(synopsis).map_err(|objection| (0, objection)))
                 .and_then(|()| binding.tail(synopsis).map_err(|objection| (1, objection)))
                 .and_then(|()| {
-                    self.values(synopsis, &binding, call)
-                        .map_err(|objection| (2, objection))
+                    self.values(synopsis, &binding, call).map_err(|objection| (2, objection))
                 });
             self.spend(ATTEMPT_STEPS + binding.short_flags * SHORT_FLAG_STEPS)?;
             let Err((stage, objection)) = result else {
                 return Ok(());
             };
-            let progress = Some((
-                binding.subcommands,
-                stage,
-                call.words.len() - binding.rest.len(),
-            ));
+            let progress =
+                Some((binding.subcommands, stage, call.words.len() - binding.rest.len()));
             if progress > closest.0 {
                 closest = (progress, objection);
             }
@@ -79,10 +75,7 @@ impl ShellCheck<'_> {
             if slot.kind == SlotKind::Directory {
                 // Programs differ in whether it applies to earlier paths.
                 if has_path {
-                    return Err(unknown(
-                        word.source,
-                        "changes the directory after another path",
-                    ));
+                    return Err(unknown(word.source, "changes the directory after another path"));
                 }
                 directories = Cow::Owned(self.enter(word, &directories)?);
             }
@@ -142,15 +135,8 @@ impl ShellCheck<'_> {
         }
         for (name, must_match) in &slot.patterns {
             if self.matches(name, word.literal()?)? != *must_match {
-                let verb = if *must_match {
-                    "does not match"
-                } else {
-                    "matches"
-                };
-                return Err(forbidden(
-                    word.text,
-                    &format!("{verb} the pattern {}", quoted(name)),
-                ));
+                let verb = if *must_match { "does not match" } else { "matches" };
+                return Err(forbidden(word.text, &format!("{verb} the pattern {}", quoted(name))));
             }
         }
         Ok(())

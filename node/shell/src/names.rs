@@ -46,8 +46,7 @@ impl SegmentShape {
             return own == name;
         }
         let (start, end) = self.ends();
-        name.strip_prefix(start)
-            .is_some_and(|rest| rest.ends_with(end))
+        name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end))
     }
 
     /// Whether this segment of a path can have one of the listed names.
@@ -116,10 +115,7 @@ impl NameList {
             }
             let found = self.entries.iter().find(|(entry, names)| {
                 (rest.len() == 1 || !entry.starts_with('*'))
-                    && rest
-                        .first()
-                        .zip(names.first())
-                        .is_some_and(|(one, name)| one.can_be(name))
+                    && rest.first().zip(names.first()).is_some_and(|(one, name)| one.can_be(name))
                     && can_begin_with(rest, names, or_parent)
             });
             found.map(|(entry, _)| entry.as_str())

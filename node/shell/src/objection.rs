@@ -17,17 +17,11 @@ pub struct ShellObjection {
 pub(crate) type ShellResult<T = ()> = Result<T, ShellObjection>;
 
 pub(crate) fn forbidden(part: &str, reason: &str) -> ShellObjection {
-    ShellObjection {
-        is_indeterminate: false,
-        message: format!("{} {reason}", quoted(part)),
-    }
+    ShellObjection { is_indeterminate: false, message: format!("{} {reason}", quoted(part)) }
 }
 
 pub(crate) fn unknown(part: &str, reason: &str) -> ShellObjection {
-    ShellObjection {
-        is_indeterminate: true,
-        ..forbidden(part, reason)
-    }
+    ShellObjection { is_indeterminate: true, ..forbidden(part, reason) }
 }
 
 pub(crate) fn over_limit(limit: usize, unit: &str) -> ShellObjection {

@@ -73,11 +73,7 @@ impl ShellCheck<'_> {
             return Err(over_limit(limits::PATH_BYTES, "bytes in a path"));
         }
         let (fixed, wild) = split(word)?;
-        let path = format!(
-            "{}/{}",
-            base.trim_end_matches('/'),
-            fixed.trim_start_matches('/')
-        );
+        let path = format!("{}/{}", base.trim_end_matches('/'), fixed.trim_start_matches('/'));
         let entries = self.rule.exclude.len() + self.rule.read_only.len();
         self.spend(path.len() + (segments(&path).count() + wild.len()) * (1 + entries))?;
 
@@ -104,17 +100,9 @@ impl ShellCheck<'_> {
 
     fn names(&self, word: ShellWord<'_>, access: PathAccess, path: &[SegmentShape]) -> ShellResult {
         let is_write = access == PathAccess::Write;
-        let mut found = self
-            .rule
-            .exclude
-            .find(path, is_write)
-            .map(|entry| ("excluded", entry));
+        let mut found = self.rule.exclude.find(path, is_write).map(|entry| ("excluded", entry));
         if is_write && found.is_none() {
-            found = self
-                .rule
-                .read_only
-                .find(path, true)
-                .map(|entry| ("read-only", entry));
+            found = self.rule.read_only.find(path, true).map(|entry| ("read-only", entry));
         }
         let Some((list, entry)) = found else {
             return Ok(());
@@ -148,15 +136,10 @@ fn split(word: ShellWord<'_>) -> ShellResult<(&str, Vec<SegmentShape>)> {
         return Err(forbidden(word.source, "is not a plain path"));
     }
     // The name may be a symbolic link, and `mkdir -p` would create it.
-    if segments(text)
-        .skip_while(|name| *name == "..")
-        .any(|name| name == "..")
-    {
+    if segments(text).skip_while(|name| *name == "..").any(|name| name == "..") {
         return Err(unknown(word.source, "has `..` after a name"));
     }
-    let (fixed, wild) = text
-        .split_at_checked(length)
-        .ok_or_else(|| word.unknown())?;
+    let (fixed, wild) = text.split_at_checked(length).ok_or_else(|| word.unknown())?;
     let has_open_bracket = segments(wild).any(|name| name.rfind('[') > name.rfind(']'));
     if has_open_bracket || wild.matches("**").count() > 1 {
         return Err(word.unknown());

@@ -113,13 +113,7 @@ impl Synopsis {
         if repeated.clone().count() > 1 {
             return Err("only one operand can have `...`");
         }
-        if self
-            .operands
-            .iter()
-            .rev()
-            .skip(1)
-            .any(|slot| slot.kind == SlotKind::Command)
-        {
+        if self.operands.iter().rev().skip(1).any(|slot| slot.kind == SlotKind::Command) {
             return Err("`<command>` must come last");
         }
         if self.is_wrapper() && repeated.any(|slot| slot.kind != SlotKind::Variable) {
@@ -133,19 +127,14 @@ impl Synopsis {
 
     /// Whether the last arguments are another command.
     pub(crate) fn is_wrapper(&self) -> bool {
-        self.operands
-            .last()
-            .is_some_and(|slot| slot.kind == SlotKind::Command)
+        self.operands.last().is_some_and(|slot| slot.kind == SlotKind::Command)
     }
 }
 
 impl ArgumentSlot {
     fn parse(word: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Self, String> {
         let single = word.strip_suffix("...").unwrap_or(word);
-        let Some(inner) = single
-            .strip_prefix('<')
-            .and_then(|rest| rest.strip_suffix('>'))
-        else {
+        let Some(inner) = single.strip_prefix('<').and_then(|rest| rest.strip_suffix('>')) else {
             let names: Vec<String> = word.split('|').map(String::from).collect();
             let is_invalid = |name: &String| {
                 name.is_empty() || (name != "[" && name.contains(['<', '>', '*', '[', ']']))
@@ -156,11 +145,7 @@ impl ArgumentSlot {
                     quoted(word)
                 ));
             }
-            return Ok(Self {
-                kind: SlotKind::OneOf(names),
-                patterns: Vec::new(),
-                repeats: false,
-            });
+            return Ok(Self { kind: SlotKind::OneOf(names), patterns: Vec::new(), repeats: false });
         };
         let (kind, pattern) = inner.split_once(':').unzip();
         let kind = match kind.unwrap_or(inner) {
@@ -189,21 +174,16 @@ impl ArgumentSlot {
             }
             patterns.push((name.into(), name == entry));
         }
-        Ok(Self {
-            kind,
-            patterns,
-            repeats: single != word,
-        })
+        Ok(Self { kind, patterns, repeats: single != word })
     }
 
     fn check_as_executable(&self) -> Result<(), String> {
         if let SlotKind::OneOf(names) = &self.kind {
             return match names.iter().find(|name| builtins::is_opaque(name)) {
                 Some(name) if name == "cd" => Err("`cd` needs no entry; it follows `read`".into()),
-                Some(name) => Err(format!(
-                    "{} cannot be checked, so it never passes",
-                    quoted(name)
-                )),
+                Some(name) => {
+                    Err(format!("{} cannot be checked, so it never passes", quoted(name)))
+                }
                 None => Ok(()),
             };
         }
@@ -229,19 +209,13 @@ impl ArgumentSlot {
 
 impl FlagList {
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.listed
-            .get(name)
-            .is_some_and(|flag| flag.is_allowed_alone)
+        self.listed.get(name).is_some_and(|flag| flag.is_allowed_alone)
     }
 
     /// Adds an entry such as `-v`, `-o|--output=<write>` or `!--force`.
     fn add(&mut self, entry: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<(), String> {
-        let invalid = || {
-            format!(
-                "{} is not a flag such as `-v`, `-o=<write>` or `!-f`",
-                quoted(entry)
-            )
-        };
+        let invalid =
+            || format!("{} is not a flag such as `-v`, `-o=<write>` or `!-f`", quoted(entry));
         let is_forbidden = entry.starts_with('!');
         let flags = entry.strip_prefix('!').unwrap_or(entry);
         let (names, value) = flags.split_once('=').unzip();

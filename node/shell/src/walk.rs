@@ -21,11 +21,7 @@ pub fn check(
     rule: &ShellRule,
     matchers: &dyn ShellMatchers,
 ) -> Result<(), ShellObjection> {
-    if [start.cwd, start.workspace]
-        .iter()
-        .flatten()
-        .any(|path| path.len() > limits::PATH_BYTES)
-    {
+    if [start.cwd, start.workspace].iter().flatten().any(|path| path.len() > limits::PATH_BYTES) {
         return Err(over_limit(limits::PATH_BYTES, "bytes in a path"));
     }
     let check = ShellCheck {
@@ -46,12 +42,7 @@ impl ShellCheck<'_> {
         depth: usize,
     ) -> ShellResult {
         let script = &parse(text, depth, &self.tokens)?;
-        ScriptWalk {
-            check: self,
-            script,
-            depth,
-        }
-        .all(directories)
+        ScriptWalk { check: self, script, depth }.all(directories)
     }
 }
 
@@ -63,10 +54,7 @@ struct DirectoriesAfter {
 
 impl DirectoriesAfter {
     fn both(directories: WorkingDirectories) -> Self {
-        Self {
-            success: directories.clone(),
-            failure: directories,
-        }
+        Self { success: directories.clone(), failure: directories }
     }
 
     fn either(mut self) -> WorkingDirectories {
@@ -85,18 +73,11 @@ struct ScriptWalk<'a> {
 impl<'a> ScriptWalk<'a> {
     fn all(self, before: &WorkingDirectories) -> ShellResult {
         let mut lists = self.script.tree.complete_commands.iter();
-        lists
-            .try_fold(before.clone(), |here, list| {
-                Ok(self.list(list, &here)?.either())
-            })
-            .map(drop)
+        lists.try_fold(before.clone(), |here, list| Ok(self.list(list, &here)?.either())).map(drop)
     }
 
     fn deeper(self) -> Self {
-        Self {
-            depth: self.depth + 1,
-            ..self
-        }
+        Self { depth: self.depth + 1, ..self }
     }
 
     fn list(
@@ -144,10 +125,8 @@ impl<'a> ScriptWalk<'a> {
         pipeline: &ast::Pipeline,
         before: &WorkingDirectories,
     ) -> ShellResult<DirectoriesAfter> {
-        let (first, others) = pipeline
-            .seq
-            .split_first()
-            .ok_or_else(|| self.script.unsupported())?;
+        let (first, others) =
+            pipeline.seq.split_first().ok_or_else(|| self.script.unsupported())?;
         let mut after = self.command(first, before, false)?;
         for command in others {
             // zsh runs the last command in the shell itself, and bash in a subshell.
@@ -167,13 +146,9 @@ impl<'a> ScriptWalk<'a> {
         is_piped: bool,
     ) -> ShellResult<DirectoriesAfter> {
         if before.len() > limits::DIRECTORIES {
-            return Err(over_limit(
-                limits::DIRECTORIES,
-                "possible working directories",
-            ));
+            return Err(over_limit(limits::DIRECTORIES, "possible working directories"));
         }
-        self.check
-            .spend(before.iter().flatten().map(String::len).sum())?;
+        self.check.spend(before.iter().flatten().map(String::len).sum())?;
         match command {
             ast::Command::Simple(simple) => self.simple(simple, before, is_piped),
             ast::Command::Compound(compound, redirections) => {
@@ -229,21 +204,10 @@ impl<'a> ScriptWalk<'a> {
         before: &WorkingDirectories,
         is_piped: bool,
     ) -> ShellResult<DirectoriesAfter> {
-        let prefix = command
-            .prefix
-            .iter()
-            .flat_map(|it| &it.0)
-            .map(|it| self.part(it));
-        let suffix = command
-            .suffix
-            .iter()
-            .flat_map(|it| &it.0)
-            .map(|it| self.part(it));
+        let prefix = command.prefix.iter().flat_map(|it| &it.0).map(|it| self.part(it));
+        let suffix = command.suffix.iter().flat_map(|it| &it.0).map(|it| self.part(it));
         let (mut words, mut inputs, mut redirected) = (Vec::new(), Vec::new(), None);
-        for part in prefix
-            .chain(command.word_or_name.iter().map(Ok))
-            .chain(suffix)
-        {
+        for part in prefix.chain(command.word_or_name.iter().map(Ok)).chain(suffix) {
             let item = self.item(part?, before)?;
             let word = item.word();
             match item.role {
@@ -269,10 +233,7 @@ impl<'a> ScriptWalk<'a> {
             }
             (Some(_), _) => {
                 // zsh joins several inputs, and bash takes the last.
-                let stdin = inputs
-                    .pop()
-                    .flatten()
-                    .filter(|_| inputs.is_empty() && !is_piped);
+                let stdin = inputs.pop().flatten().filter(|_| inputs.is_empty() && !is_piped);
                 self.check.call(ExecutableCall {
                     words: &words,
                     stdin,
@@ -307,19 +268,11 @@ impl<'a> ScriptWalk<'a> {
     fn item(self, word: &ast::Word, here: &WorkingDirectories) -> ShellResult<&'a ScannedItem<'a>> {
         let item = self.script.item(word)?;
         for script in &item.substitutions {
-            Self {
-                script,
-                ..self.deeper()
-            }
-            .all(here)?;
+            Self { script, ..self.deeper() }.all(here)?;
         }
         match item.role {
-            ItemRole::InputFile => self
-                .check
-                .redirection(item.word(), PathAccess::Read, here)?,
-            ItemRole::OutputFile => self
-                .check
-                .redirection(item.word(), PathAccess::Write, here)?,
+            ItemRole::InputFile => self.check.redirection(item.word(), PathAccess::Read, here)?,
+            ItemRole::OutputFile => self.check.redirection(item.word(), PathAccess::Write, here)?,
             ItemRole::Word | ItemRole::InputText | ItemRole::Duplicate => {}
         }
         Ok(item)

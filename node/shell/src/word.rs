@@ -30,11 +30,7 @@ pub(crate) struct ShellWord<'a> {
 
 impl<'a> ShellWord<'a> {
     pub(crate) const fn of(text: &'a str) -> Self {
-        Self {
-            source: text,
-            text,
-            form: WordForm::Literal,
-        }
+        Self { source: text, text, form: WordForm::Literal }
     }
 
     pub(crate) fn is_literal(self) -> bool {
@@ -46,16 +42,11 @@ impl<'a> ShellWord<'a> {
     }
 
     pub(crate) fn literal(self) -> ShellResult<&'a str> {
-        self.is_literal()
-            .then_some(self.text)
-            .ok_or_else(|| self.unknown())
+        self.is_literal().then_some(self.text).ok_or_else(|| self.unknown())
     }
 
     pub(crate) fn unknown(self) -> ShellObjection {
-        unknown(
-            self.source,
-            "has a value that is not known before the command runs",
-        )
+        unknown(self.source, "has a value that is not known before the command runs")
     }
 
     /// The text with which every argument from this word begins.
@@ -71,11 +62,7 @@ impl<'a> ShellWord<'a> {
 /// The words as they were written, as far as a message shows them.
 pub(crate) fn joined(words: &[ShellWord<'_>]) -> String {
     let parts = words.iter().flat_map(|word| [" ", word.source]);
-    parts
-        .skip(1)
-        .flat_map(str::chars)
-        .take(QUOTED_CHARS + 1)
-        .collect()
+    parts.skip(1).flat_map(str::chars).take(QUOTED_CHARS + 1).collect()
 }
 
 /// Whether the text can name a shell variable.

@@ -12,9 +12,7 @@ use tollbook_sql::{SqlDialect, SqlNames, SqlRule};
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let wanted = arguments.next().unwrap_or_default();
-    let named = SqlDialect::NAMED
-        .into_iter()
-        .find(|(name, _)| *name == wanted);
+    let named = SqlDialect::NAMED.into_iter().find(|(name, _)| *name == wanted);
     let (_, dialect) = named.ok_or("usage: read_only DIALECT [TABLE]...")?;
     let mut rule = SqlRule {
         dialect,

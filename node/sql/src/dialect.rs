@@ -10,9 +10,6 @@ pub enum SqlDialect {
 
 impl SqlDialect {
     /// Each dialect with its name in policies.
-    pub const NAMED: [(&'static str, Self); 3] = [
-        ("postgres", Self::Postgres),
-        ("mysql", Self::MySql),
-        ("sqlite", Self::Sqlite),
-    ];
+    pub const NAMED: [(&'static str, Self); 3] =
+        [("postgres", Self::Postgres), ("mysql", Self::MySql), ("sqlite", Self::Sqlite)];
 }

@@ -14,11 +14,7 @@ macro_rules! is_one_of {
 }
 
 pub(crate) fn keyword_of(token: &Token) -> Keyword {
-    if let Token::Word(word) = token {
-        word.keyword
-    } else {
-        Keyword::NoKeyword
-    }
+    if let Token::Word(word) = token { word.keyword } else { Keyword::NoKeyword }
 }
 
 /// The keyword that the parser should see for an unquoted word.

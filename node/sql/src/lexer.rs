@@ -28,18 +28,11 @@ pub(crate) fn tokenize(
     if text.contains('\0') {
         return Err(SqlObjection::ambiguous("\0", "remove it"));
     }
-    let mut lexer = SqlLexer {
-        dialect,
-        rest: text,
-        tokens: Vec::new(),
-        brackets: Vec::new(),
-    };
+    let mut lexer = SqlLexer { dialect, rest: text, tokens: Vec::new(), brackets: Vec::new() };
     while let Some(first) = lexer.skip_blank()? {
         let start = Location::new(1, (text.len() - lexer.rest.len()) as u64);
         let token = lexer.token(first)?;
-        lexer
-            .tokens
-            .push(TokenWithSpan::new(token, Span::new(start, start)));
+        lexer.tokens.push(TokenWithSpan::new(token, Span::new(start, start)));
         at_most(lexer.tokens.len(), limits::TOKENS, "tokens")?;
     }
     match lexer.brackets.is_empty() {
@@ -100,10 +93,7 @@ impl<'a> SqlLexer<'a> {
             return Err(SqlObjection::ambiguous(line, "put a space after `--`"));
         }
         if line.trim_end_matches('\r').contains('\r') {
-            return Err(SqlObjection::ambiguous(
-                line,
-                "end the comment with a line feed",
-            ));
+            return Err(SqlObjection::ambiguous(line, "end the comment with a line feed"));
         }
         Ok(())
     }
@@ -141,9 +131,7 @@ impl<'a> SqlLexer<'a> {
             ('$', Postgres) if is_digit_next => self.parameter(),
             ('?', MySql | Sqlite) => self.parameter(),
             _ if first != '$' && is_name_part(first) => self.word(),
-            _ => self
-                .punctuation(first)
-                .ok_or_else(|| SqlObjection::syntax(start)),
+            _ => self.punctuation(first).ok_or_else(|| SqlObjection::syntax(start)),
         }
     }
 
@@ -155,10 +143,7 @@ impl<'a> SqlLexer<'a> {
 
     fn quoted(&mut self, quote: char) -> Result<String, SqlObjection> {
         let start = self.rest;
-        let may_escape = matches!(
-            (self.dialect, quote),
-            (Postgres, '\'') | (MySql, '\'' | '"')
-        );
+        let may_escape = matches!((self.dialect, quote), (Postgres, '\'') | (MySql, '\'' | '"'));
         let mut content = String::new();
         self.take(1);
         loop {
@@ -218,11 +203,7 @@ impl<'a> SqlLexer<'a> {
             MySql | Sqlite => limits::NAME_BYTES,
         };
         at_most(value.len(), limit, "bytes in one name")?;
-        Ok(Token::Word(Word {
-            value,
-            quote_style,
-            keyword,
-        }))
+        Ok(Token::Word(Word { value, quote_style, keyword }))
     }
 
     fn number(&mut self) -> Result<Token, SqlObjection> {
@@ -262,8 +243,7 @@ impl<'a> SqlLexer<'a> {
 
     /// Whether the database might take the next character for a part of the previous token.
     fn is_joined(&self) -> bool {
-        self.rest
-            .starts_with(|next| next == '.' || is_name_part(next))
+        self.rest.starts_with(|next| next == '.' || is_name_part(next))
     }
 
     fn punctuation(&mut self, first: char) -> Option<Token> {

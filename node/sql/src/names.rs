@@ -26,27 +26,20 @@ impl SqlNames {
             None => (&mut self.names, text),
         };
         let tokens = tokenize(text, dialect).unwrap_or_default();
-        let parts = tokens
-            .split(|each| each.token == Token::Period)
-            .map(|part| {
-                let [only] = part else { return None };
-                let Token::Word(word) = &only.token else {
-                    return None;
-                };
-                Some(fold(&word.value, word.quote_style, dialect))
-            });
-        parts
-            .collect::<Option<_>>()
-            .map(|name| set.insert(name))
-            .is_some()
+        let parts = tokens.split(|each| each.token == Token::Period).map(|part| {
+            let [only] = part else { return None };
+            let Token::Word(word) = &only.token else {
+                return None;
+            };
+            Some(fold(&word.value, word.quote_style, dialect))
+        });
+        parts.collect::<Option<_>>().map(|name| set.insert(name)).is_some()
     }
 
     /// The search path is unknown, so a qualified name never matches an unqualified one.
     pub(crate) fn contains(&self, name: &[String]) -> bool {
         self.names.contains(name)
-            || name
-                .split_last()
-                .is_some_and(|(_, schema)| self.schemas.contains(schema))
+            || name.split_last().is_some_and(|(_, schema)| self.schemas.contains(schema))
     }
 }
 

@@ -16,24 +16,15 @@ pub struct SqlObjection {
 
 impl SqlObjection {
     pub(crate) fn forbidden(what: &str, part: &str) -> Self {
-        Self {
-            is_indeterminate: false,
-            message: format!("{what} {} is not allowed", quoted(part)),
-        }
+        Self { is_indeterminate: false, message: format!("{what} {} is not allowed", quoted(part)) }
     }
 
     pub(crate) fn indeterminate(message: impl Into<String>) -> Self {
-        Self {
-            is_indeterminate: true,
-            message: message.into(),
-        }
+        Self { is_indeterminate: true, message: message.into() }
     }
 
     pub(crate) fn ambiguous(part: &str, advice: &str) -> Self {
-        Self::indeterminate(format!(
-            "{} can be read in two ways; {advice}",
-            quoted(part)
-        ))
+        Self::indeterminate(format!("{} can be read in two ways; {advice}", quoted(part)))
     }
 
     /// `rest` is the text from the first token that was not understood.

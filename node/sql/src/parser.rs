@@ -42,9 +42,9 @@ pub(crate) fn parse(
         }
         (Ok(query), _) if next.token == Token::EOF => Ok(query),
         (Ok(_), _) => Err(unexpected(text, next.span.start)),
-        (Err(ParserError::ParserError(message) | ParserError::TokenizerError(message)), _) => Err(
-            unexpected(text, location(&message).unwrap_or(next.span.start)),
-        ),
+        (Err(ParserError::ParserError(message) | ParserError::TokenizerError(message)), _) => {
+            Err(unexpected(text, location(&message).unwrap_or(next.span.start)))
+        }
     }
 }
 

@@ -63,8 +63,7 @@ impl SqlRule {
         kind: SqlStatementKind,
         name: &str,
     ) -> Result<(), SqlObjection> {
-        self.check_statement(kind, name)
-            .map_err(|_| SqlObjection::forbidden("the clause", name))
+        self.check_statement(kind, name).map_err(|_| SqlObjection::forbidden("the clause", name))
     }
 
     pub(crate) fn check_table(&self, name: &[String]) -> Result<(), SqlObjection> {
@@ -73,13 +72,7 @@ impl SqlRule {
         if self.dialect == SqlDialect::Sqlite && is_pragma {
             return self.check_table_function(name);
         }
-        allow_if(
-            self.tables
-                .as_ref()
-                .is_none_or(|tables| tables.contains(name)),
-            "table",
-            name,
-        )
+        allow_if(self.tables.as_ref().is_none_or(|tables| tables.contains(name)), "table", name)
     }
 
     pub(crate) fn check_function(&self, name: &[String]) -> Result<(), SqlObjection> {
@@ -94,11 +87,7 @@ impl SqlRule {
             }
             _ => false,
         };
-        allow_if(
-            is_harmless || self.functions.contains(name),
-            "function",
-            name,
-        )
+        allow_if(is_harmless || self.functions.contains(name), "function", name)
     }
 
     pub(crate) fn check_table_function(&self, name: &[String]) -> Result<(), SqlObjection> {
@@ -115,20 +104,13 @@ impl SqlRule {
             },
             _ => false,
         };
-        allow_if(
-            is_harmless || self.functions.contains(name),
-            "function",
-            name,
-        )
+        allow_if(is_harmless || self.functions.contains(name), "function", name)
     }
 }
 
 fn allow_if(is_allowed: bool, what: &str, name: &[String]) -> Result<(), SqlObjection> {
     match is_allowed {
         true => Ok(()),
-        false => Err(SqlObjection::forbidden(
-            &format!("the {what}"),
-            &name.join("."),
-        )),
+        false => Err(SqlObjection::forbidden(&format!("the {what}"), &name.join("."))),
     }
 }

@@ -32,11 +32,7 @@ pub(crate) fn is_cte(scopes: &[QueryScope], name: &str, dialect: SqlDialect) -> 
             (SqlDialect::MySql, true) => scope.subqueries + 1,
             (SqlDialect::Postgres | SqlDialect::MySql, false) => scope.subqueries,
         };
-        if scope
-            .ctes
-            .get(name)
-            .is_some_and(|position| *position < visible)
-        {
+        if scope.ctes.get(name).is_some_and(|position| *position < visible) {
             return true;
         }
         // Within a CTE, MariaDB can miss those of an outer `WITH`, and read a table instead.
@@ -53,10 +49,7 @@ impl QueryScope {
         let names = ctes.map(|cte| &cte.alias.name);
         Self {
             cte_count: names.clone().count(),
-            ctes: names
-                .map(|name| fold(&name.value, name.quote_style, dialect))
-                .zip(0..)
-                .collect(),
+            ctes: names.map(|name| fold(&name.value, name.quote_style, dialect)).zip(0..).collect(),
             is_recursive: query.with.as_ref().is_some_and(|with| with.recursive),
             is_wrapper: matches!(*query.body, SetExpr::Query(_)),
             ..Self::default()

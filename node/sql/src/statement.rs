@@ -55,9 +55,7 @@ impl SqlRule {
             ("SHOW", MySql) => {
                 let subject = skip_while(rest, |each| is_among(each, "CREATE FULL GLOBAL SESSION"));
                 is_plain(rest)
-                    && subject
-                        .first()
-                        .is_some_and(|each| is_among(each, MYSQL_SHOW_SUBJECTS))
+                    && subject.first().is_some_and(|each| is_among(each, MYSQL_SHOW_SUBJECTS))
             }
             ("DESC" | "DESCRIBE", MySql) => matches!(
                 *bare(rest),
@@ -108,12 +106,7 @@ fn skip_explain_options(tokens: &[TokenWithSpan], dialect: SqlDialect) -> &[Toke
 /// does anything but describe the schema.
 fn is_schema_pragma(tokens: &[TokenWithSpan]) -> Result<bool, SqlObjection> {
     let tokens = bare(tokens);
-    let ([
-        Token::Word(_),
-        Token::Period,
-        Token::Word(name),
-        argument @ ..,
-    ]
+    let ([Token::Word(_), Token::Period, Token::Word(name), argument @ ..]
     | [Token::Word(name), argument @ ..]) = &*tokens
     else {
         return Ok(false);
@@ -128,10 +121,8 @@ fn is_schema_pragma(tokens: &[TokenWithSpan]) -> Result<bool, SqlObjection> {
 fn is_plain(tokens: &[TokenWithSpan]) -> bool {
     !tokens.is_empty()
         && tokens.iter().all(|each| {
-            matches!(
-                each.token,
-                Token::Word(_) | Token::Period | Token::SingleQuotedString(_)
-            ) && !is_among(each, "WHERE")
+            matches!(each.token, Token::Word(_) | Token::Period | Token::SingleQuotedString(_))
+                && !is_among(each, "WHERE")
         })
 }
 
@@ -143,11 +134,7 @@ fn unquoted(token: &TokenWithSpan) -> Option<&str> {
 }
 
 fn first_word(tokens: &[TokenWithSpan]) -> String {
-    tokens
-        .first()
-        .and_then(unquoted)
-        .unwrap_or_default()
-        .to_ascii_uppercase()
+    tokens.first().and_then(unquoted).unwrap_or_default().to_ascii_uppercase()
 }
 
 fn is_among(token: &TokenWithSpan, words: &str) -> bool {

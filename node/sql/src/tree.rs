@@ -107,10 +107,7 @@ impl Visitor for SqlVisitor<'_> {
     }
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "nodes that are not listed are refused"
-)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "nodes that are not listed are refused")]
 impl SqlVisitor<'_> {
     fn step(
         &mut self,
@@ -140,9 +137,7 @@ impl SqlVisitor<'_> {
 
     fn name(&self, name: &ObjectName) -> Result<Vec<String>, SqlObjection> {
         let parts = name.0.iter();
-        parts
-            .map(|part| self.part(part.as_ident().ok_or_else(|| self.unsupported())?))
-            .collect()
+        parts.map(|part| self.part(part.as_ident().ok_or_else(|| self.unsupported())?)).collect()
     }
 
     fn query(&self, query: &Query) -> Result<(), SqlObjection> {
@@ -155,12 +150,7 @@ impl SqlVisitor<'_> {
         }
         for cte in query.with.iter().flat_map(|with| &with.cte_tables) {
             self.part(&cte.alias.name)?;
-            self.supported_if(
-                cte.alias
-                    .columns
-                    .iter()
-                    .all(|column| column.data_type.is_none()),
-            )?;
+            self.supported_if(cte.alias.columns.iter().all(|column| column.data_type.is_none()))?;
         }
         Ok(())
     }
@@ -168,9 +158,7 @@ impl SqlVisitor<'_> {
     fn finish_query(&mut self, query: &Query) -> Result<(), SqlObjection> {
         self.table_commands(&query.body)?;
         let scope = self.scopes.pop().unwrap_or_default();
-        scope
-            .possible_calls()
-            .try_for_each(|name| self.field(name))?;
+        scope.possible_calls().try_for_each(|name| self.field(name))?;
         if let Some(outer) = self.scopes.last_mut() {
             outer.finish_subquery(scope);
         }
@@ -207,8 +195,7 @@ impl SqlVisitor<'_> {
                 self.rule.check_statement(Kind::Delete, "DELETE")?;
                 let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) =
                     &delete.from;
-                from.iter()
-                    .try_for_each(|table| self.target(&table.relation))?;
+                from.iter().try_for_each(|table| self.target(&table.relation))?;
                 (&delete.returning, None)
             }
             Statement::Merge(merge) => return self.merge(merge),
@@ -235,9 +222,7 @@ impl SqlVisitor<'_> {
                 OnConflictAction::DoNothing => Ok(()),
                 OnConflictAction::DoUpdate(_) => self.rule.check_clause(Kind::Update, "DO UPDATE"),
             },
-            Some(_) => self
-                .rule
-                .check_clause(Kind::Update, "ON DUPLICATE KEY UPDATE"),
+            Some(_) => self.rule.check_clause(Kind::Update, "ON DUPLICATE KEY UPDATE"),
         }
     }
 
@@ -245,31 +230,24 @@ impl SqlVisitor<'_> {
         self.rule.check_statement(Kind::Select, "MERGE")?;
         self.rule.check_statement(Kind::Update, "MERGE")?;
         self.target(&merge.table)?;
-        merge
-            .clauses
-            .iter()
-            .try_for_each(|clause| match clause.action {
-                MergeAction::Insert(_) => self.rule.check_clause(Kind::Insert, "THEN INSERT"),
-                MergeAction::Delete { .. } => self.rule.check_clause(Kind::Delete, "THEN DELETE"),
-                MergeAction::Update(_) | MergeAction::DoNothing { .. } => Ok(()),
-            })
+        merge.clauses.iter().try_for_each(|clause| match clause.action {
+            MergeAction::Insert(_) => self.rule.check_clause(Kind::Insert, "THEN INSERT"),
+            MergeAction::Delete { .. } => self.rule.check_clause(Kind::Delete, "THEN DELETE"),
+            MergeAction::Update(_) | MergeAction::DoNothing { .. } => Ok(()),
+        })
     }
 
     /// Checks the table that a statement changes. A CTE of the same name does not hide it.
     fn target(&self, factor: &TableFactor) -> Result<(), SqlObjection> {
         match factor {
-            TableFactor::Table {
-                name, args: None, ..
-            } => self.rule.check_table(&self.name(name)?),
+            TableFactor::Table { name, args: None, .. } => self.rule.check_table(&self.name(name)?),
             _ => Err(self.unsupported()),
         }
     }
 
     fn source(&mut self, factor: &TableFactor) -> Result<(), SqlObjection> {
         match factor {
-            TableFactor::Table {
-                name, args: None, ..
-            } => self.table(name),
+            TableFactor::Table { name, args: None, .. } => self.table(name),
             TableFactor::Table { name, alias, .. } | TableFactor::Function { name, alias, .. } => {
                 self.table_function(name, alias.as_ref())
             }
@@ -322,9 +300,9 @@ impl SqlVisitor<'_> {
     fn expression(&mut self, expression: &Expr) -> Result<(), SqlObjection> {
         match expression {
             Expr::Function(function) => self.function(function),
-            Expr::CompoundIdentifier(parts) => parts
-                .array_windows()
-                .try_for_each(|[alias, name]| self.column(alias, name)),
+            Expr::CompoundIdentifier(parts) => {
+                parts.array_windows().try_for_each(|[alias, name]| self.column(alias, name))
+            }
             Expr::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
             Expr::In { target, .. } => match target {
                 InTarget::List(_) | InTarget::Subquery(_) => Ok(()),
@@ -390,11 +368,9 @@ impl SqlVisitor<'_> {
         if matches!(&**name, "key" | "ordinality" | "value") {
             return Ok(());
         }
-        self.rule
-            .check_function(slice::from_ref(name))
-            .map_err(|_| {
-                SqlObjection::ambiguous(&format!(".{name}"), "it is a column or a function call")
-            })
+        self.rule.check_function(slice::from_ref(name)).map_err(|_| {
+            SqlObjection::ambiguous(&format!(".{name}"), "it is a column or a function call")
+        })
     }
 }
 

@@ -42,10 +42,7 @@ impl fmt::Debug for ClientTokenKey {
 
 impl ClientToken {
     fn entry(&self, mac: &[u8]) -> Option<UsedProof> {
-        Some(UsedProof {
-            until: self.proof.until,
-            hash: *mac.first_chunk()?,
-        })
+        Some(UsedProof { until: self.proof.until, hash: *mac.first_chunk()? })
     }
 }
 

@@ -99,9 +99,8 @@ impl<'t> UnverifiedJwt<'t> {
     pub(crate) fn check_signature(&self, keys: &[Jwk]) -> Result<(), JwtFault> {
         let id = self.header.get("kid").and_then(Value::as_str);
         let is_named = |key: &Jwk| id.is_some() && key.common.key_id.as_deref() == id;
-        let mut candidates = keys
-            .iter()
-            .filter(|key| id.is_none() || key.common.key_id.is_none() || is_named(key));
+        let mut candidates =
+            keys.iter().filter(|key| id.is_none() || key.common.key_id.is_none() || is_named(key));
         let (algorithm, message) = (self.algorithm, self.message);
         if candidates.any(|key| signature::is_signed_by(key, algorithm, message, &self.signature)) {
             Ok(())

@@ -141,10 +141,7 @@ impl KeyCache {
 
     pub(crate) fn is_due(&self) -> bool {
         let fetched = self.fetched.lock();
-        let every = fetched
-            .error
-            .as_ref()
-            .map_or(REFRESH_EVERY, |_| RETRY_EVERY);
+        let every = fetched.error.as_ref().map_or(REFRESH_EVERY, |_| RETRY_EVERY);
         let is_old = |began: Moment| began.after(every) <= self.clock.moment();
         fetched.began.is_none_or(is_old)
     }

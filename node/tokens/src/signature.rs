@@ -44,17 +44,11 @@ impl Verifier<Vec<u8>> for RingJwtVerifier {
         let holds = match self.1.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => RSA.iter().any(|(name, way)| {
                 // Some providers prefix the modulus with a sign byte.
-                let key = RsaPublicKeyComponents {
-                    n: n.strip_prefix(&[0]).unwrap_or(n),
-                    e,
-                };
+                let key = RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(n), e };
                 *name == self.0 && key.verify(way, message, signed).is_ok()
             }),
             DecodingKeyKind::SecretOrDer(key) => CURVES.iter().any(|(name, way)| {
-                *name == self.0
-                    && UnparsedPublicKey::new(*way, key)
-                        .verify(message, signed)
-                        .is_ok()
+                *name == self.0 && UnparsedPublicKey::new(*way, key).verify(message, signed).is_ok()
             }),
         };
         holds.then_some(()).ok_or_else(signature::Error::new)
@@ -85,10 +79,7 @@ pub(crate) fn verifying_key(key: &Jwk) -> Option<DecodingKey> {
 
 /// The algorithm with this name, unless it has no signature or a shared secret.
 pub(crate) fn algorithm(name: &str) -> Option<Algorithm> {
-    let mut known = RSA
-        .iter()
-        .map(|it| it.0)
-        .chain(CURVES.iter().map(|it| it.0));
+    let mut known = RSA.iter().map(|it| it.0).chain(CURVES.iter().map(|it| it.0));
     let named = name.parse::<Algorithm>().ok()?;
     known.find(|known| *known == named)
 }

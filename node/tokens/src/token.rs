@@ -58,10 +58,7 @@ pub struct Token {
 pub enum TokenError {
     /// A valid token of another class.
     #[error("this is {}, but {} is required", .found.article(), .wanted.article())]
-    Class {
-        found: TokenClass,
-        wanted: TokenClass,
-    },
+    Class { found: TokenClass, wanted: TokenClass },
     /// Mistyped or truncated: the checksum does not match the rest.
     #[error("the token's checksum is wrong; copy the whole token again")]
     Checksum,
@@ -112,8 +109,7 @@ impl TokenClass {
             Self::Refresh,
             Self::Scim,
         ];
-        all.into_iter()
-            .find(|class| text.starts_with(class.prefix()))
+        all.into_iter().find(|class| text.starts_with(class.prefix()))
     }
 }
 
@@ -161,15 +157,10 @@ impl Token {
         if bytes.len() != TOKEN_CHARS {
             return Err(TokenError::Shape);
         }
-        let (signed, check) = bytes
-            .split_at_checked(TOKEN_CHARS - CHECKSUM_CHARS)
-            .ok_or(TokenError::Shape)?;
-        let (_prefix, rest) = signed
-            .split_at_checked(PREFIX_CHARS)
-            .ok_or(TokenError::Shape)?;
-        let (id, secret) = rest
-            .split_first_chunk::<ID_CHARS>()
-            .ok_or(TokenError::Shape)?;
+        let (signed, check) =
+            bytes.split_at_checked(TOKEN_CHARS - CHECKSUM_CHARS).ok_or(TokenError::Shape)?;
+        let (_prefix, rest) = signed.split_at_checked(PREFIX_CHARS).ok_or(TokenError::Shape)?;
+        let (id, secret) = rest.split_first_chunk::<ID_CHARS>().ok_or(TokenError::Shape)?;
         let secret = secret.strip_prefix(b"_").ok_or(TokenError::Shape)?;
         let digits = |part: &[u8]| part.iter().all(u8::is_ascii_alphanumeric);
         if !digits(id) || !digits(secret) || !digits(check) {
@@ -178,21 +169,14 @@ impl Token {
         if checksum(signed) != check {
             return Err(TokenError::Checksum);
         }
-        Ok(Self {
-            class,
-            id: *id,
-            text: Zeroizing::new(text.to_owned()),
-        })
+        Ok(Self { class, id: *id, text: Zeroizing::new(text.to_owned()) })
     }
 
     /// Reads a token of class `wanted`. Another class is rejected before its secret is looked at.
     pub fn parse_as(wanted: TokenClass, text: &str) -> Result<Self, TokenError> {
         let token = Self::parse(text)?;
         if token.class != wanted {
-            return Err(TokenError::Class {
-                found: token.class,
-                wanted,
-            });
+            return Err(TokenError::Class { found: token.class, wanted });
         }
         Ok(token)
     }
@@ -209,9 +193,7 @@ impl Token {
 
     /// The public ID as text, which is safe to log.
     pub fn id_text(&self) -> &str {
-        self.text
-            .get(PREFIX_CHARS..PREFIX_CHARS + ID_CHARS)
-            .unwrap_or_default()
+        self.text.get(PREFIX_CHARS..PREFIX_CHARS + ID_CHARS).unwrap_or_default()
     }
 
     /// The whole secret text. Use it only to hand the token out or to send it.
@@ -221,17 +203,13 @@ impl Token {
 
     /// The hash that the node stores instead of the token.
     pub fn hash(&self) -> TokenHash {
-        let digest = Sha256::new()
-            .chain_update(HASH_DOMAIN)
-            .chain_update(self.text.as_bytes());
+        let digest = Sha256::new().chain_update(HASH_DOMAIN).chain_update(self.text.as_bytes());
         TokenHash(digest.finalize().into())
     }
 
     /// The key that is derived from a token of a class that serves as a key.
     pub fn key(&self) -> Zeroizing<[u8; 32]> {
-        let digest = Sha256::new()
-            .chain_update(KEY_DOMAIN)
-            .chain_update(self.text.as_bytes());
+        let digest = Sha256::new().chain_update(KEY_DOMAIN).chain_update(self.text.as_bytes());
         Zeroizing::new(digest.finalize().into())
     }
 
@@ -328,30 +306,17 @@ mod tests {
         for at in 0..text.len() {
             let mut cut = text.to_owned();
             cut.remove(at);
-            assert_eq!(
-                Token::parse(&cut).unwrap_err(),
-                TokenError::Shape,
-                "cut at {at}"
-            );
+            assert_eq!(Token::parse(&cut).unwrap_err(), TokenError::Shape, "cut at {at}");
             let mut changed = text.to_owned().into_bytes();
             changed[at] = if changed[at] == b'x' { b'y' } else { b'x' };
             let changed = String::from_utf8(changed).unwrap();
             assert!(Token::parse(&changed).is_err(), "changed at {at}");
         }
-        assert_eq!(
-            Token::parse(&format!("{text}\n")).unwrap_err(),
-            TokenError::Shape
-        );
-        assert_eq!(
-            Token::parse(&format!(" {text}")).unwrap_err(),
-            TokenError::Shape
-        );
+        assert_eq!(Token::parse(&format!("{text}\n")).unwrap_err(), TokenError::Shape);
+        assert_eq!(Token::parse(&format!(" {text}")).unwrap_err(), TokenError::Shape);
         assert_eq!(Token::parse("").unwrap_err(), TokenError::Shape);
         assert_eq!(Token::parse("tbg_").unwrap_err(), TokenError::Shape);
-        assert_eq!(
-            Token::parse(&text.replace("tbg_", "tbx_")).unwrap_err(),
-            TokenError::Shape
-        );
+        assert_eq!(Token::parse(&text.replace("tbg_", "tbx_")).unwrap_err(), TokenError::Shape);
         // As many bytes as a token has, but not as many characters.
         let wide = format!("tbg_{}", "é".repeat(25)) + "x";
         assert_eq!(Token::parse(&wide).unwrap_err(), TokenError::Shape);
@@ -362,10 +327,7 @@ mod tests {
         let grant = Token::generate(TokenClass::Grant).unwrap();
         assert_eq!(
             Token::parse_as(TokenClass::Admin, grant.expose()).unwrap_err(),
-            TokenError::Class {
-                found: TokenClass::Grant,
-                wanted: TokenClass::Admin
-            }
+            TokenError::Class { found: TokenClass::Grant, wanted: TokenClass::Admin }
         );
         // Changing the prefix does not change the class, because the checksum covers it.
         let renamed = grant.expose().replace("tbg_", "tba_");
@@ -389,16 +351,8 @@ mod tests {
         let token = Token::parse(&format!("{text}{}", str::from_utf8(&check).unwrap())).unwrap();
         // Both computed once with Python's zlib and hashlib.
         assert_eq!(str::from_utf8(&check).unwrap(), "3asTPF");
-        let hex: String = token
-            .hash()
-            .0
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        assert_eq!(
-            hex,
-            "2a0c00ebbe297501678fa450e119631bc90946e59b9cf10e713ca30f5bbd1983"
-        );
+        let hex: String = token.hash().0.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, "2a0c00ebbe297501678fa450e119631bc90946e59b9cf10e713ca30f5bbd1983");
     }
 
     #[test]
@@ -412,11 +366,7 @@ mod tests {
         for digit in DIGITS {
             // 200 on average; one in 10^12 runs strays as far as this.
             let count = seen[usize::from(*digit)];
-            assert!(
-                (90..=330).contains(&count),
-                "{} {count}",
-                char::from(*digit)
-            );
+            assert!((90..=330).contains(&count), "{} {count}", char::from(*digit));
         }
     }
 }

@@ -61,13 +61,7 @@ impl fmt::Debug for IssuerVerifier {
 
 impl IssuerVerifier {
     pub fn new(replica: Replica, clock: Clock, fetcher: Box<dyn KeyFetcher>) -> Self {
-        Self {
-            replica,
-            clock,
-            fetcher,
-            keys: Mutex::default(),
-            verified: RwLock::default(),
-        }
+        Self { replica, clock, fetcher, keys: Mutex::default(), verified: RwLock::default() }
     }
 
     /// Verifies a JWT of an issuer with this use: its type, audience, signature, times and rule.
@@ -106,11 +100,7 @@ impl IssuerVerifier {
             until,
         };
         let claims = Arc::new(jwt.claims);
-        Ok(VerifiedJwt {
-            proof,
-            grant,
-            claims,
-        })
+        Ok(VerifiedJwt { proof, grant, claims })
     }
 
     /// The result of a recent [`Self::verify_bearer`], if its issuer and grant are unchanged.
@@ -182,15 +172,11 @@ impl IssuerVerifier {
     /// Keeps the keys of all issuers fresh. Never returns.
     pub async fn keep_fresh(&self) {
         loop {
-            let issuers = self
-                .replica
-                .read(|state| Vec::from_iter(state.issuers().cloned()));
+            let issuers = self.replica.read(|state| Vec::from_iter(state.issuers().cloned()));
             let exists = |name: &String| issuers.iter().any(|issuer| issuer.name == *name);
             self.keys.lock().retain(|name, _| exists(name));
             let refresh = |issuer: Arc<TrustedIssuer>| async move { self.refresh(&issuer).await };
-            stream::iter(issuers)
-                .for_each_concurrent(REFRESHES_AT_ONCE, refresh)
-                .await;
+            stream::iter(issuers).for_each_concurrent(REFRESHES_AT_ONCE, refresh).await;
             tokio::time::sleep(CHECK_EVERY).await;
         }
     }

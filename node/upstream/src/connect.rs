@@ -62,30 +62,20 @@ pub(crate) async fn connect(
                 dial(&addresses, clock, deadline).await?
             }
         };
-        if socket
-            .peer_addr()
-            .is_ok_and(|peer| is_own(peer, &ways.own_ports))
-        {
+        if socket.peer_addr().is_ok_and(|peer| is_own(peer, &ways.own_ports)) {
             return Err(ConnectFailure::Ourselves);
         }
         // Requests are small and wait for their responses, so disable Nagle's algorithm.
-        socket
-            .set_nodelay(true)
-            .map_err(ConnectFailure::Unreachable)?;
+        socket.set_nodelay(true).map_err(ConnectFailure::Unreachable)?;
         let gated = GuardedSocket::new(socket, gateway, origin.tls);
         if !origin.tls {
             return Ok(UpstreamSocket::Plain(gated));
         }
         let config = origin.ca.as_ref().map_or(config, PrivateCa::config);
-        let own = origin
-            .identity
-            .as_ref()
-            .map(|identity| identity.added_to(config));
+        let own = origin.identity.as_ref().map(|identity| identity.added_to(config));
         let connector = TlsConnector::from(own.unwrap_or_else(|| Arc::clone(config)));
         let stream = connector.connect(server_name(origin)?, gated).await;
-        Ok(UpstreamSocket::Tls(Box::new(
-            stream.map_err(ConnectFailure::Tls)?,
-        )))
+        Ok(UpstreamSocket::Tls(Box::new(stream.map_err(ConnectFailure::Tls)?)))
     };
     match within(clock, deadline, work).await {
         Ok(Ok(wire)) => Ok(wire),
@@ -121,9 +111,7 @@ pub(crate) async fn tunnel(
         (Err(ConnectFailure::Unresolved(_)), Some(proxy)) => through(proxy, ways, &origin).await?,
         (found, _) => dial(&found?, clock, deadline).await?,
     };
-    socket
-        .set_nodelay(true)
-        .map_err(ConnectFailure::Unreachable)?;
+    socket.set_nodelay(true).map_err(ConnectFailure::Unreachable)?;
     Ok(socket)
 }
 
@@ -139,18 +127,13 @@ async fn addresses(origin: &Origin) -> Result<Vec<SocketAddr>, ConnectFailure> {
         Host::Ipv6(address) => vec![SocketAddr::from((*address, origin.port))],
         Host::Domain(name) => {
             let found = tokio::net::lookup_host((name.as_str(), origin.port)).await;
-            found
-                .map_err(ConnectFailure::Unresolved)?
-                .take(ADDRESSES_MAX)
-                .collect()
+            found.map_err(ConnectFailure::Unresolved)?.take(ADDRESSES_MAX).collect()
         }
     };
     // One forbidden address rejects the whole name, because its DNS cannot be trusted.
     let is_outside = |address: &&SocketAddr| !may_have(origin, address.ip());
     match found.iter().find(is_outside) {
-        Some(address) => Err(ConnectFailure::AddressForbidden {
-            address: address.ip(),
-        }),
+        Some(address) => Err(ConnectFailure::AddressForbidden { address: address.ip() }),
         None => Ok(found),
     }
 }
@@ -160,9 +143,7 @@ fn is_own(address: SocketAddr, own_ports: &[u16]) -> bool {
     // Only an address of this machine can be the source of a route. No packet is sent.
     let is_local = || {
         let socket = UdpSocket::bind((address.ip().to_canonical(), 0));
-        socket
-            .and_then(|it| it.connect((address.ip().to_canonical(), address.port())))
-            .is_ok()
+        socket.and_then(|it| it.connect((address.ip().to_canonical(), address.port()))).is_ok()
     };
     own_ports.contains(&address.port()) && is_local()
 }
@@ -188,10 +169,8 @@ async fn through(
     let failed = ConnectFailure::Unreachable;
     let mut socket = TcpStream::connect(proxy).await.map_err(failed)?;
     let to = format!("{}:{}", origin.host, origin.port);
-    let request = Zeroizing::new(format!(
-        "CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n{}\r\n",
-        *authorization
-    ));
+    let request =
+        Zeroizing::new(format!("CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n{}\r\n", *authorization));
     socket.write_all(request.as_bytes()).await.map_err(failed)?;
     // Read byte by byte, because everything after the headers comes from the server.
     let mut head = Vec::new();
@@ -202,10 +181,7 @@ async fn through(
         head.push(socket.read_u8().await.map_err(failed)?);
     }
     let head = String::from_utf8_lossy(&head);
-    let status = head
-        .split(' ')
-        .nth(1)
-        .and_then(|status| status.parse().ok());
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     match status.unwrap_or(0) {
         200..=299 => Ok(socket),
         407 => Err(ConnectFailure::ProxyCredentials(None)),
@@ -342,15 +318,9 @@ mod tests {
         let none = target.public_or_within(Vec::new());
         let named = target.public_or_within(vec!["10.0.0.0/8".parse().unwrap()]);
         for (addresses, wanted) in [
-            (
-                "8.8.8.8 100.128.0.1 172.32.0.1 2600::1 ::ffff:8.8.8.8",
-                [true, true],
-            ),
+            ("8.8.8.8 100.128.0.1 172.32.0.1 2600::1 ::ffff:8.8.8.8", [true, true]),
             ("10.1.2.3 ::ffff:10.1.2.3", [false, true]),
-            (
-                "127.0.0.1 0.1.2.3 100.64.0.1 169.254.1.1 172.16.0.1 192.168.1.1",
-                [false, false],
-            ),
+            ("127.0.0.1 0.1.2.3 100.64.0.1 169.254.1.1 172.16.0.1 192.168.1.1", [false, false]),
             (
                 "::1 ::127.0.0.1 fd00::1 fe80::1 2001::1 2002:7f00:1:: 64:ff9b::c0a8:1",
                 [false, false],
@@ -380,10 +350,7 @@ mod tests {
             assert!(is_allowed(address, &[]), "{text}");
         }
         let metadata = IpAddr::from([169, 254, 169, 254]);
-        assert!(!is_allowed(
-            metadata,
-            &["0.0.0.0/0".parse().expect("a network")]
-        ));
+        assert!(!is_allowed(metadata, &["0.0.0.0/0".parse().expect("a network")]));
     }
 
     #[test]

@@ -89,8 +89,7 @@ mod tests {
     fn annotated_arguments_become_headers_and_no_others_do() {
         let params = HeaderParams::default();
         let of = |kind: &str, header: &str| json!({ "type": kind, "x-mcp-header": header });
-        params.note(
-            &json!({ "result": { "tools": [{ "name": "t", "inputSchema": {
+        params.note(&json!({ "result": { "tools": [{ "name": "t", "inputSchema": {
             "properties": {
                 "region": of("string", "Region"),
                 "at": { "properties": { "zone": of("integer", "Zone") } },
@@ -98,8 +97,7 @@ mod tests {
                 "bad": of("string", "no header"),
                 "rest": { "type": "string" },
             },
-        } }] } }),
-        );
+        } }] } }));
         let call = |name: &str, arguments: Value| {
             let message = json!({ "params": { "name": name, "arguments": arguments } });
             let mut headers = params.of(&message);
@@ -112,11 +110,7 @@ mod tests {
         let all = json!({ "region": "süd", "at": { "zone": 7 }, "dry": true, "rest": "x" });
         assert_eq!(
             call("t", all),
-            [
-                "mcp-param-dry: true",
-                "mcp-param-region: =?base64?c8O8ZA==?=",
-                "mcp-param-zone: 7"
-            ]
+            ["mcp-param-dry: true", "mcp-param-region: =?base64?c8O8ZA==?=", "mcp-param-zone: 7"]
         );
         assert!(call("t", json!({ "region": null })).is_empty());
         assert!(call("other", json!({ "region": "x" })).is_empty());

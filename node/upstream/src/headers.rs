@@ -35,13 +35,8 @@ pub const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 pub const BOTH_FORMS: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
 
 /// Forwarded from client to server. Each may appear only once, because two values are ambiguous.
-const FORWARDED_ONCE: [HeaderName; 5] = [
-    CONTENT_TYPE,
-    LAST_EVENT_ID,
-    MCP_METHOD,
-    MCP_NAME,
-    PROTOCOL_VERSION,
-];
+const FORWARDED_ONCE: [HeaderName; 5] =
+    [CONTENT_TYPE, LAST_EVENT_ID, MCP_METHOD, MCP_NAME, PROTOCOL_VERSION];
 /// Forwarded from client to server. These are lists, and may be repeated.
 const FORWARDED_LISTS: [HeaderName; 3] = [ACCEPT, BAGGAGE, TRACESTATE];
 /// Forwarded from server to client.
@@ -115,10 +110,7 @@ pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Re
         (Some(parent), None) => drop(out.insert(TRACEPARENT, parent.clone())),
         (None | Some(_), _) => drop(out.remove(TRACESTATE)),
     }
-    for name in inbound
-        .keys()
-        .filter(|name| name.as_str().starts_with(MCP_PARAM))
-    {
+    for name in inbound.keys().filter(|name| name.as_str().starts_with(MCP_PARAM)) {
         copy_once(inbound, name, &mut out)?;
     }
     for name in passed.iter().filter_map(|name| passable(name).ok()) {
@@ -152,8 +144,7 @@ pub fn of_stream(upstream: &HeaderMap) -> HeaderMap {
     let mut out = of_message(upstream);
     out.insert(CONTENT_TYPE, EVENTS);
     out.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
-    out.entry(CACHE_CONTROL)
-        .or_insert(HeaderValue::from_static("no-cache"));
+    out.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache"));
     out
 }
 
@@ -203,9 +194,8 @@ pub fn challenge_parameter<'a>(
 /// Validates the name of a client header to be forwarded to a server. Headers between the client
 /// and the gateway are rejected: the token, cookies, hop-by-hop headers and protocol headers.
 pub fn passable(name: &str) -> Result<HeaderName, HeaderError> {
-    let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_invalid| HeaderError::Name {
-        name: name.to_owned(),
-    })?;
+    let name = HeaderName::from_bytes(name.as_bytes())
+        .map_err(|_invalid| HeaderError::Name { name: name.to_owned() })?;
     if is_ours(&name) || name == AUTHORIZATION || name.as_str().starts_with("x-tollbook-") {
         return Err(HeaderError::Kept { name });
     }
@@ -259,10 +249,7 @@ mod tests {
     fn a_parameter_of_a_challenge_is_found_outside_of_quotes_only() {
         for (challenge, scope) in [
             (r#"Bearer scope="a b", realm=x"#, Some("a b")),
-            (
-                r#"Basic realm="x, scope=\"no\"", Bearer SCOPE = a"#,
-                Some("a"),
-            ),
+            (r#"Basic realm="x, scope=\"no\"", Bearer SCOPE = a"#, Some("a")),
             ("Negotiate abc==, Bearer scope=a,realm=x", Some("a")),
             (r#"Bearer horoscope="a", realm="scope=b"#, None),
             ("Bearer", None),
@@ -320,12 +307,7 @@ mod tests {
 
     #[test]
     fn a_repeated_header_is_refused_rather_than_chosen_from() {
-        for name in [
-            "mcp-name",
-            "content-type",
-            "mcp-protocol-version",
-            "mcp-param-x",
-        ] {
+        for name in ["mcp-name", "content-type", "mcp-protocol-version", "mcp-param-x"] {
             let inbound = map(&format!("{name}: a\n{name}: a"));
             let name = HeaderName::from_static(name);
             assert_eq!(forwarded(&inbound, &[]), Err(Repeated { name }));
@@ -386,26 +368,14 @@ mod tests {
     #[test]
     fn accept_selects_the_response_formats_and_defaults_to_both() {
         for (accept, forms) in [
-            (
-                "accept: application/json, text/event-stream",
-                AcceptedFormats::Both,
-            ),
-            (
-                "accept: application/json\naccept: text/event-stream",
-                AcceptedFormats::Both,
-            ),
+            ("accept: application/json, text/event-stream", AcceptedFormats::Both),
+            ("accept: application/json\naccept: text/event-stream", AcceptedFormats::Both),
             ("accept: */*", AcceptedFormats::Both),
             ("accept: application/json, */*;q=0.5", AcceptedFormats::Both),
             ("accept: text/html", AcceptedFormats::Both),
             ("", AcceptedFormats::Both),
-            (
-                "accept: Application/JSON; charset=utf-8",
-                AcceptedFormats::Json,
-            ),
-            (
-                "accept: application/*, text/event-stream;q=0",
-                AcceptedFormats::Json,
-            ),
+            ("accept: Application/JSON; charset=utf-8", AcceptedFormats::Json),
+            ("accept: application/*, text/event-stream;q=0", AcceptedFormats::Json),
             ("accept: text/event-stream", AcceptedFormats::Events),
         ] {
             assert_eq!(AcceptedFormats::taken(&map(accept)), forms, "{accept}");

@@ -18,9 +18,7 @@ pub fn parse_date(text: &str) -> Option<u64> {
 pub fn retry_after(headers: &HeaderMap, now: Micros) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
     let seconds = text.parse().ok().or_else(|| {
-        let sent = headers
-            .get(DATE)
-            .and_then(|date| parse_date(date.to_str().ok()?));
+        let sent = headers.get(DATE).and_then(|date| parse_date(date.to_str().ok()?));
         Some(parse_date(text)?.saturating_sub(sent.unwrap_or(now.0 / 1_000_000)))
     });
     seconds.map(Duration::from_secs)
@@ -40,11 +38,7 @@ mod tests {
             ("Sunday, 06-Nov-94 08:49:37 GMT", "", Some(37)),
             ("Sun Nov  6 08:49:37 1994", "", Some(37)),
             ("Sun, 06 Nov 1994 07:00:09 GMT", "", Some(0)),
-            (
-                "Sun, 06 Nov 1994 07:00:09 GMT",
-                "Sun, 06 Nov 1994 07:00:00 GMT",
-                Some(9),
-            ),
+            ("Sun, 06 Nov 1994 07:00:09 GMT", "Sun, 06 Nov 1994 07:00:00 GMT", Some(9)),
             ("soon", "", None),
         ] {
             let headers = [(RETRY_AFTER, value), (DATE, date)];

@@ -58,9 +58,7 @@ pub fn thumbprint(jwk: &Value) -> Option<String> {
     };
     let member = |name: &&str| Some(format!("\"{name}\":{}", jwk.get(name)?));
     let members: Vec<String> = names.iter().map(member).collect::<Option<_>>()?;
-    Some(sha256_base64(
-        format!("{{{}}}", members.join(",")).as_bytes(),
-    ))
+    Some(sha256_base64(format!("{{{}}}", members.join(",")).as_bytes()))
 }
 
 /// Reads a token that [`JwsKey::sign_with_key`] made. None if it has another type, or if its
@@ -107,12 +105,7 @@ impl JwsKey {
         let jwk = json!({"kty": "EC", "crv": "P-256", "x": encode(x), "y": encode(y)});
         let id = thumbprint(&jwk)?;
         let header = json!({"alg": "ES256", "typ": "JWT", "kid": id});
-        Some(Self {
-            named_header: encode(header.to_string().as_bytes()),
-            pair,
-            jwk,
-            id,
-        })
+        Some(Self { named_header: encode(header.to_string().as_bytes()), pair, jwk, id })
     }
 
     /// Its thumbprint, which is also its key ID.
@@ -145,10 +138,7 @@ impl JwsKey {
 
     fn finish(&self, header: &str, claims: &impl Serialize) -> Option<String> {
         let signed = format!("{header}.{}", encode(&serde_json::to_vec(claims).ok()?));
-        let signature = self
-            .pair
-            .sign(&SystemRandom::new(), signed.as_bytes())
-            .ok()?;
+        let signature = self.pair.sign(&SystemRandom::new(), signed.as_bytes()).ok()?;
         Some(format!("{signed}.{}", encode(signature.as_ref())))
     }
 }

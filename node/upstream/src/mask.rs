@@ -84,10 +84,7 @@ impl SecretMask {
                 *value = HeaderValue::from_bytes(&masked).unwrap_or(HeaderValue::from_static(""));
             }
         }
-        let filter = MaskedBody {
-            mask: self,
-            held: Bytes::new(),
-        };
+        let filter = MaskedBody { mask: self, held: Bytes::new() };
         Response::from_parts(parts, body.filtered(filter))
     }
 
@@ -115,9 +112,7 @@ impl SecretMask {
                 NeedleMatch::Partial => break at,
                 NeedleMatch::Whole(bytes) => {
                     let before = text.get(copied..at).unwrap_or_default();
-                    masked
-                        .get_or_insert_default()
-                        .extend(before.iter().chain(MARK));
+                    masked.get_or_insert_default().extend(before.iter().chain(MARK));
                     at += bytes;
                     copied = at;
                 }
@@ -138,9 +133,7 @@ impl SecretMask {
             Escape::Cut | Escape::None => None,
         };
         for first in [unescaped, text.first().copied()].into_iter().flatten() {
-            let from = self
-                .needles
-                .partition_point(|one| one.first() < Some(&first));
+            let from = self.needles.partition_point(|one| one.first() < Some(&first));
             let needles = self.needles.split_at(from).1.iter();
             for needle in needles.take_while(|one| one.first() == Some(&first)) {
                 match compare(needle, text, is_last) {
@@ -162,16 +155,7 @@ impl fmt::Debug for SecretMask {
 /// Whether the name of a header or a field says that it holds a secret.
 pub fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let words = [
-        "auth",
-        "cookie",
-        "credential",
-        "key",
-        "pass",
-        "pwd",
-        "secret",
-        "token",
-    ];
+    let words = ["auth", "cookie", "credential", "key", "pass", "pwd", "secret", "token"];
     words.iter().any(|word| name.contains(word)) && !name.ends_with("uri") && !name.ends_with("url")
 }
 
@@ -210,9 +194,7 @@ fn add_fields(value: &Value, is_secret: bool, all: &mut Vec<Needle>) {
                 add_fields(value, is_secret_name(name), all);
             }
         }
-        Value::Array(values) => values
-            .iter()
-            .for_each(|one| add_fields(one, is_secret, all)),
+        Value::Array(values) => values.iter().for_each(|one| add_fields(one, is_secret, all)),
         Value::String(text) if is_secret => {
             all.push(needle(text.as_bytes()));
             add_parts(text, all);
@@ -241,9 +223,7 @@ fn add_parts(mut text: &str, all: &mut Vec<Needle>) {
         add(url.password().unwrap_or_default());
     }
     // A connection string, or the query of a URL.
-    let fields = text
-        .split([';', '&', '?'])
-        .filter_map(|field| field.split_once('='));
+    let fields = text.split([';', '&', '?']).filter_map(|field| field.split_once('='));
     for (_, value) in fields.filter(|(name, _)| is_secret_name(name)) {
         add(value);
     }
@@ -295,9 +275,7 @@ fn unescape(text: &[u8]) -> Escape {
     let hex = |digits: &[u8], count: usize, escape: &dyn Fn(u32) -> Option<Escape>| {
         let mut digits = digits.iter().take(count);
         let is_cut = digits.len() < count;
-        match digits.try_fold(0, |all, digit| {
-            Some(all * 16 + char::from(*digit).to_digit(16)?)
-        }) {
+        match digits.try_fold(0, |all, digit| Some(all * 16 + char::from(*digit).to_digit(16)?)) {
             Some(_) if is_cut => Escape::Cut,
             number => number.and_then(escape).unwrap_or(Escape::None),
         }
@@ -307,9 +285,9 @@ fn unescape(text: &[u8]) -> Escape {
     match (run, text.split_at(run).1) {
         (0, [b'%', digits @ ..]) => hex(digits, 2, &|byte| byte.try_into().ok().map(Escape::Byte)),
         (1.., []) => Escape::Cut,
-        (1.., [b'u', digits @ ..]) => hex(digits, 4, &|unit| {
-            char::from_u32(unit).map(|letter| Escape::Of(letter, run + 5))
-        }),
+        (1.., [b'u', digits @ ..]) => {
+            hex(digits, 4, &|unit| char::from_u32(unit).map(|letter| Escape::Of(letter, run + 5)))
+        }
         (1.., [byte @ (b'"' | b'/' | b'\''), ..]) => short(char::from(*byte)),
         (1.., [b'n', ..]) => short('\n'),
         (1.., [b'r', ..]) => short('\r'),
@@ -332,11 +310,8 @@ struct MaskedBody {
 impl BodyFilter for MaskedBody {
     fn step(&mut self, input: &mut Bytes, is_last: bool) -> io::Result<Bytes> {
         let input = std::mem::take(input);
-        self.held = if self.held.is_empty() {
-            input
-        } else {
-            [&*self.held, &*input].concat().into()
-        };
+        self.held =
+            if self.held.is_empty() { input } else { [&*self.held, &*input].concat().into() };
         Ok(self.mask.take(&mut self.held, is_last))
     }
 }
@@ -360,10 +335,7 @@ mod tests {
         let (mask, held) = (mask(value).unwrap(), Bytes::new());
         let (mut body, mut all) = (MaskedBody { mask, held }, Vec::new());
         for chunk in text.as_bytes().chunks(size) {
-            all.extend(
-                body.step(&mut Bytes::copy_from_slice(chunk), false)
-                    .unwrap(),
-            );
+            all.extend(body.step(&mut Bytes::copy_from_slice(chunk), false).unwrap());
         }
         all.extend(body.step(&mut Bytes::new(), true).unwrap());
         String::from_utf8(all).unwrap()
@@ -403,10 +375,7 @@ mod tests {
         let (url, text) = ("postgres://postgres:postgres@db/shop", "postgres_query");
         assert_eq!(in_chunks(url, text, 3), text);
         let text = "data: \"token-012 token-012%\"\n\n";
-        assert_eq!(
-            mask("token-0123").unwrap().replace(text.as_bytes(), false),
-            (None, text.len())
-        );
+        assert_eq!(mask("token-0123").unwrap().replace(text.as_bytes(), false), (None, text.len()));
     }
 
     proptest! {

@@ -200,31 +200,16 @@ impl Pool {
         let lane = shared.lane(target.origin())?;
         let mut permit = lane.permit(shared, admit).await?;
         for tried in 0..CONNECTIONS_TRIED_MAX {
-            let kept = if tried == 0 {
-                lane.take_idle(admit).await
-            } else {
-                None
-            };
+            let kept = if tried == 0 { lane.take_idle(admit).await } else { None };
             let connection = match kept {
                 Some(connection) => connection,
                 // Boxed: TLS makes it large, and it is the rare case.
                 None => Box::pin(shared.dial(target, &lane, admit)).await?,
             };
-            let lease = Lease {
-                lane: Arc::clone(&lane),
-                connection,
-                permit,
-            };
+            let lease = Lease { lane: Arc::clone(&lane), connection, permit };
             // The original is sent: it has room for the header that hyper adds.
             let spare = request.clone();
-            match offer(
-                lease,
-                mem::replace(&mut request, spare),
-                shared.clock,
-                admit,
-            )
-            .await
-            {
+            match offer(lease, mem::replace(&mut request, spare), shared.clock, admit).await {
                 Offered::Sent(sent) => return Ok(sent),
                 Offered::Late => return Err(NotSent::DeadlinePassed),
                 Offered::Unsent(lease) => permit = lease.permit,
@@ -233,16 +218,12 @@ impl Pool {
                 return Err(NotSent::DeadlinePassed);
             }
         }
-        Err(NotSent::HandedBack {
-            connections: CONNECTIONS_TRIED_MAX,
-        })
+        Err(NotSent::HandedBack { connections: CONNECTIONS_TRIED_MAX })
     }
 
     /// Opens a connection, with its TLS handshake, and closes it again without sending a request.
     pub async fn probe(&self, target: &Target) -> Result<(), ConnectFailure> {
-        let PoolShared {
-            limits, tls, clock, ..
-        } = &*self.shared;
+        let PoolShared { limits, tls, clock, .. } = &*self.shared;
         let (guard, after) = (SendGuard::new(*clock), limits.connect);
         let deadline = clock.moment().after(after);
         match connect(target.origin(), tls, &limits.ways, guard, *clock, deadline).await {
@@ -297,9 +278,7 @@ impl PoolShared {
             lanes.retain(|_origin, lane| Arc::strong_count(lane) > 1 || !lane.idle().is_empty());
         }
         if lanes.len() >= self.limits.origins {
-            return Err(NotSent::TooManyOrigins {
-                origins: self.limits.origins,
-            });
+            return Err(NotSent::TooManyOrigins { origins: self.limits.origins });
         }
         let lane = Arc::new(OriginPool::new(self));
         lanes.insert(origin.clone(), Arc::clone(&lane));
@@ -340,12 +319,9 @@ impl PoolShared {
             }
         };
         match sender {
-            Ok(sender) => Ok(Connection {
-                sender,
-                gateway,
-                runtime: Handle::current().id(),
-                foreign_uses: 0,
-            }),
+            Ok(sender) => {
+                Ok(Connection { sender, gateway, runtime: Handle::current().id(), foreign_uses: 0 })
+            }
             Err(_never_polled) => Err(NotSent::HandedBack { connections: 1 }),
         }
     }
@@ -385,11 +361,7 @@ impl PoolShared {
 impl Lease {
     /// Returns the connection to the pool, after the response was read to its end.
     pub(crate) fn finish(self, server_limit: Option<Duration>) {
-        let Self {
-            lane,
-            connection,
-            permit,
-        } = self;
+        let Self { lane, connection, permit } = self;
         let keep = server_limit.map_or(lane.idle_limit, |limit| limit.min(lane.idle_limit));
         let is_closed = connection.sender.is_closed() || lane.permits.is_closed();
         if keep.is_zero() || is_closed || connection.foreign_uses >= FOREIGN_USES_MAX {
@@ -400,11 +372,7 @@ impl Lease {
         };
         connection.gateway.disarm();
         let until = lane.clock.moment().after(keep);
-        lane.idle().push(Idle {
-            connection,
-            until,
-            _place: place,
-        });
+        lane.idle().push(Idle { connection, until, _place: place });
         // If the pool was closed meanwhile, this connection would otherwise be left behind.
         if lane.permits.is_closed() {
             lane.idle().clear();
@@ -450,35 +418,15 @@ async fn offer(
             Some(result) => Arrival::Here(result.map_err(TrySendError::into_error)),
             None => Arrival::Awaited(exchange),
         };
-        return Offered::Sent(SentRequest {
-            answer,
-            lease,
-            clock,
-        });
+        return Offered::Sent(SentRequest { answer, lease, clock });
     }
-    if late || clock.moment() >= admit {
-        Offered::Late
-    } else {
-        Offered::Unsent(lease)
-    }
+    if late || clock.moment() >= admit { Offered::Late } else { Offered::Unsent(lease) }
 }
 
 /// Builds the request for the wire. Only the pool sets framing, `Host` and hop-by-hop headers.
 fn writable(target: &Target, outgoing: Outgoing) -> Request<Full<Bytes>> {
-    let Outgoing {
-        method,
-        mut headers,
-        body,
-    } = outgoing;
-    for name in [
-        CONNECTION,
-        CONTENT_LENGTH,
-        EXPECT,
-        TE,
-        TRAILER,
-        TRANSFER_ENCODING,
-        UPGRADE,
-    ] {
+    let Outgoing { method, mut headers, body } = outgoing;
+    for name in [CONNECTION, CONTENT_LENGTH, EXPECT, TE, TRAILER, TRANSFER_ENCODING, UPGRADE] {
         headers.remove(name);
     }
     headers.insert(HOST, target.host_header().clone());
@@ -495,11 +443,7 @@ impl SentRequest {
         self,
         deadline: Moment,
     ) -> Result<Response<ReplyBody>, ResponseReadError> {
-        let Self {
-            answer,
-            lease,
-            clock,
-        } = self;
+        let Self { answer, lease, clock } = self;
         let response = match answer {
             Arrival::Here(result) => result?,
             Arrival::Awaited(exchange) => match within(clock, deadline, exchange).await {
@@ -518,9 +462,7 @@ impl SentRequest {
 
 impl fmt::Debug for SentRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SentRequest")
-            .field("lease", &self.lease)
-            .finish_non_exhaustive()
+        f.debug_struct("SentRequest").field("lease", &self.lease).finish_non_exhaustive()
     }
 }
 

@@ -130,11 +130,7 @@ impl Route {
                     Transport::Events if upstream.signs_requests() => {
                         return Err(RouteError::SignedEvents);
                     }
-                    Transport::Events => Self::Events(Events {
-                        target,
-                        fixed,
-                        passed,
-                    }),
+                    Transport::Events => Self::Events(Events { target, fixed, passed }),
                     Transport::Streamable => Self::Http { target, fixed },
                 })
             }
@@ -186,9 +182,7 @@ impl Route {
 
     /// The audiences for which calls need an exchanged token of their user.
     pub fn audiences(&self) -> impl Iterator<Item = &str> {
-        let exchanged = self
-            .references()
-            .filter(|one| matches!(one, Reference::Exchange(_)));
+        let exchanged = self.references().filter(|one| matches!(one, Reference::Exchange(_)));
         exchanged.map(Reference::name)
     }
 
@@ -198,8 +192,7 @@ impl Route {
             Self::Http { fixed, .. } | Self::Events(Events { fixed, .. }) => (&**fixed, &[][..]),
             Self::Stdio(stdio) => (&[][..], stdio.environment()),
         };
-        self.target()
-            .is_none_or(|target| target.references().is_empty())
+        self.target().is_none_or(|target| target.references().is_empty())
             && fixed.iter().all(|header| header.value().is_old())
             && environment.iter().all(|(_, value)| value.is_old())
     }
@@ -236,9 +229,7 @@ fn address(
         .collect::<Result<_, _>>()
         .map_err(RouteError::Header)?;
     let networks = networks.iter().map(|network| {
-        let unreadable = |_| RouteError::Network {
-            found: network.clone(),
-        };
+        let unreadable = |_| RouteError::Network { found: network.clone() };
         network.parse().map_err(unreadable)
     });
     Ok((target.within(networks.collect::<Result<_, _>>()?), fixed))
@@ -325,9 +316,7 @@ impl Servers {
             Route::Events(events) => Backend::Events(events),
             Route::Stdio(stdio) => Backend::Stdio(stdio),
         };
-        let told = self
-            .children
-            .send(kept, (holder, may_ask), outgoing, send_by, carried);
+        let told = self.children.send(kept, (holder, may_ask), outgoing, send_by, carried);
         // Boxed, like all rare paths, so that it does not enlarge the future of every HTTP call.
         let told = Box::pin(told);
         Ok(match told.await? {
@@ -344,12 +333,9 @@ impl Servers {
         grant: &GrantId,
     ) -> Result<(), SecretError> {
         if let Some(reference) = route.certificate() {
-            self.secrets
-                .client_identity(grant, reference, &mut Vec::new())?;
+            self.secrets.client_identity(grant, reference, &mut Vec::new())?;
         }
-        let mut kept = route
-            .sent_references()
-            .filter(|reference| reference.is_kept());
+        let mut kept = route.sent_references().filter(|reference| reference.is_kept());
         kept.try_for_each(|reference| {
             let value = self.secrets.kept(grant, reference)?.value;
             match route {
@@ -361,8 +347,7 @@ impl Servers {
 
     /// The client certificate in a shared credential, which is the same for every grant.
     pub fn client_identity(&self, reference: &Reference) -> Result<ClientIdentity, SecretError> {
-        self.secrets
-            .client_identity(&GATEWAY_GRANT, reference, &mut Vec::new())
+        self.secrets.client_identity(&GATEWAY_GRANT, reference, &mut Vec::new())
     }
 
     /// Checks that this node has what the calls of all users need: the shared secrets, and for a
@@ -373,9 +358,7 @@ impl Servers {
             self.stdio_settings().check(stdio)?;
         }
         if let Some(reference) = route.certificate() {
-            let identity = self
-                .secrets
-                .client_identity(grant, reference, &mut Vec::new());
+            let identity = self.secrets.client_identity(grant, reference, &mut Vec::new());
             identity.map_err(NotSent::Secret)?;
         }
         for reference in route.sent_references() {
@@ -438,12 +421,10 @@ impl Servers {
         match route {
             Route::Http { .. } => true,
             Route::Events(events) => {
-                self.children
-                    .has_session(Backend::Events(events), holder, session)
+                self.children.has_session(Backend::Events(events), holder, session)
             }
             Route::Stdio(stdio) => {
-                self.children
-                    .has_session(Backend::Stdio(stdio), holder, session)
+                self.children.has_session(Backend::Stdio(stdio), holder, session)
             }
         }
     }

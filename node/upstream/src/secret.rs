@@ -236,17 +236,12 @@ impl fmt::Display for Reference {
 impl FixedHeader {
     /// Builds a header from its name and its reference, as the replicated state stores them.
     pub fn new(name: &str, reference: &str) -> Result<Self, HeaderError> {
-        let name =
-            HeaderName::from_bytes(name.as_bytes()).map_err(|_invalid| HeaderError::Name {
-                name: name.to_owned(),
-            })?;
+        let name = HeaderName::from_bytes(name.as_bytes())
+            .map_err(|_invalid| HeaderError::Name { name: name.to_owned() })?;
         if is_ours(&name) {
             return Err(HeaderError::Ours { name });
         }
-        Ok(Self {
-            name,
-            value: Template::parse(reference)?,
-        })
+        Ok(Self { name, value: Template::parse(reference)? })
     }
 
     /// A header as the command line gives it: `Authorization: file:/etc/tollbook/stripe.token`.
@@ -297,16 +292,8 @@ impl ProxyCredentials for (Secrets, Reference) {
 impl Secrets {
     /// Starts with an empty cache. Files below `private` are rejected.
     pub fn new(clock: Clock, private: &Path) -> Self {
-        let private = private
-            .canonicalize()
-            .unwrap_or_else(|_| private.to_owned());
-        Self {
-            clock,
-            private,
-            files: Arc::default(),
-            identities: Arc::default(),
-            keeper: None,
-        }
+        let private = private.canonicalize().unwrap_or_else(|_| private.to_owned());
+        Self { clock, private, files: Arc::default(), identities: Arc::default(), keeper: None }
     }
 
     /// Adds a credential store.
@@ -322,9 +309,7 @@ impl Secrets {
         grant: &GrantId,
         reference: &Reference,
     ) -> Result<StoredCredential<SecretValue>, SecretError> {
-        let missing = || SecretError::Missing {
-            reference: reference.clone(),
-        };
+        let missing = || SecretError::Missing { reference: reference.clone() };
         let keeper = self.keeper.as_ref().ok_or_else(missing)?;
         keeper.value(grant, reference)
     }
@@ -436,25 +421,18 @@ impl Secrets {
         {
             return SecretValue::parse(text.as_bytes(), reference);
         }
-        Err(SecretError::NotSet {
-            reference: reference.clone(),
-        })
+        Err(SecretError::NotSet { reference: reference.clone() })
     }
 
     fn file(&self, path: &Path, reference: &Reference) -> Result<SecretValue, SecretError> {
-        let unreadable = |source| SecretError::Unreadable {
-            reference: reference.clone(),
-            source,
-        };
+        let unreadable = |source| SecretError::Unreadable { reference: reference.clone(), source };
         if let Some(value) = self.known(path) {
             return Ok(value);
         }
         let now = self.clock.moment();
         let real = path.canonicalize().map_err(unreadable)?;
         if real.starts_with(&self.private) {
-            return Err(SecretError::Private {
-                reference: reference.clone(),
-            });
+            return Err(SecretError::Private { reference: reference.clone() });
         }
         let file = File::open(real).map_err(unreadable)?;
         let metadata = file.metadata().map_err(unreadable)?;
@@ -462,29 +440,19 @@ impl Secrets {
             return Err(unreadable(io::ErrorKind::InvalidInput.into()));
         }
         if metadata.mode() & 0o007 != 0 {
-            return Err(SecretError::Open {
-                reference: reference.clone(),
-            });
+            return Err(SecretError::Open { reference: reference.clone() });
         }
         let mut bytes = Zeroizing::new(Vec::new());
         let mut file = file.take(SECRET_FILE_BYTES_MAX);
         file.read_to_end(&mut bytes).map_err(unreadable)?;
         if file.limit() == 0 {
-            return Err(SecretError::TooLong {
-                reference: reference.clone(),
-            });
+            return Err(SecretError::TooLong { reference: reference.clone() });
         }
         let value = SecretValue::parse(&bytes, reference)?;
         let mut files = self.lock();
         if files.len() < FILES_MAX || files.contains_key(path) {
             let believed_until = now.after(FILE_REREAD_AFTER);
-            files.insert(
-                path.to_owned(),
-                CachedValue {
-                    value: value.clone(),
-                    believed_until,
-                },
-            );
+            files.insert(path.to_owned(), CachedValue { value: value.clone(), believed_until });
         }
         Ok(value)
     }

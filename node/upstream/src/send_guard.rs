@@ -26,15 +26,9 @@ enum GuardState {
     /// No request is pending. TLS's own messages pass and are not counted.
     Open,
     /// A request is about to be written. `watcher` is woken after its first write.
-    Armed {
-        admit: Moment,
-        watcher: Option<Waker>,
-    },
+    Armed { admit: Moment, watcher: Option<Waker> },
     /// The first write is in progress, so it is not known yet whether a byte was sent.
-    Writing {
-        admit: Moment,
-        watcher: Option<Waker>,
-    },
+    Writing { admit: Moment, watcher: Option<Waker> },
     /// The first byte was sent.
     Begun,
     /// No byte was sent, and none will be, not even at shutdown: TLS may hold the encrypted request
@@ -44,20 +38,14 @@ enum GuardState {
 
 impl SendGuard {
     pub(crate) fn new(clock: Clock) -> Arc<Self> {
-        Arc::new(Self {
-            clock,
-            state: Mutex::new(GuardState::Open),
-        })
+        Arc::new(Self { clock, state: Mutex::new(GuardState::Open) })
     }
 
     /// Treats the next byte as a request's first, which may be written only before `admit`.
     pub(crate) fn arm(&self, admit: Moment) {
         let mut state = self.lock();
         assert!(matches!(*state, GuardState::Open), "one request at a time");
-        *state = GuardState::Armed {
-            admit,
-            watcher: None,
-        };
+        *state = GuardState::Armed { admit, watcher: None };
     }
 
     /// Resets the guard after a complete response. A guard in `Refused` stays there.
@@ -129,10 +117,9 @@ impl SendGuard {
             // After an error or with a full buffer, the kernel has accepted no byte.
             *state = match result {
                 Poll::Ready(Ok(taken)) if *taken > 0 => GuardState::Begun,
-                Poll::Ready(Ok(_) | Err(_)) | Poll::Pending => GuardState::Armed {
-                    admit,
-                    watcher: None,
-                },
+                Poll::Ready(Ok(_) | Err(_)) | Poll::Pending => {
+                    GuardState::Armed { admit, watcher: None }
+                }
             };
             drop(state);
             wake(&mut watcher);
@@ -170,19 +157,11 @@ pub(crate) struct GuardedSocket {
 
 impl GuardedSocket {
     pub(crate) fn new(socket: TcpStream, gateway: Arc<SendGuard>, tls: bool) -> Self {
-        Self {
-            socket,
-            gateway,
-            may_have_spoken: tls,
-        }
+        Self { socket, gateway, may_have_spoken: tls }
     }
 
     fn admit_write(&mut self) -> io::Result<()> {
-        let Self {
-            socket,
-            gateway,
-            may_have_spoken,
-        } = self;
+        let Self { socket, gateway, may_have_spoken } = self;
         gateway.admit_write(|| is_standing(socket, std::mem::take(may_have_spoken)))
     }
 }

@@ -112,11 +112,7 @@ impl ProcessOwner {
 
     /// The gateway itself, at the same server.
     const fn of_gateway(self) -> Self {
-        Self {
-            grant: GATEWAY_GRANT,
-            user: None,
-            ..self
-        }
+        Self { grant: GATEWAY_GRANT, user: None, ..self }
     }
 }
 
@@ -228,19 +224,13 @@ impl StdioServer {
                 return Err(StdioError::Variable { name: name.clone() });
             }
             let value = Template::parse(reference);
-            let value = value.map_err(|source| StdioError::Credential {
-                name: name.clone(),
-                source,
-            })?;
+            let value =
+                value.map_err(|source| StdioError::Credential { name: name.clone(), source })?;
             Ok((name.clone(), value))
         };
         let folder = |path: &String| {
             let path = PathBuf::from(path);
-            if path.is_absolute() {
-                Ok(path)
-            } else {
-                Err(StdioError::Folder { path })
-            }
+            if path.is_absolute() { Ok(path) } else { Err(StdioError::Folder { path }) }
         };
         let folders = |paths: &[String]| paths.iter().map(folder).collect();
         let environment = definition.environment.iter().map(variable);
@@ -280,13 +270,7 @@ fn is_personal(value: &Template) -> bool {
 fn is_installer_setting(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     let prefixes = ["NPM_CONFIG_", "UV_", "SSL_CERT_"];
-    let names = [
-        "PATH",
-        "NODE_EXTRA_CA_CERTS",
-        "HTTP_PROXY",
-        "HTTPS_PROXY",
-        "NO_PROXY",
-    ];
+    let names = ["PATH", "NODE_EXTRA_CA_CERTS", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
     // The installer can write only to its own home.
     let is_folder = ["UV_CACHE_DIR", "UV_TOOL_DIR"].contains(&&*name);
     !is_folder && (prefixes.iter().any(|it| name.starts_with(it)) || names.contains(&&*name))

@@ -124,10 +124,7 @@ impl Target {
             return Err(TargetError::Unreadable(url::ParseError::EmptyHost));
         }
         let references = references(text)?;
-        Ok(Self {
-            references: references.into(),
-            ..Self::from_url(&url)?
-        })
+        Ok(Self { references: references.into(), ..Self::from_url(&url)? })
     }
 
     /// The credentials that the path and query refer to.
@@ -159,9 +156,7 @@ impl Target {
         };
         // Percent-encoded values always give a valid path, unless it is too long.
         let filled = target.with_values(&values).map(Cow::Owned);
-        filled.ok_or_else(|| SecretError::TooLong {
-            reference: last.clone(),
-        })
+        filled.ok_or_else(|| SecretError::TooLong { reference: last.clone() })
     }
 
     /// Substitutes the credentials' percent-encoded values. `None` if the result is not a valid
@@ -174,10 +169,7 @@ impl Target {
             *path = path.replace(&written, &value).replace(&in_path, &value);
         }
         let sent = PathAndQuery::from_str(&path).ok()?;
-        Some(Self {
-            sent: Some(sent),
-            ..self.clone()
-        })
+        Some(Self { sent: Some(sent), ..self.clone() })
     }
 
     fn from_url(url: &Url) -> Result<Self, TargetError> {
@@ -221,14 +213,8 @@ impl Target {
 
     /// A copy that may connect only to addresses in these networks.
     pub fn within(&self, networks: Vec<IpNet>) -> Self {
-        let origin = Origin {
-            networks,
-            ..Origin::clone(&self.origin)
-        };
-        Self {
-            origin: Arc::new(origin),
-            ..self.clone()
-        }
+        let origin = Origin { networks, ..Origin::clone(&self.origin) };
+        Self { origin: Arc::new(origin), ..self.clone() }
     }
 
     /// A copy that may connect only to public addresses or these networks. Use it for a URL from an
@@ -271,8 +257,7 @@ impl Target {
     pub fn with_ca_of(self, server: &Self) -> Self {
         let (own, other) = (&self.origin, &server.origin);
         if (&own.host, own.port) == (&other.host, other.port) {
-            self.issued_by(other.ca.clone())
-                .presenting(other.identity.clone())
+            self.issued_by(other.ca.clone()).presenting(other.identity.clone())
         } else {
             self
         }
@@ -381,16 +366,9 @@ fn references(url: &str) -> Result<Vec<Reference>, TargetError> {
 
 /// The two spellings of a reference: in a query, and in a path.
 fn spelt(reference: &Reference) -> [String; 2] {
-    let scheme = if matches!(reference, Reference::Own(_)) {
-        "own"
-    } else {
-        "stored"
-    };
+    let scheme = if matches!(reference, Reference::Own(_)) { "own" } else { "stored" };
     let name = reference.name();
-    [
-        format!("{{{scheme}:{name}}}"),
-        format!("%7B{scheme}:{name}%7D"),
-    ]
+    [format!("{{{scheme}:{name}}}"), format!("%7B{scheme}:{name}%7D")]
 }
 
 fn encoded(bytes: &[u8]) -> String {
@@ -422,10 +400,7 @@ mod tests {
         let values = ["s/1", "t&2"].map(HeaderValue::from_static);
         let filled = target.with_values(&values).unwrap();
         assert_eq!(filled.path().as_str(), "/x/s%2F1/mcp?key=t%262&again=s%2F1");
-        let shown = format!(
-            "{filled} {filled:?} {:?}",
-            filled.redirected("/x/s%2F1/new")
-        );
+        let shown = format!("{filled} {filled:?} {:?}", filled.redirected("/x/s%2F1/new"));
         assert!(!shown.contains("s%2F1"), "{shown}");
         for text in ["{", "{k}", "{file:/x}", "{%22a%22:{%22b%22:1}}"] {
             let target = Target::parse(&format!("https://a.example/?k={text}")).unwrap();
@@ -441,30 +416,9 @@ mod tests {
     #[test]
     fn readable_urls_become_what_is_dialled_and_sent() {
         let cases = [
-            (
-                "http://127.0.0.1:8080/mcp",
-                "127.0.0.1",
-                8080,
-                false,
-                "/mcp",
-                "127.0.0.1:8080",
-            ),
-            (
-                "https://Mcp.Example.com",
-                "mcp.example.com",
-                443,
-                true,
-                "/",
-                "mcp.example.com",
-            ),
-            (
-                "HTTPS://a.example:443/x?k=v",
-                "a.example",
-                443,
-                true,
-                "/x?k=v",
-                "a.example",
-            ),
+            ("http://127.0.0.1:8080/mcp", "127.0.0.1", 8080, false, "/mcp", "127.0.0.1:8080"),
+            ("https://Mcp.Example.com", "mcp.example.com", 443, true, "/", "mcp.example.com"),
+            ("HTTPS://a.example:443/x?k=v", "a.example", 443, true, "/x?k=v", "a.example"),
             ("http://[::1]:9/", "[::1]", 9, false, "/", "[::1]:9"),
             (
                 "https://bücher.example/é",
@@ -474,14 +428,7 @@ mod tests {
                 "/%C3%A9",
                 "xn--bcher-kva.example",
             ),
-            (
-                "http://a.example/x/../y",
-                "a.example",
-                80,
-                false,
-                "/y",
-                "a.example",
-            ),
+            ("http://a.example/x/../y", "a.example", 80, false, "/y", "a.example"),
             ("http://0x7f.1/", "127.0.0.1", 80, false, "/", "127.0.0.1"),
         ];
         for (text, host, port, tls, path, header) in cases {
@@ -511,28 +458,14 @@ mod tests {
             ("http://a.example/#x", Fragment),
             ("http://a.example/#", Fragment),
             ("http://a.example:0/", Port),
-            (
-                "http://a.example:99999/",
-                Unreadable(url::ParseError::InvalidPort),
-            ),
-            (
-                "http://[::1/",
-                Unreadable(url::ParseError::InvalidIpv6Address),
-            ),
+            ("http://a.example:99999/", Unreadable(url::ParseError::InvalidPort)),
+            ("http://[::1/", Unreadable(url::ParseError::InvalidIpv6Address)),
             ("http:///path", Unreadable(url::ParseError::EmptyHost)),
             ("http://", Unreadable(url::ParseError::EmptyHost)),
             ("http://a.example/a b", Character { character: ' ' }),
-            (
-                "http://a.example\\@b.example/",
-                Character { character: '\\' },
-            ),
+            ("http://a.example\\@b.example/", Character { character: '\\' }),
             ("http://a.exa\nmple/", Character { character: '\n' }),
-            (
-                "http://a.example/\u{a0}",
-                Character {
-                    character: '\u{a0}',
-                },
-            ),
+            ("http://a.example/\u{a0}", Character { character: '\u{a0}' }),
         ];
         for (text, error) in cases {
             assert_eq!(Target::parse(text), Err(error), "{text:?}");
@@ -556,11 +489,7 @@ mod tests {
             ("file:///etc/passwd", None),
         ] {
             let beside = target.beside(reference);
-            assert_eq!(
-                beside.as_ref().map(|t| t.path().as_str()),
-                path,
-                "{reference}"
-            );
+            assert_eq!(beside.as_ref().map(|t| t.path().as_str()), path, "{reference}");
         }
     }
 
@@ -573,10 +502,7 @@ mod tests {
             ("mcp/?key=hush", Some("http://a.example:8080/mcp/")),
             ("https://b.example/mcp", Some("https://b.example/mcp")),
             ("//b.example", Some("http://b.example/")),
-            (
-                "/$(id);'`&|x",
-                Some("http://a.example:8080/%24%28id%29%3B%27%60%26%7Cx"),
-            ),
+            ("/$(id);'`&|x", Some("http://a.example:8080/%24%28id%29%3B%27%60%26%7Cx")),
             ("/a b", Some("http://a.example:8080/a%20b")),
             ("http://u:p@b.example/", None),
             ("file:///etc/passwd", None),

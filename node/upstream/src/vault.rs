@@ -149,10 +149,7 @@ impl WrappingKey {
     }
 
     fn named(&self, vault: &VaultId) -> AssociatedData {
-        AssociatedData {
-            before: [OF_DATA_KEY, &vault.0].concat(),
-            after: self.id.to_vec(),
-        }
+        AssociatedData { before: [OF_DATA_KEY, &vault.0].concat(), after: self.id.to_vec() }
     }
 }
 
@@ -170,11 +167,7 @@ impl AssociatedData {
 
 impl SealContext {
     fn named(&self) -> AssociatedData {
-        let Self {
-            vault,
-            credential,
-            version,
-        } = self;
+        let Self { vault, credential, version } = self;
         let version = version.to_le_bytes();
         AssociatedData {
             before: [OF_VALUE, &vault.0, &credential.0, &version].concat(),
@@ -198,10 +191,7 @@ fn seal(
     getrandom::fill(&mut nonce).map_err(|_| VaultError::Random)?;
     let mut sealed = vec![FORMAT, CIPHER];
     sealed.extend_from_slice(&number.to_le_bytes());
-    let payload = Payload {
-        msg: &plain,
-        aad: &named.with(&sealed),
-    };
+    let payload = Payload { msg: &plain, aad: &named.with(&sealed) };
     let cipher = XChaCha20Poly1305::new(key.into());
     let body = cipher.encrypt(&XNonce::from(nonce), payload);
     sealed.extend_from_slice(&nonce);
@@ -215,31 +205,19 @@ fn open(
     named: &AssociatedData,
     sealed: &[u8],
 ) -> Result<(u32, Zeroizing<Vec<u8>>), VaultError> {
-    let (header, rest) = sealed
-        .split_first_chunk::<HEADER_BYTES>()
-        .ok_or(VaultError::Closed)?;
+    let (header, rest) = sealed.split_first_chunk::<HEADER_BYTES>().ok_or(VaultError::Closed)?;
     let [format, cipher, a, b, c, d] = *header;
     if (format, cipher) != (FORMAT, CIPHER) {
         return Err(VaultError::Newer);
     }
-    let (nonce, body) = rest
-        .split_first_chunk::<NONCE_BYTES>()
-        .ok_or(VaultError::Closed)?;
-    let payload = Payload {
-        msg: body,
-        aad: &named.with(header),
-    };
+    let (nonce, body) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(VaultError::Closed)?;
+    let payload = Payload { msg: body, aad: &named.with(header) };
     let plain = XChaCha20Poly1305::new(key.into()).decrypt(&XNonce::from(*nonce), payload);
     let plain = Zeroizing::new(plain.map_err(|_| VaultError::Closed)?);
-    let (length, bytes) = plain
-        .split_first_chunk::<LENGTH_BYTES>()
-        .ok_or(VaultError::Closed)?;
+    let (length, bytes) = plain.split_first_chunk::<LENGTH_BYTES>().ok_or(VaultError::Closed)?;
     let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
     let bytes = bytes.get(..length).ok_or(VaultError::Closed)?;
-    Ok((
-        u32::from_le_bytes([a, b, c, d]),
-        Zeroizing::new(bytes.to_vec()),
-    ))
+    Ok((u32::from_le_bytes([a, b, c, d]), Zeroizing::new(bytes.to_vec())))
 }
 
 #[cfg(test)]
@@ -248,11 +226,8 @@ mod tests {
 
     use super::*;
 
-    const PLACE: SealContext = SealContext {
-        vault: VaultId([1; 16]),
-        credential: CredentialId([2; 16]),
-        version: 3,
-    };
+    const PLACE: SealContext =
+        SealContext { vault: VaultId([1; 16]), credential: CredentialId([2; 16]), version: 3 };
 
     fn wrapping(byte: u8) -> WrappingKey {
         WrappingKey::new([byte; 12], Zeroizing::new([byte; 32]))

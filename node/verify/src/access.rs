@@ -42,11 +42,7 @@ pub fn print(history: &History, at: Micros, format: ListFormat) -> Result<Exit, 
             .into_iter()
             .filter_map(|(kind, name)| Some(format!(" {kind} {:?}", name.as_ref()?)));
         let target = Some(named.collect::<String>()).filter(|it| !it.is_empty());
-        note(&format!(
-            "lock {} stopped:{}",
-            lock.id,
-            target.as_deref().unwrap_or(" all calls")
-        ));
+        note(&format!("lock {} stopped:{}", lock.id, target.as_deref().unwrap_or(" all calls")));
     }
     if table.grants.is_empty() && table.unknown.is_empty() {
         note(&format!("no grant was active at {}", seconds(&table.at)));
@@ -57,26 +53,13 @@ pub fn print(history: &History, at: Micros, format: ListFormat) -> Result<Exit, 
              prints the rules"
         ));
     }
-    let exit = if table.unknown.is_empty() {
-        Exit::Done
-    } else {
-        Exit::Inconclusive
-    };
+    let exit = if table.unknown.is_empty() { Exit::Done } else { Exit::Inconclusive };
     out::verdict(exit, printed)
 }
 
 fn print_access(table: &AccessTable, format: ListFormat) -> Result<(), CommandFailure> {
-    let heads = [
-        "user",
-        "grant",
-        "server",
-        "policy",
-        "digest",
-        "tools",
-        "quarantined",
-        "expires",
-        "lock",
-    ];
+    let heads =
+        ["user", "grant", "server", "policy", "digest", "tools", "quarantined", "expires", "lock"];
     let cells = |row: &AccessRow| {
         let digest = row.policy_digest.as_deref();
         vec![
@@ -84,10 +67,7 @@ fn print_access(table: &AccessTable, format: ListFormat) -> Result<(), CommandFa
             row.grant.clone(),
             row.server.clone(),
             row.policy.clone().unwrap_or_default(),
-            digest
-                .and_then(|digest| digest.get(..12))
-                .unwrap_or_default()
-                .to_owned(),
+            digest.and_then(|digest| digest.get(..12)).unwrap_or_default().to_owned(),
             row.tools
                 .as_ref()
                 .filter(|_| !row.unconfirmed)
@@ -107,11 +87,7 @@ fn print_access(table: &AccessTable, format: ListFormat) -> Result<(), CommandFa
         }
         ListFormat::Table => out::list(Output::Table, &table.grants, &heads, |row| {
             let dashed = |cell: String| {
-                if cell.is_empty() {
-                    "-".to_owned()
-                } else {
-                    cell
-                }
+                if cell.is_empty() { "-".to_owned() } else { cell }
             };
             cells(row).into_iter().map(dashed).collect()
         }),

@@ -131,9 +131,7 @@ fn explain(query: &CallQuery, end: &SearchEnd) {
             None => "filters compare whole values".to_owned(),
         };
         let (filter, value) = (&unknown.filter, &unknown.value);
-        warn(&format!(
-            "no call{scope} has the {filter} `{value}`; {help}"
-        ));
+        warn(&format!("no call{scope} has the {filter} `{value}`; {help}"));
     }
     note(&format!("no call matches{}", not_searched(end)));
 }
@@ -160,11 +158,7 @@ mod tests {
 
     #[test]
     fn a_result_with_rows_says_which_records_were_not_searched() {
-        let end = |first_record| SearchEnd {
-            calls: 3,
-            first_record,
-            ..SearchEnd::default()
-        };
+        let end = |first_record| SearchEnd { calls: 3, first_record, ..SearchEnd::default() };
         assert_eq!(incomplete(&end(0)), None);
         assert!(incomplete(&end(70)).unwrap().contains("before index 70"));
     }

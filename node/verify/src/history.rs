@@ -39,22 +39,17 @@ pub fn read_records<E: From<CommandFailure>>(
     if !dir::segments(copy).is_ok_and(|segments| !segments.is_empty()) {
         return Err(CommandFailure::of_log(Exit::Failed, CopyError::NoLog(copy.to_owned())).into());
     }
-    Records::since(copy, since)
-        .map_err(unreadable)?
-        .try_for_each(|record| {
-            let (index, record) =
-                record.map_err(|error: RecordsError| unreadable(io::Error::other(error)))?;
-            each(index, &record)
-        })
+    Records::since(copy, since).map_err(unreadable)?.try_for_each(|record| {
+        let (index, record) =
+            record.map_err(|error: RecordsError| unreadable(io::Error::other(error)))?;
+        each(index, &record)
+    })
 }
 
 /// The history that the records of a log or a partial export describe.
 pub fn history_of(copy: &Path) -> Result<History, CommandFailure> {
-    let mut history = if dir::is_partial(copy) {
-        History::of_partial_export()
-    } else {
-        History::default()
-    };
+    let mut history =
+        if dir::is_partial(copy) { History::of_partial_export() } else { History::default() };
     read_records(copy, Micros(0), |index, record| {
         let added = history.add(index, record);
         added.map_err(|error| CommandFailure::of_log(Exit::Failed, error))

@@ -62,11 +62,7 @@ pub fn bytes(bytes: &[u8]) -> Result<(), CommandFailure> {
     let printed = stdout.write_all(bytes).and_then(|()| stdout.flush());
     printed.map_err(|error| {
         let gone = error.kind() == io::ErrorKind::BrokenPipe;
-        if gone {
-            CommandFailure::Closed
-        } else {
-            CommandFailure::Stdout(error)
-        }
+        if gone { CommandFailure::Closed } else { CommandFailure::Stdout(error) }
     })
 }
 
@@ -124,9 +120,7 @@ pub fn message(text: &str) {
 /// Lays out a table with aligned columns.
 pub fn table_text(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
-    table
-        .load_preset(presets::NOTHING)
-        .set_content_arrangement(ContentArrangement::Disabled);
+    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     if !heads.is_empty() {
         table.set_header(heads.iter().map(|head| head.to_uppercase()));
     }
@@ -135,15 +129,12 @@ pub fn table_text(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> St
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
-    table
-        .lines()
-        .fold(String::new(), |all, line| all + line.trim_end() + "\n")
+    table.lines().fold(String::new(), |all, line| all + line.trim_end() + "\n")
 }
 
 /// An RFC 3339 time without its decimals.
 pub fn seconds(time: &str) -> String {
-    time.split_once('.')
-        .map_or_else(|| time.to_owned(), |(time, _)| format!("{time}Z"))
+    time.split_once('.').map_or_else(|| time.to_owned(), |(time, _)| format!("{time}Z"))
 }
 
 /// Prints one line of CSV.

@@ -83,10 +83,7 @@ pub fn run(
         Output::Json => {
             let summary = out::json_line(&report.to_json())?;
             let start = if count == 0 { JSON_START } else { "" };
-            out::text(&format!(
-                "{start}],{}",
-                summary.strip_prefix('{').unwrap_or(&summary)
-            ))
+            out::text(&format!("{start}],{}", summary.strip_prefix('{').unwrap_or(&summary)))
         }
     });
     out::verdict(Exit::of_result(report.exit_code()), printed)

@@ -70,10 +70,7 @@ fn a_folder_that_is_named_like_a_newer_command_is_still_verified() {
     let (_, expected, _) = desk.run("log --trust log/trust.policy");
     for name in ["access", "calls", "recheck"] {
         let (code, _, error) = desk.run(name);
-        assert!(
-            code == 2 && error.contains("Usage: tollbook-verify"),
-            "{error}"
-        );
+        assert!(code == 2 && error.contains("Usage: tollbook-verify"), "{error}");
         desk.link(name);
         let (code, out, _) = desk.run(&format!("{name} --trust log/trust.policy"));
         assert_eq!((code, &out), (0, &expected));
@@ -115,10 +112,7 @@ fn an_archive_reads_like_its_log() {
 
     desk.archive("hooks", "second");
     let (code, _, error) = desk.run("archive");
-    assert!(
-        code == 2 && error.contains("`--log-id`: first, second"),
-        "{error}"
-    );
+    assert!(code == 2 && error.contains("`--log-id`: first, second"), "{error}");
     assert_eq!(desk.run("archive --log-id first").0, 0);
     assert_eq!(desk.run("archive --log-id third").0, 4);
 }
@@ -131,20 +125,10 @@ fn every_command_names_a_changed_or_missing_object() {
     let object = desk.path("archive").join(&key);
     let mut bytes = fs::read(&object).unwrap();
     let expect = |expected: i32| {
-        for command in [
-            "--json",
-            "calls",
-            "access",
-            "recheck",
-            "report",
-            "consistency",
-        ] {
+        for command in ["--json", "calls", "access", "recheck", "report", "consistency"] {
             let (code, out, error) = desk.run(&format!("{command} archive"));
             assert_eq!(code, expected, "{command}: {out}{error}");
-            assert!(
-                out.contains(&key) || error.contains(&key),
-                "{command}: {out}{error}"
-            );
+            assert!(out.contains(&key) || error.contains(&key), "{command}: {out}{error}");
             assert!(!out.contains("valid"), "{command}: {out}");
         }
     };

@@ -41,12 +41,7 @@ impl ChangeSet {
     /// A set of these commands, in this order.
     #[must_use]
     pub fn new(actor: String, title: String, plan: Option<PlanOrigin>, all: &[Command]) -> Self {
-        Self {
-            actor,
-            title,
-            plan,
-            commands: all.iter().map(encode).collect(),
-        }
+        Self { actor, title, plan, commands: all.iter().map(encode).collect() }
     }
 
     /// The commands, decoded.
@@ -87,8 +82,7 @@ impl Flavor for CommandBuffer {
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         if bytes.len() > USUAL_COMMAND_BYTES {
-            self.0
-                .reserve(bytes.len().saturating_add(USUAL_COMMAND_BYTES));
+            self.0.reserve(bytes.len().saturating_add(USUAL_COMMAND_BYTES));
         }
         self.0.extend_from_slice(bytes);
         Ok(())
@@ -156,11 +150,7 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     let body = body(bytes)?;
     let (value, rest) = postcard::take_from_bytes(body).map_err(|_| CodecError::Malformed)?;
-    if rest.is_empty() {
-        Ok(value)
-    } else {
-        Err(CodecError::Trailing { count: rest.len() })
-    }
+    if rest.is_empty() { Ok(value) } else { Err(CodecError::Trailing { count: rest.len() }) }
 }
 
 pub fn body(bytes: &[u8]) -> Result<&[u8], CodecError> {

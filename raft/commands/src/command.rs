@@ -447,10 +447,7 @@ pub enum Command {
     /// [`OutcomeField`].
     OutcomeWith(Outcome, Vec<OutcomeField>),
     /// Sets which payloads are captured by default, and for how long. Safe to repeat.
-    CapturePut {
-        actor: String,
-        setting: CaptureSetting,
-    },
+    CapturePut { actor: String, setting: CaptureSetting },
     /// Writes the next part of an unfinished baseline. Safe to repeat.
     Baseline,
     /// Records how many records these grants have, and names no other grant. A partial export uses

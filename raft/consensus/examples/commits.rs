@@ -19,27 +19,17 @@ use tollbook_storage::{Paths, Rocks};
 const SECONDS: u64 = 3;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let directory = std::env::args_os()
-        .nth(1)
-        .map_or_else(std::env::temp_dir, PathBuf::from);
+    let directory = std::env::args_os().nth(1).map_or_else(std::env::temp_dir, PathBuf::from);
     let directory = directory.join(format!("tollbook-commits-{}", std::process::id()));
-    let result = Builder::new_current_thread()
-        .enable_time()
-        .build()?
-        .block_on(measure(&directory));
+    let result = Builder::new_current_thread().enable_time().build()?.block_on(measure(&directory));
     std::fs::remove_dir_all(&directory)?;
     result
 }
 
 async fn measure(directory: &std::path::Path) -> Result<(), Box<dyn Error>> {
-    let paths = Paths {
-        database: directory.join("db"),
-        segments: directory.join("log/seg"),
-    };
+    let paths = Paths { database: directory.join("db"), segments: directory.join("log/seg") };
     let clock = Arc::new(|| {
-        let now = SystemTime::now()
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default();
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Micros(u64::try_from(now.as_micros()).unwrap_or(u64::MAX))
     });
     let cluster = Cluster::start(ClusterOptions::new(1, 1, clock), Rocks::open(&paths)?).await?;
@@ -62,10 +52,7 @@ async fn run(cluster: &Cluster, at_once: usize) -> Result<(), Box<dyn Error>> {
     let one = || async {
         let begin = Instant::now();
         let software = "a record of about the size that an intent has".repeat(2);
-        cluster
-            .commit(&Command::NodeStop { software })
-            .await
-            .map(|_| begin.elapsed())
+        cluster.commit(&Command::NodeStop { software }).await.map(|_| begin.elapsed())
     };
     let before = cluster.stats();
     let begin = Instant::now();
@@ -79,12 +66,7 @@ async fn run(cluster: &Cluster, at_once: usize) -> Result<(), Box<dyn Error>> {
     }
     let seconds = begin.elapsed().as_secs_f64();
     times.sort_unstable();
-    let at = |part: usize| {
-        times
-            .get(times.len() * part / 1000)
-            .copied()
-            .unwrap_or_default()
-    };
+    let at = |part: usize| times.get(times.len() * part / 1000).copied().unwrap_or_default();
     let after = cluster.stats();
     let syncs = after.syncs - before.syncs;
     println!(

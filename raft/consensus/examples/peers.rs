@@ -80,10 +80,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let listener = node(&authority, 2)?;
     let target = Addressee {
         node: 2,
-        peer: Peer {
-            peer_address: listener.local_address().to_string(),
-            ..Peer::default()
-        },
+        peer: Peer { peer_address: listener.local_address().to_string(), ..Peer::default() },
     };
     let (stop, stopped) = oneshot::channel::<()>();
     let (tell, told) = oneshot::channel();

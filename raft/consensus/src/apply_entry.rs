@@ -59,12 +59,7 @@ impl<E: Engine> EntryApplier<E> {
         let leader = node_number(entry.log_id.leader_id.node_id);
         let node = place.map_or(leader, |place| place.node);
         let LogId { leader_id, index } = entry.log_id;
-        let mut meta = EntryMeta {
-            term: leader_id.term,
-            log_index: index,
-            node,
-            stamp: None,
-        };
+        let mut meta = EntryMeta { term: leader_id.term, log_index: index, node, stamp: None };
         let mut state = self.state.write();
         let before = state.version();
         let effects = match &entry.payload {
@@ -91,9 +86,7 @@ impl<E: Engine> EntryApplier<E> {
         }
         let stamp = u32::from(version).to_be_bytes();
         let stamped = self.engine.put_meta(MetaKey::Format, &stamp);
-        stamped
-            .and_then(|()| self.engine.sync())
-            .map_err(|error| self.fatal.fail(error))
+        stamped.and_then(|()| self.engine.sync()).map_err(|error| self.fatal.fail(error))
     }
 
     fn write_payloads(&self, effects: &Effects) -> io::Result<u64> {
@@ -131,11 +124,7 @@ impl<E: Engine> EntryApplier<E> {
 fn members(membership: &RaftMembership) -> Membership {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     let role = |id| {
-        if voters.contains(id) {
-            MemberRole::Voter
-        } else {
-            MemberRole::Learner
-        }
+        if voters.contains(id) { MemberRole::Voter } else { MemberRole::Learner }
     };
     Membership {
         nodes: membership

@@ -72,14 +72,7 @@ impl CommandQueue {
     pub(crate) fn new(counters: Arc<StatCounters>) -> (Self, mpsc::Receiver<Queued>) {
         let (queue, queued) = mpsc::channel(QUEUED_COMMANDS_LIMIT);
         let room = Arc::new(Semaphore::new(QUEUED_BYTES_LIMIT));
-        (
-            Self {
-                queue,
-                room,
-                counters,
-            },
-            queued,
-        )
+        (Self { queue, room, counters }, queued)
     }
 
     /// Encodes the command on the caller's thread and queues it. Fails if the command is too large,
@@ -89,21 +82,14 @@ impl CommandQueue {
         let command = codec::encode_command(command);
         let bytes = command.len();
         if bytes > COMMAND_BYTES_LIMIT {
-            let refused = CommitError::TooLarge {
-                bytes,
-                limit: COMMAND_BYTES_LIMIT,
-            };
-            return Committing {
-                answer: Err(refused),
-            };
+            let refused = CommitError::TooLarge { bytes, limit: COMMAND_BYTES_LIMIT };
+            return Committing { answer: Err(refused) };
         }
         let queued = self.push(command, answer);
         if queued.is_err() {
             add(&self.counters.refused, 1);
         }
-        Committing {
-            answer: queued.map(|()| answered),
-        }
+        Committing { answer: queued.map(|()| answered) }
     }
 
     fn push(&self, command: Vec<u8>, answer: ResultSender) -> Result<(), CommitError> {
@@ -114,11 +100,7 @@ impl CommandQueue {
         } else {
             None
         };
-        let queued = Queued {
-            command,
-            answer,
-            _room: room,
-        };
+        let queued = Queued { command, answer, _room: room };
         self.queue.try_send(queued).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => CommitError::QueueFull,
             mpsc::error::TrySendError::Closed(_) => CommitError::Stopping,
@@ -188,11 +170,7 @@ impl<E: Engine> Proposer<E> {
             {
                 gathering.push(next);
             }
-            let room = if gathering.is_full() {
-                BATCHES_IN_FLIGHT_LIMIT
-            } else {
-                1
-            };
+            let room = if gathering.is_full() { BATCHES_IN_FLIGHT_LIMIT } else { 1 };
             let oldest = unsettled.first().copied().unwrap_or(sequence);
             let told_apart = sequence.saturating_sub(oldest) + 1 < BATCH_DEDUP_WINDOW;
             if !gathering.commands.is_empty() && in_flight.len() < room && told_apart {
@@ -234,10 +212,8 @@ impl<E: Engine> Proposer<E> {
         sequence: u64,
         batch: Vec<Queued>,
     ) -> BoxFuture<'static, (u64, Result<(), CommitError>)> {
-        let (commands, answers): (Vec<_>, Vec<_>) = batch
-            .into_iter()
-            .map(|queued| (queued.command, queued.answer))
-            .unzip();
+        let (commands, answers): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|queued| (queued.command, queued.answer)).unzip();
         add(&self.counters.commands, commands.len() as u64);
         add(&self.counters.batches, 1);
         let batch = encode_batch_of(self.waiters.place(sequence), &commands).into();
@@ -265,11 +241,7 @@ mod tests {
     use super::*;
 
     fn queued(bytes: usize) -> Queued {
-        Queued {
-            command: vec![0; bytes],
-            answer: oneshot::channel().0,
-            _room: None,
-        }
+        Queued { command: vec![0; bytes], answer: oneshot::channel().0, _room: None }
     }
 
     #[test]

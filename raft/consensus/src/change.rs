@@ -65,10 +65,8 @@ async fn commit<E: Engine>(
     raft: &ConsensusCore<E>,
     members: ChangeMembers<NodeId, crate::types::Peer>,
 ) -> Result<(), ChangeError> {
-    let changed = tokio::time::timeout(
-        CHANGE_COMMITTED_WITHIN,
-        raft.change_membership(members, true),
-    );
+    let changed =
+        tokio::time::timeout(CHANGE_COMMITTED_WITHIN, raft.change_membership(members, true));
     match changed.await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(error))) => Err(refused(&error)),
@@ -78,15 +76,15 @@ async fn commit<E: Engine>(
 
 fn refused(error: &ClientWriteError<TypeConfig>) -> ChangeError {
     match error {
-        ClientWriteError::ForwardToLeader(forward) => ChangeError::NotLeader {
-            leader: forward.leader_id,
-        },
+        ClientWriteError::ForwardToLeader(forward) => {
+            ChangeError::NotLeader { leader: forward.leader_id }
+        }
         ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
             ChangeError::Busy
         }
-        ClientWriteError::ChangeMembershipError(error) => ChangeError::Impossible {
-            reason: error.to_string(),
-        },
+        ClientWriteError::ChangeMembershipError(error) => {
+            ChangeError::Impossible { reason: error.to_string() }
+        }
         ClientWriteError::LogEntryDiscarded(_) | ClientWriteError::PreconditionFailed(_) => {
             ChangeError::NoLeader
         }
@@ -116,9 +114,9 @@ fn check<E: Engine>(raft: &ConsensusCore<E>, change: &MemberChange) -> Result<()
         MemberChange::Remove { node } if voters == BTreeSet::from([node]) => {
             impossible(format!("node {node} is the only voter"))
         }
-        MemberChange::Remove { node } if !has_quorum_without(raft, &voters, node) => impossible(
-            format!("without node {node} the voters that answer are no majority"),
-        ),
+        MemberChange::Remove { node } if !has_quorum_without(raft, &voters, node) => {
+            impossible(format!("without node {node} the voters that answer are no majority"))
+        }
         MemberChange::Remove { .. } => Ok(()),
         MemberChange::Transfer { node } if !voters.contains(&node) => {
             impossible(format!("node {node} is no voter"))

@@ -77,9 +77,7 @@ pub type InlineStartResult = Result<(Cluster, BoxFuture<'static, ()>), StartErro
 
 impl std::fmt::Debug for Cluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cluster")
-            .field("replica", &self.replica)
-            .finish_non_exhaustive()
+        f.debug_struct("Cluster").field("replica", &self.replica).finish_non_exhaustive()
     }
 }
 
@@ -144,9 +142,7 @@ impl Cluster {
             ended_sender.send_replace(true);
         };
         crate::workers::spawn("raft", raft)?;
-        let ended = || StartError::Consensus {
-            source: "the consensus thread exited".into(),
-        };
+        let ended = || StartError::Consensus { source: "the consensus thread exited".into() };
         start.await.map_err(|_| ended())?
     }
 
@@ -292,14 +288,7 @@ struct RunningNode<E: Engine> {
 impl<E: Engine> RunningNode<E> {
     /// Runs until shutdown is requested or openraft fails.
     async fn run(self) {
-        let Self {
-            raft,
-            tasks,
-            proposer,
-            transport,
-            stop,
-            fatal,
-        } = self;
+        let Self { raft, tasks, proposer, transport, stop, fatal } = self;
         let failed = failure(&raft);
         tokio::select! {
             // Returns once shutdown is requested and all queued commands are answered.
@@ -416,14 +405,7 @@ async fn launch<E: Engine>(
         stop: stop.clone(),
         ended,
     };
-    let node = RunningNode {
-        raft,
-        tasks,
-        proposer,
-        transport,
-        stop,
-        fatal: shared.fatal,
-    };
+    let node = RunningNode { raft, tasks, proposer, transport, stop, fatal: shared.fatal };
     Ok((cluster, node))
 }
 
@@ -470,13 +452,7 @@ async fn start_parts<E: Engine>(
     peers: &Peers,
     workers: &mut Workers,
 ) -> Result<(ConsensusCore<E>, SharedState, NodeWatchers<E>), StartError> {
-    let ClusterShared {
-        engine,
-        fatal,
-        counters,
-        waiters,
-        ..
-    } = shared;
+    let ClusterShared { engine, fatal, counters, waiters, .. } = shared;
     let (progress_sender, progress) = watch::channel(Progress::default());
     let (changes_sender, changes) = watch::channel(0);
     let (wanted_sender, wanted) = watch::channel(PersistRequests::default());
@@ -528,9 +504,7 @@ async fn start_parts<E: Engine>(
     } else {
         // Only the peers know what is committed, and hearing from them may take any time.
         let members = Members::new(&raft, peers.clone());
-        workers
-            .tasks()
-            .spawn(check.when_recovered(raft.clone(), members, fatal));
+        workers.tasks().spawn(check.when_recovered(raft.clone(), members, fatal));
     }
     let feeds = NodeWatchers {
         payloads: Payloads::new(engine, backfill.peers(), snapshots),
@@ -570,19 +544,12 @@ async fn start_raft<E: Engine>(
     if is_empty(&*shared.engine)?
         && let Some(signed) = options.max_signed
     {
-        return Err(StartError::SignedAhead {
-            signed: signed.size,
-            records: 0,
-        });
+        return Err(StartError::SignedAhead { signed: signed.size, records: 0 });
     }
     let (me, state) = (NodeId::from(options.node), machine.state());
     let config = Arc::new(options.config().map_err(refused)?);
-    let network = Network {
-        peers: peers.clone(),
-    };
-    let raft = ConsensusCore::new(me, config, network, log, machine)
-        .await
-        .map_err(refused)?;
+    let network = Network { peers: peers.clone() };
+    let raft = ConsensusCore::new(me, config, network, log, machine).await.map_err(refused)?;
     if options.begins {
         let members = BTreeMap::from([(me, options.peer.clone())]);
         match raft.initialize(members).await {
@@ -661,9 +628,7 @@ fn is_lone_voter<E: Engine>(raft: &ConsensusCore<E>) -> bool {
 }
 
 fn refused(source: impl std::error::Error + Send + Sync + 'static) -> StartError {
-    StartError::Consensus {
-        source: Box::new(source),
-    }
+    StartError::Consensus { source: Box::new(source) }
 }
 
 fn new_backfill<E: Engine>(

@@ -74,10 +74,7 @@ pub(crate) fn decode_entry(index: u64, row: &Bytes) -> Result<LogEntry, StoredBy
     let mut cursor = StoredBytes::open(row)?;
     let log_id = cursor.log_id()?;
     if log_id.index != index {
-        return Err(StoredBytesError::WrongPlace {
-            wanted: index,
-            found: log_id.index,
-        });
+        return Err(StoredBytesError::WrongPlace { wanted: index, found: log_id.index });
     }
     let payload = match cursor.u8()? {
         BLANK => EntryPayload::Blank,
@@ -106,10 +103,7 @@ pub(crate) fn decode_vote(row: &[u8]) -> Result<Vote, StoredBytesError> {
     let leader_id = cursor.leader_id()?;
     let committed = cursor.bool()?;
     cursor.close()?;
-    Ok(Vote {
-        leader_id,
-        committed,
-    })
+    Ok(Vote { leader_id, committed })
 }
 
 pub(crate) fn encode_log_id(log_id: Option<&LogId>) -> Bytes {
@@ -139,10 +133,7 @@ pub(crate) fn decode_mark(row: &[u8]) -> Result<AppliedMark, StoredBytesError> {
     let log_id = cursor.option()?;
     let membership = cursor.membership()?;
     cursor.close()?;
-    Ok(AppliedMark {
-        applied,
-        membership: StoredMembership::new(log_id, membership),
-    })
+    Ok(AppliedMark { applied, membership: StoredMembership::new(log_id, membership) })
 }
 
 pub(crate) fn begin(room: usize) -> Vec<u8> {
@@ -220,9 +211,8 @@ impl<'a> StoredBytes<'a> {
     }
 
     pub(crate) fn open_as(known: u8, row: &'a [u8]) -> Result<Self, StoredBytesError> {
-        let (body, check) = row
-            .split_last_chunk::<CHECK_BYTES>()
-            .ok_or(StoredBytesError::Damaged)?;
+        let (body, check) =
+            row.split_last_chunk::<CHECK_BYTES>().ok_or(StoredBytesError::Damaged)?;
         if crc32fast::hash(body) != u32::from_be_bytes(*check) {
             return Err(StoredBytesError::Damaged);
         }
@@ -234,18 +224,11 @@ impl<'a> StoredBytes<'a> {
     }
 
     pub(crate) fn close(&self) -> Result<(), StoredBytesError> {
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(StoredBytesError::Malformed)
-        }
+        if self.0.is_empty() { Ok(()) } else { Err(StoredBytesError::Malformed) }
     }
 
     pub(crate) fn take<const N: usize>(&mut self) -> Result<[u8; N], StoredBytesError> {
-        let (taken, rest) = self
-            .0
-            .split_first_chunk()
-            .ok_or(StoredBytesError::Malformed)?;
+        let (taken, rest) = self.0.split_first_chunk().ok_or(StoredBytesError::Malformed)?;
         self.0 = rest;
         Ok(*taken)
     }
@@ -273,10 +256,7 @@ impl<'a> StoredBytes<'a> {
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], StoredBytesError> {
         let length = u32::from_be_bytes(self.take()?);
         let length = usize::try_from(length).map_err(|_| StoredBytesError::Malformed)?;
-        let (bytes, rest) = self
-            .0
-            .split_at_checked(length)
-            .ok_or(StoredBytesError::Malformed)?;
+        let (bytes, rest) = self.0.split_at_checked(length).ok_or(StoredBytesError::Malformed)?;
         self.0 = rest;
         Ok(bytes)
     }
@@ -286,50 +266,32 @@ impl<'a> StoredBytes<'a> {
         if bytes.len() > PEER_TEXT_BYTES_LIMIT {
             return Err(StoredBytesError::Malformed);
         }
-        std::str::from_utf8(bytes)
-            .map(str::to_owned)
-            .map_err(|_| StoredBytesError::Malformed)
+        std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| StoredBytesError::Malformed)
     }
 
     pub(crate) fn leader_id(&mut self) -> Result<LeaderId, StoredBytesError> {
         let term = self.u64()?;
-        Ok(LeaderId {
-            term,
-            node_id: self.node_id()?,
-        })
+        Ok(LeaderId { term, node_id: self.node_id()? })
     }
 
     pub(crate) fn log_id(&mut self) -> Result<LogId, StoredBytesError> {
         let leader_id = self.leader_id()?;
-        Ok(LogId {
-            leader_id,
-            index: self.u64()?,
-        })
+        Ok(LogId { leader_id, index: self.u64()? })
     }
 
     pub(crate) fn option(&mut self) -> Result<Option<LogId>, StoredBytesError> {
-        if self.bool()? {
-            self.log_id().map(Some)
-        } else {
-            Ok(None)
-        }
+        if self.bool()? { self.log_id().map(Some) } else { Ok(None) }
     }
 
     /// Node IDs must fit in 32 bits, their width in frames and records.
     pub(crate) fn node_id(&mut self) -> Result<u64, StoredBytesError> {
         let id = self.u64()?;
-        u32::try_from(id)
-            .map(u64::from)
-            .map_err(|_| StoredBytesError::Malformed)
+        u32::try_from(id).map(u64::from).map_err(|_| StoredBytesError::Malformed)
     }
 
     fn count(&mut self) -> Result<usize, StoredBytesError> {
         let count = usize::try_from(self.u64()?).unwrap_or(usize::MAX);
-        if count > MEMBERS_LIMIT {
-            Err(StoredBytesError::Malformed)
-        } else {
-            Ok(count)
-        }
+        if count > MEMBERS_LIMIT { Err(StoredBytesError::Malformed) } else { Ok(count) }
     }
 
     /// IDs must ascend, so that each membership has exactly one encoding.
@@ -365,11 +327,7 @@ impl<'a> StoredBytes<'a> {
 }
 
 fn ascending(last: Option<&u64>, next: u64) -> Result<(), StoredBytesError> {
-    if last.is_none_or(|last| *last < next) {
-        Ok(())
-    } else {
-        Err(StoredBytesError::Malformed)
-    }
+    if last.is_none_or(|last| *last < next) { Ok(()) } else { Err(StoredBytesError::Malformed) }
 }
 
 #[cfg(test)]
@@ -380,10 +338,7 @@ mod tests {
 
     fn log_id() -> impl Strategy<Value = LogId> {
         (any::<u64>(), any::<u32>(), any::<u64>()).prop_map(|(term, node, index)| LogId {
-            leader_id: LeaderId {
-                term,
-                node_id: u64::from(node),
-            },
+            leader_id: LeaderId { term, node_id: u64::from(node) },
             index,
         })
     }
@@ -403,11 +358,7 @@ mod tests {
         (nodes, any::<bool>()).prop_map(|(nodes, joint)| {
             let voters: BTreeSet<u64> = nodes.keys().copied().take(3).collect();
             let before: BTreeSet<u64> = nodes.keys().copied().take(1).collect();
-            let configs = if joint {
-                vec![before, voters]
-            } else {
-                vec![voters]
-            };
+            let configs = if joint { vec![before, voters] } else { vec![voters] };
             RaftMembership::new(configs, nodes).unwrap()
         })
     }
@@ -499,28 +450,16 @@ mod tests {
     /// The bytes of version 1. A directory that was written with them must stay readable.
     #[test]
     fn version_1_encoding_is_stable() {
-        let leader_id = LeaderId {
-            term: 3,
-            node_id: 7,
-        };
+        let leader_id = LeaderId { term: 3, node_id: 7 };
         let entry = LogEntry {
-            log_id: LogId {
-                leader_id,
-                index: 9,
-            },
-            payload: EntryPayload::Normal(Proposal {
-                stamp: 5,
-                batch: Bytes::from_static(b"ab"),
-            }),
+            log_id: LogId { leader_id, index: 9 },
+            payload: EntryPayload::Normal(Proposal { stamp: 5, batch: Bytes::from_static(b"ab") }),
         };
         let numbers = [3, 7, 9].map(u64::to_be_bytes).concat();
         let golden = [&[1], &numbers[..], &[1], &5u64.to_be_bytes(), b"ab"].concat();
         let check = crc32fast::hash(&golden).to_be_bytes();
         assert_eq!(encode_entry(&entry), [&golden[..], &check].concat());
-        let vote = Vote {
-            leader_id,
-            committed: true,
-        };
+        let vote = Vote { leader_id, committed: true };
         let golden = [&[1], &[3, 7].map(u64::to_be_bytes).concat()[..], &[1]].concat();
         let check = crc32fast::hash(&golden).to_be_bytes();
         assert_eq!(encode_vote(&vote), [&golden[..], &check].concat());
@@ -529,28 +468,16 @@ mod tests {
     #[test]
     fn errors_report_a_wrong_version_or_index() {
         let blank = LogEntry {
-            log_id: LogId {
-                leader_id: LeaderId {
-                    term: 1,
-                    node_id: 1,
-                },
-                index: 4,
-            },
+            log_id: LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index: 4 },
             payload: EntryPayload::Blank,
         };
         let row = encode_entry(&blank);
-        let wrong = StoredBytesError::WrongPlace {
-            wanted: 5,
-            found: 4,
-        };
+        let wrong = StoredBytesError::WrongPlace { wanted: 5, found: 4 };
         assert_eq!(decode_entry(5, &row), Err(wrong));
         let newer = end(vec![2, 0, 0]);
         assert_eq!(
             decode_entry(5, &newer),
-            Err(StoredBytesError::Version {
-                version: 2,
-                known: FORMAT,
-            })
+            Err(StoredBytesError::Version { version: 2, known: FORMAT })
         );
     }
 }

@@ -223,16 +223,10 @@ struct QueuedRequest {
 /// or the [`SigningStore`] fails. Nothing is signed after it is dropped.
 pub fn cosigner(
     options: CosignOptions,
-) -> (
-    Cosigner,
-    impl Future<Output = Result<(), CosignError>> + Send + use<>,
-) {
+) -> (Cosigner, impl Future<Output = Result<(), CosignError>> + Send + use<>) {
     let (sender, requests) = mpsc::channel(COSIGN_REQUESTS_LIMIT);
     let (kept_sender, kept) = watch::channel(options.kept);
-    let cosigner = Cosigner {
-        requests: sender,
-        kept,
-    };
+    let cosigner = Cosigner { requests: sender, kept };
     let signer = Signer::new(options, requests, kept_sender);
     (cosigner, signer.run())
 }
@@ -244,11 +238,7 @@ impl Cosigner {
     pub fn answer(&self, from: NodeId, message: &Bytes) -> BoxFuture<'static, Bytes> {
         let asked = CosignRequest::decode(message).map(|message| {
             let (reply, replied) = oneshot::channel();
-            let request = QueuedRequest {
-                from,
-                message,
-                reply,
-            };
+            let request = QueuedRequest { from, message, reply };
             (self.requests.try_send(request), replied)
         });
         Box::pin(async move {
@@ -287,10 +277,7 @@ mod tests {
     fn member(node: u8, voter: bool) -> Member {
         let key = NodeKey::from_seed(&format!("o.example/n{node}"), &[node; 32]).unwrap();
         Member {
-            peer: Peer {
-                verifier_key: key.verifier().to_string(),
-                ..Peer::default()
-            },
+            peer: Peer { verifier_key: key.verifier().to_string(), ..Peer::default() },
             voter,
             matched: None,
             heard: None,
@@ -299,11 +286,8 @@ mod tests {
 
     #[test]
     fn a_voter_without_a_valid_key_empties_the_voter_set() {
-        let members = BTreeMap::from([
-            (1, member(1, true)),
-            (2, member(2, true)),
-            (3, member(3, false)),
-        ]);
+        let members =
+            BTreeMap::from([(1, member(1, true)), (2, member(2, true)), (3, member(3, false))]);
         let mut status = MemberStatus {
             committed: None,
             node: 1,

@@ -55,17 +55,13 @@ pub enum StartError {
     AuditLogDiffers { frame_no: u64 },
     /// openraft failed to start.
     #[error("cannot start consensus")]
-    Consensus {
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
+    Consensus { source: Box<dyn std::error::Error + Send + Sync> },
     /// Storage failed or is inconsistent.
     #[error(transparent)]
     Failure(#[from] FatalFailure),
     /// The state's rows cannot be read.
     #[error("cannot read the stored state")]
-    Load {
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
+    Load { source: Box<dyn std::error::Error + Send + Sync> },
     /// The data directory belongs to another node.
     #[error("this data directory does not belong to node {node}; correct `node.id`")]
     NotMember {

@@ -78,18 +78,13 @@ enum FatalState {
 
 impl std::fmt::Debug for Fatal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Fatal")
-            .field("state", &self.state)
-            .finish_non_exhaustive()
+        f.debug_struct("Fatal").field("state", &self.state).finish_non_exhaustive()
     }
 }
 
 impl Fatal {
     pub(crate) fn new(hook: FailureHook) -> Self {
-        Self {
-            state: Arc::new(Mutex::new(FatalState::Starting(None))),
-            hook,
-        }
+        Self { state: Arc::new(Mutex::new(FatalState::Starting(None))), hook }
     }
 
     /// Records the failure, and returns an error that makes openraft stop.

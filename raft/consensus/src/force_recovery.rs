@@ -59,9 +59,7 @@ impl Survivor {
                 others.insert(*id, peer.name.clone());
             }
         }
-        let not_member = || StartError::NotMember {
-            node: u32::try_from(node).unwrap_or_default(),
-        };
+        let not_member = || StartError::NotMember { node: u32::try_from(node).unwrap_or_default() };
         Ok(Self {
             others,
             records: state.head().map_or(0, Head::size),
@@ -75,24 +73,17 @@ impl Survivor {
     /// Makes the node the only member. Durable on return; safe to repeat.
     pub fn go_on<E: Engine>(self, engine: &E) -> Result<(), StartError> {
         let Self { node, me, log, .. } = self;
-        let leader_id = LeaderId {
-            term: log.term.saturating_add(1),
-            node_id: node,
-        };
+        let leader_id = LeaderId { term: log.term.saturating_add(1), node_id: node };
         let nodes = BTreeMap::from([(node, me)]);
         let membership = RaftMembership::new(vec![BTreeSet::from([node])], nodes);
-        let membership = membership.map_err(|error| StartError::Consensus {
-            source: Box::new(error),
-        })?;
+        let membership =
+            membership.map_err(|error| StartError::Consensus { source: Box::new(error) })?;
         let index = log.last.map_or(0, |last| last.index.saturating_add(1));
         let entry = LogEntry {
             log_id: LogId { leader_id, index },
             payload: EntryPayload::Membership(membership),
         };
-        let vote = Vote {
-            leader_id,
-            committed: false,
-        };
+        let vote = Vote { leader_id, committed: false };
         // A crash before the sync leaves the Raft log unchanged, possibly with a higher term.
         engine
             .put_meta(MetaKey::Vote, &codec::encode_vote(&vote))
@@ -107,20 +98,13 @@ impl SurvivorLogEnd {
     /// Starts from the applied state's mark, then scans the whole Raft log once.
     fn read<E: Engine>(engine: &E, mark: Option<AppliedMark>) -> Result<Self, StartError> {
         let mut end = Self::default();
-        if let Some(AppliedMark {
-            applied,
-            membership,
-        }) = mark
-        {
+        if let Some(AppliedMark { applied, membership }) = mark {
             end.last = Some(applied);
             end.membership = Some(membership.membership().clone());
         }
         let vote = engine.meta(MetaKey::Vote).map_err(FatalFailure::from)?;
         if let Some(vote) = vote {
-            end.term = codec::decode_vote(&vote)
-                .map_err(FatalFailure::from)?
-                .leader_id
-                .term;
+            end.term = codec::decode_vote(&vote).map_err(FatalFailure::from)?.leader_id.term;
         }
         let purged = engine.meta(MetaKey::Purged).map_err(FatalFailure::from)?;
         if let Some(purged) = purged {

@@ -127,16 +127,8 @@ impl<E: Engine> LeaderRoute<E> {
 
     async fn forward(&self, leader: NodeId, peer: Peer, batch: &Bytes) -> ForwardResult {
         let request = PeerRequest::Forward(batch.clone());
-        let answer = self
-            .peers
-            .call(
-                leader,
-                peer,
-                &request,
-                Urgency::Usual,
-                FORWARD_ANSWERED_WITHIN,
-            )
-            .await;
+        let answer =
+            self.peers.call(leader, peer, &request, Urgency::Usual, FORWARD_ANSWERED_WITHIN).await;
         match answer {
             Ok(PeerAnswer::Forwarded(forwarded)) => forwarded,
             Ok(_) => ForwardResult::Unknown,
@@ -178,15 +170,9 @@ impl<E: Engine> LeaderRoute<E> {
     async fn leader_change(&self) {
         let is_known = |metrics: &openraft::RaftMetrics<TypeConfig>| {
             let members = metrics.membership_config.membership();
-            metrics
-                .current_leader
-                .is_some_and(|leader| members.get_node(&leader).is_some())
+            metrics.current_leader.is_some_and(|leader| members.get_node(&leader).is_some())
         };
-        let known = self
-            .raft
-            .wait(Some(BATCH_RETRY_PAUSE * 5))
-            .metrics(is_known, "a leader")
-            .await;
+        let known = self.raft.wait(Some(BATCH_RETRY_PAUSE * 5)).metrics(is_known, "a leader").await;
         if known.is_err() {
             // Timed out, or the core has stopped and the wait failed immediately.
             sleep(BATCH_RETRY_PAUSE).await;
@@ -204,10 +190,7 @@ pub(crate) async fn propose<E: Engine>(
     if clocks::is_ahead(raft, peers) {
         return ForwardResult::NotLeader { leader: None };
     }
-    let proposal = Proposal {
-        stamp: clock().0,
-        batch,
-    };
+    let proposal = Proposal { stamp: clock().0, batch };
     let (responder, done) = ProgressResponder::complete_only();
     let sent = raft.client_write_ff(proposal, Some(responder)).await;
     if sent.is_err() {
@@ -216,9 +199,9 @@ pub(crate) async fn propose<E: Engine>(
     match done.await {
         Ok(Ok(_)) => ForwardResult::Done,
         // Only a rejection before the entry was appended is definite.
-        Ok(Err(ClientWriteError::ForwardToLeader(forward))) => ForwardResult::NotLeader {
-            leader: forward.leader_id,
-        },
+        Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
+            ForwardResult::NotLeader { leader: forward.leader_id }
+        }
         Ok(Err(
             ClientWriteError::LogEntryDiscarded(_)
             | ClientWriteError::ChangeMembershipError(_)

@@ -141,9 +141,7 @@ impl ImageRows {
     /// Verifies the checksum of the whole image, then reads the header.
     pub(crate) fn open(pieces: Vec<Bytes>) -> Result<(AppliedMark, Self), StoredBytesError> {
         let bytes: usize = pieces.iter().map(Bytes::len).sum();
-        let mut left = bytes
-            .checked_sub(CHECK_BYTES)
-            .ok_or(StoredBytesError::Damaged)?;
+        let mut left = bytes.checked_sub(CHECK_BYTES).ok_or(StoredBytesError::Damaged)?;
         let (mut check, mut said) = (Hasher::new(), Vec::new());
         for piece in &pieces {
             let (checked, rest) = piece.split_at(left.min(piece.len()));
@@ -154,11 +152,7 @@ impl ImageRows {
         if check.finalize().to_be_bytes() != said.as_slice() {
             return Err(StoredBytesError::Damaged);
         }
-        let mut rows = Self {
-            pieces: pieces.into(),
-            count: 0,
-            last: None,
-        };
+        let mut rows = Self { pieces: pieces.into(), count: 0, last: None };
         codec::check_version(rows.array::<1>()?[0])?;
         let mark = codec::decode_mark(&rows.bytes()?)?;
         rows.count = u64::from_be_bytes(rows.array()?);
@@ -229,15 +223,9 @@ mod tests {
     use crate::types::{LeaderId, LogId, StoredMembership};
 
     fn mark() -> AppliedMark {
-        let leader_id = LeaderId {
-            term: 3,
-            node_id: 7,
-        };
+        let leader_id = LeaderId { term: 3, node_id: 7 };
         AppliedMark {
-            applied: LogId {
-                leader_id,
-                index: 9,
-            },
+            applied: LogId { leader_id, index: 9 },
             membership: StoredMembership::default(),
         }
     }

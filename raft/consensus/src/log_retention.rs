@@ -67,11 +67,7 @@ pub(crate) struct PurgePlanner {
 impl PurgePlanner {
     /// `begin` is the first index of the existing Raft log.
     pub(crate) fn new(keep: u64, flushes: usize, begin: u64) -> Self {
-        Self {
-            keep,
-            flushes,
-            flushed: VecDeque::from([begin]),
-        }
+        Self { keep, flushes, flushed: VecDeque::from([begin]) }
     }
 
     /// Returns the last entry that may be purged after a flush up to `index`. No peer needs the

@@ -62,19 +62,8 @@ struct LogTail {
 
 impl<E: Engine> LogStore<E> {
     pub(crate) fn new(engine: Arc<E>, flusher: Flusher, away: Offloader, fatal: Fatal) -> Self {
-        let shared = LogShared {
-            engine,
-            fatal,
-            tail: Mutex::default(),
-        };
-        Self {
-            log: LogReader {
-                shared: Arc::new(shared),
-            },
-            flusher,
-            away,
-            committed: None,
-        }
+        let shared = LogShared { engine, fatal, tail: Mutex::default() };
+        Self { log: LogReader { shared: Arc::new(shared) }, flusher, away, committed: None }
     }
 }
 
@@ -99,9 +88,7 @@ impl<E: Engine> LogShared<E> {
 
 impl<E> Clone for LogReader<E> {
     fn clone(&self) -> Self {
-        Self {
-            shared: Arc::clone(&self.shared),
-        }
+        Self { shared: Arc::clone(&self.shared) }
     }
 }
 
@@ -122,10 +109,8 @@ impl<E: Engine> LogReader<E> {
         }
         let rows = self.shared.engine.read_log(range, bytes_limit);
         let rows = rows.map_err(|error| self.failed(error))?;
-        let entries: Result<Vec<_>, StoredBytesError> = rows
-            .iter()
-            .map(|(index, row)| codec::decode_entry(*index, row))
-            .collect();
+        let entries: Result<Vec<_>, StoredBytesError> =
+            rows.iter().map(|(index, row)| codec::decode_entry(*index, row)).collect();
         let entries = entries.map_err(|error| self.failed(error))?;
         let gapless = entries.windows(2).all(|pair| match pair {
             [before, after] => before.log_id.index + 1 == after.log_id.index,
@@ -141,10 +126,7 @@ impl<E: Engine> LogReader<E> {
     }
 
     fn meta(&self, key: MetaKey) -> io::Result<Option<Vec<u8>>> {
-        self.shared
-            .engine
-            .meta(key)
-            .map_err(|error| self.failed(error))
+        self.shared.engine.meta(key).map_err(|error| self.failed(error))
     }
 
     fn log_id(&self, key: MetaKey) -> io::Result<Option<LogId>> {
@@ -206,21 +188,13 @@ impl LogTail {
     }
 
     fn purge(&mut self, upto: u64) {
-        while self
-            .entries
-            .front()
-            .is_some_and(|first| first.log_id.index <= upto)
-        {
+        while self.entries.front().is_some_and(|first| first.log_id.index <= upto) {
             self.pop_front();
         }
     }
 
     fn truncate(&mut self, from: u64) {
-        while self
-            .entries
-            .back()
-            .is_some_and(|last| last.log_id.index >= from)
-        {
+        while self.entries.back().is_some_and(|last| last.log_id.index >= from) {
             self.entries.pop_back();
             self.bytes -= self.sizes.pop_back().unwrap_or(0);
         }
@@ -258,9 +232,7 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
         let Some(row) = self.meta(MetaKey::Vote)? else {
             return Ok(None);
         };
-        codec::decode_vote(&row)
-            .map(Some)
-            .map_err(|error| self.failed(error))
+        codec::decode_vote(&row).map(Some).map_err(|error| self.failed(error))
     }
 }
 
@@ -275,10 +247,7 @@ fn pieces<E: Engine>(
             return Ok(Some((entry, (log, range, piece))));
         }
         let mut piece = log.entries(range.clone(), READ_BYTES_LIMIT)?.into_iter();
-        let last = piece
-            .as_slice()
-            .last()
-            .map(|last: &LogEntry| last.log_id.index);
+        let last = piece.as_slice().last().map(|last: &LogEntry| last.log_id.index);
         range.start = last.map_or(range.end, |last| last + 1);
         Ok(piece.next().map(|entry| (entry, (log, range, piece))))
     })
@@ -290,10 +259,7 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let last_purged_log_id = self.log.log_id(MetaKey::Purged)?;
         let last_log_id = self.log.last_log_id()?.or(last_purged_log_id);
-        Ok(LogState {
-            last_purged_log_id,
-            last_log_id,
-        })
+        Ok(LogState { last_purged_log_id, last_log_id })
     }
 
     async fn get_log_reader(&mut self) -> LogReader<E> {
@@ -302,9 +268,7 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let row = codec::encode_vote(vote);
-        self.log
-            .shared
-            .write(|engine| engine.put_meta(MetaKey::Vote, &row))?;
+        self.log.shared.write(|engine| engine.put_meta(MetaKey::Vote, &row))?;
         // A crash here may lose the vote, but no peer has been told of it.
         let (done, synced) = oneshot::channel();
         self.flusher.flush(FlushRequest::Vote { done }).await?;
@@ -323,9 +287,7 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
         }
         self.committed = Some((committed, now));
         let row = codec::encode_log_id(committed.as_ref());
-        self.log
-            .shared
-            .write(|engine| engine.put_meta(MetaKey::Committed, &row))
+        self.log.shared.write(|engine| engine.put_meta(MetaKey::Committed, &row))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -353,12 +315,7 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
         let panicked = || Err(self.log.failed(FatalFailure::Core));
         appended.await.unwrap_or_else(panicked)?;
         // A crash here may lose the entries, but they have not been acknowledged yet.
-        self.flusher
-            .flush(FlushRequest::Append {
-                last,
-                done: callback,
-            })
-            .await
+        self.flusher.flush(FlushRequest::Append { last, done: callback }).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
@@ -372,9 +329,7 @@ impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let row = codec::encode_log_id(Some(&log_id));
         self.log.tail().purge(log_id.index);
-        self.log
-            .shared
-            .write(|engine| engine.purge_log(log_id.index, &row))
+        self.log.shared.write(|engine| engine.purge_log(log_id.index, &row))
     }
 }
 

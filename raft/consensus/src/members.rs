@@ -114,11 +114,7 @@ impl std::fmt::Debug for Members {
 
 impl Members {
     pub(crate) fn new<E: Engine>(raft: &ConsensusCore<E>, peers: Peers) -> Self {
-        Self {
-            metrics: raft.metrics(),
-            peers,
-            control: std::sync::Arc::new(raft.clone()),
-        }
+        Self { metrics: raft.metrics(), peers, control: std::sync::Arc::new(raft.clone()) }
     }
 
     /// The current membership, leader and Raft log positions.
@@ -146,9 +142,7 @@ impl Members {
         let quorum = if leads {
             metrics.last_quorum_acked.map(|acked| acked.elapsed())
         } else {
-            leader
-                .and_then(|leader| heard.get(&leader))
-                .map(|heard| heard.ago)
+            leader.and_then(|leader| heard.get(&leader)).map(|heard| heard.ago)
         };
         MemberStatus {
             node: metrics.id,
@@ -191,9 +185,7 @@ impl Members {
     pub fn others(&self) -> Vec<NodeId> {
         let metrics = self.metrics.borrow_watched();
         let nodes = metrics.membership_config.membership().nodes();
-        let others = nodes
-            .map(|(node, _)| *node)
-            .filter(|node| *node != metrics.id);
+        let others = nodes.map(|(node, _)| *node).filter(|node| *node != metrics.id);
         others.collect()
     }
 
@@ -232,9 +224,7 @@ impl Members {
     ) -> Result<Bytes, LinkError> {
         let peer = self.member(node)?;
         let request = PeerRequest::Ask(message);
-        let answer = self
-            .peers
-            .call(node, peer, &request, Urgency::Usual, within);
+        let answer = self.peers.call(node, peer, &request, Urgency::Usual, within);
         let PeerAnswer::Asked(answer) = answer.await? else {
             return Err(unexpected(node));
         };
@@ -269,16 +259,8 @@ impl Members {
             return self.control.change(&self.peers, change).await;
         }
         let request = PeerRequest::Change(change);
-        let answer = self
-            .peers
-            .call(
-                leader,
-                peer,
-                &request,
-                Urgency::Usual,
-                CHANGE_ANSWERED_WITHIN,
-            )
-            .await;
+        let answer =
+            self.peers.call(leader, peer, &request, Urgency::Usual, CHANGE_ANSWERED_WITHIN).await;
         match answer {
             Ok(PeerAnswer::Changed(result)) => result,
             // Changes are idempotent, so a retry is safe even if this one took effect.

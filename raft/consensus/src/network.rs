@@ -66,10 +66,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, node: &Peer) -> PeerNetwork {
-        PeerNetwork {
-            heartbeat: true,
-            ..self.new_client(target, node).await
-        }
+        PeerNetwork { heartbeat: true, ..self.new_client(target, node).await }
     }
 }
 
@@ -83,9 +80,7 @@ impl PeerNetwork {
         urgency: Urgency,
         within: Duration,
     ) -> Result<PeerAnswer, LinkError> {
-        self.peers
-            .call(self.node, self.peer.clone(), &request, urgency, within)
-            .await
+        self.peers.call(self.node, self.peer.clone(), &request, urgency, within).await
     }
 
     async fn append(
@@ -118,13 +113,8 @@ impl PeerNetwork {
         let SnapshotContent::Copy(copy) = snapshot.snapshot else {
             return Err(broken(self.node, "the snapshot has no content"));
         };
-        let mut transfer = SnapshotTransfer {
-            vote,
-            meta: snapshot.meta,
-            copy,
-            moves: false,
-            goes_on: true,
-        };
+        let mut transfer =
+            SnapshotTransfer { vote, meta: snapshot.meta, copy, moves: false, goes_on: true };
         let mut moved = Instant::now();
         let mut again = false;
         loop {
@@ -166,12 +156,7 @@ impl PeerNetwork {
         };
         let channel = self
             .peers
-            .open(
-                self.node,
-                self.peer.clone(),
-                Urgency::Bulk,
-                PIECE_ANSWERED_WITHIN,
-            )
+            .open(self.node, self.peer.clone(), Urgency::Bulk, PIECE_ANSWERED_WITHIN)
             .await?;
         let Channel { send, mut receive } = channel;
         let mut request = begin;
@@ -180,11 +165,8 @@ impl PeerNetwork {
             let due = Instant::now() + time_of(&request);
             let sent = send.send(request.encode(&self.peers.header())).await;
             sent.map_err(|_| ended(self.node))?;
-            let within = if at == total {
-                SNAPSHOT_INSTALLED_WITHIN
-            } else {
-                PIECE_ANSWERED_WITHIN
-            };
+            let within =
+                if at == total { SNAPSHOT_INSTALLED_WITHIN } else { PIECE_ANSWERED_WITHIN };
             let answer = tokio::time::timeout(within, receive.recv()).await;
             let answer = answer.map_err(|_| LinkError::Late { node: self.node })?;
             let answer = answer.ok_or_else(|| ended(self.node))?;
@@ -220,11 +202,8 @@ struct SnapshotTransfer {
 
 /// The minimum time between this chunk and the next, given the rate limit.
 fn time_of(request: &PeerRequest) -> Duration {
-    let bytes = if let PeerRequest::SnapshotPiece(piece) = request {
-        piece.len() as u64
-    } else {
-        0
-    };
+    let bytes =
+        if let PeerRequest::SnapshotPiece(piece) = request { piece.len() as u64 } else { 0 };
     Duration::from_micros(bytes.saturating_mul(1_000_000) / SNAPSHOT_BYTES_PER_SECOND)
 }
 
@@ -236,16 +215,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, NetworkFailure> {
-        let last = rpc
-            .entries
-            .last()
-            .map(RaftEntry::log_id)
-            .or(rpc.prev_log_id);
+        let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
         let within = option.hard_ttl().max(APPEND_ANSWERED_WITHIN);
-        let appended = self
-            .append(rpc, within)
-            .await
-            .map_err(|error| failed(&error))?;
+        let appended = self.append(rpc, within).await.map_err(|error| failed(&error))?;
         Ok(match appended {
             Ok(flushed) if flushed == last => AppendEntriesResponse::Success,
             Ok(flushed) => AppendEntriesResponse::PartialSuccess(flushed),
@@ -267,11 +239,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 let within = option.hard_ttl();
                 let beat = stream::once(async move {
                     match input.next().await {
-                        Some(append) => Some(
-                            self.append(append, within)
-                                .await
-                                .map_err(|error| failed(&error)),
-                        ),
+                        Some(append) => {
+                            Some(self.append(append, within).await.map_err(|error| failed(&error)))
+                        }
                         None => None,
                     }
                 });
@@ -307,8 +277,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, NetworkFailure> {
-        self.vote_on(PeerRequest::Vote(rpc), option.hard_ttl())
-            .await
+        self.vote_on(PeerRequest::Vote(rpc), option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -316,8 +285,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, NetworkFailure> {
-        self.vote_on(PeerRequest::PreVote(rpc), option.hard_ttl())
-            .await
+        self.vote_on(PeerRequest::PreVote(rpc), option.hard_ttl()).await
     }
 
     async fn full_snapshot(
@@ -397,9 +365,7 @@ where
             Err(error) => Some((Err(failed(&error)), None)),
         }
     });
-    stream::select(pump.map(|()| None), answers.map(Some))
-        .filter_map(std::future::ready)
-        .boxed()
+    stream::select(pump.map(|()| None), answers.map(Some)).filter_map(std::future::ready).boxed()
 }
 
 /// Timeout for sending an append of this size and receiving its response.
@@ -412,10 +378,7 @@ fn ended(node: NodeId) -> LinkError {
 }
 
 fn broken(node: NodeId, reason: &str) -> LinkError {
-    LinkError::Broken {
-        node,
-        reason: reason.to_owned(),
-    }
+    LinkError::Broken { node, reason: reason.to_owned() }
 }
 
 /// The error for a peer that violates the protocol.

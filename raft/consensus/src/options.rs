@@ -162,11 +162,7 @@ impl ClusterOptions {
     }
 
     pub(crate) fn config(&self) -> Result<Config, ConfigError> {
-        let Timing {
-            heartbeat,
-            election_min,
-            election_max,
-        } = self.timing;
+        let Timing { heartbeat, election_min, election_max } = self.timing;
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         Config {
             cluster_name: self.cluster.clone(),

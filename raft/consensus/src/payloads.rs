@@ -63,9 +63,7 @@ struct PayloadsShared {
 
 impl fmt::Debug for Payloads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Payloads")
-            .field("status", &self.status())
-            .finish_non_exhaustive()
+        f.debug_struct("Payloads").field("status", &self.status()).finish_non_exhaustive()
     }
 }
 

@@ -60,19 +60,12 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(me: ThisNode, clock: WallClock, transport: Arc<dyn PeerTransport>) -> Self {
-        Self {
-            me,
-            clock,
-            transport,
-            state: Arc::default(),
-            known: Arc::default(),
-        }
+        Self { me, clock, transport, state: Arc::default(), known: Arc::default() }
     }
 
     /// From now on, headers are also checked against the replicated state.
     pub(crate) fn know(&self, state: &SharedState, fatal: &Fatal) {
-        self.state
-            .get_or_init(|| (Arc::clone(state), fatal.clone()));
+        self.state.get_or_init(|| (Arc::clone(state), fatal.clone()));
     }
 
     /// Whether `node` is a removed member. Its ID is never reused.
@@ -89,19 +82,8 @@ impl Peers {
     }
 
     pub(crate) fn header(&self) -> PeerHeader {
-        let ThisNode {
-            cluster,
-            node,
-            start,
-            boot,
-        } = self.me;
-        PeerHeader {
-            cluster,
-            from: node,
-            start,
-            boot,
-            wall: (self.clock)().0,
-        }
+        let ThisNode { cluster, node, start, boot } = self.me;
+        PeerHeader { cluster, from: node, start, boot, wall: (self.clock)().0 }
     }
 
     /// Checks a message header from `from`, the peer that the transport authenticated, and records
@@ -154,11 +136,7 @@ impl Peers {
             ago: known.heard.elapsed(),
             ahead_us: known.ahead_us,
         };
-        self.known
-            .lock()
-            .iter()
-            .map(|(node, known)| (*node, as_heard(known)))
-            .collect()
+        self.known.lock().iter().map(|(node, known)| (*node, as_heard(known))).collect()
     }
 
     /// Sends a request to a peer, and checks the header of its response.
@@ -171,9 +149,7 @@ impl Peers {
         within: Duration,
     ) -> BoxFuture<'static, Result<PeerAnswer, LinkError>> {
         let message = request.encode(&self.header());
-        let answer = self
-            .transport
-            .call(Addressee { node, peer }, message, urgency, within);
+        let answer = self.transport.call(Addressee { node, peer }, message, urgency, within);
         let peers = self.clone();
         Box::pin(async move { peers.read(node, &answer.await?) })
     }
@@ -185,8 +161,7 @@ impl Peers {
         urgency: Urgency,
         within: Duration,
     ) -> BoxFuture<'static, Result<Channel, LinkError>> {
-        self.transport
-            .open(Addressee { node, peer }, urgency, within)
+        self.transport.open(Addressee { node, peer }, urgency, within)
     }
 
     /// Decodes and checks a response from `node`.
@@ -194,8 +169,7 @@ impl Peers {
         let broken = |reason: String| LinkError::Broken { node, reason };
         let (header, answer) = PeerAnswer::decode(answer)
             .map_err(|error| broken(format!("cannot decode its response: {error}")))?;
-        self.check(node, &header)
-            .map_err(|refused| broken(refused.to_string()))?;
+        self.check(node, &header).map_err(|refused| broken(refused.to_string()))?;
         if let PeerAnswer::Refused(refused) = answer {
             if refused == PeerRefusal::RolledBack
                 && let Some((_, fatal)) = self.state.get()

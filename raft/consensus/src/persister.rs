@@ -50,18 +50,13 @@ impl<E: Engine> Persister<E> {
 
     fn keep(&self, done: &PersistRequests, wanted: &PersistRequests) -> std::io::Result<()> {
         self.fatal.check()?;
-        let new_seal = wanted
-            .seal
-            .as_ref()
-            .filter(|_| wanted.seal_index() != done.seal_index());
+        let new_seal = wanted.seal.as_ref().filter(|_| wanted.seal_index() != done.seal_index());
         if wanted.flushes != done.flushes {
             self.flush()?;
         } else if planted::is(Bug::SignUnsynced) {
             // The planted bug skips the sync before a signature.
         } else if wanted.syncs != done.syncs || new_seal.is_some() {
-            self.engine
-                .sync_segments()
-                .map_err(|error| self.fatal.fail(error))?;
+            self.engine.sync_segments().map_err(|error| self.fatal.fail(error))?;
         }
         if let Some(seal) = new_seal {
             self.offer(seal)?;
@@ -87,8 +82,7 @@ impl<E: Engine> Persister<E> {
 
     fn flush(&self) -> std::io::Result<()> {
         if planted::is(Bug::PurgeEarly) {
-            self.flushed
-                .send_replace(self.counters.snapshot().applied_index);
+            self.flushed.send_replace(self.counters.snapshot().applied_index);
             return Ok(());
         }
         if let Some(index) = flush_state(&*self.engine, &self.fatal, &self.counters)? {

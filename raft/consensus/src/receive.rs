@@ -111,11 +111,7 @@ impl<E: Engine> SnapshotReceiver<E> {
         let kept = self.kept.lock().take();
         Ok(match kept {
             Some(kept) if again && kept.name == name => kept,
-            Some(_) | None => SnapshotPieces {
-                name,
-                pieces: Vec::new(),
-                bytes: 0,
-            },
+            Some(_) | None => SnapshotPieces { name, pieces: Vec::new(), bytes: 0 },
         })
     }
 
@@ -170,10 +166,7 @@ impl<E: Engine> SnapshotReceiver<E> {
         if let Some(head) = staged.state.head() {
             self.backfill.doubt(head);
         }
-        let snapshot = Snapshot {
-            meta,
-            snapshot: SnapshotContent::Staged(Box::new(staged)),
-        };
+        let snapshot = Snapshot { meta, snapshot: SnapshotContent::Staged(Box::new(staged)) };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         self.backfill.wake();
         let response = installed.map_err(|_| PeerRefusal::Stopping)?;
@@ -209,6 +202,5 @@ impl<E: Engine> SnapshotReceiver<E> {
 /// The snapshot's log position. `None` if the leader of `vote` cannot have created it, which
 /// openraft would treat as an internal bug.
 fn place_of(vote: &Vote, meta: &SnapshotMeta) -> Option<LogId> {
-    meta.last_log_id
-        .filter(|last| vote.committed && last.leader_id <= vote.leader_id)
+    meta.last_log_id.filter(|last| vote.committed && last.leader_id <= vote.leader_id)
 }

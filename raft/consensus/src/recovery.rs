@@ -43,17 +43,12 @@ pub(crate) fn check_loaded<E: Engine>(
     }
     let audit_log = frames_in_audit_log(engine);
     if audit_log < head.frames() {
-        return Err(StartError::AuditLogBehind {
-            audit_log,
-            state: head.frames(),
-        });
+        return Err(StartError::AuditLogBehind { audit_log, state: head.frames() });
     }
     if is_held(engine, &head_place(head)).map_err(FatalFailure::from)? {
         Ok(())
     } else {
-        Err(StartError::AuditLogDiffers {
-            frame_no: head.frames().saturating_sub(1),
-        })
+        Err(StartError::AuditLogDiffers { frame_no: head.frames().saturating_sub(1) })
     }
 }
 
@@ -76,10 +71,7 @@ pub(crate) fn check_replayed<E: Engine>(
     };
     let records = state.head().map_or(0, Head::size);
     if records < size {
-        return Err(StartError::SignedAhead {
-            signed: size,
-            records,
-        });
+        return Err(StartError::SignedAhead { signed: size, records });
     }
     match state.head() {
         Some(head) if records == size && head.root() != root => {
@@ -122,10 +114,7 @@ impl<E: Engine> PostReplayCheck<E> {
                 break index;
             }
             let ends = |m: &RaftMetrics<TypeConfig>| m.running_state.is_err();
-            let ended = raft
-                .wait(Some(LEADER_RETRY_PAUSE))
-                .metrics(ends, "the node's end")
-                .await;
+            let ended = raft.wait(Some(LEADER_RETRY_PAUSE)).metrics(ends, "the node's end").await;
             if !matches!(ended, Err(WaitError::Timeout(..))) {
                 return;
             }
@@ -136,15 +125,11 @@ impl<E: Engine> PostReplayCheck<E> {
             return;
         }
         if let Err(error) = self.check() {
-            drop(fatal.fail(FatalFailure::Rewound {
-                reason: error.to_string(),
-            }));
+            drop(fatal.fail(FatalFailure::Rewound { reason: error.to_string() }));
         }
     }
 }
 
 fn frames_in_audit_log<E: Engine>(engine: &E) -> u64 {
-    engine
-        .segment_tail()
-        .map_or(0, |tail| tail.frame_no.saturating_add(1))
+    engine.segment_tail().map_or(0, |tail| tail.frame_no.saturating_add(1))
 }

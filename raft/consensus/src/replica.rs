@@ -46,15 +46,7 @@ impl Replica {
         members: Members,
         clock: WallClock,
     ) -> Self {
-        Self {
-            queue,
-            state,
-            stored,
-            progress,
-            changes,
-            members,
-            clock,
-        }
+        Self { queue, state, stored, progress, changes, members, clock }
     }
 
     /// Commits a command. The future resolves when its entry is on a quorum's disks and applied

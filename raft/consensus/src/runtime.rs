@@ -58,10 +58,7 @@ impl TryRng for TimerRandom {
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         for chunk in bytes.chunks_mut(8) {
             let drawn = self.next().to_le_bytes();
-            chunk
-                .iter_mut()
-                .zip(drawn)
-                .for_each(|(to, from)| *to = from);
+            chunk.iter_mut().zip(drawn).for_each(|(to, from)| *to = from);
         }
         Ok(())
     }

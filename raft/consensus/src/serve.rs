@@ -99,11 +99,7 @@ impl<E: Engine> PeerService<E> {
     fn is_member(&self, node: NodeId) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics
-            .membership_config
-            .membership()
-            .get_node(&node)
-            .is_some()
+        metrics.membership_config.membership().get_node(&node).is_some()
     }
 
     async fn answer(&self, from: NodeId, request: PeerRequest) -> PeerAnswer {
@@ -125,18 +121,14 @@ impl<E: Engine> PeerService<E> {
             PeerRequest::Segments(message) => {
                 let backfill = Arc::clone(&self.backfill);
                 let answer = self.away.run(move || backfill.answer(&message)).await;
-                answer.map_or(
-                    PeerAnswer::Refused(PeerRefusal::Stopping),
-                    PeerAnswer::Segments,
-                )
+                answer.map_or(PeerAnswer::Refused(PeerRefusal::Stopping), PeerAnswer::Segments)
             }
             PeerRequest::ReadIndex => PeerAnswer::ReadIndex(read_index(&self.raft).await),
-            PeerRequest::Transfer(request) => {
-                self.raft.handle_transfer_leader(request).await.map_or(
-                    PeerAnswer::Refused(PeerRefusal::Stopping),
-                    PeerAnswer::Transfer,
-                )
-            }
+            PeerRequest::Transfer(request) => self
+                .raft
+                .handle_transfer_leader(request)
+                .await
+                .map_or(PeerAnswer::Refused(PeerRefusal::Stopping), PeerAnswer::Transfer),
             PeerRequest::Vote(request) => {
                 or_stopping(self.raft.vote(request).await, PeerAnswer::Vote)
             }
@@ -169,16 +161,8 @@ impl<E: Engine> PeerService<E> {
                     (self.on_connect)(from, Channel { send, receive }).await;
                 }
             }
-            Ok(PeerRequest::Snapshot {
-                vote,
-                meta,
-                bytes,
-                again,
-            }) => {
-                let pieces = Channel {
-                    send: send.clone(),
-                    receive,
-                };
+            Ok(PeerRequest::Snapshot { vote, meta, bytes, again }) => {
+                let pieces = Channel { send: send.clone(), receive };
                 let taken = if again && self.receiver.is_already_applied(&meta).await {
                     Ok(self.receiver.settled(vote))
                 } else {
@@ -210,15 +194,9 @@ impl<E: Engine> PeerService<E> {
         let input = stream::iter([first]).chain(self.clone().later_appends(from, receive));
         let mut output = std::pin::pin!(self.raft.stream_append(input));
         while let Some(result) = output.next().await {
-            let answer = result.map_or(
-                PeerAnswer::Refused(PeerRefusal::Stopping),
-                PeerAnswer::Appended,
-            );
-            if send
-                .send(answer.encode(&self.peers.header()))
-                .await
-                .is_err()
-            {
+            let answer =
+                result.map_or(PeerAnswer::Refused(PeerRefusal::Stopping), PeerAnswer::Appended);
+            if send.send(answer.encode(&self.peers.header())).await.is_err() {
                 return;
             }
         }
@@ -251,11 +229,8 @@ impl<E: Engine> PeerService<E> {
     ) -> Result<PeerAnswer, PeerRefusal> {
         let Channel { send, mut receive } = pieces;
         let from = gathered.from();
-        let mut taken = if again {
-            PeerAnswer::Gathered(gathered.bytes)
-        } else {
-            PeerAnswer::Piece
-        };
+        let mut taken =
+            if again { PeerAnswer::Gathered(gathered.bytes) } else { PeerAnswer::Piece };
         while !gathered.is_whole() {
             let sent = send.send(taken.encode(&self.peers.header())).await.is_ok();
             let message = if sent { receive.recv().await } else { None };

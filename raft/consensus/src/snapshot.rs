@@ -47,10 +47,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotContent;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        Ok(Snapshot {
-            meta: self.meta.clone(),
-            snapshot: SnapshotContent::Later,
-        })
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: SnapshotContent::Later })
     }
 }
 
@@ -139,10 +136,7 @@ async fn read_out<E: Engine>(
     };
     let mut pages = ImageChunker::new(view, &mark, SNAPSHOT_PIECE_BYTES)?;
     loop {
-        let part = SnapshotChunk {
-            total: pages.bytes(),
-            bytes: pages.read(ask.at)?,
-        };
+        let part = SnapshotChunk { total: pages.bytes(), bytes: pages.read(ask.at)? };
         // The requester may be gone, but another one may follow.
         drop(ask.reply.send(part));
         match asked.recv().await {
@@ -200,11 +194,7 @@ impl StagedSnapshot {
         })?;
         rows.close()?;
         match made {
-            Some(state) if !damaged && is_at(&state, &mark) => Ok(Self {
-                mark,
-                state,
-                ticket,
-            }),
+            Some(state) if !damaged && is_at(&state, &mark) => Ok(Self { mark, state, ticket }),
             Some(_) | None => Err(StageError::Unfit),
         }
     }

@@ -163,10 +163,7 @@ impl<E: Engine> StateMachine<E> {
         let replay = self.outlets.replay;
         let flush = unflushed.bytes > replay.bytes || unflushed.entries > replay.entries;
         let sync = unflushed.frame_bytes > SYNC_SEGMENTS_BYTES;
-        let seal = effects
-            .sealed
-            .clone()
-            .map(|sealed| PendingSeal { index, sealed });
+        let seal = effects.sealed.clone().map(|sealed| PendingSeal { index, sealed });
         if flush {
             *unflushed = Unflushed::default();
         }
@@ -174,21 +171,13 @@ impl<E: Engine> StateMachine<E> {
             unflushed.frame_bytes = 0;
         }
         if flush || sync || seal.is_some() {
-            self.outlets
-                .wanted
-                .send_modify(|wanted| wanted.add(flush, sync, seal));
+            self.outlets.wanted.send_modify(|wanted| wanted.add(flush, sync, seal));
         }
     }
 
     fn tell(&self, index: u64, place: Option<BatchId>, effects: Effects) {
-        let StateMachineOutputs {
-            waiters,
-            progress,
-            changes,
-            on_frames,
-            counters,
-            ..
-        } = &self.outlets;
+        let StateMachineOutputs { waiters, progress, changes, on_frames, counters, .. } =
+            &self.outlets;
         counters.applied(index);
         self.outlets.tile_roots.add(&effects.frames);
         if let Some(on_frames) = on_frames
@@ -219,10 +208,7 @@ impl<E: Engine> StateMachine<E> {
                 let pieces = copy.pieces().await;
                 let pieces = pieces.ok_or_else(|| io::Error::other("the copy ended"))?;
                 let engine = Arc::clone(&self.engine);
-                let staged = self
-                    .outlets
-                    .away
-                    .run(move || StagedSnapshot::new(&*engine, pieces));
+                let staged = self.outlets.away.run(move || StagedSnapshot::new(&*engine, pieces));
                 let staged = staged.await;
                 let staged = staged.ok_or_else(|| io::Error::other("the copy was not read"))?;
                 staged.map_err(io::Error::other)
@@ -232,12 +218,10 @@ impl<E: Engine> StateMachine<E> {
     }
 
     fn snapshot_meta(&self) -> SnapshotMeta {
-        self.mark
-            .as_ref()
-            .map_or_else(SnapshotMeta::default, |mark| SnapshotMeta {
-                last_log_id: Some(mark.applied),
-                last_membership: mark.membership.clone(),
-            })
+        self.mark.as_ref().map_or_else(SnapshotMeta::default, |mark| SnapshotMeta {
+            last_log_id: Some(mark.applied),
+            last_membership: mark.membership.clone(),
+        })
     }
 }
 
@@ -246,10 +230,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let SnapshotMeta {
-            last_log_id,
-            last_membership,
-        } = self.snapshot_meta();
+        let SnapshotMeta { last_log_id, last_membership } = self.snapshot_meta();
         Ok((last_log_id, last_membership))
     }
 
@@ -273,9 +254,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         self.snapshot = true;
-        SnapshotBuilder {
-            meta: self.snapshot_meta(),
-        }
+        SnapshotBuilder { meta: self.snapshot_meta() }
     }
 
     async fn install_snapshot(
@@ -284,20 +263,14 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         image: SnapshotContent,
     ) -> Result<(), io::Error> {
         self.outlets.fatal.check()?;
-        let StagedSnapshot {
-            mark,
-            state,
-            ticket,
-        } = self.staged(image).await?;
+        let StagedSnapshot { mark, state, ticket } = self.staged(image).await?;
         if meta.last_log_id != Some(mark.applied) {
-            return Err(io::Error::other(
-                "the snapshot's content does not match its log position",
-            ));
+            return Err(io::Error::other("the snapshot's content does not match its log position"));
         }
         // The caller must have fetched the open segment. Check that before anything is changed.
-        let here = state.head().map_or(Ok(true), |head| {
-            backfill::is_here(&*self.engine, &head_place(head))
-        });
+        let here = state
+            .head()
+            .map_or(Ok(true), |head| backfill::is_here(&*self.engine, &head_place(head)));
         if !here.map_err(|error| self.failed(error))? {
             return Err(io::Error::other(
                 "the start of the open segment was not received before the snapshot",
@@ -333,16 +306,11 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         let Some(mark) = self.mark.as_ref().filter(|_| self.snapshot) else {
             return Ok(None);
         };
-        let StateMachineOutputs {
-            away, fatal, held, ..
-        } = &self.outlets;
+        let StateMachineOutputs { away, fatal, held, .. } = &self.outlets;
         let hold = held.behind(mark.applied.index);
         let (copy, copied) = StateCopy::begin(&self.engine, away, fatal, hold).await?;
         assert_eq!(copied, *mark, "nothing is applied meanwhile");
-        Ok(Some(Snapshot {
-            meta: self.snapshot_meta(),
-            snapshot: SnapshotContent::Copy(copy),
-        }))
+        Ok(Some(Snapshot { meta: self.snapshot_meta(), snapshot: SnapshotContent::Copy(copy) }))
     }
 }
 
@@ -350,9 +318,8 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
 pub(crate) fn load(mark: Option<&AppliedMark>, engine: &impl Engine) -> Result<State, StartError> {
     let rows = engine.view().and_then(|view| memory_rows(&*view));
     let rows = rows.map_err(FatalFailure::from)?;
-    let state = State::load(rows.into_iter()).map_err(|source| StartError::Load {
-        source: Box::new(source),
-    })?;
+    let state = State::load(rows.into_iter())
+        .map_err(|source| StartError::Load { source: Box::new(source) })?;
     let fits = match mark {
         Some(mark) => is_at(&state, mark),
         None => state.applied().is_none(),

@@ -28,11 +28,7 @@ use crate::workers::Workers;
 
 /// A runtime with a paused clock, so that the suite's sleeps take no real time.
 pub(crate) fn runtime() -> Runtime {
-    Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap()
+    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
 }
 
 /// A data directory is stamped with the cluster version, so both constants must agree.
@@ -85,10 +81,7 @@ where
 
 #[test]
 fn the_memory_engine_passes_the_store_suite() {
-    let build = Build(
-        || ((), Memory::open(&Disk::new()).unwrap()),
-        std::marker::PhantomData,
-    );
+    let build = Build(|| ((), Memory::open(&Disk::new()).unwrap()), std::marker::PhantomData);
     runtime().block_on(Suite::test_all(build)).unwrap();
 }
 
@@ -100,16 +93,11 @@ fn the_real_engine_passes_the_store_suite() {
     let open = || {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
-        let paths = Paths {
-            database: path.join("db"),
-            segments: path.join("log/seg"),
-        };
+        let paths = Paths { database: path.join("db"), segments: path.join("log/seg") };
         let engine = Rocks::open(&paths).unwrap();
         (directory, engine)
     };
-    runtime()
-        .block_on(Suite::test_all(Build(open, std::marker::PhantomData)))
-        .unwrap();
+    runtime().block_on(Suite::test_all(Build(open, std::marker::PhantomData))).unwrap();
 }
 
 /// Appended entries are read back after reopening, through this crate's encoding.
@@ -124,24 +112,13 @@ fn votes_and_entries_survive_a_power_loss_after_their_flush() {
     use crate::types::{LeaderId, LogEntry, LogId, Vote};
 
     let disk = Disk::new();
-    let vote = Vote {
-        leader_id: LeaderId {
-            term: 3,
-            node_id: 7,
-        },
-        committed: true,
-    };
-    let log_id = |index| LogId {
-        leader_id: vote.leader_id,
-        index,
-    };
+    let vote = Vote { leader_id: LeaderId { term: 3, node_id: 7 }, committed: true };
+    let log_id = |index| LogId { leader_id: vote.leader_id, index };
     let flushed = runtime().block_on(async {
         let (mut log, _machine) = stores(Memory::open(&disk).unwrap());
         log.save_vote(&vote).await.unwrap();
         let (tx, rx) = TypeConfig::oneshot::<Result<(), io::Error>>();
-        let entries: Vec<_> = (1..4)
-            .map(|index| LogEntry::new_blank(log_id(index)))
-            .collect();
+        let entries: Vec<_> = (1..4).map(|index| LogEntry::new_blank(log_id(index))).collect();
         log.append(entries, IOFlushed::signal(tx)).await.unwrap();
         rx.await.unwrap()
     });
@@ -149,10 +126,7 @@ fn votes_and_entries_survive_a_power_loss_after_their_flush() {
     disk.crash(Crash::Power { seed: 1 });
     runtime().block_on(async {
         let (mut log, _machine) = stores(Memory::open(&disk).unwrap());
-        assert_eq!(
-            log.get_log_state().await.unwrap().last_log_id,
-            Some(log_id(3))
-        );
+        assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(log_id(3)));
         let mut reader = log.get_log_reader().await;
         assert_eq!(reader.read_vote().await.unwrap(), Some(vote));
         assert_eq!(reader.try_get_log_entries(1..9).await.unwrap().len(), 3);
@@ -168,26 +142,10 @@ fn first_entries() -> Vec<crate::types::LogEntry> {
     use crate::types::{LeaderId, LogEntry, LogId, Proposal};
 
     let entry = |index: u64, commands: Vec<Command>| {
-        let place = BatchId {
-            node: 1,
-            boot: 1,
-            sequence: index,
-        };
+        let place = BatchId { node: 1, boot: 1, sequence: index };
         let batch = encode_batch(&Batch { place, commands }).into();
-        let log_id = LogId {
-            leader_id: LeaderId {
-                term: 1,
-                node_id: 1,
-            },
-            index,
-        };
-        LogEntry::new_normal(
-            log_id,
-            Proposal {
-                stamp: index * 1000,
-                batch,
-            },
-        )
+        let log_id = LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index };
+        LogEntry::new_normal(log_id, Proposal { stamp: index * 1000, batch })
     };
     let genesis = Genesis {
         origin: "test/tollbook/1".into(),
@@ -196,15 +154,8 @@ fn first_entries() -> Vec<crate::types::LogEntry> {
         software: "test".into(),
         prior: None,
     };
-    let start = Command::NodeStart {
-        software: "a".into(),
-        start: 1,
-        speaks: 1,
-    };
-    vec![
-        entry(1, vec![Command::Genesis(genesis)]),
-        entry(2, vec![start, Command::Seal]),
-    ]
+    let start = Command::NodeStart { software: "a".into(), start: 1, speaks: 1 };
+    vec![entry(1, vec![Command::Genesis(genesis)]), entry(2, vec![start, Command::Seal])]
 }
 
 /// A node that installs a snapshot has the sender's state, also after reopening.
@@ -223,18 +174,12 @@ fn an_installed_snapshot_equals_the_senders_state() {
         let (_log, mut from) = stores(Memory::open(&from_disk).unwrap());
         let entries = first_entries().into_iter().map(|entry| Ok((entry, None)));
         from.apply(stream::iter(entries)).await.unwrap();
-        from.get_snapshot_builder()
-            .await
-            .build_snapshot()
-            .await
-            .unwrap();
+        from.get_snapshot_builder().await.build_snapshot().await.unwrap();
         let snapshot = from.get_current_snapshot().await.unwrap().unwrap();
 
         let (_log, mut to) = stores(Memory::open(&disk).unwrap());
         let before = digest(&to);
-        let SnapshotContent::Copy(copy) = snapshot.snapshot else {
-            panic!("no content")
-        };
+        let SnapshotContent::Copy(copy) = snapshot.snapshot else { panic!("no content") };
         let pieces = copy.pieces().await.unwrap();
         let image = |pieces| {
             let staged = StagedSnapshot::new(&Memory::open(&disk).unwrap(), pieces);
@@ -243,24 +188,18 @@ fn an_installed_snapshot_equals_the_senders_state() {
         let cut = pieces.concat();
         let cut = Bytes::copy_from_slice(&cut[..cut.len() - 1]);
         assert!(matches!(image(vec![cut]), Err(StageError::Unfit)));
-        to.install_snapshot(&snapshot.meta, SnapshotContent::Later)
-            .await
-            .unwrap_err();
+        to.install_snapshot(&snapshot.meta, SnapshotContent::Later).await.unwrap_err();
         assert_eq!(digest(&to), before);
 
         // The open segment has not been fetched yet.
-        to.install_snapshot(&snapshot.meta, SnapshotContent::Copy(copy.clone()))
-            .await
-            .unwrap_err();
+        to.install_snapshot(&snapshot.meta, SnapshotContent::Copy(copy.clone())).await.unwrap_err();
         assert_eq!(digest(&to), before);
 
         let head = from.state().read().head().cloned().unwrap();
         let (source, target) = (Memory::open(&from_disk), Memory::open(&disk));
         let (source, target) = (source.unwrap(), target.unwrap());
         fetch_head(source, target, &head).await.unwrap();
-        to.install_snapshot(&snapshot.meta, SnapshotContent::Copy(copy))
-            .await
-            .unwrap();
+        to.install_snapshot(&snapshot.meta, SnapshotContent::Copy(copy)).await.unwrap();
         assert_eq!(digest(&to), digest(&from));
         disk.crash(Crash::Power { seed: 3 });
         let (_log, again) = stores(Memory::open(&disk).unwrap());

@@ -97,11 +97,7 @@ pub enum LinkError {
     /// The node does not respond at its address, or another node does. The message was not
     /// delivered.
     #[error("node {node} cannot be reached at `{address}`: {reason}")]
-    Unreachable {
-        node: NodeId,
-        address: String,
-        reason: String,
-    },
+    Unreachable { node: NodeId, address: String, reason: String },
     /// The connection failed while the message was in flight. It may have arrived.
     #[error("the connection to node {node} failed: {reason}")]
     Broken { node: NodeId, reason: String },

@@ -32,29 +32,18 @@ struct PendingBatch {
 
 impl Waiters {
     pub(crate) fn new(node: u32, boot: u64) -> Self {
-        Self {
-            node,
-            boot,
-            batches: Arc::default(),
-        }
+        Self { node, boot, batches: Arc::default() }
     }
 
     pub(crate) fn place(&self, sequence: u64) -> BatchId {
-        BatchId {
-            node: self.node,
-            boot: self.boot,
-            sequence,
-        }
+        BatchId { node: self.node, boot: self.boot, sequence }
     }
 
     /// Registers a batch. Call this before proposing, because it may be applied immediately. The
     /// returned channel closes when the batch completes.
     pub(crate) fn wait(&self, sequence: u64, answers: Vec<ResultSender>) -> oneshot::Receiver<()> {
         let (settled, is_settled) = oneshot::channel();
-        let waiting = PendingBatch {
-            answers,
-            _settled: settled,
-        };
+        let waiting = PendingBatch { answers, _settled: settled };
         let before = self.batches.lock().insert(sequence, waiting);
         assert!(before.is_none(), "a sequence number is used once");
         is_settled
@@ -93,11 +82,7 @@ impl Waiters {
 
     fn take(&self, place: BatchId) -> Option<PendingBatch> {
         let ours = (place.node, place.boot) == (self.node, self.boot);
-        if ours {
-            self.batches.lock().remove(&place.sequence)
-        } else {
-            None
-        }
+        if ours { self.batches.lock().remove(&place.sequence) } else { None }
     }
 }
 

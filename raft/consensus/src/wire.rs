@@ -247,12 +247,7 @@ impl PeerRequest {
                 put_vote_request(&mut out, vote);
             }
             Self::ReadIndex => out.put_u8(5),
-            Self::Snapshot {
-                vote,
-                meta,
-                bytes,
-                again,
-            } => {
+            Self::Snapshot { vote, meta, bytes, again } => {
                 out.put_u8(if *again { 12 } else { 6 });
                 put_vote(&mut out, vote);
                 put_option(&mut out, meta.last_log_id.as_ref());
@@ -285,11 +280,9 @@ impl PeerRequest {
 
     fn room(&self) -> usize {
         match self {
-            Self::Append(append) => append
-                .entries
-                .iter()
-                .map(|entry| 64 + codec::payload_bytes(entry))
-                .sum(),
+            Self::Append(append) => {
+                append.entries.iter().map(|entry| 64 + codec::payload_bytes(entry)).sum()
+            }
             Self::Ask(bytes)
             | Self::Forward(bytes)
             | Self::Segments(bytes)
@@ -404,18 +397,12 @@ impl PeerAnswer {
             2 => Self::Appended(Err(StreamAppendError::HigherVote(vote(&mut cursor)?))),
             3 => Self::Asked(message.slice_ref(cursor.rest())),
             4 => Self::Changed(Ok(())),
-            5 => Self::Changed(Err(ChangeError::Impossible {
-                reason: cursor.text()?,
-            })),
+            5 => Self::Changed(Err(ChangeError::Impossible { reason: cursor.text()? })),
             6 => Self::Changed(Err(ChangeError::NoLeader)),
-            7 => Self::Changed(Err(ChangeError::NotLeader {
-                leader: node(&mut cursor)?,
-            })),
+            7 => Self::Changed(Err(ChangeError::NotLeader { leader: node(&mut cursor)? })),
             11 => Self::Changed(Err(ChangeError::Busy)),
             8 => Self::Forwarded(ForwardResult::Done),
-            9 => Self::Forwarded(ForwardResult::NotLeader {
-                leader: node(&mut cursor)?,
-            }),
+            9 => Self::Forwarded(ForwardResult::NotLeader { leader: node(&mut cursor)? }),
             10 => Self::Forwarded(ForwardResult::Unknown),
             14 => Self::Refused(refused(&mut cursor)?),
             15 => Self::ReadIndex(node(&mut cursor)?),
@@ -479,12 +466,7 @@ fn append(
         at = Some(entry.log_id);
         entries.push(entry);
     }
-    Ok(AppendEntriesRequest {
-        vote,
-        prev_log_id,
-        entries,
-        leader_commit,
-    })
+    Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
 fn put_appended(out: &mut Vec<u8>, result: &StreamAppendResult<TypeConfig>) {
@@ -602,10 +584,7 @@ fn change(cursor: &mut StoredBytes<'_>) -> Result<MemberChange, StoredBytesError
     let kind = cursor.u8()?;
     let node = cursor.node_id()?;
     Ok(match kind {
-        0 => MemberChange::AddLearner {
-            node,
-            peer: cursor.peer()?,
-        },
+        0 => MemberChange::AddLearner { node, peer: cursor.peer()? },
         1 => MemberChange::Promote { node },
         2 => MemberChange::Remove { node },
         3 => MemberChange::Transfer { node },
@@ -620,10 +599,7 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
 }
 
 fn vote(cursor: &mut StoredBytes<'_>) -> Result<Vote, StoredBytesError> {
-    Ok(Vote {
-        leader_id: cursor.leader_id()?,
-        committed: cursor.bool()?,
-    })
+    Ok(Vote { leader_id: cursor.leader_id()?, committed: cursor.bool()? })
 }
 
 fn put_vote_request(out: &mut Vec<u8>, request: &VoteRequest<TypeConfig>) {
@@ -655,11 +631,7 @@ fn put_node(out: &mut Vec<u8>, node: Option<u64>) {
 }
 
 fn node(cursor: &mut StoredBytes<'_>) -> Result<Option<u64>, StoredBytesError> {
-    if cursor.bool()? {
-        cursor.u64().map(Some)
-    } else {
-        Ok(None)
-    }
+    if cursor.bool()? { cursor.u64().map(Some) } else { Ok(None) }
 }
 
 /// The rejection to send for an undecodable message.

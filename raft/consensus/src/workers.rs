@@ -37,11 +37,7 @@ impl Offloader {
         is_large: bool,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        if is_large {
-            self.run(work).await
-        } else {
-            catch_unwind(AssertUnwindSafe(work)).ok()
-        }
+        if is_large { self.run(work).await } else { catch_unwind(AssertUnwindSafe(work)).ok() }
     }
 
     /// Spawns a task that sometimes blocks. Shutdown waits for it.
@@ -65,28 +61,17 @@ pub(crate) struct Workers {
 impl Workers {
     /// For simulations, where the engine never blocks.
     pub(crate) fn as_tasks() -> Self {
-        Self {
-            tasks: TaskTracker::new(),
-            threads: None,
-            storage: None,
-        }
+        Self { tasks: TaskTracker::new(), threads: None, storage: None }
     }
 
     #[cfg(feature = "rocksdb")]
     pub(crate) fn on_threads(storage: Handle) -> Self {
-        Self {
-            tasks: TaskTracker::new(),
-            threads: Some(Vec::new()),
-            storage: Some(storage),
-        }
+        Self { tasks: TaskTracker::new(), threads: Some(Vec::new()), storage: Some(storage) }
     }
 
     /// A handle for offloading work while the node runs.
     pub(crate) fn away(&self) -> Offloader {
-        Offloader {
-            tasks: self.tasks.clone(),
-            threads: self.storage.clone(),
-        }
+        Offloader { tasks: self.tasks.clone(), threads: self.storage.clone() }
     }
 
     /// The tracker of the tasks that a graceful shutdown waits for.
@@ -107,12 +92,8 @@ impl Workers {
         };
         let fatal = fatal.clone();
         threads.push(spawn(name, move || {
-            let run = || {
-                Builder::new_current_thread()
-                    .enable_time()
-                    .build()
-                    .map(|on| on.block_on(work))
-            };
+            let run =
+                || Builder::new_current_thread().enable_time().build().map(|on| on.block_on(work));
             match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) | Err(_) => drop(fatal.fail(FatalFailure::Thread { name })),
@@ -146,9 +127,7 @@ pub(crate) fn consensus_runtime() -> std::io::Result<tokio::runtime::Runtime> {
 /// A runtime that only lends its blocking threads, so that profiles tell them from consensus.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn storage_runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    Builder::new_current_thread()
-        .thread_name("raft-store")
-        .build()
+    Builder::new_current_thread().thread_name("raft-store").build()
 }
 
 pub(crate) fn spawn(

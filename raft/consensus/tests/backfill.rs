@@ -41,13 +41,8 @@ struct Log(Vec<(Frame, Head)>);
 impl Log {
     fn new(seed: u64, segments: usize) -> Self {
         let mut picks = Picks(seed);
-        let mut entry = FrameOrigin {
-            term: 1,
-            log_index: 1,
-            config_epoch: 0,
-            node: 1,
-            wall_us: Micros(1),
-        };
+        let mut entry =
+            FrameOrigin { term: 1, log_index: 1, config_epoch: 0, node: 1, wall_us: Micros(1) };
         let (mut head, first) = Head::begin("test", &entry, &records(&mut picks));
         let mut frames: Vec<_> = first.into_iter().map(|f| (f, head.clone())).collect();
         for segment in 0..segments {
@@ -96,9 +91,7 @@ fn records(picks: &mut Picks) -> Vec<Vec<u8>> {
     let count = 1 + picks.below(4);
     let record = |_| {
         let length = 1 + picks.below(3000);
-        (0..length)
-            .map(|_| u8::try_from(picks.below(256)).unwrap())
-            .collect()
+        (0..length).map(|_| u8::try_from(picks.below(256)).unwrap()).collect()
     };
     (0..count).map(record).collect()
 }
@@ -137,10 +130,7 @@ struct Network {
 
 impl Network {
     fn of(peers: impl IntoIterator<Item = Peer>) -> Self {
-        Self {
-            peers: (1..).zip(peers).collect(),
-            answered: Arc::default(),
-        }
+        Self { peers: (1..).zip(peers).collect(), answered: Arc::default() }
     }
 
     fn backfill(&self, machine: &Machine, rate: u64) -> Backfill<Memory> {
@@ -158,13 +148,7 @@ impl Network {
             Box::pin(async { answer })
         });
         let sources = Arc::new(move || nodes.clone());
-        Backfill::new(
-            Arc::clone(&machine.engine),
-            fetch,
-            sources,
-            rate,
-            Arc::new(move || pruned),
-        )
+        Backfill::new(Arc::clone(&machine.engine), fetch, sources, rate, Arc::new(move || pruned))
     }
 
     /// The segments in the order in which they were read, and the total bytes of the responses.
@@ -172,10 +156,7 @@ impl Network {
         let answered = self.answered.lock().unwrap();
         let reads = answered.iter().filter(|(_, message, _)| message[1] == 2);
         let segment = |message: &Bytes| u64::from_be_bytes(message[2..10].try_into().unwrap());
-        let mut order: Vec<u64> = reads
-            .clone()
-            .map(|(_, message, _)| segment(message))
-            .collect();
+        let mut order: Vec<u64> = reads.clone().map(|(_, message, _)| segment(message)).collect();
         order.dedup();
         (order, reads.map(|(_, _, length)| length).sum())
     }
@@ -184,11 +165,7 @@ impl Network {
 const FAST: u64 = u64::MAX;
 
 fn runtime() -> Runtime {
-    Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap()
+    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
 }
 
 /// Performs the storage steps of installing a snapshot.
@@ -199,9 +176,7 @@ async fn install(
 ) -> Result<(), FetchError> {
     backfill.fetch_head(1, head).await?;
     let index = head.last().log_index;
-    let adopt = engine
-        .replace_state(index, b"", &[])
-        .and_then(|()| engine.adopt_head());
+    let adopt = engine.replace_state(index, b"", &[]).and_then(|()| engine.adopt_head());
     adopt.map_err(FetchError::Engine)?;
     backfill.wake();
     Ok(())
@@ -230,20 +205,14 @@ fn two_hundred_segments_come_newest_first_and_byte_for_byte() {
     let at = count - 2;
     runtime().block_on(async {
         let backfill = network.backfill(&machine, FAST);
-        install(&backfill, &machine.engine, log.head(at))
-            .await
-            .unwrap();
+        install(&backfill, &machine.engine, log.head(at)).await.unwrap();
         log.append(&machine.engine, at..count);
         let segment = log.head(count).segment().0;
         let before = *backfill.reach().borrow();
         assert!(!before.whole);
         assert_eq!((before.from, before.bytes_missing), (segment, None));
         let reach = fill(&backfill).await.unwrap();
-        let whole = BackfillProgress {
-            whole: true,
-            from: 0,
-            bytes_missing: Some(0),
-        };
+        let whole = BackfillProgress { whole: true, from: 0, bytes_missing: Some(0) };
         assert_eq!(reach, whole);
     });
     assert!(source.disk.segments().len() >= 200);
@@ -293,10 +262,7 @@ type Lie = fn(&Machine, u64, Vec<u8>) -> Vec<u8>;
 
 fn liar(machine: &Machine, lie: Lie) -> Peer {
     let honest = honest(machine);
-    let liar = Machine {
-        disk: machine.disk.clone(),
-        engine: Arc::clone(&machine.engine),
-    };
+    let liar = Machine { disk: machine.disk.clone(), engine: Arc::clone(&machine.engine) };
     Arc::new(move |message| {
         let true_answer = honest(message)?;
         if message[1] != 2 {
@@ -370,10 +336,7 @@ fn a_lying_peer_cannot_change_the_audit_log() {
     let lies = lies.chain([
         ("another log", honest(&other_log)),
         ("silence", Arc::new(|_: &[u8]| None) as Peer),
-        (
-            "garbage",
-            Arc::new(|_: &[u8]| Some(Bytes::from_static(b"garbage"))),
-        ),
+        ("garbage", Arc::new(|_: &[u8]| Some(Bytes::from_static(b"garbage")))),
     ]);
     for (name, lie) in lies {
         let machine = Machine::new();
@@ -382,27 +345,19 @@ fn a_lying_peer_cannot_change_the_audit_log() {
             let backfill = alone.backfill(&machine, FAST);
             install(&backfill, &machine.engine, log.head(count)).await
         });
-        assert!(
-            matches!(refused, Err(FetchError::NoSource { .. })),
-            "{name}"
-        );
+        assert!(matches!(refused, Err(FetchError::NoSource { .. })), "{name}");
         assert!(machine.disk.segments().is_empty(), "{name}");
 
         let with_honest = Network::of([lie, honest(&source)]);
         runtime().block_on(async {
             let backfill = with_honest.backfill(&machine, FAST);
-            install(&backfill, &machine.engine, log.head(count))
-                .await
-                .unwrap();
+            install(&backfill, &machine.engine, log.head(count)).await.unwrap();
             // With only the lying peer, backfill makes no progress.
             let alone = alone.backfill(&machine, FAST);
             let reach = fill(&alone).await.unwrap();
             assert!(!reach.whole, "{name}");
             let held = machine.disk.segments();
-            assert!(
-                held.iter()
-                    .all(|(segment, bytes)| segments[segment] == *bytes)
-            );
+            assert!(held.iter().all(|(segment, bytes)| segments[segment] == *bytes));
             assert!(fill(&backfill).await.unwrap().whole, "{name}");
         });
         assert!(machine.disk.segments() == segments, "{name}");
@@ -464,9 +419,7 @@ fn a_conflicting_local_frame_stops_the_node() {
     let network = Network::of([honest(&source)]);
     let failed = runtime().block_on(async {
         let backfill = network.backfill(&machine, FAST);
-        install(&backfill, &machine.engine, log.head(log.0.len()))
-            .await
-            .unwrap();
+        install(&backfill, &machine.engine, log.head(log.0.len())).await.unwrap();
         fill(&backfill).await.unwrap_err()
     });
     let frame_no = 0;
@@ -489,10 +442,7 @@ fn a_head_that_differs_in_the_open_segment_is_refused_and_nothing_replaced() {
     let log = |second: &[u8]| {
         let (mut head, mut frames) = Head::begin("test", &entry(1), &[b"genesis".to_vec()]);
         frames.extend(head.append(&entry(2), &[second.to_vec()]));
-        Log(frames
-            .into_iter()
-            .map(|frame| (frame, head.clone()))
-            .collect())
+        Log(frames.into_iter().map(|frame| (frame, head.clone())).collect())
     };
     let (theirs, ours) = (log(b"theirs"), log(b"ours"));
     let source = theirs.whole();
@@ -504,10 +454,7 @@ fn a_head_that_differs_in_the_open_segment_is_refused_and_nothing_replaced() {
     });
     assert!(matches!(
         refused,
-        FetchError::Engine(EngineError::FrameDiffers {
-            segment: 0,
-            frame_no: 1
-        })
+        FetchError::Engine(EngineError::FrameDiffers { segment: 0, frame_no: 1 })
     ));
     assert!(machine.disk.segments() == ours.whole().disk.segments());
 }
@@ -518,19 +465,14 @@ fn a_node_that_lags_fetches_what_it_lacks_of_the_open_segment() {
     let whole = log.whole();
     let count = log.0.len();
     let (segment, bytes) = log.head(count).segment();
-    let first = log
-        .0
-        .iter()
-        .position(|(f, _)| f.segment_first_index == segment);
+    let first = log.0.iter().position(|(f, _)| f.segment_first_index == segment);
     assert_eq!((segment, first), (0, Some(0)));
     let machine = Machine::new();
     log.append(&machine.engine, 0..count - 1);
     let network = Network::of([honest(&whole)]);
     runtime().block_on(async {
         let backfill = network.backfill(&machine, FAST);
-        install(&backfill, &machine.engine, log.head(count))
-            .await
-            .unwrap();
+        install(&backfill, &machine.engine, log.head(count)).await.unwrap();
         assert!(backfill.reach().borrow().whole);
     });
     assert!(machine.disk.segments() == whole.disk.segments());
@@ -557,10 +499,7 @@ fn two_peers_with_different_gaps_supply_a_complete_audit_log() {
                 at % 4 != lacks || at == segments.len()
             });
         });
-        Machine {
-            engine: Arc::new(Memory::open(&machine.disk).unwrap()),
-            disk: machine.disk,
-        }
+        Machine { engine: Arc::new(Memory::open(&machine.disk).unwrap()), disk: machine.disk }
     };
     let (one, two) = (holed(0), holed(2));
     assert!(one.engine.missing().len() > 5);

@@ -1,9 +1,5 @@
 //! Tests cosigning with 1, 3 and 5 nodes: what is signed, what is stored, and what is never signed.
-#![expect(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "helpers of tests may panic"
-)]
+#![expect(clippy::indexing_slicing, clippy::unwrap_used, reason = "helpers of tests may panic")]
 
 mod cosigners;
 
@@ -34,15 +30,9 @@ fn signed_note(size: u64) -> String {
 
 fn cosigned_note(size: u64, nodes: impl IntoIterator<Item = NodeId>) -> String {
     let checkpoint = checkpoint(size, root(size));
-    let lines: Vec<String> = nodes
-        .into_iter()
-        .map(|node| node_key(node).cosign(&checkpoint, 5))
-        .collect();
-    join_signatures(
-        &log_key().sign(&checkpoint),
-        lines.iter().map(String::as_str),
-    )
-    .unwrap()
+    let lines: Vec<String> =
+        nodes.into_iter().map(|node| node_key(node).cosign(&checkpoint, 5)).collect();
+    join_signatures(&log_key().sign(&checkpoint), lines.iter().map(String::as_str)).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -436,10 +426,8 @@ async fn forged_checkpoints_are_rejected_and_not_stored() {
     let good = checkpoint(5, root(5));
     let stranger = tollbook_audit::note::LogKey::from_seed(ORIGIN, &[99; 32]).unwrap();
     let elsewhere = tollbook_audit::note::LogKey::from_seed("x.example", &[200; 32]).unwrap();
-    let other_log = tollbook_audit::note::Checkpoint {
-        origin: "x.example".to_owned(),
-        ..good.clone()
-    };
+    let other_log =
+        tollbook_audit::note::Checkpoint { origin: "x.example".to_owned(), ..good.clone() };
     let twice = {
         let line = |time| node_key(1).cosign(&good, time);
         signed_note(5) + &line(5) + &line(6)
@@ -594,10 +582,7 @@ async fn the_cosigner_stops_when_the_seal_channel_closes() {
     world.seal_all(5);
     world.kept(1, 5).await;
     let mut node = world.nodes.remove(&1).unwrap();
-    drop(std::mem::replace(
-        &mut node.sealed,
-        tokio::sync::watch::channel(None).0,
-    ));
+    drop(std::mem::replace(&mut node.sealed, tokio::sync::watch::channel(None).0));
     assert!(node.ended().await.is_ok());
 }
 
@@ -678,11 +663,7 @@ async fn schedule(seed: u64, wrong: bool) {
 fn seal(world: &World, node: NodeId, audit_log: &AuditLog, sizes: &[u64]) {
     if let Some(size) = audit_log.sealed.checked_sub(1).map(|at| sizes[at]) {
         let is_wrong = audit_log.wrong_from.is_some_and(|from| size >= from);
-        let root = if is_wrong {
-            wrong_root(size)
-        } else {
-            root(size)
-        };
+        let root = if is_wrong { wrong_root(size) } else { root(size) };
         world.seal(node, size, root);
     }
 }

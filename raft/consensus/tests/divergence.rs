@@ -7,10 +7,7 @@
     clippy::disallowed_methods,
     reason = "helpers of tests may panic, and a test's tasks end with its runtime"
 )]
-#![expect(
-    dead_code,
-    reason = "the cosigners' own tests use the rest of their world"
-)]
+#![expect(dead_code, reason = "the cosigners' own tests use the rest of their world")]
 
 mod cosigners;
 mod wires;
@@ -76,19 +73,15 @@ impl Nodes {
         for node in [2, 3] {
             nodes.start(node).await;
             let (id, peer) = (node.into(), peer(node));
-            for change in [
-                MemberChange::AddLearner { node: id, peer },
-                MemberChange::Promote { node: id },
-            ] {
+            for change in
+                [MemberChange::AddLearner { node: id, peer }, MemberChange::Promote { node: id }]
+            {
                 nodes.at(1).change(change).await.unwrap();
             }
             nodes.speak(node).await;
         }
         let raised = nodes.commit(1, &Command::Version { version: DIGESTS });
-        assert!(matches!(
-            raised.await,
-            CommandResult::Put { changed: true, .. }
-        ));
+        assert!(matches!(raised.await, CommandResult::Put { changed: true, .. }));
         nodes
     }
 
@@ -109,9 +102,7 @@ impl Nodes {
             None => Box::pin(ready(Bytes::new())),
         });
         let memory = Memory::open(&disk).unwrap();
-        let (cluster, run) = Cluster::start_on_current_runtime(options, memory)
-            .await
-            .unwrap();
+        let (cluster, run) = Cluster::start_on_current_runtime(options, memory).await.unwrap();
         let run = tokio::spawn(run);
 
         let told: Arc<Mutex<Vec<Divergence>>> = Arc::default();
@@ -159,9 +150,7 @@ impl Nodes {
         let before = rows.len();
         rows.retain(|(key, _)| key[0] != b'o');
         assert!(rows.len() < before);
-        memory
-            .replace_state(applied.index, &applied.mark, &rows)
-            .unwrap();
+        memory.replace_state(applied.index, &applied.mark, &rows).unwrap();
         drop(memory);
         self.start(node).await;
     }
@@ -210,8 +199,7 @@ impl Nodes {
     /// How many divergences each node has reported.
     fn told(&self) -> Vec<(u32, usize)> {
         let told = self.nodes.iter();
-        told.map(|(id, node)| (*id, node.told.lock().unwrap().len()))
-            .collect()
+        told.map(|(id, node)| (*id, node.told.lock().unwrap().len())).collect()
     }
 
     async fn tells(&self, node: u32) {
@@ -222,11 +210,7 @@ impl Nodes {
 }
 
 fn on_time<T>(work: impl Future<Output = T>) -> T {
-    let runtime = Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async { timeout(Duration::from_secs(120), work).await.unwrap() })
 }
 

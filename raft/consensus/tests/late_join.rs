@@ -44,11 +44,7 @@ struct Nodes {
 const TICK_US: u64 = 1_500_000_000;
 
 fn peer(node: u32) -> Peer {
-    Peer {
-        name: format!("node-{node}"),
-        peer_address: format!("peer-{node}"),
-        ..Peer::default()
-    }
+    Peer { name: format!("node-{node}"), peer_address: format!("peer-{node}"), ..Peer::default() }
 }
 
 impl Nodes {
@@ -97,9 +93,7 @@ impl Nodes {
             failed.notify_one();
         });
         let memory = Memory::open(disk).unwrap();
-        let (cluster, run) = Cluster::start_on_current_runtime(options, memory)
-            .await
-            .unwrap();
+        let (cluster, run) = Cluster::start_on_current_runtime(options, memory).await.unwrap();
         self.nodes.insert(node, (cluster, tokio::spawn(run)));
     }
 
@@ -139,10 +133,7 @@ impl Nodes {
     async fn caught_up(&self, node: u32) {
         let index = self.at(1).status().applied.unwrap();
         let mut applied = self.at(node).applied();
-        applied
-            .wait_for(|progress| progress.index >= index)
-            .await
-            .unwrap();
+        applied.wait_for(|progress| progress.index >= index).await.unwrap();
     }
 
     async fn whole(&self, node: u32) {
@@ -162,11 +153,7 @@ impl Nodes {
 }
 
 fn on_time<T>(work: impl Future<Output = T>) -> T {
-    let runtime = Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async { timeout(Duration::from_secs(600), work).await.unwrap() })
 }
 
@@ -185,11 +172,7 @@ fn a_node_that_joins_late_gets_the_state_and_the_audit_log() {
         }
         nodes.agree().await;
         // Backfilled nodes serve their segments in turn: node 1 stops while node 4 joins.
-        nodes
-            .at(1)
-            .change(MemberChange::Transfer { node: 2 })
-            .await
-            .unwrap();
+        nodes.at(1).change(MemberChange::Transfer { node: 2 }).await.unwrap();
         nodes.work(3, 10).await;
         nodes.agree().await;
         nodes.start(4).await;

@@ -30,18 +30,10 @@ fn nothing_acknowledged_is_lost_whichever_write_is_the_last() {
             machine.crash(crash);
             // The second run replays, compares frames, continues, and shuts down gracefully.
             let second = machine.live();
-            assert_eq!(
-                second,
-                Outcome::Orderly,
-                "step {step}, {crash:?}, after {first:?}"
-            );
+            assert_eq!(second, Outcome::Orderly, "step {step}, {crash:?}, after {first:?}");
             machine.check_audit_log();
-            let Exercised {
-                state_flushes,
-                frames_compared,
-                torn_tails,
-                purged_logs,
-            } = machine.exercised();
+            let Exercised { state_flushes, frames_compared, torn_tails, purged_logs } =
+                machine.exercised();
             exercised.state_flushes += state_flushes;
             exercised.frames_compared += frames_compared;
             exercised.torn_tails += torn_tails;

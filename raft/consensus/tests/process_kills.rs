@@ -36,23 +36,15 @@ fn no_child_begins() -> MutexGuard<'static, ()> {
 }
 
 fn paths(directory: &Path) -> Paths {
-    Paths {
-        database: directory.join("db"),
-        segments: directory.join("log/seg"),
-    }
+    Paths { database: directory.join("db"), segments: directory.join("log/seg") }
 }
 
 fn options(boot: u64) -> ClusterOptions {
     let start = std::sync::atomic::AtomicU64::new(1_700_000_000_000_000 + boot * 1_000_000_000);
     let tick = move || Micros(start.fetch_add(1000, std::sync::atomic::Ordering::Relaxed));
     let mut options = ClusterOptions::new(1, boot, Arc::new(tick));
-    options.replay = FlushPolicy {
-        bytes: u64::MAX,
-        entries: 150,
-        keep: 10,
-        held: 0,
-        ..FlushPolicy::default()
-    };
+    options.replay =
+        FlushPolicy { bytes: u64::MAX, entries: 150, keep: 10, held: 0, ..FlushPolicy::default() };
     options
 }
 
@@ -64,13 +56,9 @@ async fn open(directory: &Path, boot: u64) -> Cluster {
     let engine = Rocks::open(&paths(directory)).unwrap();
     let mut options = options(boot);
     if std::env::var_os(ROTATES).is_some() {
-        engine
-            .put_meta(MetaKey::Format, &FORMAT.to_be_bytes())
-            .unwrap();
-        options.replay = FlushPolicy {
-            rotate_every: Duration::from_millis(1),
-            ..FlushPolicy::default()
-        };
+        engine.put_meta(MetaKey::Format, &FORMAT.to_be_bytes()).unwrap();
+        options.replay =
+            FlushPolicy { rotate_every: Duration::from_millis(1), ..FlushPolicy::default() };
     }
     let cluster = Cluster::start(options, engine).await.unwrap();
     if cluster.read(|state| state.head().is_none()) {
@@ -87,9 +75,7 @@ async fn open(directory: &Path, boot: u64) -> Cluster {
 }
 
 async fn record(cluster: &Cluster, software: &str) -> u64 {
-    let command = Command::NodeStop {
-        software: software.into(),
-    };
+    let command = Command::NodeStop { software: software.into() };
     let result = cluster.commit(&command).await.unwrap();
     let CommandResult::Recorded { first, count: 1 } = result else {
         panic!("{result:?}");
@@ -100,9 +86,8 @@ async fn record(cluster: &Cluster, software: &str) -> u64 {
 fn records(directory: &Path) -> Vec<String> {
     let files = std::fs::read_dir(paths(directory).segments).unwrap();
     let files = files.map(|file| file.unwrap().path());
-    let mut files: Vec<_> = files
-        .filter(|file| file.extension().is_some_and(|end| end == "tbs"))
-        .collect();
+    let mut files: Vec<_> =
+        files.filter(|file| file.extension().is_some_and(|end| end == "tbs")).collect();
     files.sort();
     let mut records = Vec::new();
     let mut chain = [0; 32];
@@ -112,11 +97,7 @@ fn records(directory: &Path) -> Vec<String> {
         while let Some(frame) = next_frame(rest).unwrap() {
             assert_eq!(frame.header.prev_frame_hash, chain);
             assert_eq!(frame.header.first_index, records.len() as u64);
-            records.extend(
-                frame
-                    .records()
-                    .map(|r| String::from_utf8(r.to_vec()).unwrap()),
-            );
+            records.extend(frame.records().map(|r| String::from_utf8(r.to_vec()).unwrap()));
             chain = frame.hash;
             rest = &rest[frame.bytes.len()..];
         }
@@ -201,10 +182,7 @@ fn kill_repeatedly(rotates: bool) {
     let records = records(directory.path());
     assert!(said.len() > 5000);
     for (index, name) in said {
-        assert!(
-            records[usize::try_from(index).unwrap()].contains(&name),
-            "{index}: {name}"
-        );
+        assert!(records[usize::try_from(index).unwrap()].contains(&name), "{index}: {name}");
     }
 }
 
@@ -220,10 +198,7 @@ fn a_node_that_was_shut_down_releases_its_directory_and_goes_on() {
             // Each start except the first adds a record of the new leader.
             assert_eq!(record(&cluster, "x").await, 2 * boot - 1);
             let replayed = cluster.stats();
-            assert_eq!(
-                replayed.frames_compared, 0,
-                "an orderly stop leaves nothing to replay"
-            );
+            assert_eq!(replayed.frames_compared, 0, "an orderly stop leaves nothing to replay");
             let status = cluster.status();
             assert_eq!((status.leader, status.leads), (Some(1), true));
             cluster.shutdown().await;
@@ -237,9 +212,7 @@ fn a_node_that_was_shut_down_releases_its_directory_and_goes_on() {
 fn a_truncated_audit_log_is_rejected_and_left_unchanged() {
     let _alone = no_child_begins();
     let directory = tempfile::tempdir().unwrap();
-    let segment = paths(directory.path())
-        .segments
-        .join("00000000000000000000.tbs");
+    let segment = paths(directory.path()).segments.join("00000000000000000000.tbs");
     runtime().block_on(async {
         let cluster = open(directory.path(), 1).await;
         for _ in 0..5 {
@@ -251,13 +224,7 @@ fn a_truncated_audit_log_is_rejected_and_left_unchanged() {
         file.set_len(length - 1).unwrap();
         let engine = Rocks::open(&paths(directory.path())).unwrap();
         let refused = Cluster::start(options(2), engine).await.unwrap_err();
-        assert!(matches!(
-            refused,
-            StartError::AuditLogBehind {
-                audit_log: 5,
-                state: 6
-            }
-        ));
+        assert!(matches!(refused, StartError::AuditLogBehind { audit_log: 5, state: 6 }));
         assert_eq!(file.metadata().unwrap().len(), length - 1);
     });
 }

@@ -25,10 +25,7 @@ fn a_foreign_audit_log_under_a_flushed_state_is_rejected() {
     assert_eq!(other.live(), Outcome::Orderly);
     machine.take_audit_log_of(&other);
     let refused = machine.start_error(machine.signed());
-    assert!(
-        matches!(refused, StartError::AuditLogDiffers { .. }),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, StartError::AuditLogDiffers { .. }), "{refused:?}");
 }
 
 #[test]
@@ -61,9 +58,7 @@ fn an_audit_log_ahead_of_the_raft_log_is_rejected() {
     let before = machine.frames();
     machine.take_audit_log_of(&longer);
     let refused = machine.start_error(machine.signed());
-    let StartError::AuditLogAhead { audit_log, log } = refused else {
-        panic!("{refused:?}")
-    };
+    let StartError::AuditLogAhead { audit_log, log } = refused else { panic!("{refused:?}") };
     // One frame more than before: the next leader's.
     assert_eq!((audit_log, log), (longer.frames(), before + 1));
 }
@@ -73,13 +68,8 @@ fn a_log_that_ends_before_what_was_signed_is_refused() {
     let mut machine = Machine::new();
     assert_eq!(machine.live(), Outcome::Orderly);
     let MaxSigned { size, root } = machine.signed().unwrap();
-    let refused = machine.start_error(Some(MaxSigned {
-        size: size + 5,
-        root,
-    }));
-    let StartError::SignedAhead { signed, records } = refused else {
-        panic!("{refused:?}")
-    };
+    let refused = machine.start_error(Some(MaxSigned { size: size + 5, root }));
+    let StartError::SignedAhead { signed, records } = refused else { panic!("{refused:?}") };
     // One record more than was signed: the next leader's.
     assert_eq!((signed, records), (size + 5, size + 1));
 }
@@ -91,9 +81,7 @@ fn a_log_of_other_records_than_were_signed_is_refused() {
     let MaxSigned { size, mut root } = machine.signed().unwrap();
     root[0] ^= 1;
     let refused = machine.start_error(Some(MaxSigned { size, root }));
-    let StartError::SignedDiffers { size: refused } = refused else {
-        panic!("{refused:?}")
-    };
+    let StartError::SignedDiffers { size: refused } = refused else { panic!("{refused:?}") };
     assert_eq!(refused, size);
     // The node starts with the root that it really signed.
     assert_eq!(machine.live(), Outcome::Orderly);
@@ -107,11 +95,7 @@ fn a_disk_that_lost_its_log_is_refused() {
     assert_eq!(machine.live(), Outcome::Orderly);
     let signed = machine.signed().unwrap();
     let refused = Machine::new().start_error(Some(signed));
-    let StartError::SignedAhead {
-        signed: size,
-        records: 0,
-    } = refused
-    else {
+    let StartError::SignedAhead { signed: size, records: 0 } = refused else {
         panic!("{refused:?}")
     };
     assert_eq!(size, signed.size);
@@ -135,9 +119,7 @@ fn a_panic_in_apply_stops_the_node_and_fails_all_waiting_commits() {
     let runtime = common::runtime();
     runtime.block_on(async {
         let memory = Memory::open(&Disk::new()).unwrap();
-        let (cluster, node) = Cluster::start_on_current_runtime(options, memory)
-            .await
-            .unwrap();
+        let (cluster, node) = Cluster::start_on_current_runtime(options, memory).await.unwrap();
         let node = runtime.spawn(node);
         let genesis = Command::Genesis(genesis);
         let waiting = [cluster.commit(&genesis), cluster.commit(&Command::Seal)];

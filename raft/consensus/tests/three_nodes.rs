@@ -40,11 +40,7 @@ struct Nodes {
 }
 
 fn peer(node: u32) -> Peer {
-    Peer {
-        name: format!("node-{node}"),
-        peer_address: format!("peer-{node}"),
-        ..Peer::default()
-    }
+    Peer { name: format!("node-{node}"), peer_address: format!("peer-{node}"), ..Peer::default() }
 }
 
 impl Nodes {
@@ -69,10 +65,7 @@ impl Nodes {
         nodes.at(1).commit(&genesis).await.unwrap();
         for node in [2, 3] {
             nodes.start(node).await;
-            let learner = MemberChange::AddLearner {
-                node: node.into(),
-                peer: peer(node),
-            };
+            let learner = MemberChange::AddLearner { node: node.into(), peer: peer(node) };
             // For node 3, this request goes to a follower, which forwards it.
             nodes.at(node - 1).change(learner).await.unwrap();
             let promote = MemberChange::Promote { node: node.into() };
@@ -94,19 +87,14 @@ impl Nodes {
         options.transport = self.wires.at(node.into());
         let failures = Arc::clone(&self.failures);
         options.on_failure = Arc::new(move |failure| {
-            failures
-                .lock()
-                .unwrap()
-                .push(format!("node {node}: {failure}"));
+            failures.lock().unwrap().push(format!("node {node}: {failure}"));
         });
         options.on_ask = Arc::new(move |from, asked| {
             let answer = [asked.as_ref(), format!(" {from}>{node}").as_bytes()].concat();
             Box::pin(std::future::ready(Bytes::from(answer)))
         });
         let memory = Memory::open(disk).unwrap();
-        let (cluster, run) = Cluster::start_on_current_runtime(options, memory)
-            .await
-            .unwrap();
+        let (cluster, run) = Cluster::start_on_current_runtime(options, memory).await.unwrap();
         self.nodes.insert(node, (cluster, tokio::spawn(run)));
     }
 
@@ -149,11 +137,7 @@ fn command(text: &str) -> Command {
 }
 
 fn on_time<T>(work: impl Future<Output = T>) -> T {
-    let runtime = Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async { timeout(Duration::from_secs(120), work).await.unwrap() })
 }
 
@@ -163,23 +147,15 @@ fn commands_from_any_node_are_replicated_to_all() {
         let nodes = Nodes::three().await;
         for round in 0..20 {
             for node in 1..=3 {
-                let result = nodes
-                    .at(node)
-                    .commit(&command(&format!("{node} {round}")))
-                    .await;
-                assert!(
-                    matches!(result, Ok(CommandResult::Recorded { .. })),
-                    "{result:?}"
-                );
+                let result = nodes.at(node).commit(&command(&format!("{node} {round}"))).await;
+                assert!(matches!(result, Ok(CommandResult::Recorded { .. })), "{result:?}");
             }
         }
         nodes.agree().await;
         let status = nodes.at(2).status();
         assert_eq!(status.members.len(), 3);
         assert!(status.members.values().all(|member| member.voter));
-        let answer = nodes
-            .at(2)
-            .ask(3, Bytes::from_static(b"hi"), Duration::from_secs(1));
+        let answer = nodes.at(2).ask(3, Bytes::from_static(b"hi"), Duration::from_secs(1));
         assert_eq!(answer.await.unwrap(), "hi 2>3");
     });
 }
@@ -193,22 +169,13 @@ fn a_leader_that_is_cut_off_commits_nothing_and_the_others_go_on() {
         let others: Vec<u32> = [1, 2, 3].into_iter().filter(|node| *node != old).collect();
         let stuck = tokio::spawn(nodes.at(old).commit(&command("cut off")));
         for (node, round) in others.iter().zip(0..) {
-            let result = nodes
-                .at(*node)
-                .commit(&command(&format!("on {round}")))
-                .await;
-            assert!(
-                matches!(result, Ok(CommandResult::Recorded { .. })),
-                "{result:?}"
-            );
+            let result = nodes.at(*node).commit(&command(&format!("on {round}"))).await;
+            assert!(matches!(result, Ok(CommandResult::Recorded { .. })), "{result:?}");
         }
         assert_eq!(stuck.await.unwrap(), Err(CommitError::Unknown));
         nodes.wires.cut.lock().unwrap().clear();
         let back = nodes.at(old).commit(&command("back")).await;
-        assert!(
-            matches!(back, Ok(CommandResult::Recorded { .. })),
-            "{back:?}"
-        );
+        assert!(matches!(back, Ok(CommandResult::Recorded { .. })), "{back:?}");
         nodes.agree().await;
     });
 }
@@ -223,10 +190,7 @@ fn a_batch_sent_to_a_dead_leader_is_retried_at_the_next_leader_at_once() {
         nodes.wires.dead.lock().unwrap().insert(old.into());
         let begin = Instant::now();
         let result = nodes.at(other).commit(&command("on its way")).await;
-        assert!(
-            matches!(result, Ok(CommandResult::Recorded { .. })),
-            "{result:?}"
-        );
+        assert!(matches!(result, Ok(CommandResult::Recorded { .. })), "{result:?}");
         // This takes one election, not the five-second timeout of a forwarded batch.
         let took = begin.elapsed();
         assert!(took < Duration::from_secs(2), "{took:?}");
@@ -252,10 +216,7 @@ fn leadership_is_handed_over_and_members_come_and_go() {
         nodes.at(old).commit(&command("two")).await.unwrap();
         // With one of two voters down, there is no quorum for the removal.
         nodes.stop(old).await;
-        let refused = nodes
-            .at(next)
-            .change(MemberChange::Remove { node: old.into() })
-            .await;
+        let refused = nodes.at(next).change(MemberChange::Remove { node: old.into() }).await;
         assert!(refused.is_err(), "{refused:?}");
         nodes.start(old).await;
         nodes.at(old).commit(&command("two again")).await.unwrap();
@@ -270,11 +231,7 @@ fn a_node_stops_at_a_cluster_version_that_it_does_not_support() {
         let version = MAX_CLUSTER_VERSION + 1;
         for node in 1..=3 {
             let software = "a newer one".into();
-            let speaks = Command::NodeStart {
-                software,
-                start: node.into(),
-                speaks: version,
-            };
+            let speaks = Command::NodeStart { software, start: node.into(), speaks: version };
             nodes.at(node).commit(&speaks).await.unwrap();
         }
         let raised = nodes.at(1).commit(&Command::Version { version }).await;
@@ -315,26 +272,18 @@ fn a_leader_whose_clock_is_far_ahead_stamps_nothing_and_hands_over() {
 fn a_rolled_back_data_directory_is_rejected_by_peers() {
     on_time(async {
         let mut nodes = Nodes::three().await;
-        let follower = [1, 2, 3]
-            .into_iter()
-            .find(|node| !nodes.at(*node).status().leads);
+        let follower = [1, 2, 3].into_iter().find(|node| !nodes.at(*node).status().leads);
         let follower = follower.unwrap();
         nodes.stop(follower).await;
         let starts = nodes.starts;
         nodes.starts = 0;
         nodes.start(follower).await;
         nodes.starts = starts;
-        let result = timeout(
-            Duration::from_secs(20),
-            nodes.at(follower).commit(&command("old")),
-        );
+        let result = timeout(Duration::from_secs(20), nodes.at(follower).commit(&command("old")));
         assert!(result.await.unwrap().is_err());
         let failures = std::mem::take(&mut *nodes.failures.lock().unwrap());
         let told = format!("node {follower}: node ");
-        assert!(
-            matches!(failures.as_slice(), [one] if one.starts_with(&told)),
-            "{failures:?}"
-        );
+        assert!(matches!(failures.as_slice(), [one] if one.starts_with(&told)), "{failures:?}");
         nodes.stop(follower).await;
         nodes.start(follower).await;
         nodes.at(follower).commit(&command("right")).await.unwrap();
@@ -352,10 +301,7 @@ fn forced_recovery_keeps_all_data_and_ignores_former_members() {
         let survivor = leader % 3 + 1;
         let mut last = 0;
         for round in 0..30 {
-            let result = nodes
-                .at(survivor)
-                .commit(&command(&format!("{round}")))
-                .await;
+            let result = nodes.at(survivor).commit(&command(&format!("{round}"))).await;
             if let Ok(CommandResult::Recorded { first, count }) = result {
                 last = first + count;
             }
@@ -374,10 +320,7 @@ fn forced_recovery_keeps_all_data_and_ignores_former_members() {
             found.go_on(&memory).unwrap();
         }
         nodes.start(survivor).await;
-        let recover = Command::Recover {
-            actor: "test".into(),
-            reason: "fire".into(),
-        };
+        let recover = Command::Recover { actor: "test".into(), reason: "fire".into() };
         let recovered = nodes.at(survivor).commit(&recover).await;
         assert!(
             matches!(recovered, Ok(CommandResult::Recorded { first, .. }) if first >= last),
@@ -387,9 +330,7 @@ fn forced_recovery_keeps_all_data_and_ignores_former_members() {
             nodes.start(node).await;
         }
         for round in 0..50 {
-            let done = nodes
-                .at(survivor)
-                .commit(&command(&format!("alone {round}")));
+            let done = nodes.at(survivor).commit(&command(&format!("alone {round}")));
             assert!(matches!(done.await, Ok(CommandResult::Recorded { .. })));
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

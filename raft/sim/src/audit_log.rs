@@ -79,10 +79,7 @@ impl Entry {
     }
 
     pub(crate) fn list(&self, field: &str) -> &[Value] {
-        self.value
-            .get(field)
-            .and_then(Value::as_array)
-            .map_or(&[], Vec::as_slice)
+        self.value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 
     /// Whether this is the intent of an allowed call.

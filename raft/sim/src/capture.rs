@@ -29,12 +29,8 @@ pub(crate) fn with_payloads(command: &Command) -> Option<(Command, Vec<CallId>)>
         return Some((Command::OutcomeWith(outcome.clone(), vec![result]), vec![]));
     }
     let (asked, mut fields) = if let Command::Intent(intent) = command {
-        let asked = IntentFrom {
-            intent: intent.clone(),
-            clear: Vec::new(),
-            from: None,
-            resumes: None,
-        };
+        let asked =
+            IntentFrom { intent: intent.clone(), clear: Vec::new(), from: None, resumes: None };
         (asked, Vec::new())
     } else if let Command::IntentControlled(asked, None, controls) = command {
         (asked.clone(), vec![IntentField::Controls(controls.clone())])

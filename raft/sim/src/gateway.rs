@@ -55,20 +55,13 @@ impl IdCounters {
     /// so those still reproduce their faults.
     pub(crate) fn of(seed: u64) -> Self {
         let parts = (seed % 7 == 1).then(Arc::default);
-        Self {
-            parts,
-            has_locks: seed % 13 == 3,
-            ..Self::default()
-        }
+        Self { parts, has_locks: seed % 13 == 3, ..Self::default() }
     }
 
     pub(crate) fn call(&self) -> CallId {
         let number = self.calls.fetch_add(1, Ordering::Relaxed);
         let mut id = [0; 16];
-        id.iter_mut()
-            .skip(8)
-            .zip(number.to_be_bytes())
-            .for_each(|(to, from)| *to = from);
+        id.iter_mut().skip(8).zip(number.to_be_bytes()).for_each(|(to, from)| *to = from);
         CallId(id)
     }
 
@@ -130,25 +123,16 @@ impl Gateway {
         let ticket = self.history.ask(self.node, command, self.trace.now_us());
         let captures = self.cluster.read(State::version) >= PAYLOADS;
         let (captured, calls) = with_payloads(command).filter(|_| captures).unzip();
-        self.history
-            .lock()
-            .captured
-            .extend(calls.into_iter().flatten());
+        self.history.lock().captured.extend(calls.into_iter().flatten());
         let proposed = captured.as_ref().unwrap_or(command);
-        let result = timeout(CLIENT_WAITS_FOR, self.cluster.commit(proposed))
-            .await
-            .ok();
+        let result = timeout(CLIENT_WAITS_FOR, self.cluster.commit(proposed)).await.ok();
         let name = name_of(command);
         match &result {
-            None => self
-                .trace
-                .note(self.node, format_args!("{name}: no answer")),
+            None => self.trace.note(self.node, format_args!("{name}: no answer")),
             Some(result) => {
                 self.history.tell(ticket, self.trace.now_us(), result);
                 match result {
-                    Ok(result) => self
-                        .trace
-                        .note(self.node, format_args!("{name}: {result:?}")),
+                    Ok(result) => self.trace.note(self.node, format_args!("{name}: {result:?}")),
                     Err(error) => self.trace.note(self.node, format_args!("{name}: {error}")),
                 }
             }
@@ -183,10 +167,7 @@ impl Gateway {
         let named = (0..workload::POLICIES).map(workload::policy_name);
         for name in named {
             while self.cluster.read(|state| state.policy(&name).is_none()) {
-                drop(
-                    self.commit(&workload::policy_put(name.clone(), &mut rng))
-                        .await,
-                );
+                drop(self.commit(&workload::policy_put(name.clone(), &mut rng)).await);
                 sleep(Duration::from_millis(50)).await;
             }
         }
@@ -199,8 +180,7 @@ impl Gateway {
 
     /// Whether this node has applied the whole initialization.
     pub(crate) fn is_initialized_for_run(&self) -> bool {
-        self.cluster
-            .read(|state| state.grant(&LAST_GRANT).is_some())
+        self.cluster.read(|state| state.grant(&LAST_GRANT).is_some())
     }
 
     /// Takes one step towards making a node a voter. Returns true if it is one, or was removed.
@@ -214,10 +194,7 @@ impl Gateway {
         let change = match votes {
             Some(true) => return true,
             Some(false) => MemberChange::Promote { node },
-            None => MemberChange::AddLearner {
-                node,
-                peer: peer(node),
-            },
+            None => MemberChange::AddLearner { node, peer: peer(node) },
         };
         self.change(change).await;
         false
@@ -247,9 +224,7 @@ impl Gateway {
     /// A call that permanently uses one unit of the last grant's quota.
     async fn last_call(&self) -> Option<Result<CommandResult, CommitError>> {
         let call = self.numbers.call();
-        let intent = self
-            .cluster
-            .read(|state| workload::last_intent(state, call));
+        let intent = self.cluster.read(|state| workload::last_intent(state, call));
         self.commit(&intent?).await
     }
 
@@ -372,15 +347,9 @@ impl Gateway {
         let Some(grant) = rng.pick(&grants) else {
             return self.grant(rng).await;
         };
-        let elements = if rng.chance(150) {
-            rng.between(2, 4)
-        } else {
-            1
-        };
+        let elements = if rng.chance(150) { rng.between(2, 4) } else { 1 };
         let calls: Vec<CallId> = (0..elements).map(|_| self.numbers.call()).collect();
-        let intent = self
-            .cluster
-            .read(|state| workload::intent(state, grant, &calls, rng));
+        let intent = self.cluster.read(|state| workload::intent(state, grant, &calls, rng));
         let asked = Instant::now();
         let Some(Ok(CommandResult::Admitted(admitted))) = self.commit(&intent).await else {
             return;
@@ -419,9 +388,7 @@ impl Gateway {
 
     async fn change_server(&self, rng: &mut Rng) {
         let number = rng.below(workload::SERVERS);
-        let put = self
-            .cluster
-            .read(|state| workload::server_put(state, number, rng));
+        let put = self.cluster.read(|state| workload::server_put(state, number, rng));
         drop(self.commit(&put).await);
     }
 
@@ -431,9 +398,7 @@ impl Gateway {
             Some(grant) if live.len() as u64 >= workload::GRANTS => grant.id,
             Some(_) | None => self.numbers.grant(),
         };
-        let put = self
-            .cluster
-            .read(|state| workload::grant_put(state, id, rng));
+        let put = self.cluster.read(|state| workload::grant_put(state, id, rng));
         drop(self.commit(&put).await);
     }
 
@@ -457,11 +422,7 @@ impl Gateway {
         let Some(grant) = rng.pick(&self.live_grants()).map(|grant| grant.id) else {
             return;
         };
-        let revoke = Command::GrantRevoke {
-            actor: "sim".into(),
-            grant,
-            expected: None,
-        };
+        let revoke = Command::GrantRevoke { actor: "sim".into(), grant, expected: None };
         drop(self.commit(&revoke).await);
     }
 }

@@ -68,10 +68,7 @@ impl History {
     ) {
         if let Some(attempt) = self.lock().attempts.get_mut(ticket.0) {
             let result = result.clone();
-            attempt.told = Some(ClientResult {
-                at_us: now_us,
-                result,
-            });
+            attempt.told = Some(ClientResult { at_us: now_us, result });
         }
     }
 
@@ -101,20 +98,13 @@ impl Attempt {
         if let Command::IntentControlled(asked, ..) = &self.command {
             return Some(&asked.intent);
         }
-        if let Command::Intent(intent) = &self.command {
-            Some(intent)
-        } else {
-            None
-        }
+        if let Command::Intent(intent) = &self.command { Some(intent) } else { None }
     }
 
     /// The command's result, if the commit succeeded.
     pub(crate) const fn result(&self) -> Option<&CommandResult> {
         match &self.told {
-            Some(ClientResult {
-                at_us: _,
-                result: Ok(result),
-            }) => Some(result),
+            Some(ClientResult { at_us: _, result: Ok(result) }) => Some(result),
             Some(_) | None => None,
         }
     }
@@ -122,10 +112,7 @@ impl Attempt {
     /// When the client received the result of a successful commit.
     pub(crate) const fn told_us(&self) -> Option<u64> {
         match &self.told {
-            Some(ClientResult {
-                at_us,
-                result: Ok(_),
-            }) => Some(*at_us),
+            Some(ClientResult { at_us, result: Ok(_) }) => Some(*at_us),
             Some(_) | None => None,
         }
     }

@@ -48,23 +48,13 @@ fn main() -> ExitCode {
         say(USAGE);
         return ExitCode::from(2);
     };
-    let RunTotals {
-        done,
-        failed,
-        attempts,
-        records,
-        us,
-    } = run_all(&asked);
+    let RunTotals { done, failed, attempts, records, us } = run_all(&asked);
     let simulated = Duration::from_micros(us).as_secs();
     say(&format!(
         "{done} seeds, {simulated} s simulated, {attempts} commands, {records} records, \
          {failed} failed"
     ));
-    if failed == 0 {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Runs one seed at a time on each available core. A run stays on one thread and shares nothing
@@ -85,10 +75,7 @@ fn run_all(asked: &Arguments) -> RunTotals {
             sum.records += outcome.records;
             sum.us += outcome.us;
             if sum.done % 50 == 0 {
-                say(&format!(
-                    "{} of {count} seeds, {} failed",
-                    sum.done, sum.failed
-                ));
+                say(&format!("{} of {count} seeds, {} failed", sum.done, sum.failed));
             }
         }
     };
@@ -114,10 +101,7 @@ fn run_named(seed: u64, asked: &Arguments) -> Outcome {
 /// Reports which invariant detects each planted bug whose name contains `part`.
 #[cfg(feature = "planted")]
 fn planted(part: &str) -> ExitCode {
-    say(&format!(
-        "{:<20} {:<13} {:>5}  what was found",
-        "bug", "invariant", "seeds"
-    ));
+    say(&format!("{:<20} {:<13} {:>5}  what was found", "bug", "invariant", "seeds"));
     let mut missed = 0;
     for tollbook_sim::PlantedBugResult { bug, found } in tollbook_sim::find(part) {
         let bug = format!("{bug:?}");
@@ -128,18 +112,11 @@ fn planted(part: &str) -> ExitCode {
             )),
             None => {
                 missed += 1;
-                say(&format!(
-                    "{bug:<20} not found in {} seeds",
-                    tollbook_sim::SEEDS_LIMIT
-                ));
+                say(&format!("{bug:<20} not found in {} seeds", tollbook_sim::SEEDS_LIMIT));
             }
         }
     }
-    if missed == 0 {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints a violation, and saves its seed in a file that the tests run.
@@ -157,20 +134,13 @@ fn report(seed: u64, asked: &Arguments, outcome: &Outcome) {
     if let Err(error) = fs::File::create(&file)
         .and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()))
     {
-        say(&format!(
-            "    `{}` cannot be written: {error}",
-            file.display()
-        ));
+        say(&format!("    `{}` cannot be written: {error}", file.display()));
     }
 }
 
 fn parse(arguments: &[String]) -> Option<Arguments> {
-    let mut asked = Arguments {
-        seeds: 0..0,
-        setting: Setting::default(),
-        trace: false,
-        more: String::new(),
-    };
+    let mut asked =
+        Arguments { seeds: 0..0, setting: Setting::default(), trace: false, more: String::new() };
     let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
         match argument.as_str() {

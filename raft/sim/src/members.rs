@@ -59,9 +59,7 @@ impl MembershipNemesis {
         }
         let joining: Vec<u64> = self.joining.iter().copied().collect();
         for node in joining {
-            let members = gateways
-                .first()
-                .map(|gateway| gateway.cluster.status().members);
+            let members = gateways.first().map(|gateway| gateway.cluster.status().members);
             let member = members.and_then(|members| members.get(&node).cloned());
             if member.is_some_and(|member| member.voter) {
                 self.joining.remove(&node);
@@ -97,10 +95,8 @@ fn remove(world: &mut World, node: u64) {
         return;
     };
     // If another disk has corruption that may still be undetected, all other nodes are needed.
-    let others_rot = world
-        .machines
-        .iter()
-        .any(|(other, machine)| machine.damaged && *other != node);
+    let others_rot =
+        world.machines.iter().any(|(other, machine)| machine.damaged && *other != node);
     // As `cluster remove` does, it refuses to remove the last node that has all the data.
     let has_all = |(_, machine): &(&u64, &Machine)| is_in(machine) && machine.has_all_data();
     let mut complete = world.machines.iter().filter(has_all).map(|(id, _)| *id);

@@ -17,11 +17,7 @@ pub(crate) struct Nemesis {
 
 impl Nemesis {
     pub(crate) fn new() -> Self {
-        Self {
-            next_us: 3_000_000,
-            repairs_us: 0,
-            members: MembershipNemesis::default(),
-        }
+        Self { next_us: 3_000_000, repairs_us: 0, members: MembershipNemesis::default() }
     }
 
     pub(crate) fn strike(&mut self, world: &mut World) {
@@ -37,10 +33,9 @@ impl Nemesis {
         self.next_us = world.now_us + world.rng.between(50_000, world.plan.between_us);
         let faults = world.plan.faults.clone();
         let nodes: Vec<u64> = world.machines.keys().copied().collect();
-        let (Some(fault), Some(node)) = (
-            world.rng.pick(&faults).copied(),
-            world.rng.pick(&nodes).copied(),
-        ) else {
+        let (Some(fault), Some(node)) =
+            (world.rng.pick(&faults).copied(), world.rng.pick(&nodes).copied())
+        else {
             return;
         };
         match fault {
@@ -76,9 +71,7 @@ impl Nemesis {
             _ => world.rng.between(100_000, 6_000_000),
         };
         self.repairs_us = world.now_us + us;
-        world
-            .trace
-            .note(node, format_args!("its ways are cut ({kind})"));
+        world.trace.note(node, format_args!("its ways are cut ({kind})"));
     }
 }
 
@@ -89,9 +82,7 @@ fn clocks(world: &mut World, node: u64) {
         _ => i64::try_from(world.rng.below(90_000_000)).unwrap_or(0),
     };
     if let Some(machine) = world.machines.get(&node) {
-        world
-            .trace
-            .note(node, format_args!("its clock jumps by {by_us} us"));
+        world.trace.note(node, format_args!("its clock jumps by {by_us} us"));
         machine.clocks.jump(by_us);
     }
 }
@@ -99,16 +90,10 @@ fn clocks(world: &mut World, node: u64) {
 fn crashes(world: &mut World, node: u64) {
     // Occasionally crash all nodes at once.
     let all = world.rng.chance(100);
-    let nodes: Vec<u64> = if all {
-        world.machines.keys().copied().collect()
-    } else {
-        vec![node]
-    };
+    let nodes: Vec<u64> = if all { world.machines.keys().copied().collect() } else { vec![node] };
     for node in nodes {
         let crash = if world.rng.chance(600) {
-            Crash::Power {
-                seed: world.rng.next(),
-            }
+            Crash::Power { seed: world.rng.next() }
         } else {
             Crash::Process
         };
@@ -186,9 +171,7 @@ fn loses_payloads(world: &mut World, node: u64) {
             rest.take(500).for_each(|byte| *byte ^= 1);
         }
     });
-    world
-        .trace
-        .note(node, format_args!("loses payloads ({kind})"));
+    world.trace.note(node, format_args!("loses payloads ({kind})"));
 }
 
 fn disks(world: &mut World, node: u64) {
@@ -235,8 +218,6 @@ fn pauses(world: &mut World, node: u64) {
         && machine.process.is_some()
     {
         machine.stands_until_us = Some(until);
-        world
-            .trace
-            .note(node, format_args!("stands still until {} ms", until / 1000));
+        world.trace.note(node, format_args!("stands still until {} ms", until / 1000));
     }
 }

@@ -42,12 +42,7 @@ pub(crate) struct NetworkConditions {
 
 impl NetworkConditions {
     /// The conditions after the last fault.
-    pub(crate) const FAIR: Self = Self {
-        latency_us: 2000,
-        slow: 0,
-        lost: 0,
-        broken: 0,
-    };
+    pub(crate) const FAIR: Self = Self { latency_us: 2000, slow: 0, lost: 0, broken: 0 };
 }
 
 /// The network. Clones share their state.
@@ -103,9 +98,14 @@ enum Event {
         opened: ChannelSender,
     },
     /// Messages of one direction of a stream are due.
-    Due { stream: u64, lane: usize },
+    Due {
+        stream: u64,
+        lane: usize,
+    },
     /// A stream breaks.
-    Break { stream: u64 },
+    Break {
+        stream: u64,
+    },
 }
 
 /// Both directions of a stream. Lane 0 carries the messages of the node that opened it.
@@ -138,17 +138,12 @@ impl Net {
             streams: BTreeMap::new(),
             lost: Vec::new(),
         };
-        Self {
-            fabric: Arc::new(Mutex::new(fabric)),
-        }
+        Self { fabric: Arc::new(Mutex::new(fabric)) }
     }
 
     /// The transport for one process.
     pub(crate) fn transport(&self, node: NodeId) -> Arc<dyn PeerTransport> {
-        Arc::new(SimTransport {
-            node,
-            net: self.clone(),
-        })
+        Arc::new(SimTransport { node, net: self.clone() })
     }
 
     pub(crate) fn weather(&self, weather: NetworkConditions) {
@@ -215,16 +210,8 @@ impl Net {
 
     fn deliver(&self, fabric: &mut Fabric, event: Event) {
         match event {
-            Event::Request {
-                way,
-                message,
-                answer,
-            } => self.request(fabric, way, message, answer),
-            Event::Answer {
-                way,
-                message,
-                answer,
-            } => {
+            Event::Request { way, message, answer } => self.request(fabric, way, message, answer),
+            Event::Answer { way, message, answer } => {
                 if fabric.cut.contains(&way) {
                     fabric.lost.push(answer);
                 } else {
@@ -236,11 +223,7 @@ impl Net {
                 }
             }
             Event::Open { way, opened, by } => self.open(fabric, way, opened, &by),
-            Event::Opened {
-                way,
-                channel,
-                opened,
-            } => {
+            Event::Opened { way, channel, opened } => {
                 let up = !fabric.cut.contains(&way);
                 if up {
                     drop(opened.send(Ok(channel)));
@@ -249,10 +232,9 @@ impl Net {
             Event::Due { stream, lane } => fabric.due(stream, lane),
             Event::Break { stream } => {
                 if let Some(stream) = fabric.streams.remove(&stream) {
-                    fabric.trace.note(
-                        stream.ends.0,
-                        format_args!("stream to n{} breaks", stream.ends.1),
-                    );
+                    fabric
+                        .trace
+                        .note(stream.ends.0, format_args!("stream to n{} breaks", stream.ends.1));
                     stream.broken.cancel();
                 }
             }
@@ -269,11 +251,7 @@ impl Net {
         if fabric.cut.contains(&way) {
             // The request is either retransmitted or lost.
             if fabric.rng.chance(500) {
-                let event = Event::Request {
-                    way,
-                    message,
-                    answer,
-                };
+                let event = Event::Request { way, message, answer };
                 let again = fabric.rng.between(20_000, 200_000);
                 fabric.after(again, event);
             } else {
@@ -284,11 +262,7 @@ impl Net {
         let Some(listener) = fabric.listeners.get(&way.1).cloned() else {
             if fabric.rng.chance(500) {
                 let error = unreachable(way.1);
-                fabric.send(Event::Answer {
-                    way: (way.1, way.0),
-                    message: Err(error),
-                    answer,
-                });
+                fabric.send(Event::Answer { way: (way.1, way.0), message: Err(error), answer });
             } else {
                 fabric.lost.push(answer);
             }
@@ -300,20 +274,12 @@ impl Net {
             let message = listener.service.call(way.0, message).await;
             let mut fabric = net.fabric.lock();
             let lost = fabric.is_lost();
-            let message = if lost {
-                Err(broken(way.1))
-            } else {
-                Ok(message)
-            };
+            let message = if lost { Err(broken(way.1)) } else { Ok(message) };
             // A lost response causes either a timeout or a broken connection.
             if lost && fabric.rng.chance(500) {
                 fabric.lost.push(answer);
             } else {
-                fabric.send(Event::Answer {
-                    way: (way.1, way.0),
-                    message,
-                    answer,
-                });
+                fabric.send(Event::Answer { way: (way.1, way.0), message, answer });
             }
         }));
     }
@@ -331,23 +297,12 @@ impl Net {
         let id = fabric.next;
         let broken = CancellationToken::new();
         let (here, there, lanes) = channels(way);
-        fabric.streams.insert(
-            id,
-            Stream {
-                ends: way,
-                lanes,
-                broken: broken.clone(),
-            },
-        );
+        fabric.streams.insert(id, Stream { ends: way, lanes, broken: broken.clone() });
         drop(by.spawn(self.clone().pump(id, 0, here.1, broken.clone())));
         drop(listener.on.spawn(self.clone().pump(id, 1, there.1, broken)));
         let on = listener.on.clone();
         drop(on.spawn(async move { listener.service.open(way.0, there.0).await }));
-        fabric.send(Event::Opened {
-            way: back,
-            channel: here.0,
-            opened,
-        });
+        fabric.send(Event::Opened { way: back, channel: here.0, opened });
     }
 
     /// Queues the messages of one end until it closes or the stream breaks.
@@ -393,14 +348,8 @@ fn channels(way: (NodeId, NodeId)) -> (StreamEnd, StreamEnd, [Lane; 2]) {
     let (here_in, here_receive) = mpsc::channel(CHANNEL_MESSAGES);
     let (there_send, there_out) = mpsc::channel(CHANNEL_MESSAGES);
     let (there_in, there_receive) = mpsc::channel(CHANNEL_MESSAGES);
-    let here = Channel {
-        send: here_send,
-        receive: here_receive,
-    };
-    let there = Channel {
-        send: there_send,
-        receive: there_receive,
-    };
+    let here = Channel { send: here_send, receive: here_receive };
+    let there = Channel { send: there_send, receive: there_receive };
     let lanes = [Lane::new(way, there_in), Lane::new((way.1, way.0), here_in)];
     ((here, here_out), (there, there_out), lanes)
 }
@@ -425,15 +374,9 @@ impl Fabric {
 
     /// Draws a one-way latency.
     fn latency(&mut self) -> u64 {
-        let NetworkConditions {
-            latency_us, slow, ..
-        } = self.weather;
+        let NetworkConditions { latency_us, slow, .. } = self.weather;
         let usual = self.rng.between(SLICE_US, latency_us.max(SLICE_US));
-        if self.rng.chance(slow) {
-            usual * self.rng.between(2, 100)
-        } else {
-            usual
-        }
+        if self.rng.chance(slow) { usual * self.rng.between(2, 100) } else { usual }
     }
 
     fn send(&mut self, event: Event) {
@@ -460,11 +403,7 @@ impl Fabric {
         }
         let latency = self.latency();
         let now_us = self.now_us;
-        let Some(way) = self
-            .streams
-            .get_mut(&id)
-            .and_then(|s| s.lanes.get_mut(lane))
-        else {
+        let Some(way) = self.streams.get_mut(&id).and_then(|s| s.lanes.get_mut(lane)) else {
             return;
         };
         way.last_us = way.last_us.max(now_us + latency);
@@ -476,19 +415,12 @@ impl Fabric {
     /// Delivers the messages that have arrived, while the receiver has room.
     fn due(&mut self, id: u64, lane: usize) {
         let now_us = self.now_us;
-        let Some(way) = self
-            .streams
-            .get_mut(&id)
-            .and_then(|s| s.lanes.get_mut(lane))
-        else {
+        let Some(way) = self.streams.get_mut(&id).and_then(|s| s.lanes.get_mut(lane)) else {
             return;
         };
         // During a partition, messages wait for retransmission. The stream breaks if it lasts.
         if self.cut.contains(&way.way) {
-            let waited = way
-                .queue
-                .front()
-                .map_or(0, |(at, _)| now_us.saturating_sub(*at));
+            let waited = way.queue.front().map_or(0, |(at, _)| now_us.saturating_sub(*at));
             let event = if waited > 3_000_000 {
                 Event::Break { stream: id }
             } else {
@@ -543,10 +475,7 @@ struct SimTransport {
 
 impl PeerTransport for SimTransport {
     fn serve(&self, service: Arc<dyn PeerMessageHandler>) {
-        let listener = Listener {
-            service,
-            on: Handle::current(),
-        };
+        let listener = Listener { service, on: Handle::current() };
         let before = self.net.fabric.lock().listeners.insert(self.node, listener);
         drop(before);
     }
@@ -567,11 +496,7 @@ impl PeerTransport for SimTransport {
                 if fabric.is_lost() {
                     fabric.lost.push(answer);
                 } else {
-                    fabric.send(Event::Request {
-                        way,
-                        message,
-                        answer,
-                    });
+                    fabric.send(Event::Request { way, message, answer });
                 }
             }
             match timeout(within, answered).await {
@@ -626,8 +551,5 @@ fn unreachable(node: NodeId) -> LinkError {
 }
 
 fn broken(node: NodeId) -> LinkError {
-    LinkError::Broken {
-        node,
-        reason: "the connection broke".into(),
-    }
+    LinkError::Broken { node, reason: "the connection broke".into() }
 }

@@ -26,14 +26,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Self; 6] = [
-        Self::Clocks,
-        Self::Crashes,
-        Self::Disks,
-        Self::Members,
-        Self::Network,
-        Self::Pauses,
-    ];
+    pub const ALL: [Self; 6] =
+        [Self::Clocks, Self::Crashes, Self::Disks, Self::Members, Self::Network, Self::Pauses];
 
     /// The name on the command line.
     #[must_use]
@@ -60,10 +54,7 @@ pub struct Setting {
 
 impl Default for Setting {
     fn default() -> Self {
-        Self {
-            nodes: None,
-            faults: Fault::ALL.to_vec(),
-        }
+        Self { nodes: None, faults: Fault::ALL.to_vec() }
     }
 }
 
@@ -96,14 +87,8 @@ impl Plan {
             bytes: u64::MAX,
             entries: self.flush_entries,
             keep: self.keep_entries,
-            held: if self.flush_entries.is_multiple_of(2) {
-                3
-            } else {
-                0
-            },
-            rotate_every: self
-                .rotate_us
-                .map_or(LOG_ROTATE_EVERY, Duration::from_micros),
+            held: if self.flush_entries.is_multiple_of(2) { 3 } else { 0 },
+            rotate_every: self.rotate_us.map_or(LOG_ROTATE_EVERY, Duration::from_micros),
         }
     }
 
@@ -120,10 +105,7 @@ impl Plan {
             lost: rng.below(50),
             broken: rng.below(4),
         };
-        let quiet = NetworkConditions {
-            latency_us: weather.latency_us,
-            ..NetworkConditions::FAIR
-        };
+        let quiet = NetworkConditions { latency_us: weather.latency_us, ..NetworkConditions::FAIR };
         Self {
             nodes: setting.nodes.unwrap_or(drawn),
             faults: faults.into_iter().filter(|fault| allowed(*fault)).collect(),
@@ -134,11 +116,7 @@ impl Plan {
             drift_ppm: if clocks { 20_000 } else { 0 },
             skew_us: if clocks { 4_000_000 } else { 0 },
             flush_entries: rng.between(5, 300),
-            keep_entries: if rng.chance(500) {
-                rng.between(1, 200)
-            } else {
-                100_000
-            },
+            keep_entries: if rng.chance(500) { rng.between(1, 200) } else { 100_000 },
             sync_us: rng.between(0, 8000),
             rotate_us: rng.chance(400).then(|| rng.between(50_000, 2_000_000)),
         }

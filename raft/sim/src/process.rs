@@ -51,9 +51,7 @@ pub(crate) struct StageHandle {
 
 impl StageHandle {
     pub(crate) fn new() -> Self {
-        Self {
-            stage: Arc::new(Mutex::new(Stage::Starting)),
-        }
+        Self { stage: Arc::new(Mutex::new(Stage::Starting)) }
     }
 
     /// Why it ended, if it did.
@@ -105,11 +103,7 @@ pub(crate) struct Clocks {
 
 impl Clocks {
     pub(crate) fn new(wall_us: i64, drift_ppm: i64) -> Self {
-        Self {
-            drift_ppm,
-            wall_us: Arc::new(AtomicI64::new(wall_us)),
-            slice_us: Arc::default(),
-        }
+        Self { drift_ppm, wall_us: Arc::new(AtomicI64::new(wall_us)), slice_us: Arc::default() }
     }
 
     /// Steps the wall clock.
@@ -167,13 +161,7 @@ impl Process {
             .expect("a runtime without IO needs nothing of the system");
         let began = runtime.block_on(async { Instant::now() });
         drop(runtime.spawn(main));
-        Self {
-            runtime,
-            began_us: clocks.local_us(world_us),
-            clocks,
-            began,
-            watch,
-        }
+        Self { runtime, began_us: clocks.local_us(world_us), clocks, began, watch }
     }
 
     /// Runs until the simulation's time is `world_us`.

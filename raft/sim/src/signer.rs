@@ -19,9 +19,7 @@ use crate::invariants::InvariantMonitor;
 /// A node's own key.
 pub(crate) fn node_key(node: u64) -> NodeKey {
     let mut seed = [3; 32];
-    seed.iter_mut()
-        .zip(node.to_le_bytes())
-        .for_each(|(to, from)| *to = from);
+    seed.iter_mut().zip(node.to_le_bytes()).for_each(|(to, from)| *to = from);
     NodeKey::from_seed(&format!("n{node}.sim.example"), &seed).expect("the name is a key's")
 }
 
@@ -41,11 +39,7 @@ struct Signed {
 
 impl SimSigningStore {
     pub(crate) fn new(node: u64, witness: InvariantMonitor) -> Self {
-        Self {
-            node,
-            witness,
-            inner: Arc::default(),
-        }
+        Self { node, witness, inner: Arc::default() }
     }
 
     pub(crate) fn promised(&self) -> Option<MaxSigned> {
@@ -64,13 +58,11 @@ impl SimSigningStore {
     fn promise(&self, size: u64, root: Root) -> Result<(), PromiseError> {
         let mut signed = self.inner.lock();
         match signed.promised {
-            Some(before) if before.size > size => Err(PromiseError::Smaller {
-                promised: before.size,
-            }),
+            Some(before) if before.size > size => {
+                Err(PromiseError::Smaller { promised: before.size })
+            }
             Some(before) if before.size == size && before.root != root => {
-                Err(PromiseError::OtherRoot {
-                    promised: before.root,
-                })
+                Err(PromiseError::OtherRoot { promised: before.root })
             }
             Some(_) | None => {
                 signed.promised = Some(MaxSigned { size, root });
@@ -101,10 +93,7 @@ impl SigningStore for SimSigningStore {
         let Divergence { size, node, .. } = divergence;
         self.witness.violate(
             "cosigned",
-            format!(
-                "node {} and node {node} have two roots of {size}",
-                self.node
-            ),
+            format!("node {} and node {node} have two roots of {size}", self.node),
         );
         Box::pin(ready(Ok(())))
     }

@@ -23,15 +23,8 @@ struct Inner {
 
 impl Trace {
     pub(crate) fn new(sink: Option<fn(&str)>) -> Self {
-        let inner = Inner {
-            hasher: Hasher::new(),
-            now_us: 0,
-            events: 0,
-            sink,
-        };
-        Self {
-            inner: Arc::new(Mutex::new(inner)),
-        }
+        let inner = Inner { hasher: Hasher::new(), now_us: 0, events: 0, sink };
+        Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Sets the timestamp of the following events.

@@ -50,19 +50,14 @@ pub(crate) const fn server_id(number: u64) -> ServerId {
 pub(crate) fn grant_id(number: u64) -> GrantId {
     let mut id = *b"grant0000000";
     let digits = format!("{number:07}");
-    id.iter_mut()
-        .skip(5)
-        .zip(digits.bytes())
-        .for_each(|(to, from)| *to = from);
+    id.iter_mut().skip(5).zip(digits.bytes()).for_each(|(to, from)| *to = from);
     GrantId(id)
 }
 
 /// A part's ID ends like that of its grant, so that the oracle can tell whose it is.
 pub(crate) fn part_id(GrantId(mut id): GrantId, number: u64) -> GrantId {
     let digits = format!("{number:05}");
-    id.iter_mut()
-        .zip(digits.bytes())
-        .for_each(|(to, from)| *to = from);
+    id.iter_mut().zip(digits.bytes()).for_each(|(to, from)| *to = from);
     GrantId(id)
 }
 
@@ -78,9 +73,7 @@ pub(crate) fn policy_name(number: u64) -> String {
 /// A command that creates the next revision of a server.
 pub(crate) fn server_put(state: &State, number: u64, rng: &mut Rng) -> Command {
     let id = server_id(number);
-    let name = state
-        .server(&id)
-        .map_or_else(|| format!("server-{number}"), |s| s.name.clone());
+    let name = state.server(&id).map_or_else(|| format!("server-{number}"), |s| s.name.clone());
     Command::ServerPut(ServerPut {
         actor: "sim".into(),
         server: id,
@@ -162,36 +155,18 @@ pub(crate) fn limits_of(digest: PolicyDigest) -> Vec<LimitRow> {
 /// A new grant, or a change of one.
 pub(crate) fn grant_put(state: &State, id: GrantId, rng: &mut Rng) -> Command {
     let expected = state.grant(&id).map_or(0, |grant| grant.revision);
-    let policy = if rng.chance(50) {
-        None
-    } else {
-        Some(policy_name(rng.below(POLICIES)))
-    };
+    let policy = if rng.chance(50) { None } else { Some(policy_name(rng.below(POLICIES))) };
     let owner = match rng.below(3) {
         0 => None,
         1 => Some("ann".into()),
         _ => Some("bob".into()),
     };
-    grant(
-        id,
-        owner,
-        policy,
-        server_id(rng.below(SERVERS)),
-        expected,
-        rng,
-    )
+    grant(id, owner, policy, server_id(rng.below(SERVERS)), expected, rng)
 }
 
 /// The grant whose quota is used up at the end.
 pub(crate) fn last_grant_put(rng: &mut Rng) -> Command {
-    grant(
-        LAST_GRANT,
-        None,
-        Some(LAST_POLICY.into()),
-        server_id(0),
-        0,
-        rng,
-    )
+    grant(LAST_GRANT, None, Some(LAST_POLICY.into()), server_id(0), 0, rng)
 }
 
 fn grant(
@@ -218,10 +193,7 @@ fn grant(
 
 fn token(rng: &mut Rng) -> TokenHash {
     let mut token = [0; 32];
-    token
-        .iter_mut()
-        .zip(rng.next().to_le_bytes())
-        .for_each(|(to, from)| *to = from);
+    token.iter_mut().zip(rng.next().to_le_bytes()).for_each(|(to, from)| *to = from);
     TokenHash(token)
 }
 
@@ -250,10 +222,7 @@ pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
             leaked: rng.chance(100),
         }),
         2 => VaultCommand::CredentialRemove { actor, name, owner },
-        3 => VaultCommand::OwnerRemove {
-            actor,
-            owner: owner.unwrap_or_default(),
-        },
+        3 => VaultCommand::OwnerRemove { actor, owner: owner.unwrap_or_default() },
         4..=5 => {
             let old = state.credentials().take(3);
             let values = old.map(|old| Resealed {
@@ -261,9 +230,7 @@ pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
                 version: old.version,
                 sealed: sealed(number, rng),
             });
-            VaultCommand::Reseal {
-                values: values.collect(),
-            }
+            VaultCommand::Reseal { values: values.collect() }
         }
         6 => VaultCommand::Forget,
         _ => {
@@ -297,10 +264,8 @@ pub(crate) fn rotate(grant: &Grant, now: Micros, rng: &mut Rng) -> Command {
 pub(crate) fn intent(state: &State, grant: &Grant, calls: &[CallId], rng: &mut Rng) -> Command {
     let policy = grant.policy.as_deref().and_then(|name| state.policy(name));
     let limits = policy.map(|policy| limits_of(policy.digest));
-    let elements = calls
-        .iter()
-        .map(|call| element(*call, decide(limits.as_deref(), rng)))
-        .collect();
+    let elements =
+        calls.iter().map(|call| element(*call, decide(limits.as_deref(), rng))).collect();
     Command::Intent(Intent {
         grant: grant.id,
         server: grant.server,
@@ -318,10 +283,7 @@ fn decide(limits: Option<&[LimitRow]>, rng: &mut Rng) -> Decision {
         return Decision::Deny(Cause::NoPolicy);
     };
     if rng.chance(50) {
-        return Decision::Deny(Cause::Rule {
-            rule: 0,
-            indeterminate: rng.chance(500),
-        });
+        return Decision::Deny(Cause::Rule { rule: 0, indeterminate: rng.chance(500) });
     }
     let mut charges = Vec::new();
     for (row, _) in limits.iter().enumerate() {
@@ -340,10 +302,7 @@ pub(crate) fn last_intent(state: &State, call: CallId) -> Option<Command> {
     let grant = state.grant(&LAST_GRANT)?;
     let policy = state.policy(LAST_POLICY)?;
     let server = state.server(&grant.server)?;
-    let charges = vec![Charge {
-        limit: 0,
-        amount: Some(1),
-    }];
+    let charges = vec![Charge { limit: 0, amount: Some(1) }];
     Some(Command::Intent(Intent {
         grant: grant.id,
         server: grant.server,
@@ -368,18 +327,9 @@ pub(crate) fn controlled_intent(
     };
     intent.elements = vec![Element {
         tool: Some(tool.into()),
-        ..element(
-            call,
-            Decision::Allow {
-                charges: Vec::new(),
-            },
-        )
+        ..element(call, Decision::Allow { charges: Vec::new() })
     }];
-    Some(Command::IntentControlled(
-        intent.into(),
-        None,
-        vec![controls],
-    ))
+    Some(Command::IntentControlled(intent.into(), None, vec![controls]))
 }
 
 fn element(call: CallId, decision: Decision) -> Element {

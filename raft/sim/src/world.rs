@@ -112,9 +112,7 @@ impl World {
 
     /// Adds a machine with an empty disk, which starts immediately.
     pub(crate) fn add_machine(&mut self, node: u64) {
-        let Plan {
-            drift_ppm, skew_us, ..
-        } = self.plan;
+        let Plan { drift_ppm, skew_us, .. } = self.plan;
         let signed = |us| i64::try_from(us).unwrap_or(0);
         let drift = signed(self.rng.below(2 * drift_ppm + 1)) - signed(drift_ppm);
         let wall = EPOCH_US + signed(self.rng.below(skew_us + 1));
@@ -143,10 +141,7 @@ impl World {
 
     /// Permanently turns off a machine that is no longer a member.
     pub(crate) fn retire(&mut self, node: u64) {
-        let known = self
-            .machines
-            .get(&node)
-            .is_some_and(|m| m.standing == MembershipStanding::Out);
+        let known = self.machines.get(&node).is_some_and(|m| m.standing == MembershipStanding::Out);
         if !known {
             self.trace.note(node, format_args!("is removed"));
             let applied = self.machines.get(&node).and_then(Machine::applied);
@@ -229,17 +224,13 @@ impl World {
         };
         machine.boots += 1;
         machine.excused = machine.disk.is_full();
-        self.trace
-            .note(node, format_args!("starts for the {}. time", machine.boots));
+        self.trace.note(node, format_args!("starts for the {}. time", machine.boots));
         let watch = StageHandle::new();
         let desk = CosignerSlot::default();
         let options = {
             let boot = self.rng.next();
-            let mut options = ClusterOptions::new(
-                u32::try_from(node).unwrap_or(0),
-                boot,
-                machine.clocks.wall(),
-            );
+            let mut options =
+                ClusterOptions::new(u32::try_from(node).unwrap_or(0), boot, machine.clocks.wall());
             options.start = machine.boots;
             options.cluster = ORIGIN.into();
             options.peer = peer(node);
@@ -308,10 +299,8 @@ impl World {
     pub(crate) fn kill(&mut self, node: u64, crash: Crash, away_us: u64) {
         let polls = self.rng.below(60);
         let now_us = self.now_us;
-        if let Some(process) = self
-            .machines
-            .get_mut(&node)
-            .and_then(|machine| machine.process.take())
+        if let Some(process) =
+            self.machines.get_mut(&node).and_then(|machine| machine.process.take())
         {
             process.die_after(now_us, polls);
             self.crash_and_schedule_restart(node, crash, Some(now_us + away_us));
@@ -395,11 +384,7 @@ impl World {
         let counts = self.machines.values().filter(|machine| machine.counts());
         // Include damaged nodes that still run: they may have acknowledged entries that others
         // lack.
-        let applied: Vec<u64> = self
-            .machines
-            .values()
-            .filter_map(Machine::applied)
-            .collect();
+        let applied: Vec<u64> = self.machines.values().filter_map(Machine::applied).collect();
         let same = applied.windows(2).all(|pair| pair.first() == pair.last())
             && applied.first() >= Some(&self.told_by_removed);
         let mut counts = counts.peekable();
@@ -409,9 +394,8 @@ impl World {
     /// Checks the end-of-run invariants, and returns the number of audit records.
     pub(crate) fn check(&self, healing: Healing) -> Result<usize, Violation> {
         let whole = self.machines.iter().filter(|(_, machine)| !machine.damaged);
-        let segments: BTreeMap<u64, _> = whole
-            .map(|(node, machine)| (*node, machine.disk.segments()))
-            .collect();
+        let segments: BTreeMap<u64, _> =
+            whole.map(|(node, machine)| (*node, machine.disk.segments())).collect();
         let violation = |invariant, what| Violation { invariant, what };
         // Every member has the whole audit log by now, and `identical` compares the copies.
         let member = self.machines.iter().find(|(_, machine)| machine.counts());
@@ -432,9 +416,7 @@ impl World {
             audit_log: &audit_log,
         };
         invariants::check(&evidence, &self.witness)?;
-        healing
-            .check(&audit_log)
-            .map_err(|what| violation("heal", what))?;
+        healing.check(&audit_log).map_err(|what| violation("heal", what))?;
         let key = self.key.verifier();
         for (node, machine) in self.machines.iter().filter(|(_, m)| m.counts()) {
             let notes = machine.signatures.notes();
@@ -463,10 +445,7 @@ impl World {
                 Ok(()) => return self.violation().map_or(Ok(()), Err),
                 Err(_) if self.now_us < deadline => self.slice(),
                 Err(what) => {
-                    return Err(Violation {
-                        invariant: "purged",
-                        what,
-                    });
+                    return Err(Violation { invariant: "purged", what });
                 }
             }
         }

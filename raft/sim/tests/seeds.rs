@@ -34,10 +34,7 @@ fn the_invariants_hold_for_a_few_seeds() {
 
 #[test]
 fn a_cluster_of_one_holds_as_well() {
-    let setting = Setting {
-        nodes: Some(1),
-        ..Setting::default()
-    };
+    let setting = Setting { nodes: Some(1), ..Setting::default() };
     for seed in 0..10 {
         assert_eq!(holds(seed, &setting).nodes, 1);
     }

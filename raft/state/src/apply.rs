@@ -41,10 +41,7 @@ impl State {
             assert!(meta.log_index > last.log_index, "an entry is applied once");
             assert!(meta.term >= last.term, "terms never go back");
         }
-        self.meta.applied = Some(AppliedEntry {
-            term: meta.term,
-            log_index: meta.log_index,
-        });
+        self.meta.applied = Some(AppliedEntry { term: meta.term, log_index: meta.log_index });
         let mut entry = Entry::new(meta, self.tick(meta.stamp));
         entry.touch(Row::Meta);
         self.note_clamp(&mut entry);
@@ -89,14 +86,7 @@ impl State {
         };
         let clamped = entry.t.0.saturating_sub(stamp.0) > limits::CLOCK_CLAMP_US;
         if clamped && !self.meta.clamped && self.head.is_some() {
-            self.write(
-                entry,
-                None,
-                &Record::Clock(ClockRecord {
-                    stamp,
-                    accepted: false,
-                }),
-            );
+            self.write(entry, None, &Record::Clock(ClockRecord { stamp, accepted: false }));
         }
         self.meta.clamped = clamped && self.head.is_some();
     }
@@ -108,14 +98,7 @@ impl State {
         };
         if batch.commands.len() > limits::BATCH_COMMANDS {
             let limit = limits::BATCH_COMMANDS;
-            return reject(
-                entry,
-                bytes,
-                Rejection::TooLarge {
-                    what: "commands",
-                    limit,
-                },
-            );
+            return reject(entry, bytes, Rejection::TooLarge { what: "commands", limit });
         }
         // A member that does not know one of the commands cannot decode the batch and skips all of
         // it, so every member must skip it.
@@ -163,20 +146,18 @@ impl State {
         match command {
             Command::Genesis(genesis) => self.genesis_command(entry, genesis),
             Command::ServerPut(put) => self.server_put(entry, put),
-            Command::ServerRemove {
-                actor,
-                server,
-                expected,
-            } => self.server_remove(entry, &actor, server, expected),
+            Command::ServerRemove { actor, server, expected } => {
+                self.server_remove(entry, &actor, server, expected)
+            }
             Command::PolicyPut(put) => self.policy_put(entry, put),
             Command::Admin(command) => self.admin_command(entry, *command),
             Command::Export(command) => self.export_command(entry, *command),
             Command::Console(command) => self.console_command(entry, *command),
             Command::Parts(command) => self.part_command(entry, *command),
             Command::Shadow(command) => self.shadow_command(entry, *command),
-            Command::Sender(command) => self
-                .sender_command(entry, *command)
-                .unwrap_or_else(identity),
+            Command::Sender(command) => {
+                self.sender_command(entry, *command).unwrap_or_else(identity)
+            }
             Command::User(command) => self.user_command(entry, *command).unwrap_or_else(identity),
             Command::Scim(command) => self.scim_command(entry, *command).unwrap_or_else(identity),
             Command::Lock(command) => self.lock_command(entry, *command).unwrap_or_else(identity),
@@ -187,23 +168,21 @@ impl State {
             Command::Connections(reports) => {
                 self.connections(entry, &reports).unwrap_or_else(identity)
             }
-            Command::SoftwareSeen(report) => self
-                .software_seen(entry, by.node, &report)
-                .unwrap_or_else(identity),
-            Command::SoftwareRestore(history) => self
-                .software_restore(entry, *history)
-                .unwrap_or_else(identity),
+            Command::SoftwareSeen(report) => {
+                self.software_seen(entry, by.node, &report).unwrap_or_else(identity)
+            }
+            Command::SoftwareRestore(history) => {
+                self.software_restore(entry, *history).unwrap_or_else(identity)
+            }
             Command::ReviewDecide(it) => self.review_decide(entry, *it).unwrap_or_else(identity),
             Command::ReviewTotals(it) => self.review_totals(entry, *it).unwrap_or_else(identity),
-            Command::Issuer(command) => self
-                .issuer_command(entry, *command)
-                .unwrap_or_else(identity),
+            Command::Issuer(command) => {
+                self.issuer_command(entry, *command).unwrap_or_else(identity)
+            }
             Command::GrantPut(put) => self.grant_put(entry, put),
-            Command::GrantRevoke {
-                actor,
-                grant,
-                expected,
-            } => self.grant_revoke(entry, &actor, grant, expected),
+            Command::GrantRevoke { actor, grant, expected } => {
+                self.grant_revoke(entry, &actor, grant, expected)
+            }
             Command::IntentWith(asked, fields) => {
                 self.intent(entry, by, &IntentParts::new(asked, fields))
             }
@@ -237,11 +216,9 @@ impl State {
             }
             Command::List(list) => self.list(entry, &list, None),
             Command::Refused(refused) => self.refused(entry, &refused),
-            Command::NodeStart {
-                software,
-                start,
-                speaks,
-            } => self.node_start(entry, by.start(software, start, speaks)),
+            Command::NodeStart { software, start, speaks } => {
+                self.node_start(entry, by.start(software, start, speaks))
+            }
             Command::NodeStop { software } => self.node_stop(entry, by, &software),
             Command::Settle { before } => self.settle(entry, before),
             Command::Seal => self.seal(entry),
@@ -253,29 +230,19 @@ impl State {
             Command::Recover { actor, reason } => self.recover(entry, by, &actor, &reason),
             Command::KeyChange { actor, log_key } => self.key_change(entry, &actor, log_key),
             Command::LogKeyRotate(it) => self.log_key_rotate(entry, *it).unwrap_or_else(identity),
-            Command::AdminTokenRotate(it) => self
-                .admin_token_rotate(entry, by.node, *it)
-                .unwrap_or_else(identity),
+            Command::AdminTokenRotate(it) => {
+                self.admin_token_rotate(entry, by.node, *it).unwrap_or_else(identity)
+            }
             Command::HandlesPut { grant, handles } => self.handles_put(entry, grant, handles),
             Command::DayKeyPut { grant, day, key } => self.day_key_put(entry, grant, day, key),
-            Command::SealedKeysPut {
-                grant,
-                keys,
-                replaces,
-            } => self
-                .sealed_keys_put(entry, grant, keys, replaces)
-                .unwrap_or_else(identity),
+            Command::SealedKeysPut { grant, keys, replaces } => {
+                self.sealed_keys_put(entry, grant, keys, replaces).unwrap_or_else(identity)
+            }
             Command::Erase { actor, grant, day } => self.erase(entry, &actor, grant, day),
-            Command::Access {
-                actor,
-                action,
-                query,
-            } => self.access(entry, &actor, &action, &query),
-            Command::ManifestPut {
-                server,
-                tools,
-                hash,
-            } => self.manifest_put(entry, server, tools, hash),
+            Command::Access { actor, action, query } => self.access(entry, &actor, &action, &query),
+            Command::ManifestPut { server, tools, hash } => {
+                self.manifest_put(entry, server, tools, hash)
+            }
             Command::Baseline => self.baseline_continue(entry),
             Command::Census => self.census(entry),
             Command::CensusOf { grants } => self.census_of(entry, &grants),
@@ -283,41 +250,21 @@ impl State {
                 Ok(()) => self.prune(entry, &actor, pruned),
                 Err(rejection) => rejection.into(),
             },
-            Command::PruneBefore {
-                actor,
-                pruned,
-                since,
-            } => match self.check_prunable(&pruned, Some(since)) {
-                Ok(()) => self.prune_before(entry, &actor, pruned, since),
-                Err(rejection) => rejection.into(),
-            },
-            Command::PolicyRemove {
-                actor,
-                name,
-                expected,
-            } => self.policy_remove(entry, &actor, name, expected),
+            Command::PruneBefore { actor, pruned, since } => {
+                match self.check_prunable(&pruned, Some(since)) {
+                    Ok(()) => self.prune_before(entry, &actor, pruned, since),
+                    Err(rejection) => rejection.into(),
+                }
+            }
+            Command::PolicyRemove { actor, name, expected } => {
+                self.policy_remove(entry, &actor, name, expected)
+            }
             Command::CountersPut { actor, counters } => self.counters_put(entry, &actor, counters),
-            Command::OutcomeSent {
-                outcome,
-                cause,
-                asks,
-                credentials,
-            } => {
-                let parts = OutcomeParts {
-                    cause,
-                    asks,
-                    credentials,
-                    ..OutcomeParts::default()
-                };
+            Command::OutcomeSent { outcome, cause, asks, credentials } => {
+                let parts = OutcomeParts { cause, asks, credentials, ..OutcomeParts::default() };
                 self.end_call(entry, &outcome, &parts)
             }
-            Command::OutcomeInspected {
-                outcome,
-                cause,
-                asks,
-                credentials,
-                inspected,
-            } => {
+            Command::OutcomeInspected { outcome, cause, asks, credentials, inspected } => {
                 let parts = OutcomeParts {
                     cause,
                     asks,
@@ -335,46 +282,25 @@ impl State {
 
     fn admin_command(&mut self, entry: &mut Entry, command: AdminCommand) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
-            AdminCommand::RoleAssign {
-                actor,
-                role,
-                replaces,
-            } => self.role_assign(entry, &actor, role, replaces),
+            AdminCommand::RoleAssign { actor, role, replaces } => {
+                self.role_assign(entry, &actor, role, replaces)
+            }
             AdminCommand::SsoRole { user, rules, role } => self.sso_role(entry, &user, rules, role),
             AdminCommand::UserRename { actor, from, to } => {
                 self.user_rename(entry, &actor, (&from, &to))
             }
-            AdminCommand::ToolReject {
-                actor,
-                server,
-                hash,
-            } => self.tool_reject(entry, &actor, (server, hash)),
-            AdminCommand::ToolsPin {
-                actor,
-                server,
-                hashes,
-            } => self.tools_pin(entry, &actor, server, hashes),
-            AdminCommand::Approve {
-                user,
-                request,
-                reason,
-            } if self.request(&request).is_some() => self.decide(
-                entry,
-                user,
-                &request,
-                ApproverRuling::Approve(Some(&reason)),
-                None,
-            ),
-            AdminCommand::Approve {
-                user,
-                request,
-                reason,
-            } => self.decide_change(
-                entry,
-                &user,
-                &request,
-                ApproverRuling::Approve(Some(&reason)),
-            ),
+            AdminCommand::ToolReject { actor, server, hash } => {
+                self.tool_reject(entry, &actor, (server, hash))
+            }
+            AdminCommand::ToolsPin { actor, server, hashes } => {
+                self.tools_pin(entry, &actor, server, hashes)
+            }
+            AdminCommand::Approve { user, request, reason } if self.request(&request).is_some() => {
+                self.decide(entry, user, &request, ApproverRuling::Approve(Some(&reason)), None)
+            }
+            AdminCommand::Approve { user, request, reason } => {
+                self.decide_change(entry, &user, &request, ApproverRuling::Approve(Some(&reason)))
+            }
         };
         result
     }
@@ -382,21 +308,9 @@ impl State {
     fn clock_accept(&mut self, entry: &mut Entry, actor: &str) -> CommandResult {
         let first = self.next_index(entry);
         let stamp = entry.meta.stamp.unwrap_or(entry.t);
-        self.write(
-            entry,
-            None,
-            &Record::Clock(ClockRecord {
-                stamp,
-                accepted: true,
-            }),
-        );
+        self.write(entry, None, &Record::Clock(ClockRecord { stamp, accepted: true }));
         let accepted = describe::single("clock", describe::time(Some(stamp)));
-        self.described_record(
-            entry,
-            (actor, "clock_accept"),
-            ("log", ""),
-            &(Vec::new(), accepted),
-        );
+        self.described_record(entry, (actor, "clock_accept"), ("log", ""), &(Vec::new(), accepted));
         self.recorded_since(entry, first)
     }
 
@@ -407,11 +321,8 @@ impl State {
 
     fn effects(&mut self, mut entry: Entry) -> Effects {
         let frames = entry.take_frames();
-        let mut writes: Vec<Write> = entry
-            .dirty
-            .iter()
-            .map(|row| (row.key(), self.value(row)))
-            .collect();
+        let mut writes: Vec<Write> =
+            entry.dirty.iter().map(|row| (row.key(), self.value(row))).collect();
         writes.append(&mut entry.disk_writes);
         self.digest_writes(&mut writes);
         Effects {
@@ -430,10 +341,9 @@ impl State {
 /// Rejects a whole batch, and tells the proposer if the batch ID can still be decoded.
 fn reject(entry: &mut Entry, bytes: &[u8], rejection: Rejection) {
     entry.rejected = Some(rejection);
-    entry.receipts = codec::decode_place(bytes).ok().map(|place| Receipts {
-        place,
-        results: alloc::vec![CommandResult::Rejected(rejection)],
-    });
+    entry.receipts = codec::decode_place(bytes)
+        .ok()
+        .map(|place| Receipts { place, results: alloc::vec![CommandResult::Rejected(rejection)] });
 }
 
 #[cfg(test)]
@@ -449,17 +359,8 @@ mod tests {
     use crate::effects::{CommandResult, Rejection};
 
     fn apply(state: &mut State, log_index: u64, commands: Vec<Command>) -> crate::Effects {
-        let meta = EntryMeta {
-            term: 1,
-            log_index,
-            node: 1,
-            stamp: Some(Micros(log_index)),
-        };
-        let place = BatchId {
-            node: 1,
-            boot: 1,
-            sequence: 1,
-        };
+        let meta = EntryMeta { term: 1, log_index, node: 1, stamp: Some(Micros(log_index)) };
+        let place = BatchId { node: 1, boot: 1, sequence: 1 };
         let batch = encode_batch(&Batch { place, commands });
         state.apply(meta, Payload::Batch(&batch))
     }
@@ -487,12 +388,7 @@ mod tests {
         // The state must equal that of a member that cannot decode the batch.
         let mut other = State::new();
         other.cluster.version = 0;
-        let meta = EntryMeta {
-            term: 1,
-            log_index: 1,
-            node: 1,
-            stamp: Some(Micros(1)),
-        };
+        let meta = EntryMeta { term: 1, log_index: 1, node: 1, stamp: Some(Micros(1)) };
         other.apply(meta, Payload::Batch(&[1, 1, 1, 1, 1, 255]));
         assert_eq!(state, other);
         // The same batch is applied once the cluster version is high enough.

@@ -11,10 +11,7 @@ use crate::grants::lifecycle::AdminChange;
 pub(crate) type CommandStepResult = Result<CommandResult, CommandResult>;
 
 /// The result of a change to something that has no revision.
-pub(crate) const DONE: CommandResult = CommandResult::Put {
-    revision: 0,
-    changed: true,
-};
+pub(crate) const DONE: CommandResult = CommandResult::Put { revision: 0, changed: true };
 
 /// An approver's decision, with its reason.
 #[derive(Clone, Copy, Debug)]
@@ -51,12 +48,7 @@ impl State {
         target: &str,
         name: &str,
     ) -> CommandResult {
-        self.described_record(
-            entry,
-            (actor, action),
-            (target, name),
-            &BeforeAndAfter::default(),
-        )
+        self.described_record(entry, (actor, action), (target, name), &BeforeAndAfter::default())
     }
 
     /// Like `admin_record`, with the object's fields before and after the change.
@@ -68,15 +60,8 @@ impl State {
         fields: &BeforeAndAfter,
     ) -> CommandResult {
         let first = self.next_index(entry);
-        let change = AdminChange {
-            actor,
-            action,
-            target,
-            name,
-            revision: 0,
-            before: None,
-            after: None,
-        };
+        let change =
+            AdminChange { actor, action, target, name, revision: 0, before: None, after: None };
         self.described_change(entry, fields, &change);
         self.recorded_since(entry, first)
     }
@@ -88,10 +73,7 @@ pub(crate) fn within(what: &'static str, size: usize, limit: usize) -> Result<()
 
 /// Turns any result but `Put` and `Recorded` into `Err`, so that `?` stops at a failed step.
 pub(crate) fn applied(result: CommandResult) -> CommandStepResult {
-    if matches!(
-        result,
-        CommandResult::Put { .. } | CommandResult::Recorded { .. }
-    ) {
+    if matches!(result, CommandResult::Put { .. } | CommandResult::Recorded { .. }) {
         Ok(result)
     } else {
         Err(result)

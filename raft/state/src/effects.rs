@@ -238,10 +238,7 @@ pub struct AdmittedCall {
 
 /// The result for one call of a denied intent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "the large variant is the usual one"
-)]
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 pub enum ElementResult {
     /// This call was denied.
     Denied(Denial),

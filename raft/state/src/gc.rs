@@ -46,10 +46,7 @@ impl State {
     pub(crate) fn forget_grants(&mut self, entry: &mut Entry, before: Micros, most: usize) {
         // Scan only a bounded prefix: few grants wait for an open call or a census, and not for
         // long.
-        let ended = self
-            .ended
-            .iter()
-            .take(limits::FORGET_GRANTS.saturating_mul(4));
+        let ended = self.ended.iter().take(limits::FORGET_GRANTS.saturating_mul(4));
         let ended = ended.take_while(|(end, _)| *end <= before);
         let ended = ended.filter(|(_, id)| self.is_done_with(id));
         let ended: BTreeSet<GrantId> = ended.map(|(_, id)| *id).take(most).collect();
@@ -105,11 +102,7 @@ impl State {
         if self.denials.remove(&id).is_some() {
             entry.touch(Row::Denials(id));
         }
-        self.clear_sets(
-            entry,
-            crate::GATEWAY_ACTOR,
-            crate::command::SetHolder::Grant(id),
-        );
+        self.clear_sets(entry, crate::GATEWAY_ACTOR, crate::command::SetHolder::Grant(id));
         self.note_grant_deleted(entry, id);
         self.forget_parts(entry, id);
         self.senders.remove(entry, SenderRow::Binding(id));
@@ -143,19 +136,13 @@ impl State {
         }
         let after = upto.map_or(Bound::Unbounded, Bound::Excluded);
         let keys = self.day_keys.range((after, Bound::Unbounded));
-        let keys: Vec<_> = keys
-            .map(|(key, _)| *key)
-            .take(limits::FORGET_ROWS)
-            .collect();
+        let keys: Vec<_> = keys.map(|(key, _)| *key).take(limits::FORGET_ROWS).collect();
         for key in keys.iter().filter(|(_, of)| *of < day) {
             self.day_keys.remove(key);
             entry.touch(Row::DayKey(key.0, key.1));
         }
         let upto = keys.last().filter(|_| keys.len() == limits::FORGET_ROWS);
-        self.sweep = upto.map(|upto| DayKeySweep {
-            day,
-            upto: Some(*upto),
-        });
+        self.sweep = upto.map(|upto| DayKeySweep { day, upto: Some(*upto) });
         if self.sweep.is_none() {
             self.forget_pruned_users(entry, day);
         }
@@ -214,38 +201,23 @@ mod tests {
         let server = Server {
             id: SERVER,
             name: String::new(),
-            upstream: Upstream::Http {
-                url: String::new(),
-                headers: Vec::new(),
-            },
+            upstream: Upstream::Http { url: String::new(), headers: Vec::new() },
             created: Micros(1),
             revision: 1,
         };
         state.servers.insert(SERVER, server);
-        let meta = EntryMeta {
-            term: 1,
-            log_index: 1,
-            node: 1,
-            stamp: None,
-        };
+        let meta = EntryMeta { term: 1, log_index: 1, node: 1, stamp: None };
         let mut add = |n, expires| {
             let mut entry = Entry::new(meta, Micros(1_000));
             state.grant_put(&mut entry, put(n, expires))
         };
-        let made = CommandResult::Put {
-            revision: 1,
-            changed: true,
-        };
+        let made = CommandResult::Put { revision: 1, changed: true };
         assert_eq!(add(0, Some(Micros(999))), made);
         assert_eq!(add(1, Some(Micros(1_001))), made);
         for n in 2..limits::GRANTS {
             assert_eq!(add(n, None), made);
         }
-        assert_eq!(
-            add(limits::GRANTS, None),
-            made,
-            "there was one that had ended"
-        );
+        assert_eq!(add(limits::GRANTS, None), made, "there was one that had ended");
         let full = CommandResult::Full(Bound::Grants);
         assert_eq!(add(limits::GRANTS + 1, None), full);
         assert_eq!(format!("{}", Bound::Grants), "262144 grants");

@@ -28,17 +28,13 @@ impl State {
     /// The holder of the sets of a grant, which may have been deleted.
     #[must_use]
     pub fn holder_of(&self, grant: &GrantId) -> Option<SetHolder> {
-        self.grant_history(grant)
-            .map(|history| history.set_holder())
+        self.grant_history(grant).map(|history| history.set_holder())
     }
 
     /// The grants and parts that use a holder's sets. Some may have ended.
     pub fn grants_of_holder(&self, holder: SetHolder) -> impl Iterator<Item = &Grant> {
         let all = (holder, GrantId([0; 12]))..=(holder, GrantId([u8::MAX; 12]));
-        self.directory
-            .by_holder
-            .range(all)
-            .filter_map(|(_, id)| self.grant(id))
+        self.directory.by_holder.range(all).filter_map(|(_, id)| self.grant(id))
     }
 
     /// The number of values that a set with this `max` can still take from a source. Results get
@@ -51,11 +47,7 @@ impl State {
         max: u32,
         source: ValueSource,
     ) -> usize {
-        let share = if matches!(source, ValueSource::Result(_)) {
-            2
-        } else {
-            1
-        };
+        let share = if matches!(source, ValueSource::Result(_)) { 2 } else { 1 };
         let room = |most: usize, used: usize| most.div_ceil(share).saturating_sub(used);
         let max = (max as usize).min(limits::SET_VALUES);
         room(max, self.known_values(holder, set).len())
@@ -69,23 +61,11 @@ impl State {
     ) -> CommandStepResult {
         match command {
             KnownCommand::KeyPut(holder, key) => self.holder_key_put(entry, holder, key),
-            KnownCommand::Add {
-                actor,
-                source,
-                values,
-            } => self.values_add(entry, &actor, source, values),
-            KnownCommand::Remove {
-                actor,
-                holder,
-                set,
-                mut values,
-                fingerprints,
-            } => {
-                within(
-                    "values",
-                    values.len().max(fingerprints.len()),
-                    limits::VALUES_PUT,
-                )?;
+            KnownCommand::Add { actor, source, values } => {
+                self.values_add(entry, &actor, source, values)
+            }
+            KnownCommand::Remove { actor, holder, set, mut values, fingerprints } => {
+                within("values", values.len().max(fingerprints.len()), limits::VALUES_PUT)?;
                 values.retain(|hash| self.known.remove(entry, &(holder, set.clone(), *hash)));
                 self.known.supply(entry, holder, &fingerprints);
                 for hashes in values.chunks(HASHES_PER_RECORD) {
@@ -99,13 +79,9 @@ impl State {
                 }
                 Ok(if values.is_empty() { UNCHANGED } else { DONE })
             }
-            KnownCommand::Learn {
-                grant,
-                call,
-                policy,
-                values,
-                fingerprints,
-            } => self.learn(entry, (grant, call, policy), values, &fingerprints),
+            KnownCommand::Learn { grant, call, policy, values, fingerprints } => {
+                self.learn(entry, (grant, call, policy), values, &fingerprints)
+            }
             KnownCommand::Decide(review) => self.review_call(entry, review, None),
             KnownCommand::SuppliedReset { actor, holder } => {
                 self.holder_key(holder).ok_or(CommandResult::NotFound)?;
@@ -173,11 +149,7 @@ impl State {
     ) -> CommandStepResult {
         self.check_values(&new)?;
         let stored = self.known_values(new.holder, &new.set);
-        let more = new
-            .values
-            .iter()
-            .filter(|(hash, _)| !stored.contains_key(hash))
-            .count();
+        let more = new.values.iter().filter(|(hash, _)| !stored.contains_key(hash)).count();
         if self.known.count.saturating_add(more) > limits::KNOWN_VALUES {
             return Err(CommandResult::Full(Bound::KnownValues));
         }
@@ -197,20 +169,15 @@ impl State {
         self.check_values(&new)?;
         let grant = self.grant(&id).filter(|grant| {
             grant.revoked_at.is_none()
-                && self
-                    .lock_on(grant.server, Some(&id), None, entry.t)
-                    .is_none()
+                && self.lock_on(grant.server, Some(&id), None, entry.t).is_none()
         });
         let active = grant.and_then(|grant| self.policy(grant.policy.as_ref()?));
         if active.map(|it| it.digest) != Some(policy) || self.holder_of(&id) != Some(new.holder) {
             return Err(CommandResult::Stale);
         }
         let mut fingerprints = fingerprints.iter();
-        new.values.retain(|_| {
-            fingerprints
-                .next()
-                .is_some_and(|it| !self.is_supplied(new.holder, *it))
-        });
+        new.values
+            .retain(|_| fingerprints.next().is_some_and(|it| !self.is_supplied(new.holder, *it)));
         Ok(self.remember(entry, GATEWAY_ACTOR, ValueSource::Result(call), new))
     }
 
@@ -222,10 +189,8 @@ impl State {
         source: ValueSource,
         mut new: SealedValues,
     ) -> CommandResult {
-        new.values
-            .retain(|(hash, _)| !self.is_known(new.holder, &new.set, hash, entry.t));
-        new.values
-            .truncate(self.room_in_set(new.holder, &new.set, new.max, source));
+        new.values.retain(|(hash, _)| !self.is_known(new.holder, &new.set, hash, entry.t));
+        new.values.truncate(self.room_in_set(new.holder, &new.set, new.max, source));
         self.store_values(entry, actor, source, new)
     }
 
@@ -236,28 +201,12 @@ impl State {
         source: ValueSource,
         new: SealedValues,
     ) -> CommandResult {
-        let SealedValues {
-            holder,
-            set,
-            kind,
-            until,
-            values,
-            ..
-        } = new;
+        let SealedValues { holder, set, kind, until, values, .. } = new;
         let until = until.map(|until| Micros(until.0.min(limits::TIME_US_MAX)));
-        let terms = KnownValue {
-            kind,
-            source,
-            added: entry.t,
-            until,
-            sealed: Vec::new(),
-        };
+        let terms = KnownValue { kind, source, added: entry.t, until, sealed: Vec::new() };
         let hashes = Vec::from_iter(values.iter().map(|(hash, _)| *hash));
         for (hash, sealed) in values {
-            let value = KnownValue {
-                sealed,
-                ..terms.clone()
-            };
+            let value = KnownValue { sealed, ..terms.clone() };
             entry.touch(self.known.insert((holder, set.clone(), hash), value));
         }
         for hashes in hashes.chunks(HASHES_PER_RECORD) {
@@ -276,22 +225,9 @@ impl State {
         Vec::from([
             ("kind", value.kind.to_string()),
             ("source", value.source.name().into()),
-            (
-                "call",
-                value
-                    .source
-                    .call()
-                    .as_ref()
-                    .map(text::call)
-                    .unwrap_or_default(),
-            ),
+            ("call", value.source.call().as_ref().map(text::call).unwrap_or_default()),
             ("expires", describe::time(value.until)),
-            (
-                "key",
-                self.holder_key(holder)
-                    .map(|key| hex(&key.id))
-                    .unwrap_or_default(),
-            ),
+            ("key", self.holder_key(holder).map(|key| hex(&key.id)).unwrap_or_default()),
             ("values", hash_list(hashes)),
         ])
     }
@@ -338,10 +274,7 @@ impl State {
         };
         let key = || Some(self.holder_key(own?)?.id);
         used.known.iter().all(is_known)
-            && used
-                .supplied
-                .as_ref()
-                .is_none_or(|(id, _)| key() == Some(*id))
+            && used.supplied.as_ref().is_none_or(|(id, _)| key() == Some(*id))
     }
 
     /// Runs in the entry that admits the calls, and so before any server can echo their values.
@@ -359,37 +292,33 @@ impl State {
         let mut commands = Vec::new();
         for (holder, key) in self.holder_keys() {
             commands.push(KnownCommand::KeyPut(holder, key));
-            commands.push(KnownCommand::SuppliedRestore(
-                holder,
-                self.known.supplied(holder).collect(),
-            ));
+            commands
+                .push(KnownCommand::SuppliedRestore(holder, self.known.supplied(holder).collect()));
             for (set, values) in self.sets_of(holder).filter(|_| keeps(holder)) {
                 let mut values = Vec::from_iter(values);
                 values.sort_by_key(|(_, value)| value.added);
                 let groups = values.chunk_by(|one, two| one.1.has_terms_of(two.1));
                 commands.extend(
-                    groups
-                        .flat_map(|group| group.chunks(limits::VALUES_PUT))
-                        .filter_map(|group| {
-                            let (_, first) = group.first()?;
-                            let values = SealedValues {
-                                holder,
-                                key: key.id,
-                                set: set.clone(),
-                                kind: first.kind.clone(),
-                                until: first.until,
-                                max: u32::MAX,
-                                values: group
-                                    .iter()
-                                    .map(|(hash, it)| (**hash, it.sealed.clone()))
-                                    .collect(),
-                            };
-                            Some(KnownCommand::Add {
-                                actor: actor.into(),
-                                source: first.source,
-                                values,
-                            })
-                        }),
+                    groups.flat_map(|group| group.chunks(limits::VALUES_PUT)).filter_map(|group| {
+                        let (_, first) = group.first()?;
+                        let values = SealedValues {
+                            holder,
+                            key: key.id,
+                            set: set.clone(),
+                            kind: first.kind.clone(),
+                            until: first.until,
+                            max: u32::MAX,
+                            values: group
+                                .iter()
+                                .map(|(hash, it)| (**hash, it.sealed.clone()))
+                                .collect(),
+                        };
+                        Some(KnownCommand::Add {
+                            actor: actor.into(),
+                            source: first.source,
+                            values,
+                        })
+                    }),
                 );
             }
         }

@@ -309,9 +309,7 @@ impl State {
     /// The one grant of this label that is not revoked.
     #[must_use]
     pub fn grant_by_label(&self, label: &str) -> Option<&Grant> {
-        self.grant_labels
-            .get(label)
-            .and_then(|id| self.grants.get(id))
+        self.grant_labels.get(label).and_then(|id| self.grants.get(id))
     }
 
     /// All grants, ordered by id.
@@ -337,9 +335,7 @@ impl State {
     /// A server by name.
     #[must_use]
     pub fn server_by_name(&self, name: &str) -> Option<&Server> {
-        self.server_names
-            .get(name)
-            .and_then(|id| self.servers.get(id))
+        self.server_names.get(name).and_then(|id| self.servers.get(id))
     }
 
     /// All servers, ordered by id.

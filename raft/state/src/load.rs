@@ -160,9 +160,7 @@ impl State {
     #[must_use]
     pub fn objects_digest(&self) -> [u8; 32] {
         let objects = self.object_digests();
-        let objects: Vec<_> = objects
-            .map(|(kind, id, digest)| (kind, id, hex(&digest)))
-            .collect();
+        let objects: Vec<_> = objects.map(|(kind, id, digest)| (kind, id, hex(&digest))).collect();
         // The marker keeps the state of a pruned audit log from passing the weaker check for older
         // backups, once the record of the cluster version is pruned.
         let mark = (self.version() >= SIGNED_BACKUPS).then_some(["signed backups", "", ""]);
@@ -178,45 +176,31 @@ impl State {
             Row::Census => encoded(self.census.as_ref()),
             Row::Cluster => encoded(self.stored_cluster()),
             Row::Counted(id) => self.counted.get(id).map(|gs| gs_row(*id, *gs)),
-            Row::Counter(key) => self.counters.get(key).map(|used| {
-                codec::encode(&Counter {
-                    key: key.clone(),
-                    used: *used,
-                })
-            }),
+            Row::Counter(key) => self
+                .counters
+                .get(key)
+                .map(|used| codec::encode(&Counter { key: key.clone(), used: *used })),
             Row::Credential(id) => encoded(self.credentials.get(id)),
-            Row::DayKey(grant, day) => self.day_keys.get(&(*grant, *day)).map(|key| {
-                codec::encode(&DayKeyRow {
-                    grant: *grant,
-                    day: *day,
-                    key: *key,
-                })
-            }),
+            Row::DayKey(grant, day) => self
+                .day_keys
+                .get(&(*grant, *day))
+                .map(|key| codec::encode(&DayKeyRow { grant: *grant, day: *day, key: *key })),
             Row::Grant(id) => encoded(self.grants.get(id)),
             Row::Gs(id) => self.gs.get(id).map(|gs| gs_row(*id, *gs)),
             Row::Handle(grant, handle) => {
                 let order = self.handles.get(&(*grant, *handle));
                 order.map(|order| {
-                    codec::encode(&HandleRow {
-                        grant: *grant,
-                        handle: *handle,
-                        order: *order,
-                    })
+                    codec::encode(&HandleRow { grant: *grant, handle: *handle, order: *order })
                 })
             }
             Row::JoinToken(id) => encoded(self.join_tokens.get(id)),
-            Row::Manifest(id) => self.manifests.get(id).map(|hash| {
-                codec::encode(&ManifestRow {
-                    server: *id,
-                    hash: *hash,
-                })
-            }),
+            Row::Manifest(id) => self
+                .manifests
+                .get(id)
+                .map(|hash| codec::encode(&ManifestRow { server: *id, hash: *hash })),
             Row::Meta => self.meta.applied.map(|_| {
                 let head = self.head.as_ref().map(Head::to_bytes);
-                codec::encode(&MetaRow {
-                    meta: self.meta.clone(),
-                    head,
-                })
+                codec::encode(&MetaRow { meta: self.meta.clone(), head })
             }),
             Row::OAuth(row) => self.oauth.value(row),
             Row::Open(call) => encoded(self.open.get(call)),
@@ -244,11 +228,9 @@ impl State {
             Row::User(id) => encoded(self.user(id)),
             Row::GrantHistory(id) => encoded(self.grant_history(id)),
             Row::UserImport => encoded(self.user_import_is_due().then_some(&true)),
-            Row::GrantDays(id) => self
-                .sealed_keys
-                .grants
-                .get(id)
-                .map(|days| codec::encode(&(id, days))),
+            Row::GrantDays(id) => {
+                self.sealed_keys.grants.get(id).map(|days| codec::encode(&(id, days)))
+            }
             Row::Written => encoded(self.written.as_ref()),
             Row::Known(row) => self.known.value(row),
             Row::Hook(key) => encoded(self.hooks.get(key)),
@@ -259,10 +241,7 @@ impl State {
             Row::Lock(id) => encoded(self.lock(*id)),
             Row::TaskCall(grant, handle) => encoded(self.task_calls.get(&(*grant, *handle))),
             Row::TokensSince => encoded(self.oauth.tokens_since.as_ref()),
-            Row::Denials(id) => self
-                .denials
-                .get(id)
-                .map(|counts| codec::encode(&(id, counts))),
+            Row::Denials(id) => self.denials.get(id).map(|counts| codec::encode(&(id, counts))),
         }
     }
 
@@ -309,11 +288,7 @@ impl State {
             .map(Row::Counter)
             .chain(self.grants.keys().copied().map(Row::Grant))
             .chain(self.gs.keys().copied().map(Row::Gs))
-            .chain(
-                self.handles
-                    .keys()
-                    .map(|(grant, handle)| Row::Handle(*grant, *handle)),
-            )
+            .chain(self.handles.keys().map(|(grant, handle)| Row::Handle(*grant, *handle)))
             .chain(cluster)
             .chain(self.join_tokens.keys().copied().map(Row::JoinToken))
             .chain(meta)
@@ -648,10 +623,8 @@ struct Stored<'a> {
 
 impl Stored<'_> {
     fn decode<T: DeserializeOwned>(&self) -> Result<T, LoadError> {
-        codec::decode(self.value).map_err(|source| LoadError::Value {
-            key: self.key.to_vec(),
-            source,
-        })
+        codec::decode(self.value)
+            .map_err(|source| LoadError::Value { key: self.key.to_vec(), source })
     }
 }
 

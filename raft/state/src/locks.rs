@@ -55,10 +55,7 @@ impl State {
             server,
             tool,
             user: grant.and_then(|grant| self.grant_history(grant)?.user),
-            grants: [
-                grant.copied(),
-                grant.and_then(|grant| Some(self.parent_of(grant)?.id)),
-            ],
+            grants: [grant.copied(), grant.and_then(|grant| Some(self.parent_of(grant)?.id))],
         };
         self.locks.matching(&request, now)
     }
@@ -66,23 +63,10 @@ impl State {
     /// The names of a target's server, user and grant. An object that is gone is named by its ID.
     #[must_use]
     pub fn lock_names(&self, target: &LockTarget) -> [Option<String>; 3] {
-        let server = |id| {
-            self.server(&id)
-                .map_or_else(|| text::server(&id), |it| it.name.clone())
-        };
-        let user = |id| {
-            self.user(&id)
-                .map_or_else(|| format!("{id}"), |it| it.name().into())
-        };
-        let grant = |id| {
-            self.grant(&id)
-                .map_or_else(|| text::grant(&id), |it| it.label.clone())
-        };
-        [
-            target.server.map(server),
-            target.user.map(user),
-            target.grant.map(grant),
-        ]
+        let server = |id| self.server(&id).map_or_else(|| text::server(&id), |it| it.name.clone());
+        let user = |id| self.user(&id).map_or_else(|| format!("{id}"), |it| it.name().into());
+        let grant = |id| self.grant(&id).map_or_else(|| text::grant(&id), |it| it.label.clone());
+        [target.server.map(server), target.user.map(user), target.grant.map(grant)]
     }
 
     /// A target in words, such as `tool pay, server bank`.
@@ -90,28 +74,14 @@ impl State {
     pub fn lock_title(&self, target: &LockTarget) -> String {
         let [server, mut user, grant] = self.lock_names(target);
         // Someone else may have that name now.
-        if target
-            .user
-            .and_then(|id| self.user(&id))
-            .is_some_and(|it| it.names.is_empty())
-        {
+        if target.user.and_then(|id| self.user(&id)).is_some_and(|it| it.names.is_empty()) {
             user = user.map(|name| format!("{name} (removed)"));
         }
-        let named = [
-            ("tool", target.tool.clone()),
-            ("server", server),
-            ("user", user),
-            ("grant", grant),
-        ];
-        let named = named
-            .into_iter()
-            .filter_map(|(kind, name)| Some(format!("{kind} {}", name?)));
+        let named =
+            [("tool", target.tool.clone()), ("server", server), ("user", user), ("grant", grant)];
+        let named = named.into_iter().filter_map(|(kind, name)| Some(format!("{kind} {}", name?)));
         let title = Vec::from_iter(named).join(", ");
-        if title.is_empty() {
-            "all calls".into()
-        } else {
-            title
-        }
+        if title.is_empty() { "all calls".into() } else { title }
     }
 
     /// Whether the command can let a call pass that a lock would have stopped.
@@ -157,11 +127,7 @@ impl State {
         within("author", terms.author.len(), limits::NAME_BYTES)?;
         within("reason", terms.reason.len(), limits::REASON_BYTES)?;
         let tool = terms.target.tool.as_ref();
-        within(
-            "tool",
-            tool.map_or(0, String::len),
-            limits::LOCKED_TOOL_BYTES,
-        )?;
+        within("tool", tool.map_or(0, String::len), limits::LOCKED_TOOL_BYTES)?;
         match self.lock(terms.id) {
             Some(same) if same.terms == terms => return Ok(UNCHANGED),
             Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
@@ -169,25 +135,13 @@ impl State {
         }
         // Each source has its own limit, so that none can crowd out another. Automatic locks are
         // limited by the number of grants.
-        let same_source = self
-            .locks
-            .all()
-            .filter(|lock| lock.terms.source == terms.source)
-            .count();
-        let is_manual = matches!(
-            terms.source,
-            LockSource::Administrator | LockSource::Responder
-        );
+        let same_source = self.locks.all().filter(|lock| lock.terms.source == terms.source).count();
+        let is_manual = matches!(terms.source, LockSource::Administrator | LockSource::Responder);
         if is_manual && same_source >= limits::LOCKS {
             return Err(CommandResult::Full(Bound::Locks));
         }
         let (id, placed) = (terms.id, entry.t);
-        self.store_lock(
-            entry,
-            (actor, "lock_add"),
-            id,
-            Some(StoredLock { terms, placed }),
-        )
+        self.store_lock(entry, (actor, "lock_add"), id, Some(StoredLock { terms, placed }))
     }
 
     /// Stores or removes a lock, and records that.
@@ -198,10 +152,7 @@ impl State {
         id: LockId,
         lock: Option<StoredLock>,
     ) -> CommandStepResult {
-        let named = lock
-            .as_ref()
-            .or_else(|| self.lock(id))
-            .ok_or(CommandResult::NotFound)?;
+        let named = lock.as_ref().or_else(|| self.lock(id)).ok_or(CommandResult::NotFound)?;
         let (title, before) = (self.lock_title(&named.terms.target), self.lock_fields(id));
         self.locks.remove(id);
         if let Some(lock) = lock {
@@ -239,8 +190,6 @@ impl State {
             ("reason", Some(terms.reason.clone())),
             ("source", Some(terms.source.name().into())),
         ];
-        fields
-            .map(|(name, value)| (name, value.unwrap_or_default()))
-            .into()
+        fields.map(|(name, value)| (name, value.unwrap_or_default())).into()
     }
 }

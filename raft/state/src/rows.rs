@@ -139,9 +139,7 @@ impl Grant {
     /// active.
     #[must_use]
     pub fn former_at(&self, now: Micros) -> Option<TokenHash> {
-        self.former
-            .filter(|former| now < former.until)
-            .map(|former| former.token)
+        self.former.filter(|former| now < former.until).map(|former| former.token)
     }
 }
 

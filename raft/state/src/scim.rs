@@ -93,11 +93,7 @@ impl State {
         }
         let mut setting = ScimSetting::default();
         match command {
-            ScimCommand::Configure {
-                actor,
-                is_enabled,
-                groups,
-            } => {
+            ScimCommand::Configure { actor, is_enabled, groups } => {
                 check_mapping(&groups)?;
                 setting.token = self.scim_setting().and_then(|it| it.token);
                 setting.token = setting.token.filter(|_| is_enabled);
@@ -120,11 +116,9 @@ impl State {
                     self.restore_scim_record(entry, record);
                 }
             }
-            ScimCommand::UserPut {
-                id,
-                expected,
-                profile,
-            } => return self.scim_user_put(entry, id, expected, profile),
+            ScimCommand::UserPut { id, expected, profile } => {
+                return self.scim_user_put(entry, id, expected, profile);
+            }
             ScimCommand::UserDelete(id) => return self.scim_user_delete(entry, id),
             ScimCommand::GroupPut { id, is_new, change } => {
                 return self.scim_group_put(entry, id, is_new, change);

@@ -57,10 +57,7 @@ impl SettingTables {
     /// The stored rows. The state's digest depends on their order, so add new ones at the end.
     pub(crate) fn rows(&self) -> impl Iterator<Item = SettingRow> + use<> {
         let Self { capture, retention } = self;
-        let rows = [
-            capture.map(|_| SettingRow::Capture),
-            retention.map(|_| SettingRow::Retention),
-        ];
+        let rows = [capture.map(|_| SettingRow::Capture), retention.map(|_| SettingRow::Retention)];
         rows.into_iter().flatten()
     }
 
@@ -122,11 +119,7 @@ impl State {
                 }
                 SettingRow::Retention => {
                     let retention_us = self.retention_us();
-                    ExportCommand::RetentionPut {
-                        actor,
-                        retention_us,
-                    }
-                    .into()
+                    ExportCommand::RetentionPut { actor, retention_us }.into()
                 }
             }
         };
@@ -144,10 +137,7 @@ impl State {
 
     /// Records the settings in a baseline.
     pub(crate) fn baseline_settings(&self, entry: &mut Entry) {
-        let SettingTables {
-            capture: _,
-            retention,
-        } = &self.settings;
+        let SettingTables { capture: _, retention } = &self.settings;
         self.describe(entry, ("capture", "capture", ""), 0, &self.capture_fields());
         if retention.is_some() {
             self.describe(entry, ("retention", "log", ""), 0, &self.retention_fields());
@@ -176,16 +166,11 @@ impl State {
             let old = self.capture_fields();
             self.settings.capture = Some(setting);
             entry.touch(SettingRow::Capture.into());
-            let (object, fields) = (
-                ("capture", setting.level.name()),
-                (old, self.capture_fields()),
-            );
+            let (object, fields) =
+                (("capture", setting.level.name()), (old, self.capture_fields()));
             self.described_record(entry, (actor, "capture_set"), object, &fields);
         }
-        CommandResult::Put {
-            revision: 0,
-            changed,
-        }
+        CommandResult::Put { revision: 0, changed }
     }
 
     fn capture_fields(&self) -> DescribedFields {
@@ -193,10 +178,7 @@ impl State {
         Vec::from([
             ("level", setting.level.name().into()),
             ("limit_bytes", setting.limit_bytes.to_string()),
-            (
-                "retention_seconds",
-                (setting.retention_us / 1_000_000).to_string(),
-            ),
+            ("retention_seconds", (setting.retention_us / 1_000_000).to_string()),
         ])
     }
 
@@ -211,10 +193,8 @@ impl State {
             return Ok(UNCHANGED);
         }
         let old = self.retention_fields();
-        self.settings.retention = retention_us.map(|retention_us| RetentionRow {
-            retention_us,
-            pruned_on: None,
-        });
+        self.settings.retention =
+            retention_us.map(|retention_us| RetentionRow { retention_us, pruned_on: None });
         entry.touch(SettingRow::Retention.into());
         let fields = (old, self.retention_fields());
         self.described_record(entry, (actor, "retention_set"), ("log", ""), &fields);

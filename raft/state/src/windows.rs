@@ -26,37 +26,23 @@ pub fn span(window: Window, t: Micros) -> Span {
 }
 
 fn even(t: Micros, length: u64) -> Span {
-    let into =
-        t.0.checked_rem(length)
-            .expect("a window is longer than nothing");
+    let into = t.0.checked_rem(length).expect("a window is longer than nothing");
     let start = t.0.saturating_sub(into);
-    Span {
-        start: Micros(start),
-        end: Micros(start.saturating_add(length)),
-    }
+    Span { start: Micros(start), end: Micros(start.saturating_add(length)) }
 }
 
 fn month(t: Micros) -> Span {
-    let day =
-        t.0.checked_div(DAY_US)
-            .expect("a day is longer than nothing");
+    let day = t.0.checked_div(DAY_US).expect("a day is longer than nothing");
     let date = date_of(day);
     let start = day.saturating_sub(date.day_of_month.saturating_sub(1));
     let end = start.saturating_add(days_in(date.year, date.month));
-    Span {
-        start: Micros(start.saturating_mul(DAY_US)),
-        end: Micros(end.saturating_mul(DAY_US)),
-    }
+    Span { start: Micros(start.saturating_mul(DAY_US)), end: Micros(end.saturating_mul(DAY_US)) }
 }
 
 /// Formats a time as RFC 3339 in UTC, with six decimals. The time is capped at `TIME_US_MAX`.
 pub(crate) fn rfc_3339(t: Micros) -> alloc::string::String {
     let t = t.0.min(crate::limits::TIME_US_MAX);
-    let Date {
-        year,
-        month,
-        day_of_month,
-    } = date_of(t / DAY_US);
+    let Date { year, month, day_of_month } = date_of(t / DAY_US);
     let (hour, minute) = (t % DAY_US / HOUR_US, t % HOUR_US / MINUTE_US);
     let (second, us) = (t % MINUTE_US / 1_000_000, t % 1_000_000);
     alloc::format!(
@@ -87,11 +73,7 @@ fn date_of(day: u64) -> Date {
         (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted = (5 * day_of_year + 2) / 153;
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
+    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
     Date {
         year: era * 400 + year_of_era + u64::from(month <= 2),
         month,

@@ -66,11 +66,7 @@ impl Archive {
     /// `lock_period` matters only for writing to a bucket.
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>, log_id: &str, lock_period: Duration) -> Self {
-        Self {
-            store,
-            log: layout::log_folder(log_id),
-            lock_period,
-        }
+        Self { store, log: layout::log_folder(log_id), lock_period }
     }
 
     /// Opens the log with this ID for reading, or the only log.

@@ -29,14 +29,8 @@ pub fn download(
     if let Some(keys) = keys {
         KeyStore::list(keys, &archive.log)?.copy_to(&local)?;
     }
-    let segments = archive
-        .files(FileKind::Segment)?
-        .into_iter()
-        .map(ArchivedFile::Segment);
-    let payloads = archive
-        .files(FileKind::Payloads)?
-        .into_iter()
-        .map(ArchivedFile::Payloads);
+    let segments = archive.files(FileKind::Segment)?.into_iter().map(ArchivedFile::Segment);
+    let payloads = archive.files(FileKind::Payloads)?.into_iter().map(ArchivedFile::Payloads);
     let files: Vec<ArchivedFile> = segments.chain(payloads).collect();
     for (done, file) in files.iter().enumerate() {
         tell(&format!("file {} of {}", done + 1, files.len()));

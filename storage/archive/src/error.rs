@@ -84,9 +84,6 @@ pub enum ObjectFault {
 impl ObjectFault {
     #[must_use]
     pub fn of(self, key: &str) -> ObjectProblem {
-        ObjectProblem {
-            key: key.to_owned(),
-            fault: self,
-        }
+        ObjectProblem { key: key.to_owned(), fault: self }
     }
 }

@@ -31,11 +31,8 @@ impl FolderStore {
         objects: &[ObjectVersion],
         bytes_max: u64,
     ) -> Result<(), ArchiveError> {
-        let present: BTreeSet<String> = self
-            .versions(prefix)?
-            .into_iter()
-            .map(|it| it.key)
-            .collect();
+        let present: BTreeSet<String> =
+            self.versions(prefix)?.into_iter().map(|it| it.key).collect();
         for object in objects.iter().filter(|it| !present.contains(&it.key)) {
             let content = store.read(object, stored_bytes_max(bytes_max))?;
             self.create(&object.key, &content.bytes, None)?;
@@ -110,23 +107,18 @@ impl ObjectStore for FolderStore {
             Ok(length) if length as u64 > bytes_max => {
                 Err(ObjectFault::TooLarge.of(&object.key).into())
             }
-            Ok(_) => Ok(ObjectContent {
-                bytes,
-                lacks_lock: false,
-            }),
+            Ok(_) => Ok(ObjectContent { bytes, lacks_lock: false }),
         }
     }
 
     fn versions(&self, prefix: &str) -> Result<Vec<ObjectVersion>, ArchiveError> {
         let (folder, start) = prefix.rsplit_once('/').unwrap_or((prefix, ""));
         let names = self.names(folder, false)?.into_iter();
-        let versions = names
-            .filter(|name| name.starts_with(start))
-            .map(|name| ObjectVersion {
-                key: format!("{folder}/{name}"),
-                id: None,
-                is_delete_marker: false,
-            });
+        let versions = names.filter(|name| name.starts_with(start)).map(|name| ObjectVersion {
+            key: format!("{folder}/{name}"),
+            id: None,
+            is_delete_marker: false,
+        });
         Ok(versions.collect())
     }
 

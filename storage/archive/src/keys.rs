@@ -49,11 +49,7 @@ impl KeyStore {
     pub fn list(store: Arc<dyn ObjectStore>, log_id: &str) -> Result<Self, ArchiveError> {
         let folder = format!("{KEYS}/{}/", layout::log_folder(log_id));
         let listed = store.versions(&folder)?;
-        Ok(Self {
-            store,
-            folder,
-            listed,
-        })
+        Ok(Self { store, folder, listed })
     }
 
     /// The objects whose name begins with `kind`, each with the rest of its name.
@@ -134,11 +130,7 @@ impl KeyStore {
 
     /// Replaces the secrets. Until the record of their digest is archived, no reader uses them.
     pub fn put_secrets(&self, secrets: &RowSnapshot) -> Result<(), ArchiveError> {
-        let name = format!(
-            "{SECRETS}{:020}-{}{COMPRESSED}",
-            secrets.size,
-            secrets.digest()
-        );
+        let name = format!("{SECRETS}{:020}-{}{COMPRESSED}", secrets.size, secrets.digest());
         self.create(&name, &secrets.compressed()?)?;
         self.delete_others(SECRETS, |other| other == name)
     }
@@ -181,9 +173,7 @@ impl KeyStore {
 
     /// The index of the first record whose payload is retained.
     pub(crate) fn expired_before(&self) -> u64 {
-        let marks = self
-            .named(EXPIRED)
-            .filter_map(|(rest, _)| layout::number(rest, ""));
+        let marks = self.named(EXPIRED).filter_map(|(rest, _)| layout::number(rest, ""));
         marks.max().unwrap_or(0)
     }
 

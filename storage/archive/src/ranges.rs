@@ -37,10 +37,7 @@ impl RangeReader {
     /// A reader that fails at a part that a bucket has not locked.
     #[must_use]
     pub fn of_locked_parts() -> Self {
-        Self {
-            requires_lock: true,
-            cached: Mutex::default(),
-        }
+        Self { requires_lock: true, cached: Mutex::default() }
     }
 
     /// Frees the memory. The next read asks the archive again.
@@ -118,9 +115,7 @@ impl RangeReader {
             let threads: Vec<_> = parts.iter().map(start).collect();
             let failed = || ArchiveError::Store("cannot run a thread to read the archive".into());
             let results = threads.into_iter().map(|thread| thread.ok()?.join().ok());
-            results
-                .map(|result| result.unwrap_or_else(|| Err(failed())))
-                .collect()
+            results.map(|result| result.unwrap_or_else(|| Err(failed()))).collect()
         })
     }
 

@@ -149,9 +149,7 @@ impl Unpacking<'_> {
             None => (0, TileWriter::open(self.into)),
         };
         let mut tiles = tiles.map_err(ArchiveError::at(&self.log))?;
-        let extended = tiles
-            .extend(end.next, u64::MAX)
-            .map_err(std::io::Error::other);
+        let extended = tiles.extend(end.next, u64::MAX).map_err(std::io::Error::other);
         extended.map_err(ArchiveError::at(&self.log))?;
         Ok(first)
     }
@@ -164,10 +162,7 @@ impl Unpacking<'_> {
         if objects.is_empty() {
             return Ok(before);
         }
-        let path = self
-            .log
-            .join(local::SEGMENTS)
-            .join(local::segment_name(first));
+        let path = self.log.join(local::SEGMENTS).join(local::segment_name(first));
         let (length, end) =
             self.write_file(file, &parts_among(file, &objects), Some(before), &path)?;
         let end = end.unwrap_or(before);
@@ -234,32 +229,19 @@ impl Unpacking<'_> {
         expired_before: u64,
         tell: &mut dyn FnMut(&str),
     ) -> Result<(), ArchiveError> {
-        let (folder, files) = (
-            self.log.join(local::PAYLOADS),
-            self.archive.files(FileKind::Payloads)?,
-        );
+        let (folder, files) =
+            (self.log.join(local::PAYLOADS), self.archive.files(FileKind::Payloads)?);
         if expired_before > 0 {
-            write(
-                &folder.join(EXPIRED_FILE),
-                format_expired(expired_before).as_bytes(),
-            )?;
+            write(&folder.join(EXPIRED_FILE), format_expired(expired_before).as_bytes())?;
         }
         for (done, number) in files.iter().copied().enumerate() {
-            if files
-                .get(done + 1)
-                .is_some_and(|next| *next <= expired_before)
-            {
+            if files.get(done + 1).is_some_and(|next| *next <= expired_before) {
                 continue;
             }
             tell(&format!("payload file {} of {}", done + 1, files.len()));
             let file = ArchivedFile::Payloads(number);
             let parts = parts_among(file, &self.archive.objects(file, &mut self.problems)?);
-            match self.write_file(
-                file,
-                &parts,
-                None,
-                &folder.join(local::payload_name(number)),
-            ) {
+            match self.write_file(file, &parts, None, &folder.join(local::payload_name(number))) {
                 Err(ArchiveError::Object(problem)) if !parts.is_empty() => {
                     self.problems.push(problem);
                 }
@@ -275,10 +257,7 @@ impl Unpacking<'_> {
         states: &[(u64, ObjectVersion)],
         keys: &KeyStore,
     ) -> Result<(Option<ArchivedState>, Option<ArchivedState>), ArchiveError> {
-        let (states, problems) = (
-            states.iter().map(|(size, it)| (*size, it)),
-            &mut self.problems,
-        );
+        let (states, problems) = (states.iter().map(|(size, it)| (*size, it)), &mut self.problems);
         let Some((state, mut rows)) =
             newest_recorded(&*self.archive.store, states, self.into, problems)?
         else {
@@ -297,12 +276,9 @@ impl Unpacking<'_> {
 fn create(path: &Path) -> Result<File, ArchiveError> {
     let folder = path.parent().unwrap_or(path);
     let made = fs::create_dir_all(folder);
-    made.and_then(|()| File::create(path))
-        .map_err(ArchiveError::at(path))
+    made.and_then(|()| File::create(path)).map_err(ArchiveError::at(path))
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), ArchiveError> {
-    create(path)?
-        .write_all(bytes)
-        .map_err(ArchiveError::at(path))
+    create(path)?.write_all(bytes).map_err(ArchiveError::at(path))
 }

@@ -51,14 +51,7 @@ struct RecordPosition {
 
 impl RecordPosition {
     const fn start_of(segment: u64, hash: Option<[u8; 32]>) -> Self {
-        Self {
-            segment,
-            offset: 0,
-            end: FrameEnd {
-                next: segment,
-                hash,
-            },
-        }
+        Self { segment, offset: 0, end: FrameEnd { next: segment, hash } }
     }
 
     /// Fails unless the node's log, which has the records from `first` to `size`, continues these.
@@ -75,14 +68,11 @@ impl RecordPosition {
             file.read_exact(&mut hash)
         });
         let is_same = self.segment < first || (read.is_ok() && self.end.hash == Some(hash));
-        is_same
-            .then_some(())
-            .ok_or(ArchiveError::Diverged(self.end.next))
+        is_same.then_some(()).ok_or(ArchiveError::Diverged(self.end.next))
     }
 
     fn path(&self, log: &Path) -> PathBuf {
-        log.join(local::SEGMENTS)
-            .join(local::segment_name(self.segment))
+        log.join(local::SEGMENTS).join(local::segment_name(self.segment))
     }
 }
 
@@ -197,14 +187,12 @@ impl Uploader {
         }
         if self.checkpoint < size {
             let folder = ArchivedFile::Segment(at.segment).folder(&self.archive.log);
-            self.archive
-                .create(&format!("{folder}{size:020}{NOTE}"), &note)?;
+            self.archive.create(&format!("{folder}{size:020}{NOTE}"), &note)?;
             self.checkpoint = size;
             if self.trusted != Some(at.segment) {
                 let path = dir::default_trust_path(source.data);
                 let trust = fs::read(&path).map_err(ArchiveError::at(&path))?;
-                self.archive
-                    .create(&format!("{folder}{}", local::TRUST), &trust)?;
+                self.archive.create(&format!("{folder}{}", local::TRUST), &trust)?;
                 self.trusted = Some(at.segment);
             }
         }
@@ -224,11 +212,7 @@ impl Uploader {
         let end = end.ok_or(ArchiveError::LocalRecord(at.end.next))?;
         let key = ArchivedFile::Segment(at.segment).part_key(&self.archive.log, at.offset);
         self.archive.create_part(&key, &bytes, None)?;
-        Ok(RecordPosition {
-            segment: at.segment,
-            offset: at.offset + bytes.len() as u64,
-            end,
-        })
+        Ok(RecordPosition { segment: at.segment, offset: at.offset + bytes.len() as u64, end })
     }
 }
 
@@ -239,19 +223,14 @@ fn newest_checkpoint(log: &Path) -> Result<Option<(Vec<u8>, u64)>, ArchiveError>
         note => note.map_err(ArchiveError::at(&path))?,
     };
     let checkpoint = Note::parse(&note).and_then(|it| Checkpoint::parse(it.unverified_text()));
-    let size = checkpoint
-        .map_err(|_| ArchiveError::Io(path, io::ErrorKind::InvalidData.into()))?
-        .size;
+    let size =
+        checkpoint.map_err(|_| ArchiveError::Io(path, io::ErrorKind::InvalidData.into()))?.size;
     Ok(Some((note, size)))
 }
 
 fn read_from(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
     let mut file = File::open(path)?;
-    let length = file
-        .metadata()?
-        .len()
-        .saturating_sub(offset)
-        .min(PART_BYTES_MAX);
+    let length = file.metadata()?.len().saturating_sub(offset).min(PART_BYTES_MAX);
     let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
     file.seek(SeekFrom::Start(offset))?;
     file.take(length).read_to_end(&mut bytes)?;

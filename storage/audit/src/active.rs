@@ -49,11 +49,7 @@ impl ActiveRevisions {
                 let (revision, digest) = (Some(policy.revision), Some(policy.digest));
                 holds(&mut self.policies, policy.name, revision, digest, continues)
             });
-        if known {
-            Ok(())
-        } else {
-            Err(Check::NotInForce)
-        }
+        if known { Ok(()) } else { Err(Check::NotInForce) }
     }
 
     fn change(&mut self, change: &ChangeView<'_>) {
@@ -66,10 +62,7 @@ impl ActiveRevisions {
             "policy" => &mut self.policies,
             _ => return,
         };
-        let row = ActiveRevision {
-            revision: change.revision,
-            digest: None,
-        };
+        let row = ActiveRevision { revision: change.revision, digest: None };
         let is_over = matches!(done, "revoke" | "remove");
         rows.insert(change.target.raw().into(), (!is_over).then_some(row));
     }

@@ -79,10 +79,7 @@ impl Calls {
         let first = if self.within { gs } else { 1 };
         let expected = last.as_ref().map_or(first, |last| last.saturating_add(1));
         if gs != expected {
-            return Err(Check::GrantSequence {
-                expected,
-                found: gs,
-            });
+            return Err(Check::GrantSequence { expected, found: gs });
         }
         match last {
             Some(last) => *last = gs,
@@ -94,11 +91,7 @@ impl Calls {
     fn census(&self, view: &RecordView<'_>) -> Result<(), Check> {
         let is = |grant: RecordText<'_>| self.grants.get(grant.raw()).copied();
         let agrees = |(grant, gs)| is(grant).map_or(self.within, |is| is == gs);
-        if view.counted().all(agrees) {
-            Ok(())
-        } else {
-            Err(Check::Census)
-        }
+        if view.counted().all(agrees) { Ok(()) } else { Err(Check::Census) }
     }
 
     fn intent(&mut self, index: u64, view: &RecordView<'_>) -> Result<(), Check> {
@@ -109,10 +102,7 @@ impl Calls {
             return Err(Check::CallTwice);
         }
         if view.verdict == Some(IntentDecision::Allow) {
-            let open = OpenIntent {
-                index,
-                grant: grant.raw().into(),
-            };
+            let open = OpenIntent { index, grant: grant.raw().into() };
             self.open.insert(call.raw().into(), open);
         }
         Ok(())

@@ -39,9 +39,7 @@ impl Openings {
     /// records.
     #[must_use]
     pub fn new(day_key: &[u8; 32], call: &str) -> Self {
-        Self {
-            salt: *blake3::keyed_hash(day_key, call.as_bytes()).as_bytes(),
-        }
+        Self { salt: *blake3::keyed_hash(day_key, call.as_bytes()).as_bytes() }
     }
 
     /// The key of the commitment to one path. Its holder can verify a value, and also test guesses.

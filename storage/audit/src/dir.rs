@@ -143,11 +143,7 @@ enum SkippedTreeSource {
 #[must_use]
 pub fn log_dir(dir: &Path) -> PathBuf {
     let inner = dir.join("log");
-    if !dir.join(SEGMENTS).is_dir() && inner.join(SEGMENTS).is_dir() {
-        inner
-    } else {
-        dir.into()
-    }
+    if !dir.join(SEGMENTS).is_dir() && inner.join(SEGMENTS).is_dir() { inner } else { dir.into() }
 }
 
 /// Everything that is loaded before the first segment is read.
@@ -186,21 +182,14 @@ impl VerifyInputs {
         // the log longer than the checkpoints say.
         let mut held = open_held(&log, &mut trust, options)?;
         let mut sizes = names(&log.join(CHECKPOINTS), parse_note_name)?;
-        let of_file = held
-            .iter()
-            .filter_map(VerifiedCheckpoint::size_in_directory)
-            .max();
+        let of_file = held.iter().filter_map(VerifiedCheckpoint::size_in_directory).max();
         let signed_to = sizes.last().copied().max(of_file).unwrap_or(0);
         let listed = dir.segments();
         let mut segments = listed.map_err(|error| unreadable(&segments, &error))?;
         let archive = options.archive.as_deref();
-        let archive = archive
-            .map(|archive| add_archived(archive, &mut segments))
-            .transpose()?;
+        let archive = archive.map(|archive| add_archived(archive, &mut segments)).transpose()?;
         let seen = options.seen.as_ref().map(|seen| seen.index);
-        let pruned = segments
-            .first()
-            .filter(|first| **first > 0 && options.from.is_none());
+        let pruned = segments.first().filter(|first| **first > 0 && options.from.is_none());
         let (pruned, tiles) = pruned.map(|first| prune::stands_for(&log, *first)).unzip();
         let tiles = tiles.flatten();
         // If the tiles are unusable, read all records to find the one that authorises the pruning.
@@ -229,9 +218,8 @@ impl VerifyInputs {
             (None, _) if first == 0 => VerifyExtent::Whole,
             (_, _) => VerifyExtent::Part,
         };
-        let origin = skipped
-            .as_ref()
-            .and_then(|_| prune::signed_origin(&log, &trust, &held, &sizes));
+        let origin =
+            skipped.as_ref().and_then(|_| prune::signed_origin(&log, &trust, &held, &sizes));
         // Checkpoints that end before the first record to read: check the loaded ones and, if the
         // log is pruned, all others too.
         let passed = sizes.extract_if(.., |size| *size <= first);
@@ -278,11 +266,7 @@ impl VerifyInputs {
         let notes = sizes.into_iter().map(|size| {
             let name = note_name(size);
             let bytes = read_note(&folder.join(&name))?;
-            Ok(NoteFile {
-                file: format!("{CHECKPOINTS}/{name}"),
-                size: Some(size),
-                bytes,
-            })
+            Ok(NoteFile { file: format!("{CHECKPOINTS}/{name}"), size: Some(size), bytes })
         });
         let source = SegmentSource::new(dir, archive, segments);
         let total = source.bytes();
@@ -336,9 +320,7 @@ fn open_held(
     if let Some(known) = &options.known {
         // Read it only once, because it may be a pipe.
         let text = read_lines(known, NOTE_BYTES_MAX);
-        let bytes = text
-            .map_err(|error| unreadable(known, &error))?
-            .into_bytes();
+        let bytes = text.map_err(|error| unreadable(known, &error))?.into_bytes();
         if let Ok(note) = Note::parse(&bytes) {
             trust.learn(&note);
         }
@@ -378,9 +360,7 @@ fn counts(log: &Path, size: u64, trust: &Trust) -> bool {
 /// Drops the segments that begin after both the checkpoint at `until` and the auditor's checkpoint.
 /// Returns the index of the first record that is dropped.
 fn cut(segments: &mut Vec<u64>, until: u64, held: &[VerifiedCheckpoint]) -> Option<u64> {
-    let known = held
-        .iter()
-        .filter(|held| held.size_in_directory().is_none());
+    let known = held.iter().filter(|held| held.size_in_directory().is_none());
     let until = known.map(VerifiedCheckpoint::size).fold(until, u64::max);
     let kept = segments.partition_point(|first_index| *first_index < until);
     let end = segments.get(kept).copied();
@@ -411,8 +391,7 @@ fn skip(
         SkippedTreeSource::Tiles => (Tiles::of(log).tree(0..first), TILES),
         SkippedTreeSource::Records => (tree_of_records(log, first), SEGMENTS),
     };
-    tree.map(Some)
-        .map_err(|error| unreadable(&log.join(folder), &error))
+    tree.map(Some).map_err(|error| unreadable(&log.join(folder), &error))
 }
 
 fn tree_of_records(log: impl Into<LogFolder>, size: u64) -> io::Result<Tree> {
@@ -425,11 +404,7 @@ fn tree_of_records(log: impl Into<LogFolder>, size: u64) -> io::Result<Tree> {
         }
         tree.push(leaf_hash(&record));
     }
-    if tree.size() == size {
-        Ok(tree)
-    } else {
-        Err(io::Error::other("records are missing"))
-    }
+    if tree.size() == size { Ok(tree) } else { Err(io::Error::other("records are missing")) }
 }
 
 /// Opens a regular file. A symlink could lead out of the log, and a pipe might never end.
@@ -460,11 +435,7 @@ pub(crate) fn trust_path(
     }
     let beside = dir.join(TRUST);
     let above = log.parent().map(|parent| parent.join(TRUST));
-    let path = if beside.is_file() {
-        beside
-    } else {
-        above.unwrap_or(beside)
-    };
+    let path = if beside.is_file() { beside } else { above.unwrap_or(beside) };
     (path, TrustOrigin::BesideLog)
 }
 
@@ -549,11 +520,7 @@ fn read_trust(
             VerifyFailure::at_file(VerificationResult::Unreadable, &file, Check::Trust(error))
         })
         .map_err(mention_mail)?;
-    let source = TrustSource {
-        file,
-        sha256: hex(&Sha256::digest(&bytes)),
-        origin,
-    };
+    let source = TrustSource { file, sha256: hex(&Sha256::digest(&bytes)), origin };
     Ok((trust, source))
 }
 
@@ -577,10 +544,7 @@ fn mention_mail(stop: VerifyFailure) -> VerifyFailure {
     let may_be_wrapped = matches!(
         stop.0.1.check,
         Check::Note(NoteError::Syntax)
-            | Check::Trust(TrustError {
-                fault: TrustFault::Key | TrustFault::Syntax,
-                ..
-            })
+            | Check::Trust(TrustError { fault: TrustFault::Key | TrustFault::Syntax, .. })
     );
     if !may_be_wrapped {
         return stop;

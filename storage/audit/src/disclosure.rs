@@ -87,11 +87,7 @@ impl Disclosure {
         let (path, opening, proof) = fields()
             .filter(|(path, ..)| !path.chars().any(is_escaped))
             .ok_or(DisclosureError::Syntax)?;
-        Ok(Self {
-            path,
-            opening,
-            proof: Proof::parse(proof).map_err(DisclosureError::Proof)?,
-        })
+        Ok(Self { path, opening, proof: Proof::parse(proof).map_err(DisclosureError::Proof)? })
     }
 
     /// Verifies against `trust` that the call had exactly `value` at this path. Returns the
@@ -122,10 +118,6 @@ impl Disclosure {
 impl fmt::Display for Disclosure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let opening = Base64::encode_string(&self.opening);
-        write!(
-            f,
-            "{HEADER}\npath {}\nopening {opening}\n\n{}",
-            self.path, self.proof
-        )
+        write!(f, "{HEADER}\npath {}\nopening {opening}\n\n{}", self.path, self.proof)
     }
 }

@@ -101,10 +101,7 @@ impl Record<'_> {
             Self::Text(record) => text(&mut writer, record),
         }
         writer.out.push(b'}');
-        assert!(
-            out.len() - start <= RECORD_BYTES_MAX,
-            "field limits add up to less"
-        );
+        assert!(out.len() - start <= RECORD_BYTES_MAX, "field limits add up to less");
     }
 
     /// The value of `k`.
@@ -219,14 +216,9 @@ fn admin(w: &mut RecordWriter<'_>, record: &AdminRecord<'_>) {
     w.integer("revision", record.revision);
     w.optional("before", record.before, ID_BYTES_MAX);
     w.optional("after", record.after, ID_BYTES_MAX);
-    w.array(
-        "fields",
-        record.fields,
-        FIELDS_MAX,
-        |w, (name, old, new)| {
-            field(w, name, &[old, new]);
-        },
-    );
+    w.array("fields", record.fields, FIELDS_MAX, |w, (name, old, new)| {
+        field(w, name, &[old, new]);
+    });
 }
 
 fn baseline(w: &mut RecordWriter<'_>, record: &BaselineRecord<'_>) {
@@ -322,12 +314,7 @@ fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("tool_definition", record.tool_definition, ID_BYTES_MAX);
     match record.verdict {
         Verdict::Allow => w.text("verdict", "allow", ID_BYTES_MAX),
-        Verdict::Deny {
-            rule,
-            pointer,
-            reason,
-            message,
-        } => {
+        Verdict::Deny { rule, pointer, reason, message } => {
             w.text("verdict", "deny", ID_BYTES_MAX);
             w.text("rule", rule, POINTER_BYTES_MAX);
             w.optional("pointer", pointer, POINTER_BYTES_MAX);
@@ -344,23 +331,15 @@ fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
         w.value_text(key, ARGUMENT_KEY_BYTES_MAX);
     });
     let named = u64::from(record.argument_keys_more);
-    w.more(
-        "argument_keys_more",
-        named.saturating_add(excess(keys.len(), ARGUMENTS_MAX)),
-    );
+    w.more("argument_keys_more", named.saturating_add(excess(keys.len(), ARGUMENTS_MAX)));
     let commitments = record.commitments;
-    w.array(
-        "commitments",
-        commitments,
-        ARGUMENTS_MAX,
-        |w, (path, commitment)| {
-            w.out.push(b'[');
-            w.value_text(path, ARGUMENT_KEY_BYTES_MAX);
-            w.out.push(b',');
-            w.value_text(commitment, ARGUMENT_KEY_BYTES_MAX);
-            w.out.push(b']');
-        },
-    );
+    w.array("commitments", commitments, ARGUMENTS_MAX, |w, (path, commitment)| {
+        w.out.push(b'[');
+        w.value_text(path, ARGUMENT_KEY_BYTES_MAX);
+        w.out.push(b',');
+        w.value_text(commitment, ARGUMENT_KEY_BYTES_MAX);
+        w.out.push(b']');
+    });
     w.more("commitments_more", excess(commitments.len(), ARGUMENTS_MAX));
     w.array("clear", record.clear, CLEAR_MAX, |w, (path, value)| {
         w.out.push(b'[');
@@ -459,11 +438,9 @@ fn node(w: &mut RecordWriter<'_>, record: &NodeRecord<'_>) {
         w.text("boot", &hex(&boot.to_be_bytes()), ID_BYTES_MAX);
     }
     w.optional("software", record.software, NAME_BYTES_MAX);
-    for (name, number) in [
-        ("start", record.start),
-        ("term", record.term),
-        ("epoch", record.epoch.map(u64::from)),
-    ] {
+    for (name, number) in
+        [("start", record.start), ("term", record.term), ("epoch", record.epoch.map(u64::from))]
+    {
         if let Some(number) = number {
             w.integer(name, number);
         }
@@ -482,27 +459,13 @@ fn outcome(w: &mut RecordWriter<'_>, record: &OutcomeRecord<'_>) {
         w.boolean("late", true);
     }
     w.optional("result_commitment", record.result_commitment, ID_BYTES_MAX);
-    w.array(
-        "credentials",
-        record.credentials,
-        CREDENTIALS_MAX,
-        counted::<NAME_BYTES_MAX>,
-    );
+    w.array("credentials", record.credentials, CREDENTIALS_MAX, counted::<NAME_BYTES_MAX>);
     let more = excess(record.credentials.len(), CREDENTIALS_MAX);
     w.more("credentials_more", more);
     let of = record.inspection;
     w.optional("inspected", of.inspected, WINDOW_BYTES_MAX);
-    w.array(
-        "finds",
-        of.finds,
-        FINDS_MAX,
-        counted::<{ NAME_BYTES_MAX * 2 }>,
-    );
-    w.optional(
-        "delivered_commitment",
-        of.delivered_commitment,
-        ID_BYTES_MAX,
-    );
+    w.array("finds", of.finds, FINDS_MAX, counted::<{ NAME_BYTES_MAX * 2 }>);
+    w.optional("delivered_commitment", of.delivered_commitment, ID_BYTES_MAX);
     w.array("seen", of.seen, FINDS_MAX, counted::<ID_BYTES_MAX>);
     payload(w, record.payload);
 }
@@ -617,8 +580,7 @@ impl RecordWriter<'_> {
 
     fn boolean(&mut self, name: &str, value: bool) {
         self.key(name);
-        self.out
-            .extend_from_slice(if value { b"true" } else { b"false" });
+        self.out.extend_from_slice(if value { b"true" } else { b"false" });
     }
 
     fn integer(&mut self, name: &str, value: u64) {
@@ -711,12 +673,10 @@ impl RecordWriter<'_> {
             self.out.extend_from_slice(b"\\u");
             let mut units = [0; 2];
             for unit in c.encode_utf16(&mut units) {
-                self.out
-                    .extend_from_slice(hex(&unit.to_be_bytes()).as_bytes());
+                self.out.extend_from_slice(hex(&unit.to_be_bytes()).as_bytes());
             }
         } else {
-            self.out
-                .extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+            self.out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
         }
     }
 }

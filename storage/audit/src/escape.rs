@@ -38,9 +38,7 @@ pub fn escape_line(text: &str) -> Cow<'_, str> {
 
 /// Like [`escape_line`], but line breaks and tabs are preserved. JSON keeps its meaning.
 pub fn escape_text(text: &str) -> Cow<'_, str> {
-    escape(text, |rest| {
-        rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n")
-    })
+    escape(text, |rest| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n"))
 }
 
 /// `keeps` gets the text starting at an invisible character, and returns true to leave it

@@ -101,19 +101,12 @@ impl EvidenceQuery {
     ) -> Result<Self, EvidenceQueryError> {
         let read = |text: Option<&str>| text.map(TimeInput::read).transpose();
         let (from, to) = (read(from), read(to));
-        let from = from
-            .map_err(EvidenceQueryError::Time)?
-            .map(|when| when.begin);
+        let from = from.map_err(EvidenceQueryError::Time)?.map(|when| when.begin);
         let until = to.map_err(EvidenceQueryError::Time)?.map(|when| when.end);
         if from.zip(until).is_some_and(|(from, until)| from >= until) {
             return Err(EvidenceQueryError::Order);
         }
-        Ok(Self {
-            grant: grant.map(ToOwned::to_owned),
-            user: None,
-            from,
-            until,
-        })
+        Ok(Self { grant: grant.map(ToOwned::to_owned), user: None, from, until })
     }
 
     /// Restricts the query to the grants of one user, given by ID or by a present or former name.
@@ -216,11 +209,7 @@ pub fn report(
     let selection = report.partial.as_ref().map(|partial| &partial.selection);
     let covered = selection.map_or_else(|| wanted.clone(), |selection| wanted.within(selection));
     // All records of a partial export are those of its own grants, so they need no filter.
-    let filter = EvidenceQuery {
-        from: covered.from,
-        until: covered.until,
-        ..wanted.clone()
-    };
+    let filter = EvidenceQuery { from: covered.from, until: covered.until, ..wanted.clone() };
     let scope = EvidenceScope::find(dir, &filter, end);
     let (mut signed, root) = signed(&report);
     let mut tally = EvidenceTotals::new(signed);
@@ -438,8 +427,5 @@ fn each_of_partial(
 
 /// `None` for a malformed record. Callers skip it, since verification has reported the first one.
 fn parse(record: &[u8]) -> Option<(&str, RecordView<'_>)> {
-    Some((
-        core::str::from_utf8(record).ok()?,
-        RecordView::parse(record).ok()?,
-    ))
+    Some((core::str::from_utf8(record).ok()?, RecordView::parse(record).ok()?))
 }

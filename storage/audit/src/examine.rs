@@ -52,13 +52,8 @@ impl<'a> ExaminedPiece<'a> {
     /// Examines the frames at the beginning of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8], depth: Depth) -> Self {
-        let mut examined = Self {
-            frames: Vec::new(),
-            records: Vec::new(),
-            rest: bytes,
-            error: None,
-            bytes,
-        };
+        let mut examined =
+            Self { frames: Vec::new(), records: Vec::new(), rest: bytes, error: None, bytes };
         loop {
             match next_frame(examined.rest) {
                 Ok(Some(frame)) => examined.push(&frame, depth),
@@ -80,12 +75,11 @@ impl<'a> ExaminedPiece<'a> {
             length: frame.bytes.len(),
         });
         if depth == Depth::Full {
-            self.records
-                .extend(frame.records().map(|bytes| RecordFacts {
-                    bytes,
-                    leaf: leaf_hash(bytes),
-                    view: RecordView::parse(bytes),
-                }));
+            self.records.extend(frame.records().map(|bytes| RecordFacts {
+                bytes,
+                leaf: leaf_hash(bytes),
+                view: RecordView::parse(bytes),
+            }));
         }
         self.rest = self.rest.get(frame.bytes.len()..).unwrap_or(&[]);
     }

@@ -99,18 +99,12 @@ impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::BodyTooLong { body_len } => {
-                write!(
-                    f,
-                    "body of {body_len} bytes is longer than {FRAME_BODY_BYTES_MAX}"
-                )
+                write!(f, "body of {body_len} bytes is longer than {FRAME_BODY_BYTES_MAX}")
             }
             Self::HashDiffers => f.write_str("the frame hash does not match its header and body"),
             Self::Magic => f.write_str("no frame begins here"),
             Self::RecordLength { record } => {
-                write!(
-                    f,
-                    "length of record {record} of the frame does not fit its body"
-                )
+                write!(f, "length of record {record} of the frame does not fit its body")
             }
             Self::Reserved => f.write_str("reserved bytes or flags are not zero"),
             Self::Version { version } => write!(f, "frame version {version} is not known"),
@@ -181,12 +175,7 @@ pub fn next_frame(bytes: &[u8]) -> Result<Option<FrameView<'_>>, FrameError> {
     let (_, body) = hashed.split_at(HEADER_BYTES);
     check_lengths(body, header.count)?;
     let bytes = bytes.get(..hashed_len + HASH_BYTES).unwrap_or(bytes);
-    Ok(Some(FrameView {
-        header,
-        hash,
-        bytes,
-        body,
-    }))
+    Ok(Some(FrameView { header, hash, bytes, body }))
 }
 
 /// The length of the complete frames at the beginning of `bytes`, according to their headers. If a
@@ -235,10 +224,7 @@ fn check_lengths(body: &[u8], count: u32) -> Result<(), FrameError> {
 }
 
 fn frame_hash(header_and_body: &[u8]) -> [u8; 32] {
-    *blake3::Hasher::new_derive_key(FRAME_CONTEXT)
-        .update(header_and_body)
-        .finalize()
-        .as_bytes()
+    *blake3::Hasher::new_derive_key(FRAME_CONTEXT).update(header_and_body).finalize().as_bytes()
 }
 
 impl FrameHeader {
@@ -281,9 +267,7 @@ impl FrameHeader {
             prev_frame_hash: field(bytes, 80),
         };
         if header.body_len > u32::try_from(FRAME_BODY_BYTES_MAX).unwrap_or(u32::MAX) {
-            return Err(FrameError::BodyTooLong {
-                body_len: header.body_len,
-            });
+            return Err(FrameError::BodyTooLong { body_len: header.body_len });
         }
         Ok(header)
     }
@@ -315,10 +299,7 @@ impl FrameHeader {
     pub(crate) fn frame(&mut self, records: &[Vec<u8>]) -> (Vec<u8>, [u8; 32]) {
         let body_len: usize = records.iter().map(|record| record.len() + 2).sum();
         assert!(!records.is_empty(), "a frame holds a record");
-        assert!(
-            body_len <= FRAME_BODY_BYTES_MAX,
-            "head::append splits before"
-        );
+        assert!(body_len <= FRAME_BODY_BYTES_MAX, "head::append splits before");
         self.body_len = u32::try_from(body_len).expect("at most 65,536");
         self.count = u32::try_from(records.len()).expect("fewer records than bytes");
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body_len + HASH_BYTES);
@@ -336,9 +317,5 @@ impl FrameHeader {
 
 /// `N` bytes of the header from offset `at`. All callers pass constant offsets within the header.
 fn field<const N: usize>(header: &[u8; HEADER_BYTES], at: usize) -> [u8; N] {
-    header
-        .get(at..)
-        .and_then(|rest| rest.first_chunk())
-        .copied()
-        .unwrap_or([0; N])
+    header.get(at..).and_then(|rest| rest.first_chunk()).copied().unwrap_or([0; N])
 }

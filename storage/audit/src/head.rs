@@ -91,11 +91,7 @@ impl Head {
             chain: [0; 32],
             tree: Tree::new(),
             last: *entry,
-            segment: Segment {
-                first_index: 0,
-                bytes: 0,
-                since: entry.wall_us,
-            },
+            segment: Segment { first_index: 0, bytes: 0, since: entry.wall_us },
             sealed_size: 0,
             previous: None,
         };
@@ -147,19 +143,11 @@ impl Head {
             beacon,
         });
         let mut record = Vec::new();
-        let common = Common {
-            version,
-            call: None,
-            t: entry.wall_us,
-            node: entry.node,
-        };
+        let common = Common { version, call: None, t: entry.wall_us, node: entry.node };
         seal.encode(&common, &mut record);
         let frame = self.frame(entry, &[record]);
-        let checkpoint = Checkpoint {
-            origin: self.origin.clone(),
-            size: self.size(),
-            root: self.tree.root(),
-        };
+        let checkpoint =
+            Checkpoint { origin: self.origin.clone(), size: self.size(), root: self.tree.root() };
         self.sealed_size = self.size();
         self.previous = Some(Sha256::digest(checkpoint.body()).into());
         Some(SealedCheckpoint { frame, checkpoint })
@@ -226,15 +214,9 @@ impl Head {
     }
 
     fn frame(&mut self, entry: &FrameOrigin, records: &[Vec<u8>]) -> Frame {
-        assert!(
-            entry.wall_us >= self.last.wall_us,
-            "the log's clock never goes back"
-        );
+        assert!(entry.wall_us >= self.last.wall_us, "the log's clock never goes back");
         assert!(entry.term >= self.last.term, "terms never go back");
-        assert!(
-            entry.log_index >= self.last.log_index,
-            "entries are applied in order"
-        );
+        assert!(entry.log_index >= self.last.log_index, "entries are applied in order");
         let first_index = self.size();
         let mut header = FrameHeader {
             body_len: 0,
@@ -252,11 +234,7 @@ impl Head {
         let (bytes, hash) = header.frame(records);
         let length = u64::try_from(bytes.len()).expect("a frame is short");
         if self.segment_is_over(entry, length) {
-            self.segment = Segment {
-                first_index,
-                bytes: 0,
-                since: entry.wall_us,
-            };
+            self.segment = Segment { first_index, bytes: 0, since: entry.wall_us };
         }
         let segment_offset = self.segment.bytes;
         self.segment.bytes += length;
@@ -357,17 +335,7 @@ impl Head {
             return Err(HeadError::Malformed);
         }
         let origin = origin.into();
-        Ok(Self {
-            origin,
-            log_id,
-            frame_no,
-            chain,
-            tree,
-            last,
-            segment,
-            sealed_size,
-            previous,
-        })
+        Ok(Self { origin, log_id, frame_no, chain, tree, last, segment, sealed_size, previous })
     }
 }
 
@@ -391,10 +359,7 @@ fn fitting(records: &[Vec<u8>]) -> usize {
     let mut count = 0;
     for record in records {
         assert!(!record.is_empty(), "a record is a JSON object");
-        assert!(
-            record.len() <= RECORD_BYTES_MAX,
-            "the encoder keeps to this"
-        );
+        assert!(record.len() <= RECORD_BYTES_MAX, "the encoder keeps to this");
         body_len += record.len() + 2;
         if body_len > FRAME_BODY_BYTES_MAX {
             break;

@@ -70,20 +70,11 @@ impl SignedKeyChange {
         let epoch = u32::from_be_bytes(*epoch);
         let former = VerifierKey::of_log(origin, former).ok()?;
         let new = VerifierKey::of_log(origin, new).ok()?;
-        let (text, is_planned) = (
-            statement(epoch, &former, &new),
-            !former_signature.is_empty(),
-        );
+        let (text, is_planned) = (statement(epoch, &former, &new), !former_signature.is_empty());
         let is_valid = former != new
             && new.verify(&text, signature).is_ok()
             && (!is_planned || former.verify(&text, former_signature).is_ok());
-        is_valid.then_some(Self {
-            epoch,
-            former,
-            new,
-            is_planned,
-            bytes,
-        })
+        is_valid.then_some(Self { epoch, former, new, is_planned, bytes })
     }
 
     /// The text that [`SignedKeyChange::parse`] reads.

@@ -72,9 +72,7 @@ impl core::error::Error for NoteError {}
 #[must_use]
 pub fn is_key_name(name: &str) -> bool {
     let fits = !name.is_empty() && name.len() <= ORIGIN_BYTES_MAX;
-    fits && !name
-        .chars()
-        .any(|c| c == '+' || c.is_whitespace() || c.is_control())
+    fits && !name.chars().any(|c| c == '+' || c.is_whitespace() || c.is_control())
 }
 
 /// The signature type of a key.
@@ -113,11 +111,7 @@ impl VerifierKey {
         }
         let (kind, bytes) = decode_key(encoded)?;
         let key = VerifyingKey::from_bytes(&bytes).map_err(|_| NoteError::Key)?;
-        let parsed = Self {
-            name: name.into(),
-            kind,
-            key,
-        };
+        let parsed = Self { name: name.into(), kind, key };
         if key.is_weak() || id != crate::hex(&parsed.id()) {
             return Err(NoteError::Key);
         }
@@ -130,11 +124,7 @@ impl VerifierKey {
             return Err(NoteError::KeyName);
         }
         let key = SigningKey::from_bytes(seed).verifying_key();
-        Ok(Self {
-            name: name.into(),
-            kind,
-            key,
-        })
+        Ok(Self { name: name.into(), kind, key })
     }
 
     /// The key of the log `origin` with these 32 public bytes.
@@ -199,9 +189,7 @@ impl VerifierKey {
     }
 
     fn verify_cosignature(&self, text: &str, timestamped: &[u8]) -> Result<u64, NoteError> {
-        let (time, signature) = timestamped
-            .split_first_chunk()
-            .ok_or(NoteError::Signature)?;
+        let (time, signature) = timestamped.split_first_chunk().ok_or(NoteError::Signature)?;
         let time = u64::from_be_bytes(*time);
         if time > COSIGNED_SECONDS_MAX {
             return Err(NoteError::Signature);
@@ -213,9 +201,7 @@ impl VerifierKey {
     /// Verifies a bare Ed25519 signature.
     pub fn verify(&self, message: &str, signature: &[u8]) -> Result<(), NoteError> {
         let signature = Signature::from_slice(signature).map_err(|_| NoteError::Signature)?;
-        self.key
-            .verify_strict(message.as_bytes(), &signature)
-            .map_err(|_| NoteError::Signature)
+        self.key.verify_strict(message.as_bytes(), &signature).map_err(|_| NoteError::Signature)
     }
 }
 
@@ -333,18 +319,11 @@ impl SecretKey {
         if !is_key_name(name) {
             return Err(NoteError::KeyName);
         }
-        Ok(Self {
-            name: name.into(),
-            kind,
-            key: SigningKey::from_bytes(seed),
-        })
+        Ok(Self { name: name.into(), kind, key: SigningKey::from_bytes(seed) })
     }
 
     fn parse(text: &str, kind: KeyKind) -> Result<Self, NoteError> {
-        let rest = text
-            .trim_end()
-            .strip_prefix(PRIVATE_KEY)
-            .ok_or(NoteError::Key)?;
+        let rest = text.trim_end().strip_prefix(PRIVATE_KEY).ok_or(NoteError::Key)?;
         let (name, rest) = rest.split_once('+').ok_or(NoteError::Key)?;
         let (id, encoded) = rest.split_once('+').ok_or(NoteError::Key)?;
         let (found, mut seed) = decode_key(encoded)?;
@@ -370,11 +349,7 @@ impl SecretKey {
     }
 
     fn verifier(&self) -> VerifierKey {
-        VerifierKey {
-            name: self.name.clone(),
-            kind: self.kind,
-            key: self.key.verifying_key(),
-        }
+        VerifierKey { name: self.name.clone(), kind: self.kind, key: self.key.verifying_key() }
     }
 
     /// Formats a signature line from the key ID, the bytes in `ahead`, and the signature.
@@ -397,10 +372,7 @@ fn encode_key(kind: KeyKind, key: &[u8; 32]) -> Zeroizing<String> {
     let mut bytes = Zeroizing::new([0; 33]);
     let kind = kind.byte();
     let whole = core::iter::once(&kind).chain(key);
-    bytes
-        .iter_mut()
-        .zip(whole)
-        .for_each(|(to, from)| *to = *from);
+    bytes.iter_mut().zip(whole).for_each(|(to, from)| *to = *from);
     Zeroizing::new(Base64::encode_string(&*bytes))
 }
 
@@ -430,12 +402,7 @@ impl Checkpoint {
     /// The text that is signed: exactly three lines.
     #[must_use]
     pub fn body(&self) -> String {
-        format!(
-            "{}\n{}\n{}\n",
-            self.origin,
-            self.size,
-            Base64::encode_string(&self.root)
-        )
+        format!("{}\n{}\n{}\n", self.origin, self.size, Base64::encode_string(&self.root))
     }
 
     /// Parses exactly the format of [`Checkpoint::body`]: no extension lines, and no other notation
@@ -449,11 +416,7 @@ impl Checkpoint {
         let size = size.parse().map_err(|_| NoteError::Checkpoint)?;
         let mut hash = [0; 32];
         Base64::decode(root, &mut hash).map_err(|_| NoteError::Checkpoint)?;
-        let parsed = Self {
-            origin: origin.into(),
-            size,
-            root: hash,
-        };
+        let parsed = Self { origin: origin.into(), size, root: hash };
         // Encode again and compare, which rejects every non-canonical form.
         if !is_key_name(origin) || parsed.body() != body {
             return Err(NoteError::Checkpoint);
@@ -490,9 +453,7 @@ impl<'a> Note<'a> {
         }
         let split = whole.rfind("\n\n").ok_or(NoteError::Syntax)?;
         let (text, rest) = whole.split_at_checked(split + 1).ok_or(NoteError::Syntax)?;
-        let lines = rest
-            .strip_prefix('\n')
-            .and_then(|rest| rest.strip_suffix('\n'));
+        let lines = rest.strip_prefix('\n').and_then(|rest| rest.strip_suffix('\n'));
         let mut signatures = Vec::new();
         for line in lines.ok_or(NoteError::Syntax)?.split('\n') {
             if signatures.len() == SIGNATURES_MAX {
@@ -577,9 +538,7 @@ impl<'a> Note<'a> {
 
     fn by<'n>(&'n self, key: &VerifierKey) -> impl Iterator<Item = &'n SignatureLine<'a>> {
         let (name, id) = (key.name.to_string(), key.id());
-        self.signatures
-            .iter()
-            .filter(move |line| line.name == name && line.id == id)
+        self.signatures.iter().filter(move |line| line.name == name && line.id == id)
     }
 }
 
@@ -616,10 +575,5 @@ fn signature_line(line: &str) -> Result<SignatureLine<'_>, NoteError> {
     }
     let bytes = Base64::decode_vec(encoded).map_err(|_| NoteError::Syntax)?;
     let (id, signature) = bytes.split_first_chunk().ok_or(NoteError::Syntax)?;
-    Ok(SignatureLine {
-        line,
-        name,
-        id: *id,
-        signature: signature.to_vec(),
-    })
+    Ok(SignatureLine { line, name, id: *id, signature: signature.to_vec() })
 }

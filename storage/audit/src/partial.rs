@@ -55,10 +55,7 @@ impl PartialSelection {
 
     /// All names of the user.
     pub fn user_names(&self) -> impl Iterator<Item = &str> {
-        self.user
-            .iter()
-            .chain(&self.other_names)
-            .map(String::as_str)
+        self.user.iter().chain(&self.other_names).map(String::as_str)
     }
 
     pub(crate) fn is_early(&self, t: Micros) -> bool {
@@ -134,9 +131,7 @@ impl PartialFacts {
         }
         if unproven > 0 {
             let grants = grants(unproven);
-            lines.push(format!(
-                "nothing proves that the newest records of {grants} are included"
-            ));
+            lines.push(format!("nothing proves that the newest records of {grants} are included"));
         }
         lines
     }
@@ -152,15 +147,11 @@ impl PartialFacts {
             );
         }
         if is_sound && self.grants.values().any(|run| run.is_start_pruned) {
-            say(
-                "the start of a grant's records: the log was pruned, and the export cannot show \
-                 that all absent records were in the pruned part",
-            );
+            say("the start of a grant's records: the log was pruned, and the export cannot show \
+                 that all absent records were in the pruned part");
         }
-        say(
-            "other grants: a partial export cannot show whether this user, or this grant name, \
-             had further grants; only the whole log can",
-        );
+        say("other grants: a partial export cannot show whether this user, or this grant name, \
+             had further grants; only the whole log can");
         say(
             "records without a sequence number: changes, approvals and policy texts are authentic, \
              but some could be left out",
@@ -190,10 +181,7 @@ impl PartialFacts {
         let mut json = ReportJson::default();
         json.raw("selection", &self.selection.to_json());
         json.integer("records", self.records);
-        json.raw(
-            "grants",
-            &format!("[{}]", runs.collect::<Vec<_>>().join(",")),
-        );
+        json.raw("grants", &format!("[{}]", runs.collect::<Vec<_>>().join(",")));
         json.finish()
     }
 

@@ -47,12 +47,7 @@ fn parse_reference(object: &[u8]) -> Option<PayloadRef> {
     let (digits, rest) = rest.strip_prefix(b",\"hash\":\"")?.split_at_checked(32)?;
     let mut hash = [0; 16];
     base16ct::lower::decode(digits, &mut hash).ok()?;
-    rest.starts_with(b"\"").then_some(PayloadRef {
-        file,
-        at,
-        bytes: bytes.try_into().ok()?,
-        hash,
-    })
+    rest.starts_with(b"\"").then_some(PayloadRef { file, at, bytes: bytes.try_into().ok()?, hash })
 }
 
 /// The decimal number at the start of `text`, and the bytes after it.

@@ -133,12 +133,7 @@ impl Proof {
     /// The root that this proof gives for a tree of `size`, or `None` if it does not fit that size.
     #[must_use]
     pub fn root(&self, size: u64) -> Option<Hash> {
-        root_of(
-            leaf_hash(self.record.as_bytes()),
-            self.index,
-            size,
-            &self.hashes,
-        )
+        root_of(leaf_hash(self.record.as_bytes()), self.index, size, &self.hashes)
     }
 
     /// Verifies the proof against `trust`, and returns the checkpoint that covers the record.
@@ -156,11 +151,7 @@ impl ConsistencyProof {
     /// Parses a consistency proof file.
     pub fn parse(text: &str) -> Result<Self, ProofError> {
         let (mut lines, note) = split(text)?;
-        Ok(Self {
-            old: number(value(lines.next(), "old ")?)?,
-            hashes: hashes(lines)?,
-            note,
-        })
+        Ok(Self { old: number(value(lines.next(), "old ")?)?, hashes: hashes(lines)?, note })
     }
 
     /// Verifies that the newer checkpoint extends the one in the note `known`, and returns it.
@@ -227,11 +218,7 @@ fn value<'t>(line: Option<&'t str>, name: &str) -> Result<&'t str, ProofError> {
 /// Parses a number in canonical form: no sign and no leading zeros.
 fn number(text: &str) -> Result<u64, ProofError> {
     let number: u64 = text.parse().map_err(|_| ProofError::Syntax)?;
-    if number.to_string() == text {
-        Ok(number)
-    } else {
-        Err(ProofError::Syntax)
-    }
+    if number.to_string() == text { Ok(number) } else { Err(ProofError::Syntax) }
 }
 
 fn hashes<'t>(lines: impl Iterator<Item = &'t str>) -> Result<Vec<Hash>, ProofError> {

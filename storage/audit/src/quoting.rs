@@ -10,9 +10,7 @@ use crate::encode::quote;
 /// Escapes untrusted text as records do, so that it is safe to print.
 pub(crate) fn shown(text: &str) -> String {
     let quoted = quoted(text);
-    let inside = quoted
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
+    let inside = quoted.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     inside.unwrap_or(&quoted).to_owned()
 }
 
@@ -53,10 +51,6 @@ impl ReportJson {
     }
 
     pub(crate) fn finish(self) -> String {
-        if self.out.is_empty() {
-            "{}".to_owned()
-        } else {
-            self.out + "}"
-        }
+        if self.out.is_empty() { "{}".to_owned() } else { self.out + "}" }
     }
 }

@@ -209,10 +209,7 @@ impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Field { name, at } => {
-                write!(
-                    f,
-                    "field `{name}` is missing or has the wrong type at byte {at}"
-                )
+                write!(f, "field `{name}` is missing or has the wrong type at byte {at}")
             }
             Self::Kind => f.write_str("a kind that this version does not know"),
             Self::Syntax => f.write_str("not a record"),
@@ -262,20 +259,14 @@ impl<'a> RecordView<'a> {
         }
         c.pass_over();
         view.newer = c.newer.map_or(0, |newer| newer.passed);
-        if c.rest == "}" {
-            Ok(view)
-        } else {
-            Err(RecordError::Trailing { at: c.at() })
-        }
+        if c.rest == "}" { Ok(view) } else { Err(RecordError::Trailing { at: c.at() }) }
     }
 
     /// An intent's commitment to the value at this path.
     #[must_use]
     pub fn commitment_to(&self, path: &str) -> Option<RecordText<'a>> {
         let mut commitments = self.list("commitments", pair);
-        commitments
-            .find(|(found, _)| *found == *path)
-            .map(|found| found.1)
+        commitments.find(|(found, _)| *found == *path).map(|found| found.1)
     }
 
     /// The grants of a census, each with the `gs` that the census states for its newest record.
@@ -426,11 +417,7 @@ fn admin<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), 
     c.text("actor")?;
     let (action, target) = (c.text("action")?, c.text("target")?);
     c.text("name")?;
-    view.change = Some(ChangeView {
-        action,
-        target,
-        revision: c.integer("revision")?,
-    });
+    view.change = Some(ChangeView { action, target, revision: c.integer("revision")? });
     c.optional("before")?;
     c.optional("after")?;
     if c.newer.is_some() {
@@ -506,11 +493,7 @@ fn genesis<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<()
     members(c, |c| c.value_text().map(|_| ()))?;
     c.text("software")?;
     let prior = c.optional("prior")?;
-    view.genesis = Some(GenesisView {
-        origin,
-        log_key,
-        prior,
-    });
+    view.genesis = Some(GenesisView { origin, log_key, prior });
     Ok(())
 }
 
@@ -547,9 +530,7 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         revisions: Some((c.integer("grant_revision")?, c.integer("server_revision")?)),
     });
     reservations(c, "reservations", "reservations_more")?;
-    c.array("argument_keys", ARGUMENTS_MAX, |c| {
-        c.value_text().map(|_| ())
-    })?;
+    c.array("argument_keys", ARGUMENTS_MAX, |c| c.value_text().map(|_| ()))?;
     c.more("argument_keys_more")?;
     c.pass_over();
     let before = c.rest;
@@ -612,10 +593,7 @@ fn verdict(c: &mut RecordCursor<'_>) -> Result<IntentDecision, RecordError> {
             c.optional("message")?;
             Ok(IntentDecision::Deny)
         }
-        _ => Err(RecordError::Field {
-            name: "verdict",
-            at: before,
-        }),
+        _ => Err(RecordError::Field { name: "verdict", at: before }),
     }
 }
 
@@ -627,11 +605,7 @@ fn list<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), R
     c.small("shown")?;
     c.text("offered_hash")?;
     c.text("shown_hash")?;
-    view.under = Some(DecisionContextView {
-        server,
-        policy: policy(c)?,
-        revisions: None,
-    });
+    view.under = Some(DecisionContextView { server, policy: policy(c)?, revisions: None });
     if c.newer.is_some() {
         c.optional("issuer")?;
         c.optional("subject")?;

@@ -39,10 +39,7 @@ pub struct Common<'a> {
 /// One record, before encoding. Any string or list is accepted: the encoder visibly truncates
 /// values over their limit (see `limits`), so no content can make encoding fail.
 #[derive(Clone, Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "lives for one call of `encode`, on the stack"
-)]
+#[expect(clippy::large_enum_variant, reason = "lives for one call of `encode`, on the stack")]
 pub enum Record<'a> {
     Access(Access<'a>),
     Admin(AdminRecord<'a>),

@@ -108,13 +108,7 @@ impl VerifyFailure {
     #[must_use]
     pub fn at_file(verdict: VerificationResult, file: &str, check: Check) -> Self {
         let file = file.to_owned();
-        let finding = AuditLogFinding {
-            file,
-            frame: None,
-            record: None,
-            check,
-            detail: None,
-        };
+        let finding = AuditLogFinding { file, frame: None, record: None, check, detail: None };
         Self(Box::new((verdict, finding)))
     }
 
@@ -254,10 +248,7 @@ impl Report {
     pub(crate) fn rely_on(&mut self, trust: &Trust, origin: Option<&str>) {
         let logs = trust.logs().iter();
         let logs = logs.filter(|log| origin.is_none_or(|origin| origin == log.name()));
-        self.keys = logs
-            .chain(trust.witnesses())
-            .map(ToString::to_string)
-            .collect();
+        self.keys = logs.chain(trust.witnesses()).map(ToString::to_string).collect();
         self.single_signer = trust.is_single_signer();
     }
 
@@ -312,10 +303,7 @@ impl Report {
 
     pub(crate) const fn cover(&mut self, checkpoint: &Checkpoint, quorate: bool) {
         if quorate {
-            self.covered = CheckpointCoverage::To {
-                size: checkpoint.size,
-                root: checkpoint.root,
-            };
+            self.covered = CheckpointCoverage::To { size: checkpoint.size, root: checkpoint.root };
             (self.uncounted, self.uncounted_size) = (0, 0);
             return;
         }
@@ -339,11 +327,8 @@ impl Report {
         self.open_count = u64::try_from(open.len()).unwrap_or(u64::MAX);
         self.open = open.take(OPEN_NAMED_MAX).collect();
         let clean = self.exceptions().is_empty();
-        self.verdict = if clean {
-            VerificationResult::Valid
-        } else {
-            VerificationResult::Exceptions
-        };
+        self.verdict =
+            if clean { VerificationResult::Valid } else { VerificationResult::Exceptions };
     }
 
     /// The number of records after the newest checkpoint, which are not yet signed.
@@ -386,9 +371,7 @@ impl Report {
         }
         if self.unsealed() > 0 {
             let records = counted(self.unsealed(), "record");
-            lines.push(format!(
-                "{records} after the newest checkpoint, not yet signed"
-            ));
+            lines.push(format!("{records} after the newest checkpoint, not yet signed"));
         }
         if self.uncounted > 0 {
             let checkpoints = counted(self.uncounted, "newer checkpoint");
@@ -426,32 +409,20 @@ impl Report {
         }
         let mut say = |line: &str| lines.push(line.to_owned());
         if self.depth == Depth::Chain {
-            say(
-                "records and their signatures: --chain checks only the hash chain; omit it for a \
-                 full verification",
-            );
+            say("records and their signatures: --chain checks only the hash chain; omit it for a \
+                 full verification");
         }
         if self.single_signer {
-            say(
-                "rewriting by the key holder: the log has a single signer, who could sign a \
-                 changed history; store checkpoints elsewhere, or add a witness",
-            );
+            say("rewriting by the key holder: the log has a single signer, who could sign a \
+                 changed history; store checkpoints elsewhere, or add a witness");
         }
         if !self.known {
-            say(
-                "earlier checkpoints: none was given with --known; pass a saved copy of \
-                 log/checkpoint to detect a rewritten or shortened log",
-            );
+            say("earlier checkpoints: none was given with --known; pass a saved copy of \
+                 log/checkpoint to detect a rewritten or shortened log");
         }
-        if self
-            .trust
-            .as_ref()
-            .is_some_and(|trust| trust.origin == TrustOrigin::BesideLog)
-        {
-            say(
-                "the trust file: it was found next to the log, so it could have been replaced \
-                 too; pass your own copy with --trust",
-            );
+        if self.trust.as_ref().is_some_and(|trust| trust.origin == TrustOrigin::BesideLog) {
+            say("the trust file: it was found next to the log, so it could have been replaced \
+                 too; pass your own copy with --trust");
         }
         say("policy decisions: run `tollbook audit recheck` on an export to check them");
         lines
@@ -484,10 +455,7 @@ impl Report {
             json.text("trust_sha256", &trust.sha256);
         }
         json.list("keys", self.keys.iter().map(String::as_str));
-        json.raw(
-            "single_signer",
-            if self.single_signer { "true" } else { "false" },
-        );
+        json.raw("single_signer", if self.single_signer { "true" } else { "false" });
         json.integer("segments", self.segments);
         json.integer("frames", self.frames);
         if self.first_record > 0 {
@@ -570,9 +538,8 @@ impl fmt::Display for Report {
         }
         self.write_extent(f)?;
         let kinds = self.kinds.iter().filter(|(_, count)| *count > 0);
-        let kinds: Vec<String> = kinds
-            .map(|(kind, count)| format!("{count} {}", kind.name()))
-            .collect();
+        let kinds: Vec<String> =
+            kinds.map(|(kind, count)| format!("{count} {}", kind.name())).collect();
         if !kinds.is_empty() {
             writeln!(f, "  kinds: {}", kinds.join(", "))?;
         }
@@ -587,12 +554,7 @@ impl fmt::Display for Report {
             writeln!(f, "  key: {}", shown(key))?;
         }
         if let Some(trust) = &self.trust {
-            writeln!(
-                f,
-                "  trust file: {}, sha256 {}",
-                shown(&trust.file),
-                trust.sha256
-            )?;
+            writeln!(f, "  trust file: {}, sha256 {}", shown(&trust.file), trust.sha256)?;
         }
         for line in self.not_checked() {
             writeln!(f, "  not checked: {line}")?;

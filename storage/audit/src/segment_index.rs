@@ -35,10 +35,6 @@ impl SegmentLink {
     pub fn from_bytes(bytes: &[u8; ROW_BYTES]) -> Self {
         let mut fields = bytes.as_chunks::<8>().0.iter().copied();
         let mut field = || fields.next().map_or(0, u64::from_le_bytes);
-        Self {
-            segment: field(),
-            below: field(),
-            below_bytes: field(),
-        }
+        Self { segment: field(), below: field(), below_bytes: field() }
     }
 }

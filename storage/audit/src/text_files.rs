@@ -61,11 +61,7 @@ pub fn lines(bytes: &[u8]) -> String {
     for line in text.trim_matches(BLANKS).split(end) {
         let line = line.trim_matches(BLANKS).replace('\u{a0}', " ");
         let signature = DASHES.iter().find_map(|dash| line.strip_prefix(dash));
-        lines.extend([
-            signature.map_or("", |_| "— "),
-            signature.unwrap_or(&line),
-            "\n",
-        ]);
+        lines.extend([signature.map_or("", |_| "— "), signature.unwrap_or(&line), "\n"]);
     }
     lines
 }

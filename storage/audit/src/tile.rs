@@ -48,10 +48,7 @@ pub fn perfect_root(hashes: &[Hash]) -> Option<Hash> {
         let (pairs, []) = level.as_chunks::<2>() else {
             return None;
         };
-        level = pairs
-            .iter()
-            .map(|[left, right]| node_hash(left, right))
-            .collect();
+        level = pairs.iter().map(|[left, right]| node_hash(left, right)).collect();
     }
     level.first().copied()
 }

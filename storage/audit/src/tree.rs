@@ -14,20 +14,11 @@ pub type Hash = [u8; 32];
 /// Hash of a leaf: SHA-256 over a zero byte and the record's exact bytes.
 #[must_use]
 pub fn leaf_hash(record: &[u8]) -> Hash {
-    Sha256::new()
-        .chain_update([0])
-        .chain_update(record)
-        .finalize()
-        .into()
+    Sha256::new().chain_update([0]).chain_update(record).finalize().into()
 }
 
 pub(crate) fn node_hash(left: &Hash, right: &Hash) -> Hash {
-    Sha256::new()
-        .chain_update([1])
-        .chain_update(left)
-        .chain_update(right)
-        .finalize()
-        .into()
+    Sha256::new().chain_update([1]).chain_update(left).chain_update(right).finalize().into()
 }
 
 /// The tree's right edge: the roots of its perfect subtrees, largest first, one per set bit of the
@@ -42,10 +33,7 @@ impl Tree {
     /// A tree without leaves.
     #[must_use]
     pub const fn new() -> Self {
-        Self {
-            size: 0,
-            peaks: Vec::new(),
-        }
+        Self { size: 0, peaks: Vec::new() }
     }
 
     /// The tree of `size` leaves with these peaks, largest first; `None` unless their number fits

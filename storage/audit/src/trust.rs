@@ -150,10 +150,7 @@ pub fn cluster_text(
         // A space or line feed in a name could inject lines.
         if !is_key_name(name) {
             let line = text.split('\n').count();
-            return Err(TrustError {
-                line,
-                fault: TrustFault::Syntax,
-            });
+            return Err(TrustError { line, fault: TrustFault::Syntax });
         }
         text += &format!("witness {name} {key}\n");
         members += &format!(" {name}");
@@ -178,25 +175,12 @@ impl Trust {
             lines = at + 1;
             parser.line(line).map_err(|fault| failed(at + 1, fault))?;
         }
-        let quorum = parser
-            .quorum
-            .ok_or_else(|| failed(lines, TrustFault::NoQuorum))?;
+        let quorum = parser.quorum.ok_or_else(|| failed(lines, TrustFault::NoQuorum))?;
         if parser.logs.is_empty() {
             return Err(failed(lines, TrustFault::NoLog));
         }
-        let TrustParser {
-            logs,
-            witnesses,
-            groups,
-            ..
-        } = parser;
-        Ok(Self {
-            logs,
-            witnesses,
-            groups,
-            quorum,
-            history: KeyHistory::default(),
-        })
+        let TrustParser { logs, witnesses, groups, .. } = parser;
+        Ok(Self { logs, witnesses, groups, quorum, history: KeyHistory::default() })
     }
 
     /// The trusted log keys.
@@ -300,14 +284,10 @@ impl Trust {
         let mut met: Vec<bool> = Vec::with_capacity(self.groups.len());
         for group in &self.groups {
             let members = group.members.iter();
-            let count = members
-                .filter(|member| member.holds(&cosigned, &met))
-                .count();
+            let count = members.filter(|member| member.holds(&cosigned, &met)).count();
             met.push(count >= group.threshold);
         }
-        Ok(self
-            .quorum
-            .is_none_or(|quorum| quorum.holds(&cosigned, &met)))
+        Ok(self.quorum.is_none_or(|quorum| quorum.holds(&cosigned, &met)))
     }
 }
 
@@ -349,11 +329,7 @@ impl TrustParser {
 
     fn log(&mut self, key: &str) -> Result<(), TrustFault> {
         let key = parse_key(key, KeyKind::Log)?;
-        if self
-            .logs
-            .iter()
-            .any(|log| log.public_bytes() == key.public_bytes())
-        {
+        if self.logs.iter().any(|log| log.public_bytes() == key.public_bytes()) {
             return Err(TrustFault::Duplicate);
         }
         push(&mut self.logs, key)
@@ -366,14 +342,7 @@ impl TrustParser {
             return Err(TrustFault::Duplicate);
         }
         self.free_name(name)?;
-        push(
-            &mut self.witnesses,
-            TrustedWitness {
-                name: name.to_owned(),
-                key,
-                grouped: false,
-            },
-        )
+        push(&mut self.witnesses, TrustedWitness { name: name.to_owned(), key, grouped: false })
     }
 
     fn group(&mut self, name: &str, threshold: &str, names: &[&str]) -> Result<(), TrustFault> {
@@ -401,21 +370,12 @@ impl TrustParser {
         }
         push(
             &mut self.groups,
-            WitnessGroup {
-                name: name.to_owned(),
-                threshold,
-                members,
-                grouped: false,
-            },
+            WitnessGroup { name: name.to_owned(), threshold, members, grouped: false },
         )
     }
 
     fn quorum(&mut self, name: &str) -> Result<(), TrustFault> {
-        let quorum = if name == "none" {
-            None
-        } else {
-            Some(self.member(name)?)
-        };
+        let quorum = if name == "none" { None } else { Some(self.member(name)?) };
         if self.quorum.replace(quorum).is_some() {
             return Err(TrustFault::Duplicate);
         }
@@ -424,18 +384,11 @@ impl TrustParser {
 
     fn free_name(&self, name: &str) -> Result<(), TrustFault> {
         let taken = name == "none" || self.member(name).is_ok();
-        if taken {
-            Err(TrustFault::Duplicate)
-        } else {
-            Ok(())
-        }
+        if taken { Err(TrustFault::Duplicate) } else { Ok(()) }
     }
 
     fn member(&self, name: &str) -> Result<GroupMember, TrustFault> {
-        let witness = self
-            .witnesses
-            .iter()
-            .position(|witness| witness.name == name);
+        let witness = self.witnesses.iter().position(|witness| witness.name == name);
         let group = self.groups.iter().position(|group| group.name == name);
         witness
             .map(GroupMember::Witness)
@@ -446,11 +399,7 @@ impl TrustParser {
 
 fn parse_key(text: &str, kind: KeyKind) -> Result<VerifierKey, TrustFault> {
     let key = VerifierKey::parse(text).map_err(|_| TrustFault::Key)?;
-    if key.kind() == kind {
-        Ok(key)
-    } else {
-        Err(TrustFault::Key)
-    }
+    if key.kind() == kind { Ok(key) } else { Err(TrustFault::Key) }
 }
 
 fn push<T>(list: &mut Vec<T>, entry: T) -> Result<(), TrustFault> {

@@ -74,10 +74,7 @@ impl UserDirectory {
             None
         };
         let subject = subject.and_then(|text| text.split('_').next());
-        matches!(
-            subject,
-            Some("credential" | "grant" | "owner" | "role" | "user")
-        )
+        matches!(subject, Some("credential" | "grant" | "owner" | "role" | "user"))
     }
 
     /// Adds the next record. Only the first intent of each grant is needed.
@@ -91,12 +88,7 @@ impl UserDirectory {
         }
         let fields = Fields::of(str::from_utf8(record).unwrap_or_default());
         self.now = (index, fields.integer("t").unwrap_or(0));
-        let text = |name| {
-            fields
-                .text(name)
-                .map(RecordText::decode)
-                .unwrap_or_default()
-        };
+        let text = |name| fields.text(name).map(RecordText::decode).unwrap_or_default();
         if is_new_grant {
             let owner = Some(text("owner")).filter(|owner| !owner.is_empty());
             let user = owner.map(|owner| self.user_named(&owner, None));
@@ -140,9 +132,7 @@ impl UserDirectory {
         let owner_id = fields.values("owner_id").next();
         // A revoked grant keeps its owner's name, which may have passed to another user.
         let status = fields.values("status").next();
-        let holder = owner
-            .as_ref()
-            .filter(|_| status.as_deref() != Some("revoked"));
+        let holder = owner.as_ref().filter(|_| status.as_deref() != Some("revoked"));
         let known = self.grants.get(id).and_then(|grant| grant.user);
         let user = match (known.map(|user| self.root(user)), holder, owner_id) {
             (None, Some(name), id) => Some(self.user_named(name, id.as_deref())),
@@ -154,11 +144,7 @@ impl UserDirectory {
         }
         let grant = self.grant_of(id, label, user);
         grant.is_owner_known |= user.is_some() || (status.is_some() && owner.is_none());
-        if let Some(parent) = fields
-            .values("parent")
-            .next()
-            .filter(|_| label.contains('/'))
-        {
+        if let Some(parent) = fields.values("parent").next().filter(|_| label.contains('/')) {
             grant.parent = Some(Cow::into_owned(parent));
         }
         grant
@@ -183,9 +169,7 @@ impl UserDirectory {
         self.give(user, to);
         // A rename can take the name of a user whose grants have all ended.
         let has_it = |it: &DirectoryUser| it.user.names.iter().any(|it| is_same_user(it, to));
-        let other = self
-            .holders_of(to)
-            .find(|it| *it != user && self.is(*it, has_it));
+        let other = self.holders_of(to).find(|it| *it != user && self.is(*it, has_it));
         if let Some(other) = other {
             self.release(other, to);
         }
@@ -193,15 +177,11 @@ impl UserDirectory {
 
     fn add_former_name(&mut self, id: &str, name: &str) {
         // The upgrade gives an ID to the user who was last removed under this name.
-        let removed = self.holders_of(name).find(|user| {
-            self.is(*user, |it| {
-                it.is_removed && is_same_user(it.user.name(), name)
-            })
-        });
+        let removed = self
+            .holders_of(name)
+            .find(|user| self.is(*user, |it| it.is_removed && is_same_user(it.user.name(), name)));
         let user = self.identify(removed.filter(|_| !self.by_id.contains_key(id)), id);
-        if !self.is(user, |it| {
-            it.user.former_names.iter().any(|it| is_same_user(it, name))
-        }) {
+        if !self.is(user, |it| it.user.former_names.iter().any(|it| is_same_user(it, name))) {
             self.release(user, name);
         }
     }
@@ -236,16 +216,9 @@ impl UserDirectory {
     }
 
     fn create(&mut self, id: &str) -> UserNumber {
-        let user = RecordedUser {
-            id: id.to_owned(),
-            ..RecordedUser::default()
-        };
+        let user = RecordedUser { id: id.to_owned(), ..RecordedUser::default() };
         self.by_id.insert(id.to_owned(), self.users.len());
-        self.users.push(DirectoryUser {
-            user,
-            since: self.now.1,
-            ..DirectoryUser::default()
-        });
+        self.users.push(DirectoryUser { user, since: self.now.1, ..DirectoryUser::default() });
         self.users.len() - 1
     }
 
@@ -280,10 +253,7 @@ impl UserDirectory {
             forget(&mut it.user, name);
             it.user.names.push(name.to_owned());
         });
-        self.holders
-            .entry(folded(name))
-            .or_default()
-            .push((self.now.0, user));
+        self.holders.entry(folded(name)).or_default().push((self.now.0, user));
     }
 
     fn release(&mut self, user: UserNumber, name: &str) {
@@ -332,10 +302,7 @@ impl UserDirectory {
 
     /// All users, in the order of their first records.
     pub fn users(&self) -> impl Iterator<Item = &RecordedUser> {
-        self.users
-            .iter()
-            .filter(|it| it.same_as.is_none())
-            .map(|it| &it.user)
+        self.users.iter().filter(|it| it.same_as.is_none()).map(|it| &it.user)
     }
 
     /// All grants, by ID.
@@ -372,11 +339,7 @@ impl UserDirectory {
         others.retain(|other| other.id != user.id);
         let is_theirs = |id: &&String| self.owner_of(id).is_some_and(|it| it.id == user.id);
         let grants = self.grants.keys().filter(is_theirs).cloned().collect();
-        Ok(Some(SelectedUser {
-            user,
-            grants,
-            others,
-        }))
+        Ok(Some(SelectedUser { user, grants, others }))
     }
 
     /// The IDs of the grants that have records here, and this name or ID, with their parts.

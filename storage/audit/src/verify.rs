@@ -247,10 +247,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
     pub fn finish(mut self) -> Report {
         match self.conclude() {
             Ok(()) => {
-                let open = self
-                    .calls
-                    .open()
-                    .map(|(call, open)| (call.clone(), open.index));
+                let open = self.calls.open().map(|(call, open)| (call.clone(), open.index));
                 self.report.settle(open);
                 self.report.rely_on(self.trust, self.origin.as_deref());
                 self.report
@@ -274,9 +271,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         let above = self.held.iter().chain(&self.next_note);
         let above = above.filter(|held| held.checkpoint.size > size);
         if let Some(held) = above.max_by_key(|held| held.holder) {
-            let stop = self.tampered(Check::Short {
-                size: held.checkpoint.size,
-            });
+            let stop = self.tampered(Check::Short { size: held.checkpoint.size });
             return Err(match held.holder {
                 CheckpointHolder::Auditor => stop.with(VerificationResult::Diverged),
                 CheckpointHolder::Directory => stop,
@@ -287,11 +282,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         }
         self.check_beginning()?;
         if let Some(seen) = &self.seen {
-            let check = if seen.index < self.report.first_record {
-                Check::Part
-            } else {
-                Check::SeenLater
-            };
+            let check =
+                if seen.index < self.report.first_record { Check::Part } else { Check::SeenLater };
             return Err(self.unseen(seen, check, VerificationResult::Incomplete));
         }
         if let Some(stop) = self.unsupported.take() {
@@ -336,8 +328,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         verdict: VerificationResult,
     ) -> VerifyFailure {
         if self.is_of_other(seen) {
-            self.tampered(Check::Origin)
-                .with(VerificationResult::Unreadable)
+            self.tampered(Check::Origin).with(VerificationResult::Unreadable)
         } else {
             self.tampered(check).with(verdict)
         }
@@ -420,10 +411,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         if header.log_index < last.log_index {
             return Err(Check::LogIndex);
         }
-        if !matches!(
-            header.config_epoch.checked_sub(last.config_epoch),
-            Some(0 | 1)
-        ) {
+        if !matches!(header.config_epoch.checked_sub(last.config_epoch), Some(0 | 1)) {
             return Err(Check::ConfigEpoch);
         }
         self.report.last_us = header.wall_us;
@@ -459,8 +447,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
             Err(error) => return Err(self.at_record(index, Check::Record(*error))),
         }
         self.report.records += 1;
-        self.checkpoints()
-            .map_err(|stop| self.in_frame(index, stop))
+        self.checkpoints().map_err(|stop| self.in_frame(index, stop))
     }
 
     fn view(
@@ -536,11 +523,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
             None => self.report.first_record > 0 && view.epoch.is_some(),
         };
         let begun = (goes_on && is_first).then_some(header.config_epoch);
-        if view.epoch == begun {
-            Ok(())
-        } else {
-            Err(Check::RecordEpoch)
-        }
+        if view.epoch == begun { Ok(()) } else { Err(Check::RecordEpoch) }
     }
 
     fn genesis(
@@ -555,11 +538,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
             self.report.origin = Some(origin.into_owned());
             // If a trusted key signed a checkpoint here, the log was replaced with another.
             // Otherwise, two files were mixed up.
-            return Err(if self.is_vouched() {
-                Check::Origin
-            } else {
-                Check::OtherLog
-            });
+            return Err(if self.is_vouched() { Check::Origin } else { Check::OtherLog });
         }
         if head::log_id(&origin, record) != header.log_id {
             return Err(Check::LogId);

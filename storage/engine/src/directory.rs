@@ -43,11 +43,7 @@ pub(crate) struct Directory {
 impl Directory {
     /// Opens or creates the directory.
     pub(crate) fn open(path: PathBuf) -> Result<Self, EngineError> {
-        let directory = Self {
-            path,
-            growing: None,
-            followed: None,
-        };
+        let directory = Self { path, growing: None, followed: None };
         fs::create_dir_all(&directory.path)
             .map_err(|source| directory.error("create directory", source))?;
         for part in [IncomingPart::Head, IncomingPart::Segment] {
@@ -119,19 +115,11 @@ impl Directory {
     }
 
     fn error(&self, op: &'static str, source: io::Error) -> EngineError {
-        EngineError::Io {
-            op,
-            path: self.path.clone(),
-            source,
-        }
+        EngineError::Io { op, path: self.path.clone(), source }
     }
 
     fn file_error(&self, op: &'static str, segment: u64, source: io::Error) -> EngineError {
-        EngineError::Io {
-            op,
-            path: self.file(segment),
-            source,
-        }
+        EngineError::Io { op, path: self.file(segment), source }
     }
 }
 
@@ -283,10 +271,7 @@ pub(crate) struct DirectoryParts {
 
 impl DirectoryParts {
     pub(crate) const fn new(path: PathBuf) -> Self {
-        Self {
-            path,
-            open: BTreeMap::new(),
-        }
+        Self { path, open: BTreeMap::new() }
     }
 
     fn on_file(
@@ -295,16 +280,12 @@ impl DirectoryParts {
         part: IncomingPart,
         action: impl FnOnce(&mut &File) -> io::Result<()>,
     ) -> Result<(), EngineError> {
-        let file = self
-            .open
-            .get(&part)
-            .ok_or_else(|| io::ErrorKind::NotFound.into());
-        file.and_then(|mut file| action(&mut file))
-            .map_err(|source| EngineError::Io {
-                op,
-                path: self.path.join(part_name(part)),
-                source,
-            })
+        let file = self.open.get(&part).ok_or_else(|| io::ErrorKind::NotFound.into());
+        file.and_then(|mut file| action(&mut file)).map_err(|source| EngineError::Io {
+            op,
+            path: self.path.join(part_name(part)),
+            source,
+        })
     }
 }
 
@@ -313,11 +294,7 @@ impl PartFiles for DirectoryParts {
         let path = self.path.join(part_name(part));
         // Create a new file rather than truncating: the old one may also be linked as a segment.
         let file = remove(&path).and_then(|()| File::create_new(&path));
-        let file = file.map_err(|source| EngineError::Io {
-            op: "make",
-            path,
-            source,
-        })?;
+        let file = file.map_err(|source| EngineError::Io { op: "make", path, source })?;
         drop(self.open.insert(part, file));
         Ok(())
     }

@@ -41,17 +41,10 @@ pub enum MetaKey {
 /// Rejects a data directory that a newer version has written.
 pub(crate) fn check_format(stamp: &[u8]) -> Result<(), EngineError> {
     let Ok(stamp) = stamp.try_into() else {
-        return Err(EngineError::Malformed {
-            family: "meta",
-            length: stamp.len(),
-        });
+        return Err(EngineError::Malformed { family: "meta", length: stamp.len() });
     };
     let (found, known) = (u32::from_be_bytes(stamp), FORMAT);
-    if found > known {
-        Err(EngineError::NewerFormat { found, known })
-    } else {
-        Ok(())
-    }
+    if found > known { Err(EngineError::NewerFormat { found, known }) } else { Ok(()) }
 }
 
 /// A write to the state: a key and its new value, or `None` to delete the row.

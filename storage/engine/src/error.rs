@@ -51,11 +51,7 @@ pub enum EngineError {
 
     /// A file operation failed.
     #[error("cannot {op} `{}`", path.display())]
-    Io {
-        op: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { op: &'static str, path: PathBuf, source: io::Error },
 
     /// The write-ahead log has damage that a power loss cannot explain, such as in synced data.
     #[error(
@@ -121,10 +117,7 @@ pub enum EngineError {
 
     /// The database failed.
     #[error("the database failed to {op}")]
-    Store {
-        op: &'static str,
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
+    Store { op: &'static str, source: Box<dyn std::error::Error + Send + Sync> },
 
     /// Another state has been staged since this one.
     #[error("another snapshot is already waiting to replace the state")]

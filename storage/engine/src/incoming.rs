@@ -151,8 +151,7 @@ impl Incoming {
     /// Whether the last frame has been received.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        self.walked
-            .is_some_and(|walked| walked.next_frame == self.until.frames)
+        self.walked.is_some_and(|walked| walked.next_frame == self.until.frames)
     }
 
     /// Checks the frames that these bytes complete.
@@ -166,8 +165,7 @@ impl Incoming {
                 next_frame(rest).map_err(|error| self.unfit(FrameMismatchKind::Frame(error)))?;
             let Some(frame) = frame else { break };
             let length = frame.bytes.len() as u64;
-            self.walk(&frame.header, frame.hash, length)
-                .map_err(|misfit| self.unfit(misfit))?;
+            self.walk(&frame.header, frame.hash, length).map_err(|misfit| self.unfit(misfit))?;
             rest = rest.get(frame.bytes.len()..).unwrap_or_default();
         }
         if self.is_whole() && !rest.is_empty() {
@@ -180,11 +178,7 @@ impl Incoming {
 
     /// Checks that the segment is complete, and so ends at the expected hash.
     pub(crate) fn check_whole(&self) -> Result<(), SegmentMismatch> {
-        if self.is_whole() {
-            Ok(())
-        } else {
-            Err(self.unfit(FrameMismatchKind::Short))
-        }
+        if self.is_whole() { Ok(()) } else { Err(self.unfit(FrameMismatchKind::Short)) }
     }
 
     pub(crate) fn unfit(&self, misfit: FrameMismatchKind) -> SegmentMismatch {

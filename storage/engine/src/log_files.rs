@@ -96,11 +96,7 @@ struct EntryLocation {
 
 impl LogOperation<'_> {
     fn entries(&self) -> usize {
-        if let Self::Entries { rows, .. } = self {
-            rows.len()
-        } else {
-            0
-        }
+        if let Self::Entries { rows, .. } = self { rows.len() } else { 0 }
     }
 }
 
@@ -146,8 +142,7 @@ impl LogContent {
             }
             LogOperation::Truncate { from } => {
                 let stay = from.saturating_sub(self.first);
-                self.places
-                    .truncate(usize::try_from(stay).unwrap_or(usize::MAX));
+                self.places.truncate(usize::try_from(stay).unwrap_or(usize::MAX));
             }
             // These add nothing to what the earlier files and writes contain.
             LogOperation::Begin(_) | LogOperation::Note => {}
@@ -188,12 +183,8 @@ impl LogFiles {
         let (mut files, mut spares) = (BTreeMap::new(), Vec::new());
         let names = fs::read_dir(&held.folder);
         for name in names.map_err(|source| failed("list", &held.folder, source))? {
-            let path = name
-                .map_err(|source| failed("list", &held.folder, source))?
-                .path();
-            let number = path
-                .file_stem()
-                .and_then(|stem| stem.to_str()?.parse().ok());
+            let path = name.map_err(|source| failed("list", &held.folder, source))?.path();
+            let number = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok());
             match (number, path.extension().and_then(|end| end.to_str())) {
                 (Some(number), Some(IN_USE)) => drop(files.insert(number, path)),
                 (Some(_), Some(SPARE)) => spares.push(path),
@@ -383,10 +374,7 @@ impl LogFilesState {
     }
 
     fn encode(&mut self, body: &LogOperation<'_>) {
-        let numbers = WriteNumbers {
-            number: self.numbers.number + 1,
-            ..self.numbers
-        };
+        let numbers = WriteNumbers { number: self.numbers.number + 1, ..self.numbers };
         let stamp = self.newest().stamp;
         record::write(&mut self.buffer, (stamp, numbers), body);
     }
@@ -399,8 +387,7 @@ impl LogFilesState {
         } else if end > self.laid_out {
             self.laid_out = end.next_multiple_of(PREALLOCATE_BYTES);
             let ahead = self.buffer.len() as u64 + self.laid_out - end;
-            self.buffer
-                .resize(usize::try_from(ahead).unwrap_or(usize::MAX), 0);
+            self.buffer.resize(usize::try_from(ahead).unwrap_or(usize::MAX), 0);
         }
         let part = self.newest();
         let (number, result) = (part.number, part.file.write_all_at(&self.buffer, self.end));
@@ -444,9 +431,7 @@ impl LogFilesState {
         (self.end, self.laid_out, self.entries) = (0, 0, 0);
         self.encode(&LogOperation::Begin(begin));
         self.put()?;
-        let named = file
-            .sync_all()
-            .and_then(|()| fs::rename(&path, self.path(number, IN_USE)));
+        let named = file.sync_all().and_then(|()| fs::rename(&path, self.path(number, IN_USE)));
         self.noted("name", number, named)?;
         sync_directory(&self.folder)
     }
@@ -479,10 +464,7 @@ impl LogFilesState {
             }
             bytes += place.length as usize;
             let part = usize::try_from(u64::from(place.file) - oldest).unwrap_or(usize::MAX);
-            let part = self
-                .files
-                .get(part)
-                .expect("a file stays as long as an entry in it");
+            let part = self.files.get(part).expect("a file stays as long as an entry in it");
             found.push((index, part.clone(), *place));
         }
         found
@@ -490,10 +472,8 @@ impl LogFilesState {
 
     /// Loads the next file at startup.
     fn read_file(&mut self, number: u64, path: &Path, newest: bool) -> Result<(), EngineError> {
-        let damaged = |path: &Path, offset| EngineError::LogDamaged {
-            path: path.to_owned(),
-            offset,
-        };
+        let damaged =
+            |path: &Path, offset| EngineError::LogDamaged { path: path.to_owned(), offset };
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).open(path);
         let bytes = file.and_then(|mut file| {
@@ -508,9 +488,7 @@ impl LogFilesState {
             return Err(damaged(path, 0));
         };
         if (begin.log, begin.file) != (self.log, number) {
-            return Err(EngineError::LogForeign {
-                path: path.to_owned(),
-            });
+            return Err(EngineError::LogForeign { path: path.to_owned() });
         }
         if let Some(before) = self.files.back().map(|before| before.number) {
             if number != before + 1 {
@@ -538,11 +516,7 @@ impl LogFilesState {
         if newest {
             self.wipe(path, &file, (&bytes, at, stamp))?;
         }
-        self.files.push_back(LogFile {
-            number,
-            stamp,
-            file: Arc::new(file),
-        });
+        self.files.push_back(LogFile { number, stamp, file: Arc::new(file) });
         (self.end, self.laid_out) = (at as u64, bytes.len() as u64);
         Ok(())
     }
@@ -560,10 +534,7 @@ impl LogFilesState {
             return Ok(());
         }
         if later.any(|record| record.numbers.synced > self.numbers.number) {
-            return Err(EngineError::LogDamaged {
-                path: path.to_owned(),
-                offset: at as u64,
-            });
+            return Err(EngineError::LogDamaged { path: path.to_owned(), offset: at as u64 });
         }
         tracing::warn!(
             path = %path.display(),
@@ -574,9 +545,7 @@ impl LogFilesState {
         let zeros = vec![0; bytes.len() - at];
         // A crash before the sync leaves a torn tail, which the next start erases.
         let wiped = file.write_all_at(&zeros, at as u64);
-        wiped
-            .and_then(|()| file.sync_all())
-            .map_err(|source| failed("wipe", path, source))
+        wiped.and_then(|()| file.sync_all()).map_err(|source| failed("wipe", path, source))
     }
 }
 
@@ -585,9 +554,5 @@ fn sync_directory(path: &Path) -> Result<(), EngineError> {
 }
 
 fn failed(op: &'static str, path: &Path, source: io::Error) -> EngineError {
-    EngineError::Io {
-        op,
-        path: path.to_owned(),
-        source,
-    }
+    EngineError::Io { op, path: path.to_owned(), source }
 }

@@ -228,11 +228,7 @@ impl DiskContents {
     }
 
     fn power(&self, boot: u64) -> Result<(), EngineError> {
-        if self.dead || self.boot != boot {
-            Err(EngineError::PowerLost)
-        } else {
-            Ok(())
-        }
+        if self.dead || self.boot != boot { Err(EngineError::PowerLost) } else { Ok(()) }
     }
 
     fn write(&mut self, write: LogWrite) {
@@ -406,11 +402,7 @@ impl Disk {
     /// The segments as they are now, by the index of their first record.
     #[must_use]
     pub fn segments(&self) -> BTreeMap<u64, Vec<u8>> {
-        self.lock()
-            .files
-            .iter()
-            .map(|(&name, file)| (name, file.bytes.clone()))
-            .collect()
+        self.lock().files.iter().map(|(&name, file)| (name, file.bytes.clone())).collect()
     }
 
     /// Flips one durable bit of the Raft log or the audit log, if any. The machine must be off.
@@ -437,11 +429,7 @@ impl Disk {
     pub fn durable_log(&self) -> Option<u64> {
         let platter = self.lock();
         let mut log = platter.flushed.clone();
-        platter
-            .wal
-            .iter()
-            .take(platter.synced)
-            .for_each(|write| log.write(write));
+        platter.wal.iter().take(platter.synced).for_each(|write| log.write(write));
         log.last()
     }
 
@@ -450,11 +438,7 @@ impl Disk {
     pub fn durable_segments(&self) -> BTreeMap<u64, Vec<u8>> {
         let platter = self.lock();
         let synced = |file: &File| file.bytes.get(..file.synced).unwrap_or_default().to_vec();
-        platter
-            .files
-            .iter()
-            .map(|(&name, file)| (name, synced(file)))
-            .collect()
+        platter.files.iter().map(|(&name, file)| (name, synced(file))).collect()
     }
 
     /// Durably changes the segments, bypassing the engine.
@@ -499,14 +483,9 @@ impl Memory {
         if let Some(stamp) = platter.live.meta.get(&MetaKey::Format) {
             check_format(stamp)?;
         }
-        platter
-            .asides
-            .retain(|&aside, _| aside == AuxiliaryFile::Staged);
+        platter.asides.retain(|&aside, _| aside == AuxiliaryFile::Staged);
         drop(platter);
-        let files = || DiskFiles {
-            disk: disk.clone(),
-            boot,
-        };
+        let files = || DiskFiles { disk: disk.clone(), boot };
         Ok(Self {
             disk: disk.clone(),
             boot,
@@ -546,10 +525,7 @@ impl Engine for Memory {
         {
             return Err(EngineError::LogGap { last, found: first });
         }
-        platter.write(LogWrite::Append {
-            first,
-            entries: entries.to_vec(),
-        });
+        platter.write(LogWrite::Append { first, entries: entries.to_vec() });
         Ok(())
     }
 
@@ -580,8 +556,7 @@ impl Engine for Memory {
     }
 
     fn truncate_log(&self, from: u64) -> Result<(), EngineError> {
-        self.step(DiskStep::Write)?
-            .write(LogWrite::Truncate { from });
+        self.step(DiskStep::Write)?.write(LogWrite::Truncate { from });
         Ok(())
     }
 
@@ -592,10 +567,7 @@ impl Engine for Memory {
 
     fn purge_log(&self, upto: u64, purged: &[u8]) -> Result<(), EngineError> {
         let mut platter = self.step(DiskStep::Write)?;
-        platter.write(LogWrite::Purge {
-            upto,
-            purged: purged.to_vec(),
-        });
+        platter.write(LogWrite::Purge { upto, purged: purged.to_vec() });
         drop(platter);
         // Files are deleted immediately, so the purge mark must be durable first.
         self.sync()?;
@@ -603,18 +575,14 @@ impl Engine for Memory {
         for (first, last) in platter.tables.purge(upto) {
             let DiskContents { live, flushed, .. } = &mut *platter;
             for log in [live, flushed] {
-                log.entries
-                    .retain(|index, _| !(first..=last).contains(index));
+                log.entries.retain(|index, _| !(first..=last).contains(index));
             }
         }
         Ok(())
     }
 
     fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
-        self.step(DiskStep::Write)?.write(LogWrite::Meta {
-            key,
-            value: value.to_vec(),
-        });
+        self.step(DiskStep::Write)?.write(LogWrite::Meta { key, value: value.to_vec() });
         Ok(())
     }
 
@@ -643,10 +611,7 @@ impl Engine for Memory {
                 None => platter.state.rows.remove(key),
             };
         }
-        platter.state.applied = Some(Applied {
-            index,
-            mark: mark.to_vec(),
-        });
+        platter.state.applied = Some(Applied { index, mark: mark.to_vec() });
         Ok(())
     }
 
@@ -667,13 +632,7 @@ impl Engine for Memory {
         })?;
         let mut staged = self.staged.lock();
         staged.tickets += 1;
-        staged.state = MemoryState {
-            applied: Some(Applied {
-                index,
-                mark: mark.to_vec(),
-            }),
-            rows,
-        };
+        staged.state = MemoryState { applied: Some(Applied { index, mark: mark.to_vec() }), rows };
         Ok(staged.tickets)
     }
 
@@ -785,9 +744,5 @@ fn turn(bytes: &mut [u8], picks: &mut SeededPicker) {
 }
 
 fn failed(op: &'static str, kind: io::ErrorKind) -> EngineError {
-    EngineError::Io {
-        op,
-        path: "the simulated disk".into(),
-        source: kind.into(),
-    }
+    EngineError::Io { op, path: "the simulated disk".into(), source: kind.into() }
 }

@@ -35,11 +35,7 @@ struct PartWriter {
 
 impl<P: PartFiles> PartWriters<P> {
     pub(crate) const fn new(files: P) -> Self {
-        Self {
-            files,
-            tickets: 0,
-            writers: BTreeMap::new(),
-        }
+        Self { files, tickets: 0, writers: BTreeMap::new() }
     }
 
     /// Verifies received bytes, then writes them.
@@ -96,9 +92,6 @@ impl<P: PartFiles> PartWriters<P> {
         self.tickets += 1;
         incoming.ticket = Some(self.tickets);
         self.files.begin(incoming.part)?;
-        Ok(PartWriter {
-            ticket: self.tickets,
-            unsynced_bytes: 0,
-        })
+        Ok(PartWriter { ticket: self.tickets, unsynced_bytes: 0 })
     }
 }

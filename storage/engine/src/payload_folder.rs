@@ -128,9 +128,7 @@ impl PayloadFolder {
             if !open.is(found.as_ref()) {
                 writing.own.insert(number, OwnWrites::Disturbed);
             } else if writing.own.contains_key(&number) {
-                writing
-                    .closed
-                    .extend(found.map(|found| (number, stamp_of(&found))));
+                writing.closed.extend(found.map(|found| (number, stamp_of(&found))));
             }
         }
         Ok(())
@@ -138,10 +136,7 @@ impl PayloadFolder {
 
     fn list(&self) -> io::Result<PayloadStamps> {
         let mut stamps = PayloadStamps::new();
-        for entry in unless_missing(fs::read_dir(&self.path))?
-            .into_iter()
-            .flatten()
-        {
+        for entry in unless_missing(fs::read_dir(&self.path))?.into_iter().flatten() {
             let entry = entry?;
             if let Some(number) = entry.file_name().to_str().and_then(parse_payload_name)
                 && let Some(found) = unless_missing(fs::metadata(entry.path()))?
@@ -312,9 +307,5 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 fn failed(op: &'static str, path: &Path) -> impl FnOnce(io::Error) -> EngineError {
-    move |source| EngineError::Io {
-        op,
-        path: path.to_owned(),
-        source,
-    }
+    move |source| EngineError::Io { op, path: path.to_owned(), source }
 }

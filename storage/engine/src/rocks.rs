@@ -119,9 +119,7 @@ struct FlushState {
 
 impl std::fmt::Debug for Rocks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Rocks")
-            .field("path", &self.db.path())
-            .finish_non_exhaustive()
+        f.debug_struct("Rocks").field("path", &self.db.path()).finish_non_exhaustive()
     }
 }
 
@@ -157,9 +155,7 @@ impl Rocks {
             flushing: DiskMutex::new(()),
             staged: DiskMutex::default(),
             segments: DiskMutex::new(segments),
-            parts: DiskMutex::new(PartWriters::new(DirectoryParts::new(
-                paths.segments.clone(),
-            ))),
+            parts: DiskMutex::new(PartWriters::new(DirectoryParts::new(paths.segments.clone()))),
             payloads: PayloadFolder::new(paths.segments.with_file_name(PAYLOADS)),
             _in_use: in_use,
         };
@@ -187,9 +183,7 @@ impl Rocks {
     }
 
     fn family(&self, name: &'static str) -> Arc<BoundColumnFamily<'_>> {
-        self.db
-            .cf_handle(name)
-            .expect("all families are opened with the database")
+        self.db.cf_handle(name).expect("all families are opened with the database")
     }
 
     /// Writes a batch through the write-ahead log, in order and without a sync. Returns its size.
@@ -285,10 +279,7 @@ impl Rocks {
         // Counted for the database as a whole, which is the default family.
         let errors = self.db.property_int_value("rocksdb.background-errors");
         if errors.map_err(|source| store("flush", source))? > Some(0) {
-            return Err(EngineError::Store {
-                op: "flush",
-                source: "a background error".into(),
-            });
+            return Err(EngineError::Store { op: "flush", source: "a background error".into() });
         }
         Ok(())
     }
@@ -497,9 +488,7 @@ impl Engine for Rocks {
         let mut audit_log = self.audit_log();
         // Hold the file open, so that its blocks are freed after releasing the lock that commits
         // need.
-        let oldest = audit_log
-            .oldest()
-            .map(|oldest| audit_log.files().hold(oldest));
+        let oldest = audit_log.oldest().map(|oldest| audit_log.files().hold(oldest));
         let forgotten = audit_log.forget(before);
         drop(audit_log);
         drop(oldest);
@@ -544,9 +533,7 @@ fn lock(path: &Path) -> Result<(File, bool), EngineError> {
     match in_use.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
-            return Err(EngineError::InUse {
-                path: path.to_path_buf(),
-            });
+            return Err(EngineError::InUse { path: path.to_path_buf() });
         }
         Err(TryLockError::Error(source)) => return Err(io_error("lock", file, source)),
     }
@@ -567,20 +554,12 @@ fn mark_value(index: u64, mark: &[u8]) -> Vec<u8> {
 }
 
 fn read_mark(row: &[u8]) -> Result<Applied, EngineError> {
-    let (index, mark) = row
-        .split_first_chunk::<8>()
-        .ok_or_else(|| malformed(STATE, row.len()))?;
-    Ok(Applied {
-        index: u64::from_be_bytes(*index),
-        mark: mark.to_vec(),
-    })
+    let (index, mark) = row.split_first_chunk::<8>().ok_or_else(|| malformed(STATE, row.len()))?;
+    Ok(Applied { index: u64::from_be_bytes(*index), mark: mark.to_vec() })
 }
 
 fn store(op: &'static str, source: rocksdb::Error) -> EngineError {
-    EngineError::Store {
-        op,
-        source: Box::new(source),
-    }
+    EngineError::Store { op, source: Box::new(source) }
 }
 
 const fn malformed(family: &'static str, length: usize) -> EngineError {

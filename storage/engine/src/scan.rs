@@ -20,10 +20,7 @@ pub(crate) fn end_of(
     segment: u64,
     length: u64,
 ) -> Result<SegmentEnd, EngineError> {
-    let mut end = SegmentEnd {
-        offset: 0,
-        last: None,
-    };
+    let mut end = SegmentEnd { offset: 0, last: None };
     while end.offset < length {
         let chunk = read(end.offset, SCAN_CHUNK_BYTES)?;
         let mut rest = chunk.as_slice();
@@ -71,10 +68,7 @@ fn tail(segment: u64, frame: &FrameView<'_>) -> SegmentTail {
     SegmentTail {
         segment,
         frame_no: frame.header.frame_no,
-        next_record: frame
-            .header
-            .first_index
-            .saturating_add(u64::from(frame.header.count)),
+        next_record: frame.header.first_index.saturating_add(u64::from(frame.header.count)),
         hash: frame.hash,
     }
 }

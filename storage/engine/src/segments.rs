@@ -91,13 +91,8 @@ impl<F: Files> Segments<F> {
     /// Finds the end of the audit log without changing it. The first write truncates a torn tail,
     /// so a caller that inspects the tail and refuses to start leaves everything as it was.
     pub(crate) fn open(files: F) -> Result<Self, EngineError> {
-        let mut audit_log = Self {
-            closed: files.list()?,
-            files,
-            newest: None,
-            tail: None,
-            holes: BTreeMap::new(),
-        };
+        let mut audit_log =
+            Self { closed: files.list()?, files, newest: None, tail: None, holes: BTreeMap::new() };
         if let Some((segment, length)) = audit_log.closed.pop_last() {
             let end = audit_log.find_end(segment, length)?;
             audit_log.newest = Some(NewestSegment {
@@ -148,11 +143,8 @@ impl<F: Files> Segments<F> {
         if self.holes.keys().any(|hole| Some(*hole) != oldest) {
             return None;
         }
-        let follows = |((below, below_bytes), (segment, _))| SegmentLink {
-            segment,
-            below,
-            below_bytes,
-        };
+        let follows =
+            |((below, below_bytes), (segment, _))| SegmentLink { segment, below, below_bytes };
         let pairs = self.held().zip(self.held().skip(1));
         Some(pairs.map(follows).collect())
     }
@@ -258,11 +250,7 @@ impl<F: Files> Segments<F> {
                 Some(above) if self.holes.contains_key(&above) => Extent::Partial,
                 Some(_) => Extent::Whole,
             };
-            segments.push(StoredSegmentInfo {
-                segment,
-                bytes,
-                extent,
-            });
+            segments.push(StoredSegmentInfo { segment, bytes, extent });
             above = Some(segment);
         }
         segments.reverse();
@@ -316,11 +304,7 @@ impl<F: Files> Segments<F> {
             .ok()
             .flatten()
             .zip(<[u8; HASH_BYTES]>::try_from(hash.as_slice()).ok())
-            .map(|(header, hash)| HeadPosition {
-                segment: header.first_index,
-                bytes,
-                hash,
-            }))
+            .map(|(header, hash)| HeadPosition { segment: header.first_index, bytes, hash }))
     }
 
     /// Makes the staged segment the newest segment.
@@ -328,11 +312,8 @@ impl<F: Files> Segments<F> {
         let Some(HeadPosition { segment, bytes, .. }) = self.staged()? else {
             return Ok(());
         };
-        let end = scan::end_of(
-            |offset, length| self.files.read_staged(offset, length),
-            segment,
-            bytes,
-        )?;
+        let end =
+            scan::end_of(|offset, length| self.files.read_staged(offset, length), segment, bytes)?;
         let offset = end.offset;
         let Some(last) = end.last.filter(|_| offset == bytes) else {
             return Err(EngineError::SegmentDamaged { segment, offset });
@@ -378,10 +359,7 @@ impl<F: Files> Segments<F> {
         if let Some(below) = self.below(until.records).filter(|&below| below > segment) {
             self.refuse_another(below, 0)?;
         }
-        if self
-            .end_of(segment)
-            .is_some_and(|end| end > incoming.bytes())
-        {
+        if self.end_of(segment).is_some_and(|end| end > incoming.bytes()) {
             self.refuse_another(segment, incoming.bytes())?;
         }
         self.files.place(IncomingPart::Segment, segment)?;
@@ -426,10 +404,7 @@ impl<F: Files> Segments<F> {
     /// Segments with frames, in order, and their lengths.
     fn held(&self) -> impl DoubleEndedIterator<Item = (u64, u64)> {
         let newest = self.newest.map(|newest| (newest.segment, newest.end));
-        let closed = self
-            .closed
-            .iter()
-            .map(|(&segment, &bytes)| (segment, bytes));
+        let closed = self.closed.iter().map(|(&segment, &bytes)| (segment, bytes));
         closed.chain(newest).filter(|&(_, bytes)| bytes > 0)
     }
 
@@ -483,10 +458,7 @@ impl<F: Files> Segments<F> {
         if held == frame.bytes {
             Ok(FrameWriteResult::Compared)
         } else {
-            Err(EngineError::FrameDiffers {
-                segment: frame.segment,
-                frame_no: frame.frame_no,
-            })
+            Err(EngineError::FrameDiffers { segment: frame.segment, frame_no: frame.frame_no })
         }
     }
 
@@ -502,12 +474,7 @@ impl<F: Files> Segments<F> {
         // A crash here leaves a torn tail, which is truncated, or a frame ahead of the state, which
         // the replay compares.
         let end = end + frame.bytes.len() as u64;
-        self.newest = Some(NewestSegment {
-            segment: frame.segment,
-            end,
-            torn: 0,
-            unsynced: true,
-        });
+        self.newest = Some(NewestSegment { segment: frame.segment, end, torn: 0, unsynced: true });
         self.tail = Some(tail);
         Ok(FrameWriteResult::Written)
     }
@@ -526,17 +493,9 @@ impl<F: Files> Segments<F> {
 
     /// Checks that the frame is the next one at the end of the audit log.
     fn expect_next(&self, frame: SegmentFrame<'_>, end: u64) -> Result<(), EngineError> {
-        let next = self
-            .tail
-            .is_none_or(|tail| frame.frame_no == tail.frame_no + 1);
-        let newest = self
-            .newest
-            .is_none_or(|newest| frame.segment >= newest.segment);
-        if next && newest && frame.offset == end {
-            Ok(())
-        } else {
-            Err(self.gap(frame))
-        }
+        let next = self.tail.is_none_or(|tail| frame.frame_no == tail.frame_no + 1);
+        let newest = self.newest.is_none_or(|newest| frame.segment >= newest.segment);
+        if next && newest && frame.offset == end { Ok(()) } else { Err(self.gap(frame)) }
     }
 
     fn gap(&self, frame: SegmentFrame<'_>) -> EngineError {
@@ -569,12 +528,7 @@ impl<F: Files> Segments<F> {
         let Some(newest) = self.newest.as_mut().filter(|newest| newest.torn > 0) else {
             return Ok(());
         };
-        let NewestSegment {
-            segment,
-            end,
-            torn,
-            unsynced: _,
-        } = *newest;
+        let NewestSegment { segment, end, torn, unsynced: _ } = *newest;
         tracing::warn!(
             segment,
             end,
@@ -590,20 +544,10 @@ impl<F: Files> Segments<F> {
 
 impl NewestSegment {
     const fn whole(segment: u64, end: u64) -> Self {
-        Self {
-            segment,
-            end,
-            torn: 0,
-            unsynced: false,
-        }
+        Self { segment, end, torn: 0, unsynced: false }
     }
 
     const fn empty(segment: u64) -> Self {
-        Self {
-            segment,
-            end: 0,
-            torn: 0,
-            unsynced: true,
-        }
+        Self { segment, end: 0, torn: 0, unsynced: true }
     }
 }

@@ -49,11 +49,7 @@ pub(crate) struct WriteCounter(WriteMark);
 
 impl WriteCounter {
     pub(crate) const fn new() -> Self {
-        Self(WriteMark {
-            number: 0,
-            synced: 0,
-            first: 1,
-        })
+        Self(WriteMark { number: 0, synced: 0, first: 1 })
     }
 
     /// The mark for the next write. The caller must perform that write before any other.
@@ -146,11 +142,7 @@ pub(crate) fn repair(database: &Path) -> Result<(), EngineError> {
 
 /// The newest non-empty log file.
 fn newest(database: &Path) -> Result<Option<PathBuf>, EngineError> {
-    let failed = |source| EngineError::Io {
-        op: "list",
-        path: database.to_path_buf(),
-        source,
-    };
+    let failed = |source| EngineError::Io { op: "list", path: database.to_path_buf(), source };
     let mut newest = None;
     for entry in fs::read_dir(database).map_err(failed)? {
         let entry = entry.map_err(failed)?;
@@ -249,8 +241,7 @@ impl WalRecord {
             self.begin = Some(at);
         }
         let kept = body.len().saturating_sub(MARK_BYTES);
-        self.tail
-            .extend_from_slice(body.get(kept..).unwrap_or(body));
+        self.tail.extend_from_slice(body.get(kept..).unwrap_or(body));
         if matches!(kind, FULL | LAST) {
             let mark = self.tail.len().saturating_sub(MARK_BYTES);
             let mark = self.tail.get(mark..).and_then(WriteMark::parse);
@@ -281,28 +272,17 @@ fn piece(block: &[u8], at: usize) -> WalPiece {
     let rest = block.get(at..).unwrap_or_default();
     let is_last = block.len() < BLOCK;
     let Some((header, body)) = rest.split_first_chunk::<PIECE_HEADER>() else {
-        return if is_last && !rest.is_empty() {
-            WalPiece::Short
-        } else {
-            WalPiece::None
-        };
+        return if is_last && !rest.is_empty() { WalPiece::Short } else { WalPiece::None };
     };
     let [a, b, c, d, low, high, kind] = *header;
     let length = usize::from(u16::from_le_bytes([low, high]));
     let Some(body) = body.get(..length) else {
-        return if is_last {
-            WalPiece::Short
-        } else {
-            WalPiece::Damaged
-        };
+        return if is_last { WalPiece::Short } else { WalPiece::Damaged };
     };
     if masked(crc(crc(u32::MAX, &[kind]), body)) != u32::from_le_bytes([a, b, c, d]) {
         WalPiece::Damaged
     } else if matches!(kind, FULL | FIRST | MIDDLE | LAST) {
-        WalPiece::Body {
-            kind,
-            end: at + PIECE_HEADER + length,
-        }
+        WalPiece::Body { kind, end: at + PIECE_HEADER + length }
     } else {
         WalPiece::NotOurs
     }
@@ -354,9 +334,7 @@ fn has_hole(block: &[u8], from: usize) -> bool {
 
 fn marks(bytes: &[u8]) -> impl Iterator<Item = WriteMark> {
     let begins = bytes.windows(MARK_BYTES);
-    begins
-        .filter(|window| window.first() == Some(&MAGIC[0]))
-        .filter_map(WriteMark::parse)
+    begins.filter(|window| window.first() == Some(&MAGIC[0])).filter_map(WriteMark::parse)
 }
 
 /// Masks a checksum in the way that `RocksDB` stores it.

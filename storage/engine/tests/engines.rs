@@ -1,9 +1,5 @@
 //! Runs the same tests on the production engine and the simulated one.
-#![expect(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "helpers of tests may panic"
-)]
+#![expect(clippy::indexing_slicing, clippy::unwrap_used, reason = "helpers of tests may panic")]
 
 mod frames;
 mod holes;
@@ -58,8 +54,7 @@ mod memory {
         }
 
         fn damage(&self, segment: u64, at: usize) {
-            self.0
-                .edit_segments(|segments| segments.get_mut(&segment).unwrap()[at] ^= 1);
+            self.0.edit_segments(|segments| segments.get_mut(&segment).unwrap()[at] ^= 1);
         }
 
         fn lose_payloads(&self, file: u64) {
@@ -84,10 +79,7 @@ mod rocks {
     impl Real {
         pub(crate) fn paths(&self) -> Paths {
             let path = self.0.path();
-            Paths {
-                database: path.join("db"),
-                segments: path.join("log/seg"),
-            }
+            Paths { database: path.join("db"), segments: path.join("log/seg") }
         }
     }
 
@@ -187,18 +179,11 @@ claims!(
 );
 
 fn rows(count: u64, from: u64) -> Vec<Bytes> {
-    (from..from + count)
-        .map(|index| Bytes::from(format!("entry {index}")))
-        .collect()
+    (from..from + count).map(|index| Bytes::from(format!("entry {index}"))).collect()
 }
 
 fn read_all<E: Engine>(engine: &E) -> Vec<u64> {
-    engine
-        .read_log(0..u64::MAX, usize::MAX)
-        .unwrap()
-        .into_iter()
-        .map(|(index, _)| index)
-        .collect()
+    engine.read_log(0..u64::MAX, usize::MAX).unwrap().into_iter().map(|(index, _)| index).collect()
 }
 
 fn appended_entries_are_read_back_in_order<M: Machine>(machine: &M) {
@@ -230,9 +215,7 @@ fn a_gap_in_the_log_is_refused<M: Machine>(machine: &M) {
 fn a_read_stops_at_its_byte_limit_but_gives_one<M: Machine>(machine: &M) {
     let engine = machine.open();
     let big = Bytes::from(vec![7; 1000]);
-    engine
-        .append_log(0, &[big.clone(), big.clone(), big])
-        .unwrap();
+    engine.append_log(0, &[big.clone(), big.clone(), big]).unwrap();
     assert_eq!(engine.read_log(0..3, 1).unwrap().len(), 1);
     assert_eq!(engine.read_log(0..3, 1001).unwrap().len(), 2);
     assert_eq!(engine.read_log(0..3, usize::MAX).unwrap().len(), 3);
@@ -245,17 +228,12 @@ fn a_truncated_log_ends_before_the_cut_and_goes_on<M: Machine>(machine: &M) {
     assert_eq!(engine.log_range(), Some((1, 9)));
     engine.truncate_log(5).unwrap();
     assert_eq!(engine.log_range(), Some((1, 4)));
-    engine
-        .append_log(5, &[Bytes::from_static(b"other")])
-        .unwrap();
+    engine.append_log(5, &[Bytes::from_static(b"other")]).unwrap();
     engine.sync().unwrap();
     drop(engine);
     let engine = machine.open();
     assert_eq!(read_all(&engine), [1, 2, 3, 4, 5]);
-    assert_eq!(
-        engine.read_log(5..6, 1).unwrap(),
-        [(5, Bytes::from_static(b"other"))]
-    );
+    assert_eq!(engine.read_log(5..6, 1).unwrap(), [(5, Bytes::from_static(b"other"))]);
     engine.truncate_log(0).unwrap();
     assert_eq!(engine.log_range(), None);
     assert_eq!(read_all(&engine), []);
@@ -266,10 +244,7 @@ fn a_purged_log_begins_after_the_mark_and_may_go_on_beyond<M: Machine>(machine: 
     engine.append_log(1, &rows(9, 1)).unwrap();
     engine.purge_log(4, b"four").unwrap();
     assert_eq!(engine.log_range(), Some((5, 9)));
-    assert_eq!(
-        engine.meta(MetaKey::Purged).unwrap().as_deref(),
-        Some(&b"four"[..])
-    );
+    assert_eq!(engine.meta(MetaKey::Purged).unwrap().as_deref(), Some(&b"four"[..]));
     engine.purge_log(20, b"twenty").unwrap();
     assert_eq!(engine.log_range(), None);
     engine.append_log(21, &rows(1, 21)).unwrap();
@@ -277,10 +252,7 @@ fn a_purged_log_begins_after_the_mark_and_may_go_on_beyond<M: Machine>(machine: 
     drop(engine);
     let engine = machine.open();
     assert_eq!(read_all(&engine), [21]);
-    assert_eq!(
-        engine.meta(MetaKey::Purged).unwrap().as_deref(),
-        Some(&b"twenty"[..])
-    );
+    assert_eq!(engine.meta(MetaKey::Purged).unwrap().as_deref(), Some(&b"twenty"[..]));
 }
 
 fn meta_rows_are_overwritten_and_survive_reopening<M: Machine>(machine: &M) {
@@ -292,14 +264,8 @@ fn meta_rows_are_overwritten_and_survive_reopening<M: Machine>(machine: &M) {
     engine.sync().unwrap();
     drop(engine);
     let engine = machine.open();
-    assert_eq!(
-        engine.meta(MetaKey::Vote).unwrap().as_deref(),
-        Some(&b"two"[..])
-    );
-    assert_eq!(
-        engine.meta(MetaKey::Committed).unwrap().as_deref(),
-        Some(&b"c"[..])
-    );
+    assert_eq!(engine.meta(MetaKey::Vote).unwrap().as_deref(), Some(&b"two"[..]));
+    assert_eq!(engine.meta(MetaKey::Committed).unwrap().as_deref(), Some(&b"c"[..]));
     assert_eq!(engine.meta(MetaKey::Purged).unwrap(), None);
 }
 
@@ -322,9 +288,7 @@ fn set(key: &[u8], value: &[u8]) -> StateWrite {
 
 fn shown<E: Engine>(engine: &E) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut rows = Vec::new();
-    engine
-        .each_row(&mut |key, value| rows.push((key.to_vec(), value.to_vec())))
-        .unwrap();
+    engine.each_row(&mut |key, value| rows.push((key.to_vec(), value.to_vec()))).unwrap();
     rows
 }
 
@@ -332,55 +296,27 @@ fn state_rows_are_set_removed_and_shown_in_order<M: Machine>(machine: &M) {
     let engine = machine.open();
     assert_eq!(engine.applied().unwrap(), None);
     assert_eq!(shown(&engine), []);
-    engine
-        .apply(
-            3,
-            b"m3",
-            &[set(b"b", b"1"), set(b"", b"empty"), set(b"\xff\xff", b"2")],
-        )
-        .unwrap();
-    engine
-        .apply(4, b"m4", &[set(b"a", b"3"), (b"b".to_vec(), None)])
-        .unwrap();
+    engine.apply(3, b"m3", &[set(b"b", b"1"), set(b"", b"empty"), set(b"\xff\xff", b"2")]).unwrap();
+    engine.apply(4, b"m4", &[set(b"a", b"3"), (b"b".to_vec(), None)]).unwrap();
     let rows = [(&b""[..], &b"empty"[..]), (b"a", b"3"), (b"\xff\xff", b"2")];
-    assert_eq!(
-        shown(&engine),
-        rows.map(|(key, value)| (key.to_vec(), value.to_vec()))
-    );
+    assert_eq!(shown(&engine), rows.map(|(key, value)| (key.to_vec(), value.to_vec())));
     engine.flush().unwrap();
     drop(engine);
     let engine = machine.open();
-    assert_eq!(
-        shown(&engine),
-        rows.map(|(key, value)| (key.to_vec(), value.to_vec()))
-    );
-    assert_eq!(
-        engine.applied().unwrap(),
-        Some(Applied {
-            index: 4,
-            mark: b"m4".to_vec()
-        })
-    );
+    assert_eq!(shown(&engine), rows.map(|(key, value)| (key.to_vec(), value.to_vec())));
+    assert_eq!(engine.applied().unwrap(), Some(Applied { index: 4, mark: b"m4".to_vec() }));
 }
 
 fn a_replaced_state_has_the_new_rows_alone<M: Machine>(machine: &M) {
     let engine = machine.open();
-    engine
-        .apply(3, b"m3", &[set(b"a", b"1"), set(b"\xff", b"2")])
-        .unwrap();
+    engine.apply(3, b"m3", &[set(b"a", b"1"), set(b"\xff", b"2")]).unwrap();
     let rows = [(b"b".to_vec(), b"9".to_vec())];
     engine.replace_state(9, b"m9", &rows).unwrap();
     assert_eq!(shown(&engine), rows);
     drop(engine);
     let engine = machine.open();
     assert_eq!(shown(&engine), rows);
-    assert_eq!(
-        engine.applied().unwrap(),
-        Some(Applied {
-            index: 9,
-            mark: b"m9".to_vec()
-        })
-    );
+    assert_eq!(engine.applied().unwrap(), Some(Applied { index: 9, mark: b"m9".to_vec() }));
 }
 
 fn a_flush_says_up_to_where_the_state_is_durable<M: Machine>(machine: &M) {
@@ -398,10 +334,7 @@ fn frames_are_written_once_and_compared_after<M: Machine>(machine: &M) {
     let engine = machine.open();
     assert_eq!(engine.segment_tail(), None);
     for frame in frames.iter() {
-        assert_eq!(
-            engine.append_frame(frame).unwrap(),
-            FrameWriteResult::Written
-        );
+        assert_eq!(engine.append_frame(frame).unwrap(), FrameWriteResult::Written);
     }
     engine.sync_segments().unwrap();
     let tail = engine.segment_tail().unwrap();
@@ -410,35 +343,20 @@ fn frames_are_written_once_and_compared_after<M: Machine>(machine: &M) {
     let engine = machine.open();
     assert_eq!(engine.segment_tail(), Some(tail));
     for frame in frames.iter().skip(2) {
-        assert_eq!(
-            engine.append_frame(frame).unwrap(),
-            FrameWriteResult::Compared
-        );
+        assert_eq!(engine.append_frame(frame).unwrap(), FrameWriteResult::Compared);
     }
     let longer = Frames::new(6, 300);
-    assert_eq!(
-        engine.append_frame(longer.get(5)).unwrap(),
-        FrameWriteResult::Written
-    );
+    assert_eq!(engine.append_frame(longer.get(5)).unwrap(), FrameWriteResult::Written);
 }
 
 fn another_frame_in_the_same_place_is_refused<M: Machine>(machine: &M) {
     let engine = machine.open();
     Frames::new(3, 300).iter().for_each(|frame| {
-        assert_eq!(
-            engine.append_frame(frame).unwrap(),
-            FrameWriteResult::Written
-        );
+        assert_eq!(engine.append_frame(frame).unwrap(), FrameWriteResult::Written);
     });
     let others = Frames::new(3, 301);
     let refused = engine.append_frame(others.get(0)).unwrap_err();
-    assert!(matches!(
-        refused,
-        EngineError::FrameDiffers {
-            segment: 0,
-            frame_no: 0
-        }
-    ));
+    assert!(matches!(refused, EngineError::FrameDiffers { segment: 0, frame_no: 0 }));
 }
 
 fn a_frame_out_of_turn_is_refused<M: Machine>(machine: &M) {
@@ -447,21 +365,12 @@ fn a_frame_out_of_turn_is_refused<M: Machine>(machine: &M) {
     engine.append_frame(frames.get(0)).unwrap();
     for skipped in [2, 3] {
         let refused = engine.append_frame(frames.get(skipped)).unwrap_err();
-        assert!(matches!(
-            refused,
-            EngineError::FrameGap { last: Some(0), .. }
-        ));
+        assert!(matches!(refused, EngineError::FrameGap { last: Some(0), .. }));
     }
     let mut damaged = frames.get(1).bytes.to_vec();
     damaged[200] ^= 1;
-    let damaged = tollbook_storage::SegmentFrame {
-        bytes: &damaged,
-        ..frames.get(1)
-    };
-    assert!(matches!(
-        engine.append_frame(damaged),
-        Err(EngineError::FrameGap { .. })
-    ));
+    let damaged = tollbook_storage::SegmentFrame { bytes: &damaged, ..frames.get(1) };
+    assert!(matches!(engine.append_frame(damaged), Err(EngineError::FrameGap { .. })));
     engine.append_frame(frames.get(1)).unwrap();
 }
 
@@ -469,19 +378,13 @@ fn a_new_segment_begins_at_its_first_frame<M: Machine>(machine: &M) {
     let frames = Frames::with_cuts(9, 300, &[3, 4, 8]);
     let engine = machine.open();
     frames.iter().for_each(|frame| {
-        assert_eq!(
-            engine.append_frame(frame).unwrap(),
-            FrameWriteResult::Written
-        );
+        assert_eq!(engine.append_frame(frame).unwrap(), FrameWriteResult::Written);
     });
     drop(engine);
     let engine = machine.open();
     assert_eq!(engine.segment_tail().unwrap().segment, 8);
     frames.iter().for_each(|frame| {
-        assert_eq!(
-            engine.append_frame(frame).unwrap(),
-            FrameWriteResult::Compared
-        );
+        assert_eq!(engine.append_frame(frame).unwrap(), FrameWriteResult::Compared);
     });
     let first = engine.read_segment(3, 0, 1 << 20).unwrap();
     assert_eq!(first, frames.get(3).bytes);
@@ -491,10 +394,7 @@ fn a_segment_is_read_up_to_its_last_whole_frame<M: Machine>(machine: &M) {
     let frames = Frames::new(2, 300);
     let engine = machine.open();
     frames.iter().for_each(|frame| {
-        assert_eq!(
-            engine.append_frame(frame).unwrap(),
-            FrameWriteResult::Written
-        );
+        assert_eq!(engine.append_frame(frame).unwrap(), FrameWriteResult::Written);
     });
     let all = engine.read_segment(0, 0, 1 << 20).unwrap();
     assert_eq!(all, [frames.get(0).bytes, frames.get(1).bytes].concat());
@@ -540,14 +440,8 @@ mod directory {
         let engine = real.open();
         assert_eq!(engine.segment_tail().unwrap().frame_no, 0);
         assert_eq!(std::fs::read(&file).unwrap(), torn);
-        assert_eq!(
-            engine.append_frame(frames.get(0)).unwrap(),
-            FrameWriteResult::Compared
-        );
-        assert_eq!(
-            engine.append_frame(frames.get(1)).unwrap(),
-            FrameWriteResult::Written
-        );
+        assert_eq!(engine.append_frame(frames.get(0)).unwrap(), FrameWriteResult::Compared);
+        assert_eq!(engine.append_frame(frames.get(1)).unwrap(), FrameWriteResult::Written);
         let bytes = [frames.get(0).bytes, frames.get(1).bytes].concat();
         assert_eq!(std::fs::read(&file).unwrap(), bytes);
     }
@@ -614,9 +508,7 @@ mod directory {
             for frame in frames.iter() {
                 engine.append_frame(frame).unwrap();
                 let index = frame.frame_no;
-                engine
-                    .apply(index, b"", &[set(&index.to_be_bytes(), b"v")])
-                    .unwrap();
+                engine.apply(index, b"", &[set(&index.to_be_bytes(), b"v")]).unwrap();
             }
         });
         assert_eq!(engine.flush().unwrap(), Some(199));

@@ -16,14 +16,9 @@ pub fn query(url: &str) -> Value {
 }
 
 pub fn encoded(object: &Value) -> String {
-    let pairs = object
-        .as_object()
-        .unwrap()
-        .iter()
-        .map(|(name, value)| (name, value.as_str().unwrap()));
-    form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(pairs)
-        .finish()
+    let pairs =
+        object.as_object().unwrap().iter().map(|(name, value)| (name, value.as_str().unwrap()));
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
 }
 
 #[derive(Clone, Debug)]
@@ -37,12 +32,7 @@ pub struct Browser {
 
 impl Browser {
     pub fn new(user: &str, nodes: &[String]) -> Self {
-        Self {
-            user: user.to_owned(),
-            nodes: nodes.to_vec(),
-            requests: 0,
-            cookies: BTreeMap::new(),
-        }
+        Self { user: user.to_owned(), nodes: nodes.to_vec(), requests: 0, cookies: BTreeMap::new() }
     }
 
     pub fn send(&mut self, method: &str, url: &str, body: &str) -> Message {
@@ -56,16 +46,10 @@ impl Browser {
             Some(path) => self.nodes[self.requests % self.nodes.len()].clone() + path,
             None => url.to_owned(),
         };
-        let cookies: Vec<_> = self
-            .cookies
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect();
-        let headers = format!(
-            "{headers}X-Person: {}\r\nCookie: {}\r\n",
-            self.user,
-            cookies.join("; ")
-        );
+        let cookies: Vec<_> =
+            self.cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let headers =
+            format!("{headers}X-Person: {}\r\nCookie: {}\r\n", self.user, cookies.join("; "));
         let response = http::send(method, &url, &headers, body);
         for cookie in response.headers("set-cookie") {
             let (name, value) = cookie.split(';').next().unwrap().split_once('=').unwrap();
@@ -78,19 +62,9 @@ impl Browser {
 
     /// Presses a button of a consent page.
     pub fn decide(&mut self, page: &Message, decision: &str) -> Message {
-        let state = page
-            .body
-            .split_once(r#"name="state" value=""#)
-            .unwrap()
-            .1
-            .split('"')
-            .next();
+        let state = page.body.split_once(r#"name="state" value=""#).unwrap().1.split('"').next();
         let url = format!("{}/authorize", self.nodes[0]);
-        self.send(
-            "POST",
-            &url,
-            &encoded(&json!({ "state": state, "decision": decision })),
-        )
+        self.send("POST", &url, &encoded(&json!({ "state": state, "decision": decision })))
     }
 
     /// Consents and follows redirects, until it gets a page or a redirect to a URL containing

@@ -32,10 +32,7 @@ impl Message {
     /// Splits a whole message after its headers. A chunked body is not decoded.
     pub fn parse(text: &str) -> Self {
         let (head, body) = text.split_once("\r\n\r\n").expect(text);
-        Self {
-            head: format!("{head}\r\n\r\n"),
-            body: body.to_owned(),
-        }
+        Self { head: format!("{head}\r\n\r\n"), body: body.to_owned() }
     }
 
     /// The second word of the first line, which for a request is the path and query.
@@ -89,11 +86,7 @@ impl Connection {
         let stream = TcpStream::connect(host)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
-        Ok(Self {
-            stream,
-            host: host.to_owned(),
-            path: path.to_owned(),
-        })
+        Ok(Self { stream, host: host.to_owned(), path: path.to_owned() })
     }
 
     /// Sends a POST request and reads the response. An incomplete response is an error.

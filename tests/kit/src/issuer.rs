@@ -73,10 +73,7 @@ pub fn word(value: &Value) -> &str {
 }
 
 fn now_seconds() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_secs()
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 
 fn new_key() -> EcdsaKeyPair {
@@ -93,9 +90,8 @@ impl Issuer {
         }));
         let (of_issuer, of_server, key) = (Arc::clone(&state), Arc::clone(&state), new_key());
         let url = mock::serve(move |request| {
-            let (front, own) = (of_issuer.lock().front.clone(), || {
-                of_issuer.lock().issue(request, &key)
-            });
+            let (front, own) =
+                (of_issuer.lock().front.clone(), || of_issuer.lock().issue(request, &key));
             front.map_or_else(own, |front| front(request, &own))
         });
         state.lock().url.clone_from(&url);
@@ -108,30 +104,18 @@ impl Issuer {
     }
 
     pub fn renewals(&self) -> usize {
-        self.state()
-            .asked
-            .iter()
-            .filter(|form| form["grant_type"] == "refresh_token")
-            .count()
+        self.state().asked.iter().filter(|form| form["grant_type"] == "refresh_token").count()
     }
 }
 
 impl IssuerState {
     /// Applies the patch named `habit`, with `URL` replaced by the issuer's address.
     fn changed(&self, object: Value, habit: &str) -> Value {
-        with(
-            object,
-            &self.habits[habit]
-                .to_string()
-                .replace("URL", &self.url)
-                .parse()
-                .unwrap(),
-        )
+        with(object, &self.habits[habit].to_string().replace("URL", &self.url).parse().unwrap())
     }
 
     fn draw(&mut self) -> String {
-        self.secrets
-            .push(format!("z/{}+", uuid::Uuid::new_v4().simple()));
+        self.secrets.push(format!("z/{}+", uuid::Uuid::new_v4().simple()));
         self.secrets.last().unwrap().clone()
     }
 
@@ -152,10 +136,8 @@ impl IssuerState {
     }
 
     fn issue(&mut self, request: &Message, key: &EcdsaKeyPair) -> String {
-        let usual = format!(
-            "/.well-known/oauth-authorization-server{}",
-            word(&self.habits["path"])
-        );
+        let usual =
+            format!("/.well-known/oauth-authorization-server{}", word(&self.habits["path"]));
         let asked = form(&request.body);
         let answer = match request.target().split('?').next().unwrap() {
             path if path == self.habits["well_known"].as_str().unwrap_or(&usual) => {
@@ -224,10 +206,7 @@ impl IssuerState {
         asked["person"] = request.header("x-person").into();
         if asked["max_age"] == "0" {
             // Unlike a test, a real user does not authenticate twice in one second.
-            let last = self
-                .auth_times
-                .entry(word(&asked["person"]).to_owned())
-                .or_default();
+            let last = self.auth_times.entry(word(&asked["person"]).to_owned()).or_default();
             *last = now_seconds().max(*last + 1);
         }
         self.codes.insert(code, asked);
@@ -240,17 +219,11 @@ impl IssuerState {
             .whose(asked)
             .filter(|(user, _)| !self.closed.contains(user))
             .ok_or("invalid_grant")?;
-        let (access, refresh, life) = (
-            self.draw(),
-            self.draw(),
-            self.habits["life"].as_u64().unwrap_or(3600),
-        );
-        self.access.insert(
-            access.clone(),
-            (user.clone(), Instant::now() + Duration::from_secs(life)),
-        );
-        self.refresh
-            .insert(refresh.clone(), (user.clone(), access.clone()));
+        let (access, refresh, life) =
+            (self.draw(), self.draw(), self.habits["life"].as_u64().unwrap_or(3600));
+        self.access
+            .insert(access.clone(), (user.clone(), Instant::now() + Duration::from_secs(life)));
+        self.refresh.insert(refresh.clone(), (user.clone(), access.clone()));
         let is_first_only = self.habits["one_refresh_token"] == true && asked["code"].is_null();
         let tokens = json!({
             "access_token": access,
@@ -266,10 +239,7 @@ impl IssuerState {
     fn whose(&mut self, asked: &Value) -> Option<(String, Value)> {
         let exchanged = |token: &str, audience: &str| {
             let user = self.holder(word(&asked[token]))?;
-            Some((
-                format!("{user} for {}", word(&asked[audience])),
-                Value::Null,
-            ))
+            Some((format!("{user} for {}", word(&asked[audience])), Value::Null))
         };
         match word(&asked["grant_type"]).trim_start_matches("urn:ietf:params:oauth:grant-type:") {
             "client_credentials" => {
@@ -280,14 +250,11 @@ impl IssuerState {
                 exchanged("assertion", "scope")
             }
             "authorization_code" => {
-                let (begun, verifier) = (
-                    self.codes.remove(word(&asked["code"]))?,
-                    word(&asked["code_verifier"]),
-                );
+                let (begun, verifier) =
+                    (self.codes.remove(word(&asked["code"]))?, word(&asked["code_verifier"]));
                 self.secrets.push(verifier.to_owned());
-                let is_same = ["redirect_uri", "resource"]
-                    .iter()
-                    .all(|name| begun[name] == asked[name]);
+                let is_same =
+                    ["redirect_uri", "resource"].iter().all(|name| begun[name] == asked[name]);
                 (is_same && begun["code_challenge"] == challenge(verifier))
                     .then(|| (word(&begun["person"]).to_owned(), begun["nonce"].clone()))
             }
@@ -313,21 +280,13 @@ impl IssuerState {
             "auth_time": self.auth_times.get(user),
         });
         let lacks_groups = self.habits["groups_only_at_first"] == true && nonce.is_null();
-        let claims = with(
-            claims,
-            &json!(lacks_groups.then(|| json!({ "groups": null }))),
-        );
+        let claims = with(claims, &json!(lacks_groups.then(|| json!({ "groups": null }))));
         let header = self.changed(json!({ "alg": "ES256", "kid": "k" }), "header");
-        let signed = [header, self.changed(claims, "claims")]
-            .map(|part| base64(part.to_string()))
-            .join(".");
+        let signed =
+            [header, self.changed(claims, "claims")].map(|part| base64(part.to_string())).join(".");
         let other = (self.habits["signs_with_another_key"] == true).then(new_key);
         let signature = base64(
-            other
-                .as_ref()
-                .unwrap_or(key)
-                .sign(&SystemRandom::new(), signed.as_bytes())
-                .unwrap(),
+            other.as_ref().unwrap_or(key).sign(&SystemRandom::new(), signed.as_bytes()).unwrap(),
         );
         self.secrets.push(signature.clone());
         format!("{signed}.{signature}")
@@ -341,15 +300,10 @@ impl IssuerState {
     }
 
     fn serve(&mut self, request: &Message) -> String {
-        let (own, metadata) = (
-            request.header("host"),
-            "/.well-known/oauth-protected-resource/mcp",
-        );
+        let (own, metadata) = (request.header("host"), "/.well-known/oauth-protected-resource/mcp");
         if request.target() == metadata {
-            let (url, issuer) = (
-                format!("http://{own}/mcp"),
-                self.url.clone() + word(&self.habits["path"]),
-            );
+            let (url, issuer) =
+                (format!("http://{own}/mcp"), self.url.clone() + word(&self.habits["path"]));
             let resource = json!({ "resource": url, "authorization_servers": [issuer] });
             return response(200, "", &self.changed(resource, "resource").to_string());
         }

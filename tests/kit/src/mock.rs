@@ -72,17 +72,11 @@ impl MockUpstream {
                 shared.connections.fetch_add(1, Ordering::SeqCst);
                 let stopped = stopped.clone();
                 more.spawn(async move {
-                    stopped
-                        .run_until_cancelled(serve_connection(stream, &*script, &shared))
-                        .await
+                    stopped.run_until_cancelled(serve_connection(stream, &*script, &shared)).await
                 });
             }
         });
-        Self {
-            address,
-            shared,
-            stop_guard: Some(stop.drop_guard()),
-        }
+        Self { address, shared, stop_guard: Some(stop.drop_guard()) }
     }
 
     /// Starts a server for a test without a runtime. `script` may block. The server runs until the
@@ -156,12 +150,7 @@ pub fn reply(status: &str, headers: &str, body: &str) -> MockAction {
 
 /// A complete HTTP response with a JSON body.
 pub fn json(body: &str) -> Vec<u8> {
-    serialized(
-        "HTTP/1.1 200 OK\r\nContent-Type: application/json",
-        "",
-        body,
-    )
-    .into()
+    serialized("HTTP/1.1 200 OK\r\nContent-Type: application/json", "", body).into()
 }
 
 /// The headers of an SSE response.

@@ -106,9 +106,8 @@ pub struct Node {
 
 impl Node {
     /// The flags that put all listeners on free loopback ports.
-    pub const LISTENERS: [&str; 6] = [
-        "--listen", ANY_PORT, "--admin", ANY_PORT, "--peer", ANY_PORT,
-    ];
+    pub const LISTENERS: [&str; 6] =
+        ["--listen", ANY_PORT, "--admin", ANY_PORT, "--peer", ANY_PORT];
 
     pub fn builder() -> NodeBuilder {
         NodeBuilder::default()
@@ -133,14 +132,7 @@ impl Node {
 
     /// A node that is not running. The caller owns its data directory, which need not exist yet.
     pub fn at(dir: PathBuf) -> Self {
-        Self {
-            dir,
-            child: None,
-            is_captured: false,
-            log_start: 0,
-            log_read: 0,
-            home: None,
-        }
+        Self { dir, child: None, is_captured: false, log_start: 0, log_read: 0, home: None }
     }
 
     /// The `serve` command for this node.

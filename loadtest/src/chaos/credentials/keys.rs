@@ -30,9 +30,7 @@ pub(super) fn change(
     home: &Path,
     witness: &Witness,
 ) -> Result<Vec<String>, HarnessError> {
-    let first = nodes
-        .first()
-        .ok_or_else(|| HarnessError::new("no node".into()))?;
+    let first = nodes.first().ok_or_else(|| HarnessError::new("no node".into()))?;
     println!("{KEPT} credentials are set");
     let mut values = Values::new();
     for number in 0..KEPT {
@@ -42,10 +40,7 @@ pub(super) fn change(
     }
     add_server(first, witness)?;
     let changed = while_nodes_die(asked, nodes, home, &mut values)?;
-    println!(
-        "the keys changed {changed} times while {} nodes were killed",
-        asked.kills
-    );
+    println!("the keys changed {changed} times while {} nodes were killed", asked.kills);
     settle(nodes)?;
     let holder = first.grant_for("reader", "keeper", "free")?;
     let mut broken = Vec::new();
@@ -53,31 +48,17 @@ pub(super) fn change(
         witness.take_keys();
         let answer = NodeConnection::to(&node.data).call(u64::MAX / 2, &holder);
         if answer != CallAnswer::Done {
-            broken.push(format!(
-                "{}: a call with all credentials: {answer:?}",
-                node.name
-            ));
+            broken.push(format!("{}: a call with all credentials: {answer:?}", node.name));
             continue;
         }
         let sent = witness.take_keys().pop();
         let keys = sent.map(|sent| sent.keys).unwrap_or_default().join(",");
         let keys: Vec<&str> = keys.split(',').collect();
         let is_right = |(may, is): (&Vec<String>, &&str)| may.iter().any(|value| value == is);
-        let right = values
-            .iter()
-            .zip(&keys)
-            .filter(|pair| is_right(*pair))
-            .count();
-        println!(
-            "{}: {right} of {KEPT} values are as they were set",
-            node.name
-        );
+        let right = values.iter().zip(&keys).filter(|pair| is_right(*pair)).count();
+        println!("{}: {right} of {KEPT} values are as they were set", node.name);
         if right != KEPT {
-            broken.push(format!(
-                "{}: {} values are lost or set back",
-                node.name,
-                KEPT - right
-            ));
+            broken.push(format!("{}: {} values are lost or set back", node.name, KEPT - right));
         }
     }
     Ok(broken)
@@ -144,9 +125,7 @@ fn settle(nodes: &[Node]) -> Result<(), HarnessError> {
     };
     while !nodes.iter().all(is_settled) {
         if Instant::now() > end {
-            return Err(HarnessError::new(
-                "the values are not sealed by one key".into(),
-            ));
+            return Err(HarnessError::new("the values are not sealed by one key".into()));
         }
         std::thread::sleep(CHECK_EVERY);
     }

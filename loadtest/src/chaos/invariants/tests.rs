@@ -16,10 +16,7 @@ fn sound() -> Run {
         from_us: number * 10 - 5,
         answer: CallAnswer::Done,
     };
-    let seen = |number| ReceivedCall {
-        number,
-        at_us: number * 10 + 1,
-    };
+    let seen = |number| ReceivedCall { number, at_us: number * 10 + 1 };
     let audit_log = AuditRecords {
         intents: HashMap::from([(1, intent(1)), (2, intent(2))]),
         revoked: HashMap::from([("g".to_owned(), 3)]),

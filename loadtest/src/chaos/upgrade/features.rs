@@ -22,13 +22,7 @@ fn add_server_with_ca(node: &Node) -> Result<String, HarnessError> {
     // Any CA certificate will do, and only that is read from this file.
     let ca = node.dir.join("keys/ca.pem");
     let ca = format!("--server-ca-file={}", ca.display());
-    node.command(&[
-        "server",
-        "add",
-        "private",
-        "--url=https://127.0.0.1:9/",
-        &ca,
-    ])
+    node.command(&["server", "add", "private", "--url=https://127.0.0.1:9/", &ca])
 }
 
 /// Checks that new features are rejected with an error that names each old member.
@@ -41,15 +35,9 @@ pub(super) fn is_refused(new: &Node, old: &[Node]) -> Option<String> {
         ),
     ];
     tried.into_iter().find_map(|(what, result)| {
-        let said = result
-            .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default();
+        let said = result.err().map(|error| error.to_string()).unwrap_or_default();
         let unnamed = old.iter().find(|node| !said.contains(&node.name))?;
-        Some(format!(
-            "{what} was not refused because of {}: {said}",
-            unnamed.name
-        ))
+        Some(format!("{what} was not refused because of {}: {said}", unnamed.name))
     })
 }
 
@@ -71,9 +59,7 @@ pub(super) fn write(node: &Node, calls: &Calls) -> Result<GrantAccess, HarnessEr
     let mut caller = calls.at(&node.data);
     match [caller.call(&holder), caller.call(&holder)] {
         [CallAnswer::Done, CallAnswer::Denied] => Ok(holder),
-        other => Err(HarnessError::new(format!(
-            "calls under new words: {other:?}"
-        ))),
+        other => Err(HarnessError::new(format!("calls under new words: {other:?}"))),
     }
 }
 
@@ -87,18 +73,11 @@ pub(super) fn are_kept(
     let token = format!("--token-file={}", token.display());
     let listed = node.command(&["approval", "list", "--output=json", &token])?;
     let listed: Value = serde_json::from_str(&listed).map_err(HarnessError::of)?;
-    let id = listed
-        .pointer("/0/id")
-        .and_then(Value::as_str)
-        .unwrap_or_default();
-    let has_arguments = node
-        .command(&["approval", "show", id, &token])?
-        .contains("number");
+    let id = listed.pointer("/0/id").and_then(Value::as_str).unwrap_or_default();
+    let has_arguments = node.command(&["approval", "show", id, &token])?.contains("number");
     let has_sum = calls.at(&node.data).call(holder) == CallAnswer::Denied;
     let server = node.command(&["server", "show", "private", "--output=json"])?;
-    let has_part = node
-        .command(&["grant", "show", "free"])?
-        .contains("private");
+    let has_part = node.command(&["grant", "show", "free"])?.contains("private");
     let has_all = has_arguments && has_sum && has_part && server.contains("BEGIN CERTIFICATE");
     Ok((!has_all).then(|| format!("{} lost a request, a sum, a CA or a part", node.name)))
 }

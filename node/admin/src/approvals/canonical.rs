@@ -25,10 +25,7 @@ fn write(value: Value<'_>) -> String {
             let text = value.as_str();
             text.map_or_else(raw, |text| serde_json::Value::from(text).to_string())
         }
-        Kind::Array => format!(
-            "[{}]",
-            Vec::from_iter(value.elements().map(write)).join(",")
-        ),
+        Kind::Array => format!("[{}]", Vec::from_iter(value.elements().map(write)).join(",")),
         Kind::Object => {
             let field = |(key, value)| format!("{}:{}", write(key), write(value));
             let mut fields = Vec::from_iter(value.entries().map(field));
@@ -49,10 +46,7 @@ fn without_exponent(number: &str) -> Option<String> {
     let padded = format!("{zeros}{whole}{fraction}{zeros}");
     let point = (places + whole.len()).checked_add_signed(exponent)?;
     let (whole, fraction) = padded.split_at_checked(point)?;
-    let (whole, fraction) = (
-        whole.trim_start_matches('0'),
-        fraction.trim_end_matches('0'),
-    );
+    let (whole, fraction) = (whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
     let point = if fraction.is_empty() { "" } else { "." };
     Some(format!("{sign}{whole:0>1}{point}{fraction}"))
 }
@@ -64,14 +58,8 @@ mod tests {
     #[test]
     fn equivalent_json_is_rendered_identically() {
         for (written, shown) in [
-            (
-                r#"{ "\u0074o" : "\u0065ve\/\n",  "a":[ ] }"#,
-                r#"{"a":[],"to":"eve/\n"}"#,
-            ),
-            (
-                "[0.05e7, 5E+5, -12e-3, 0e0, 1.50, 1e999]",
-                "[500000,500000,-0.012,0,1.50,1e999]",
-            ),
+            (r#"{ "\u0074o" : "\u0065ve\/\n",  "a":[ ] }"#, r#"{"a":[],"to":"eve/\n"}"#),
+            ("[0.05e7, 5E+5, -12e-3, 0e0, 1.50, 1e999]", "[500000,500000,-0.012,0,1.50,1e999]"),
             ("[9007199254740993e1]", "[90071992547409930]"),
         ] {
             assert_eq!(canonical(written.into()), shown);

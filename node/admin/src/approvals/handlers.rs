@@ -61,17 +61,10 @@ pub(crate) async fn show(
         return two_person::show(&context, &admin, &id).await;
     }
     let request = find(&context, &id).await?;
-    if !context
-        .replica
-        .read(|state| state.may_decide_for(&admin.0, &request.grant))
-    {
+    if !context.replica.read(|state| state.may_decide_for(&admin.0, &request.grant)) {
         return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
     }
-    respond::object(
-        StatusCode::OK,
-        &disclose(&context, &admin, &request).await?,
-        None,
-    )
+    respond::object(StatusCode::OK, &disclose(&context, &admin, &request).await?, None)
 }
 
 /// Decrypts a request, and records who has seen it.
@@ -80,26 +73,15 @@ pub(crate) async fn disclose(
     actor: &Actor,
     request: &ApprovalRequest,
 ) -> Result<AskedCallInFull, AdminApiError> {
-    let parts = context
-        .vault
-        .open_parts(request)
-        .map_err(AdminApiError::Sealed)?;
+    let parts = context.vault.open_parts(request).map_err(AdminApiError::Sealed)?;
     let values = new_values::parse(&parts)?;
     let mut parts = parts.into_iter().map(canonical);
     if !request.parts.is_empty() {
-        evidence::told(
-            context,
-            actor,
-            "disclose",
-            format!("request={}", request.id),
-        )
-        .await?;
+        evidence::told(context, actor, "disclose", format!("request={}", request.id)).await?;
     }
     let now = respond::now(context);
     Ok(context.replica.read(|state| {
-        let account = state
-            .grant(&request.grant)
-            .map(|grant| state.account_of(grant));
+        let account = state.grant(&request.grant).map(|grant| state.account_of(grant));
         AskedCallInFull {
             request: shown(state, request),
             arguments: parts.next(),
@@ -165,12 +147,8 @@ async fn decide(
     }
     match decision {
         Ok(reason) if remember => {
-            let review = CallReview {
-                user,
-                request: request.id.clone(),
-                reason,
-                ..CallReview::default()
-            };
+            let review =
+                CallReview { user, request: request.id.clone(), reason, ..CallReview::default() };
             commit_review(context, request, review, true).await
         }
         Ok(_) | Err(_) => {
@@ -193,14 +171,7 @@ pub(crate) async fn commit_review(
         review.remember.clone_from(&values.sealed);
     }
     let user = review.user.clone();
-    commit_decision(
-        context,
-        request,
-        user,
-        &KnownCommand::Decide(review).into(),
-        values,
-    )
-    .await
+    commit_decision(context, request, user, &KnownCommand::Decide(review).into(), values).await
 }
 
 async fn commit_decision(
@@ -243,20 +214,14 @@ pub(crate) async fn review(
     }
     check_version(&context, TOOL_CONTROL)?;
     respond::catch_up(&context).await?;
-    let owner = context
-        .replica
-        .read(|state| users::operations::name_to_change(state, &owner))?;
+    let owner = context.replica.read(|state| users::operations::name_to_change(state, &owner))?;
     let unknown = |name| AdminApiError::OwnerUnknown { name };
     let account = context
         .replica
         .read(|state| state.account_named(&owner))
         .ok_or_else(|| unknown(owner.clone()))?;
-    let review = ToolCommand::Review {
-        actor: admin.0.clone(),
-        account,
-        label: label.clone(),
-        reason,
-    };
+    let review =
+        ToolCommand::Review { actor: admin.0.clone(), account, label: label.clone(), reason };
     let result = submit::commit(
         &context,
         &admin,
@@ -273,30 +238,13 @@ fn decision_on_call(
     decision: Result<Option<String>, RefusalReason>,
 ) -> Command {
     match decision {
-        Ok(Some(reason)) => AdminCommand::Approve {
-            user,
-            request,
-            reason,
+        Ok(Some(reason)) => AdminCommand::Approve { user, request, reason }.into(),
+        Err(RefusalReason { reason, message: Some(message) }) => {
+            ToolCommand::Reject { user, request, reason, message }.into()
         }
-        .into(),
-        Err(RefusalReason {
-            reason,
-            message: Some(message),
-        }) => ToolCommand::Reject {
-            user,
-            request,
-            reason,
-            message,
-        }
-        .into(),
         Ok(None) | Err(_) => {
             let refusal = decision.err().map(|of| of.reason);
-            ToolCommand::Decide {
-                user,
-                request,
-                refusal,
-            }
-            .into()
+            ToolCommand::Decide { user, request, refusal }.into()
         }
     }
 }
@@ -306,9 +254,7 @@ pub(crate) async fn find(
     id: &str,
 ) -> Result<ApprovalRequest, AdminApiError> {
     respond::catch_up(context).await?;
-    let request = context
-        .replica
-        .read(|state| state.request(&id.to_ascii_lowercase()).cloned());
+    let request = context.replica.read(|state| state.request(&id.to_ascii_lowercase()).cloned());
     request
         .filter(|request| respond::now(context) < request.until)
         .ok_or(AdminApiError::RequestUnknown)
@@ -326,10 +272,7 @@ pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCal
     let policy = grant
         .and_then(|grant| state.policy(grant.policy.as_ref()?))
         .filter(|policy| policy.digest == request.policy);
-    let rules = request
-        .rules
-        .iter()
-        .filter_map(|row| policy?.rules.get(*row as usize));
+    let rules = request.rules.iter().filter_map(|row| policy?.rules.get(*row as usize));
     let server = grant.and_then(|grant| state.server(&grant.server));
     AskedCall {
         id: request.id.clone(),

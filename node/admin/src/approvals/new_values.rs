@@ -36,10 +36,7 @@ pub(super) fn shown(
     for (set, normal) in values.iter().filter_map(|value| value.remember.as_ref()) {
         by_set.entry(set).or_default().insert(normal);
     }
-    let (holder, source) = (
-        state.holder_of(&request.grant),
-        ValueSource::Approval(request.call),
-    );
+    let (holder, source) = (state.holder_of(&request.grant), ValueSource::Approval(request.call));
     let show = |value: &NewValue| {
         let (remembered_as, note) = match &value.remember {
             None => (None, NO_SET.to_owned()),
@@ -51,12 +48,7 @@ pub(super) fn shown(
                 (Some(normal.clone()), terms(set, (!all_fit).then_some(room)))
             }
         };
-        NewCallValue {
-            path: value.path.clone(),
-            sent: value.sent.clone(),
-            remembered_as,
-            note,
-        }
+        NewCallValue { path: value.path.clone(), sent: value.sent.clone(), remembered_as, note }
     };
     values.iter().map(show).collect()
 }
@@ -64,11 +56,7 @@ pub(super) fn shown(
 /// `room` is set if the set cannot take all of the call's values.
 fn terms(set: &RememberingSet, room: Option<usize>) -> String {
     let lifetime = write_duration(Duration::from_secs(set.seconds.into()));
-    let scope = if set.kind == ValueKind::Host.name() {
-        "every URL on this host, "
-    } else {
-        ""
-    };
+    let scope = if set.kind == ValueKind::Host.name() { "every URL on this host, " } else { "" };
     let limit = match room {
         None => String::new(),
         Some(0) => ", but that set is full".to_owned(),
@@ -92,12 +80,7 @@ impl ValuesToRemember {
             sealed: Vec::new(),
             warnings: vec![format!("nothing was remembered: {why}")],
         };
-        let values = parse(
-            &context
-                .vault
-                .open_parts(request)
-                .map_err(AdminApiError::Sealed)?,
-        )?;
+        let values = parse(&context.vault.open_parts(request).map_err(AdminApiError::Sealed)?)?;
         if request.status != ApprovalStatus::Waiting {
             return Ok(nothing("the request was already decided"));
         } else if values.is_empty() {
@@ -105,9 +88,7 @@ impl ValuesToRemember {
         } else if is_declined(request) {
             return Ok(nothing(DECLINED));
         }
-        let holder = context
-            .replica
-            .read(|state| state.holder_of(&request.grant));
+        let holder = context.replica.read(|state| state.holder_of(&request.grant));
         let key = context
             .gateway
             .value_keys()
@@ -126,13 +107,7 @@ impl ValuesToRemember {
     /// Compares the values with the sets, after the approval was applied.
     pub(super) fn result(self, state: &State, request: &ApprovalRequest) -> RememberedValues {
         let (mut count, mut warnings) = (0, self.warnings);
-        for SealedValues {
-            holder,
-            set,
-            values,
-            ..
-        } in &self.sealed
-        {
+        for SealedValues { holder, set, values, .. } in &self.sealed {
             let known = values
                 .iter()
                 .filter(|(hash, _)| state.is_known(*holder, set, hash, state.now()))

@@ -9,11 +9,7 @@ impl Planner<'_> {
         let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
         if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.two_person())) {
             let change = ProposedChange::Setting(self.actor(), mode);
-            self.push(ConsoleCommand::Propose(
-                String::new(),
-                change,
-                ChangeKind::Change,
-            ));
+            self.push(ConsoleCommand::Propose(String::new(), change, ChangeKind::Change));
         }
     }
 
@@ -26,11 +22,8 @@ impl Planner<'_> {
         if mode != TwoPersonMode::Never && left < 2 && is_worse {
             let message = "two-person approval requires at least two approvers whose roles have \
                            not expired; add them under `roles`";
-            let path: &[&str] = if wanted.is_some() {
-                &["settings", "two_person"]
-            } else {
-                &["roles"]
-            };
+            let path: &[&str] =
+                if wanted.is_some() { &["settings", "two_person"] } else { &["roles"] };
             self.error(path, message.to_owned());
         }
     }

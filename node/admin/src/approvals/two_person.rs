@@ -36,10 +36,7 @@ pub(crate) async fn set(
     State(context): State<Arc<AdminContext>>,
     Extension(Actor(actor)): Extension<Actor>,
     Extension(staff): Extension<Option<RoleAssignment>>,
-    JsonBody(TwoPersonNew {
-        setting,
-        break_glass,
-    }): JsonBody<TwoPersonNew>,
+    JsonBody(TwoPersonNew { setting, break_glass }): JsonBody<TwoPersonNew>,
 ) -> Result<Response, AdminApiError> {
     check_version(&context, setting.version())?;
     respond::catch_up(&context).await?;
@@ -55,25 +52,13 @@ pub(crate) async fn set(
             (
                 context
                     .replica
-                    .commit(
-                        &ConsoleCommand::Force {
-                            actor,
-                            setting,
-                            reason: Some(reason),
-                        }
-                        .into(),
-                    )
+                    .commit(&ConsoleCommand::Force { actor, setting, reason: Some(reason) }.into())
                     .await?,
                 None,
             )
         }
         None => {
-            propose(
-                &context,
-                ProposedChange::Setting(actor, setting),
-                ChangeKind::Change,
-            )
-            .await?
+            propose(&context, ProposedChange::Setting(actor, setting), ChangeKind::Change).await?
         }
     };
     if request.is_none() {
@@ -83,15 +68,11 @@ pub(crate) async fn set(
 }
 
 fn answer(context: &AdminContext, request: Option<String>) -> Result<Response, AdminApiError> {
-    let status = request
-        .as_ref()
-        .map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
+    let status = request.as_ref().map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
     let shown = context.replica.read(|state| TwoPersonSetting {
         setting: state.two_person(),
         approvers: state.approvers().count(),
-        glass_broken: state
-            .last_break_glass()
-            .map(|broken| times::time(broken.time)),
+        glass_broken: state.last_break_glass().map(|broken| times::time(broken.time)),
         reason: state.last_break_glass().map(|broken| broken.reason.clone()),
         request,
     });
@@ -105,12 +86,7 @@ pub(crate) fn is_id(id: &str) -> bool {
 fn find(context: &AdminContext, id: &str) -> Result<ChangeRequest, AdminApiError> {
     context
         .replica
-        .read(|state| {
-            state
-                .change_requests()
-                .find(|one| one.id.eq_ignore_ascii_case(id))
-                .cloned()
-        })
+        .read(|state| state.change_requests().find(|one| one.id.eq_ignore_ascii_case(id)).cloned())
         .ok_or(AdminApiError::RequestUnknown)
 }
 
@@ -120,10 +96,7 @@ pub(crate) async fn show(
     id: &str,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(context).await?;
-    if !context
-        .replica
-        .read(|state| state.role_servers(&user.0).is_empty())
-    {
+    if !context.replica.read(|state| state.role_servers(&user.0).is_empty()) {
         return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
     }
     let request = find(context, id)?;
@@ -137,10 +110,7 @@ pub(crate) async fn show(
     }
     let commands = commands_of(&request);
     if !commands.is_empty() {
-        let mut values = ValueView {
-            key: None,
-            shows_stored: true,
-        };
+        let mut values = ValueView { key: None, shows_stored: true };
         if let Some((_, holder, _)) = commands.iter().find_map(subject) {
             values.key = context.gateway.value_keys().open(holder)?;
             evidence::told(context, user, "disclose", format!("request={}", request.id)).await?;
@@ -178,20 +148,10 @@ pub(crate) async fn decide(
     let pending = find(context, id)?;
     let request = pending.id.clone();
     let command: Command = match decision {
-        Ok(Some(reason)) => AdminCommand::Approve {
-            user,
-            request,
-            reason,
-        }
-        .into(),
+        Ok(Some(reason)) => AdminCommand::Approve { user, request, reason }.into(),
         Ok(None) | Err(_) => {
             let refusal = decision.err();
-            ConsoleCommand::Decide {
-                user,
-                request,
-                refusal,
-            }
-            .into()
+            ConsoleCommand::Decide { user, request, refusal }.into()
         }
     };
     check_version(context, command.version())?;

@@ -50,9 +50,7 @@ pub(crate) async fn search(
         guard::require(&context, staff.as_ref(), Permission::ReadPayloads)?;
     }
     let permit = admit(&context, &admin, std::slice::from_ref(&query)).await?;
-    context
-        .replica
-        .read(|state| add_parts(state, &mut query.filter, true));
+    context.replica.read(|state| add_parts(state, &mut query.filter, true));
     let mut log = open(&context, &mut query.filter).await?;
     let mut source = query.reads_payloads().then(|| reader(&context));
     Ok(streamed(&context, permit, move |lines| {
@@ -91,9 +89,7 @@ pub(crate) async fn payloads(
         });
     }
     let permit = admit(&context, &admin, &split_by_grants(filter.clone())).await?;
-    context
-        .replica
-        .read(|state| add_parts(state, &mut filter, false));
+    context.replica.read(|state| add_parts(state, &mut filter, false));
     let mut log = open(&context, &mut filter).await?;
     let mut source = reader(&context).with_value_keys(context.gateway.value_keys().clone());
     Ok(streamed(&context, permit, move |lines| {
@@ -119,14 +115,9 @@ fn reader(context: &AdminContext) -> DecryptingReader {
 /// Splits a request for payloads into queries that each fit into one access record.
 fn split_by_grants(mut filter: CallFilter) -> Vec<CallQuery> {
     let all = std::mem::take(&mut filter.grants);
-    let chunks = all
-        .chunks(GRANTS_PER_RECORD)
-        .chain(all.is_empty().then_some(all.as_slice()));
+    let chunks = all.chunks(GRANTS_PER_RECORD).chain(all.is_empty().then_some(all.as_slice()));
     let query = |grants: &[String]| CallQuery {
-        filter: CallFilter {
-            grants: grants.to_vec(),
-            ..filter.clone()
-        },
+        filter: CallFilter { grants: grants.to_vec(), ..filter.clone() },
         arguments: true,
         results: true,
         ..CallQuery::default()
@@ -146,9 +137,8 @@ async fn admit(
     let permit = Arc::clone(&context.readers).try_acquire_owned();
     let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
     for query in queries {
-        let terms = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(query.terms())
-            .finish();
+        let terms =
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(query.terms()).finish();
         if !query.reads_payloads() {
             records::record_read_access(context, admin, terms).await;
         } else if terms.len() <= QUERY_BYTES {
@@ -166,15 +156,10 @@ async fn admit(
 /// Extends the filter so that a grant's ID also matches the grant's further servers, as its name
 /// does. An SSO grant's further servers are grants with their own names, which an export omits.
 fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
-    let ids = filter
-        .grants
-        .iter()
-        .filter_map(|text| text.as_bytes().try_into().ok());
+    let ids = filter.grants.iter().filter_map(|text| text.as_bytes().try_into().ok());
     let parts = ids.flat_map(|id| state.ids_under(GrantId(id)).skip(1));
     let parts = parts.filter(|id| with_sso || state.grant(id).is_some_and(Grant::is_part));
-    let parts: Vec<String> = parts
-        .map(|id| id.0.map(char::from).iter().collect())
-        .collect();
+    let parts: Vec<String> = parts.map(|id| id.0.map(char::from).iter().collect()).collect();
     filter.grants.extend(parts);
 }
 
@@ -226,11 +211,8 @@ fn streamed(
     work: impl FnOnce(&mut LineSender) -> Result<(), CallsError> + Send + 'static,
 ) -> Response {
     let (chunks, received) = mpsc::channel(CHUNKS_WAITING);
-    let mut lines = LineSender {
-        chunk: Vec::new(),
-        chunks,
-        stopping: context.gateway.health.stopping.clone(),
-    };
+    let mut lines =
+        LineSender { chunk: Vec::new(), chunks, stopping: context.gateway.health.stopping.clone() };
     let worker = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         work(&mut lines).inspect_err(log_failure).is_ok() && lines.flush().is_ok()
@@ -282,10 +264,7 @@ mod tests {
 
     #[test]
     fn only_a_start_index_keeps_a_filter_within_the_fetched_records() {
-        let from = |from_index| CallFilter {
-            from_index,
-            ..CallFilter::default()
-        };
+        let from = |from_index| CallFilter { from_index, ..CallFilter::default() };
         assert!(reaches_before(&from(None), 70));
         assert!(reaches_before(&from(Some(69)), 70));
         assert!(!reaches_before(&from(Some(70)), 70));

@@ -23,14 +23,9 @@ pub(crate) async fn take(
     respond::catch_up(&context).await?;
     submit::check_version(&context, PAYLOADS)?;
     // A malformed ID has no records, like the ID of a removed grant.
-    let ids = grants
-        .iter()
-        .map(|id| id.as_bytes().try_into().map(GrantId));
+    let ids = grants.iter().map(|id| id.as_bytes().try_into().map(GrantId));
     let grants = ids.flatten().collect();
-    let counted = context
-        .replica
-        .commit(&Command::CensusOf { grants })
-        .await?;
+    let counted = context.replica.commit(&Command::CensusOf { grants }).await?;
     let CommandResult::Recorded { first, count } = counted else {
         return problem::recorded(counted).and(Err(AdminApiError::Internal));
     };

@@ -50,10 +50,7 @@ pub(crate) async fn counts(
 ) -> Result<Response, AdminApiError> {
     let since = respond::ago(&context, asked.since.as_deref().unwrap_or("1h"))?.0;
     let step = asked.step.as_deref().map(respond::micros).transpose()?;
-    if asked
-        .by
-        .split_terminator(',')
-        .any(|name| !NAMES.contains(&name))
+    if asked.by.split_terminator(',').any(|name| !NAMES.contains(&name))
         || step.is_some_and(|step| step == 0 || step % MINUTE_US != 0)
     {
         return Err(AdminApiError::Query {
@@ -64,16 +61,11 @@ pub(crate) async fn counts(
         });
     }
     let (size, now) = (
-        context
-            .replica
-            .read(|state| state.head().map_or(0, Head::size)),
+        context.replica.read(|state| state.head().map_or(0, Head::size)),
         respond::now(&context).0,
     );
     let found = respond::blocking(move || {
-        let owners = asked
-            .by
-            .contains("user")
-            .then(|| context.replica.read(GrantOwners::of));
+        let owners = asked.by.contains("user").then(|| context.replica.read(GrantOwners::of));
         let owners = owners.unwrap_or_default();
         let counts = context.console.counts.lock();
         let (rows, total) = grouped((&counts, &owners), &asked, since, step);
@@ -103,22 +95,13 @@ impl GrantOwners {
     fn of(state: &tollbook_state::State) -> Self {
         let identified = state.grant_histories().map(|grant| {
             let user = grant.user.and_then(|id| state.user(&id));
-            (
-                grant.grant,
-                &grant.label,
-                user.map(|user| (user.name().to_owned(), Some(user.id))),
-            )
+            (grant.grant, &grant.label, user.map(|user| (user.name().to_owned(), Some(user.id))))
         });
-        let others = state
-            .grants()
-            .filter(|it| state.grant_history(&it.id).is_none());
+        let others = state.grants().filter(|it| state.grant_history(&it.id).is_none());
         let others = others.map(|it| (it.id, &it.label, it.owner.clone().map(|name| (name, None))));
         let mut owners = Self::default();
         for (id, label, user) in identified.chain(others) {
-            let known = owners
-                .by_label
-                .entry(label.clone())
-                .or_insert_with(|| user.clone());
+            let known = owners.by_label.entry(label.clone()).or_insert_with(|| user.clone());
             known.take_if(|known| Some(&*known) != user.as_ref());
             owners.by_id.extend(user.map(|user| (id, user)));
         }
@@ -141,35 +124,19 @@ fn grouped(
     step: Option<u64>,
 ) -> (Vec<CountRow>, u64) {
     let by = NAMES.map(|name| asked.by.split(',').any(|one| one == name));
-    let wanted = [
-        &asked.grant,
-        &asked.server,
-        &asked.tool,
-        &asked.rule,
-        &asked.outcome,
-    ];
+    let wanted = [&asked.grant, &asked.server, &asked.tool, &asked.rule, &asked.outcome];
     let unknown = CountedUser::default();
     let mut groups = BTreeMap::<_, CallSum>::new();
     for (start, key, sum) in counts.table.rows(since) {
         let (user, user_id) = owners.get(key).unwrap_or(&unknown);
-        let mut names = [
-            &key.grant,
-            &key.server,
-            &key.tool,
-            &key.rule,
-            &key.outcome,
-            user,
-        ]
-        .map(Some);
+        let mut names =
+            [&key.grant, &key.server, &key.tool, &key.rule, &key.outcome, user].map(Some);
         if wanted
             .iter()
             .zip(names)
             .all(|(wanted, name)| wanted.is_none() || wanted.as_ref() == name)
         {
-            names
-                .iter_mut()
-                .zip(by)
-                .for_each(|(name, counts)| *name = name.filter(|_| counts));
+            names.iter_mut().zip(by).for_each(|(name, counts)| *name = name.filter(|_| counts));
             groups
                 .entry((step.map(|step| start - start % step), names, *user_id))
                 .or_default()
@@ -226,20 +193,14 @@ pub(crate) async fn live(
                 return None;
             }
             let counts = Arc::clone(&context.console.counts);
-            let news = respond::blocking(move || news(&counts.lock(), after))
-                .await
-                .ok()?;
+            let news = respond::blocking(move || news(&counts.lock(), after)).await.ok()?;
             Some((
                 serde_json::to_string(&news).map(|line| line + "\n"),
                 (context, Some(news.after), false, view),
             ))
         },
     );
-    Ok((
-        [(CONTENT_TYPE, "application/x-ndjson")],
-        Body::from_stream(lines),
-    )
-        .into_response())
+    Ok(([(CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
 }
 
 fn news(counts: &Counts, after: Option<u64>) -> LiveCalls {
@@ -247,28 +208,9 @@ fn news(counts: &Counts, after: Option<u64>) -> LiveCalls {
     let shown = counts.recent.iter().zip(0..new.unwrap_or(u64::MAX));
     let calls: Vec<_> = shown
         .map(|(call, _)| {
-            let CountKey {
-                grant,
-                server,
-                tool,
-                rule,
-                outcome,
-                grant_id: _,
-            } = call.key.clone();
-            LiveCall {
-                index: call.index,
-                t: call.t,
-                grant,
-                server,
-                tool,
-                rule,
-                outcome,
-            }
+            let CountKey { grant, server, tool, rule, outcome, grant_id: _ } = call.key.clone();
+            LiveCall { index: call.index, t: call.t, grant, server, tool, rule, outcome }
         })
         .collect();
-    LiveCalls {
-        after: counts.calls,
-        skipped: new.map_or(0, |new| new - calls.len() as u64),
-        calls,
-    }
+    LiveCalls { after: counts.calls, skipped: new.map_or(0, |new| new - calls.len() as u64), calls }
 }

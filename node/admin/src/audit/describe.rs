@@ -24,19 +24,13 @@ pub(crate) fn of_user(state: &State, command: &UserCommand) -> PlanItem {
     details.extend(known_values_warning(state, *user));
     let names = state.user(user).into_iter().flat_map(|it| it.all_names());
     details.extend(names.rev().map(|name| format!("name: {name}")));
-    details.extend(
-        grants
-            .iter()
-            .map(|id| format!("grant: {}", label(state, *id))),
-    );
+    details.extend(grants.iter().map(|id| format!("grant: {}", label(state, *id))));
     item(Remove, "day keys of user", &user.to_string(), details)
 }
 
 fn effects(state: &State, grants: &[GrantId], period: &RangeInclusive<u32>) -> Vec<String> {
     let days = period_text(period);
-    let mut lines = vec![format!(
-        "the payloads of {days} become permanently unreadable"
-    )];
+    let mut lines = vec![format!("the payloads of {days} become permanently unreadable")];
     let last_keys = grants.iter().map(|grant| (*grant, *period.end()));
     lines.extend(capture_warning(state, &last_keys.collect(), state.now()));
     lines

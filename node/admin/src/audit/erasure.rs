@@ -43,11 +43,7 @@ pub(crate) fn plan(
         (None, Some(name)) => {
             let user = only_user(state, name)?;
             let keys = state.erasable(state.grants_of_user(user.id), &period);
-            (
-                Some(user.id),
-                format!("user {} ({})", user.name(), user.id),
-                keys,
-            )
+            (Some(user.id), format!("user {} ({})", user.name(), user.id), keys)
         }
         _ => return Err(AdminApiError::Erasure("give either `grant` or `user`")),
     };
@@ -57,9 +53,7 @@ pub(crate) fn plan(
         return Err(AdminApiError::NothingToErase(subject));
     }
     if keys.len() > user.map_or(limits::SET_COMMANDS, |_| limits::ERASED_KEYS) {
-        return Err(AdminApiError::Erasure(
-            "the period has too many keys; erase it in parts",
-        ));
+        return Err(AdminApiError::Erasure("the period has too many keys; erase it in parts"));
     }
     if let Some(hold) = keys.iter().find_map(|(id, day)| state.hold_on(id, *day)) {
         return Err(AdminApiError::Held(hold.name.clone()));
@@ -70,28 +64,12 @@ pub(crate) fn plan(
         warnings.extend(related_users_warning(state, user, &period));
         warnings.extend(unknown_users_warning(state, &period));
         let (actor, (from, to)) = (actor.to_owned(), period.into_inner());
-        vec![
-            UserCommand::Erase {
-                actor,
-                user,
-                from,
-                to,
-            }
-            .into(),
-        ]
+        vec![UserCommand::Erase { actor, user, from, to }.into()]
     } else {
-        let erase = |(grant, day)| Command::Erase {
-            actor: actor.to_owned(),
-            grant,
-            day,
-        };
+        let erase = |(grant, day)| Command::Erase { actor: actor.to_owned(), grant, day };
         keys.into_iter().map(erase).collect()
     };
-    Ok(ErasurePlan {
-        subject,
-        commands,
-        warnings,
-    })
+    Ok(ErasurePlan { subject, commands, warnings })
 }
 
 /// A period ends today at the latest, so that an approval covers no day that has yet to begin.
@@ -100,16 +78,12 @@ fn period(asked: &Erasure, today: u32) -> Result<RangeInclusive<u32>, AdminApiEr
     let period = match (read(&asked.day)?, read(&asked.from)?, read(&asked.to)?) {
         (Some(day), None, None) => day..=day,
         (None, None, None) | (Some(_), ..) => {
-            return Err(AdminApiError::Erasure(
-                "give either `day`, or `from` and `to`",
-            ));
+            return Err(AdminApiError::Erasure("give either `day`, or `from` and `to`"));
         }
         (None, from, to) => from.unwrap_or(0)..=to.map_or(today, |to| to.min(today)),
     };
     if period.is_empty() {
-        return Err(AdminApiError::Erasure(
-            "`from` must not be after `to`, or in the future",
-        ));
+        return Err(AdminApiError::Erasure("`from` must not be after `to`, or in the future"));
     }
     Ok(period)
 }
@@ -142,18 +116,13 @@ fn grants_named(state: &State, name: &str) -> impl Iterator<Item = GrantId> {
     let named = all.filter(|(_, label)| is_of_grant(label, name));
     let id = name.as_bytes().try_into().ok().map(GrantId);
     let ids = named.map(|(id, _)| id).chain(id);
-    let parts = state
-        .grant_histories()
-        .filter(move |it| id.is_some() && it.parent == id);
-    ids.flat_map(|id| state.ids_under(id))
-        .chain(parts.map(|part| part.grant))
+    let parts = state.grant_histories().filter(move |it| id.is_some() && it.parent == id);
+    ids.flat_map(|id| state.ids_under(id)).chain(parts.map(|part| part.grant))
 }
 
 /// Over a period, a grant's name may have passed from one user to another.
 fn check_one_user(state: &State, keys: &BTreeSet<(GrantId, u32)>) -> Result<(), AdminApiError> {
-    let users = keys
-        .iter()
-        .map(|(id, _)| state.grant_history(id).and_then(|it| it.user));
+    let users = keys.iter().map(|(id, _)| state.grant_history(id).and_then(|it| it.user));
     if users.collect::<BTreeSet<_>>().len() > 1 {
         return Err(AdminApiError::Erasure(
             "grants of several users have had this name in the period; give a grant's ID, or \
@@ -171,16 +140,11 @@ fn related_users_warning(
     period: &RangeInclusive<u32>,
 ) -> Option<String> {
     let user = state.user(&id)?;
-    let by_name = user
-        .all_names()
-        .flat_map(|name| state.users_ever_named(name));
+    let by_name = user.all_names().flat_map(|name| state.users_ever_named(name));
     let related = by_name.chain(state.users_with_account_of(user));
     let mut related: BTreeSet<_> = related.map(|other| other.id).collect();
     related.retain(|other| {
-        *other != id
-            && !state
-                .erasable(state.grants_of_user(*other), period)
-                .is_empty()
+        *other != id && !state.erasable(state.grants_of_user(*other), period).is_empty()
     });
     let related: Vec<_> = related.iter().map(UserId::to_string).collect();
     (!related.is_empty()).then(|| {

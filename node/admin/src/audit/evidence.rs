@@ -80,9 +80,7 @@ pub(crate) async fn erase(
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let now = respond::now(&context);
-    let plan = context
-        .replica
-        .read(|state| erasure::plan(state, &admin.0, &asked, now))?;
+    let plan = context.replica.read(|state| erasure::plan(state, &admin.0, &asked, now))?;
     let title = format!("erase {}", plan.subject);
     submit::unless_approval_is_needed(&context, &admin, title, &plan.commands).await?;
     // The erasure of a user who has only known values has no `erase` records.
@@ -115,10 +113,7 @@ pub(crate) async fn prune(
     Extension(admin): Extension<Actor>,
     JsonBody(asked): JsonBody<Pruning>,
 ) -> Result<Response, AdminApiError> {
-    asked
-        .skip_exports
-        .as_deref()
-        .map_or(Ok(()), checks::reason)?;
+    asked.skip_exports.as_deref().map_or(Ok(()), checks::reason)?;
     respond::catch_up(&context).await?;
     let found = retention::prunable(&context.audit_log, Micros(asked.before_us), u64::MAX).await;
     let (pruned, since) = found.map_err(|error| respond::unreadable_log(&error))?;
@@ -132,22 +127,13 @@ pub(crate) async fn prune(
     })?;
     let mut record = None;
     if asked.sure {
-        retention::archive(&context.audit_log, first_kept)
-            .await
-            .map_err(AdminApiError::Archive)?;
+        retention::archive(&context.audit_log, first_kept).await.map_err(AdminApiError::Archive)?;
         let actor = admin.0.clone();
         let prune = match asked.skip_exports.filter(|_| has_exports) {
-            Some(reason) => Command::from(ExportCommand::PruneUnexported {
-                actor,
-                pruned,
-                since,
-                reason,
-            }),
-            None if version >= GARBAGE_COLLECTION => Command::PruneBefore {
-                actor,
-                pruned,
-                since,
-            },
+            Some(reason) => {
+                Command::from(ExportCommand::PruneUnexported { actor, pruned, since, reason })
+            }
+            None if version >= GARBAGE_COLLECTION => Command::PruneBefore { actor, pruned, since },
             None => Command::Prune { actor, pruned },
         };
         let done =
@@ -171,20 +157,14 @@ pub(crate) async fn told(
     if context.replica.read(|state| state.version() < EVIDENCE) {
         return Ok(());
     }
-    let access = Command::Access {
-        actor: admin.0.clone(),
-        action: action.to_owned(),
-        query,
-    };
+    let access = Command::Access { actor: admin.0.clone(), action: action.to_owned(), query };
     let noted = context.replica.commit(&access).await?;
     problem::recorded(noted).map(drop)
 }
 
 /// Waits until this node has a signed checkpoint that covers all of its current records.
 pub(crate) async fn wait_until_signed(context: &AdminContext) -> Result<(), AdminApiError> {
-    let size = context
-        .replica
-        .read(|state| state.head().map_or(0, tollbook_audit::Head::size));
+    let size = context.replica.read(|state| state.head().map_or(0, tollbook_audit::Head::size));
     let mut signed = context.audit_log.signed.subscribe();
     let covered = signed.wait_for(|signed| *signed >= size);
     match tokio::time::timeout(SIGNED_WITHIN, covered).await {

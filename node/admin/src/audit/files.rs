@@ -33,12 +33,8 @@ use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, QueryParams, blocking, unreadable, unreadable_log};
 
 /// The files and folders of the log directory that are served.
-const SERVED: [&str; 4] = [
-    layout::CHECKPOINT,
-    layout::CHECKPOINTS,
-    layout::SEGMENTS,
-    layout::TILES,
-];
+const SERVED: [&str; 4] =
+    [layout::CHECKPOINT, layout::CHECKPOINTS, layout::SEGMENTS, layout::TILES];
 const RANGE_BYTES_MAX: u64 = 4 << 20;
 /// Verification reads thousands of ranges, so one access record covers all reads for this long.
 const NOTED_FOR: Duration = Duration::from_mins(10);
@@ -46,9 +42,7 @@ const NOTED_FOR: Duration = Duration::from_mins(10);
 const NOTED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 fn place(context: &AdminContext) -> Result<OwnedSemaphorePermit, AdminApiError> {
-    Arc::clone(&context.readers)
-        .try_acquire_owned()
-        .map_err(|_| AdminApiError::ReadersBusy)
+    Arc::clone(&context.readers).try_acquire_owned().map_err(|_| AdminApiError::ReadersBusy)
 }
 
 pub(crate) async fn list(
@@ -95,20 +89,13 @@ pub(super) fn checkpoints_of(log: &FilePath) -> io::Result<Vec<AuditLogFile>> {
     let size_of = |note: &AuditLogFile| layout::parse_note_name(note.path.rsplit('/').next()?);
     notes.retain(|note| size_of(note).is_some());
     notes.sort_by_cached_key(size_of);
-    let newest: HashMap<_, _> = notes
-        .into_iter()
-        .map(|note| (note.size, note.path))
-        .collect();
+    let newest: HashMap<_, _> = notes.into_iter().map(|note| (note.size, note.path)).collect();
     for path in newest.into_values().chain([layout::CHECKPOINT.to_owned()]) {
         match fs::read(log.join(&path)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             read => {
                 let text = String::from_utf8_lossy(&read?).into_owned();
-                files.push(AuditLogFile {
-                    path,
-                    size: text.len() as u64,
-                    text: Some(text),
-                });
+                files.push(AuditLogFile { path, size: text.len() as u64, text: Some(text) });
             }
         }
     }
@@ -126,11 +113,7 @@ fn walk(log: &FilePath, folder: &str, files: &mut Vec<AuditLogFile>) -> io::Resu
         let path = format!("{folder}/{}", entry.file_name().display());
         match entry.metadata() {
             Ok(about) if about.is_dir() => walk(log, &path, files)?,
-            Ok(about) => files.push(AuditLogFile {
-                path,
-                size: about.len(),
-                text: None,
-            }),
+            Ok(about) => files.push(AuditLogFile { path, size: about.len(), text: None }),
             Err(_gone) => {}
         }
     }
@@ -153,11 +136,7 @@ pub(crate) async fn part(
         return Err(AdminApiError::PathUnknown);
     }
     let range = headers.get(RANGE).and_then(|range| {
-        let (first, last) = range
-            .to_str()
-            .ok()?
-            .strip_prefix("bytes=")?
-            .split_once('-')?;
+        let (first, last) = range.to_str().ok()?.strip_prefix("bytes=")?.split_once('-')?;
         first.parse::<u64>().ok().zip(last.parse::<u64>().ok())
     });
     let (first, last) = range
@@ -188,9 +167,7 @@ pub(crate) async fn part(
             .filter(fs::Metadata::is_file)
             .ok_or(AdminApiError::PathUnknown)?
             .len();
-        let last = (first < size)
-            .then(|| last.min(size - 1))
-            .ok_or(AdminApiError::Range)?;
+        let last = (first < size).then(|| last.min(size - 1)).ok_or(AdminApiError::Range)?;
         let mut bytes = vec![0; usize::try_from(last - first + 1).unwrap_or(0)];
         File::open(path)
             .and_then(|file| file.read_exact_at(&mut bytes, first))
@@ -233,16 +210,11 @@ pub(crate) async fn proof(
     Extension(admin): Extension<Actor>,
     Path(index): Path<String>,
 ) -> Result<String, AdminApiError> {
-    let (index, _permit) = (
-        index.parse().map_err(|_| AdminApiError::PathUnknown)?,
-        place(&context)?,
-    );
+    let (index, _permit) =
+        (index.parse().map_err(|_| AdminApiError::PathUnknown)?, place(&context)?);
     record_read_access(&context, &admin, format!("proof={index}")).await;
     let proof = blocking(move || {
-        dir::prove(
-            context.audit_log.whole_log(),
-            &dir::RecordToProve::Index(index),
-        )
+        dir::prove(context.audit_log.whole_log(), &dir::RecordToProve::Index(index))
     });
     match proof.await? {
         Ok(proof) => Ok(proof.to_string()),
@@ -268,9 +240,7 @@ pub(crate) async fn report(
     RawQuery(query): RawQuery,
     QueryParams(asked): QueryParams<ReportParams>,
 ) -> Result<Response, AdminApiError> {
-    let wrong = |reason: &dyn ToString| AdminApiError::Query {
-        reason: reason.to_string(),
-    };
+    let wrong = |reason: &dyn ToString| AdminApiError::Query { reason: reason.to_string() };
     let wanted = evidence::EvidenceQuery::new(
         asked.grant.as_deref(),
         asked.from.as_deref(),
@@ -280,22 +250,15 @@ pub(crate) async fn report(
     let format = evidence::Format::parse(asked.format.as_deref().unwrap_or("html"))
         .ok_or_else(|| wrong(&"`format` must be html, csv, json or text"))?;
     let (permit, root) = (place(&context)?, context.audit_log.whole_log());
-    record_read_access(
-        &context,
-        &admin,
-        format!("report&{}", query.unwrap_or_default()),
-    )
-    .await;
+    record_read_access(&context, &admin, format!("report&{}", query.unwrap_or_default())).await;
     let verified = background::run("report", move || {
         let mut found = evidence::report(&root, &wanted, &dir::VerifyOptions::default());
         // After a failure, the report says that the decisions were not rechecked.
         found.recheck = recheck::summary(&root, found.verification(), None).unwrap_or_default();
         (found, permit)
     });
-    let ((found, permit), (reader, mut writer)) = (
-        verified.await.map_err(unreadable)?,
-        io::pipe().map_err(unreadable)?,
-    );
+    let ((found, permit), (reader, mut writer)) =
+        (verified.await.map_err(unreadable)?, io::pipe().map_err(unreadable)?);
     let written = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         found.write(format, &mut writer)
@@ -303,11 +266,7 @@ pub(crate) async fn report(
     let pieces = stream::try_unfold((reader, written), async |(mut reader, written)| {
         let read = tokio::task::spawn_blocking(move || {
             let mut piece = Vec::new();
-            reader
-                .by_ref()
-                .take(64 << 10)
-                .read_to_end(&mut piece)
-                .map(|_| (piece, reader))
+            reader.by_ref().take(64 << 10).read_to_end(&mut piece).map(|_| (piece, reader))
         });
         match read.await?? {
             (piece, _) if piece.is_empty() => written.await?.map(|()| None),
@@ -316,10 +275,7 @@ pub(crate) async fn report(
     });
     let saved_as = format!("attachment; filename=report.{}", format.name());
     Ok((
-        [
-            (CONTENT_TYPE, "application/octet-stream"),
-            (CONTENT_DISPOSITION, &saved_as),
-        ],
+        [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &saved_as)],
         Body::from_stream(pieces),
     )
         .into_response())

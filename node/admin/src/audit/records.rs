@@ -186,11 +186,7 @@ impl ChunkReader {
             self = reader;
             let follow = self.filter.asked.follow;
             if !turn.lines.is_empty() {
-                let rest = if turn.end && !follow {
-                    None
-                } else {
-                    Some(self)
-                };
+                let rest = if turn.end && !follow { None } else { Some(self) };
                 return Ok(Some((turn.lines.into(), rest)));
             }
             if !turn.end {
@@ -212,9 +208,7 @@ impl ChunkReader {
             let turn = read(&mut self.records, self.end, &self.filter)?;
             Ok((self, turn))
         };
-        tokio::task::spawn_blocking(read)
-            .await
-            .map_err(io::Error::other)?
+        tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
     }
 }
 
@@ -290,10 +284,7 @@ impl Filter {
             Some(_) | None => state.is_same_user(name, wanted),
         };
         owner.grants.contains(&**grant)
-            || self
-                .followed
-                .as_ref()
-                .is_some_and(|audit_log| audit_log.cluster.read(is_new_grant))
+            || self.followed.as_ref().is_some_and(|audit_log| audit_log.cluster.read(is_new_grant))
     }
 
     fn new(asked: RecordQueryParams, state: &tollbook_state::State) -> Self {
@@ -302,28 +293,14 @@ impl Filter {
                 tollbook_audit::is_of_grant(&grant.label, wanted)
                     || grant.id.0 == *wanted.as_bytes()
             };
-            let ids = state
-                .grants()
-                .filter(is_meant)
-                .flat_map(|grant| state.ids_under(grant.id));
-            ids.map(|id| id.0.map(char::from).iter().collect())
-                .collect()
+            let ids = state.grants().filter(is_meant).flat_map(|grant| state.ids_under(grant.id));
+            ids.map(|id| id.0.map(char::from).iter().collect()).collect()
         });
         let servers = asked.server.as_deref().map_or_else(Vec::new, |wanted| {
             let id = |server: &Server| Uuid::from_bytes(server.id.0).to_string();
-            state
-                .servers()
-                .filter(|server| server.name == wanted)
-                .map(id)
-                .collect()
+            state.servers().filter(|server| server.name == wanted).map(id).collect()
         });
-        Self {
-            asked,
-            grants,
-            servers,
-            owner: None,
-            followed: None,
-        }
+        Self { asked, grants, servers, owner: None, followed: None }
     }
 
     fn wants(&self, record: &[u8]) -> bool {
@@ -334,10 +311,7 @@ impl Filter {
         let is = |wanted: Option<&str>, found: Option<&str>| wanted.is_none() || wanted == found;
         let any = |wanted: Option<&str>, ids: &[String], found: &[Option<&str>]| {
             wanted.is_none_or(|wanted| {
-                found
-                    .iter()
-                    .flatten()
-                    .any(|f| *f == wanted || ids.iter().any(|id| id == f))
+                found.iter().flatten().any(|f| *f == wanted || ids.iter().any(|id| id == f))
             })
         };
         let RecordQueryParams {
@@ -362,16 +336,11 @@ impl Filter {
         let of_connection = kind.as_ref().and(fields.decision.as_deref());
         fields.t >= *since
             && until.is_none_or(|until| fields.t < until)
-            && owner
-                .as_ref()
-                .is_none_or(|wanted| self.is_of_owner(wanted, &fields))
+            && owner.as_ref().is_none_or(|wanted| self.is_of_owner(wanted, &fields))
             && is(rule.as_deref(), fields.rule.as_deref())
             && (kind.as_ref()).is_none_or(|kinds| kinds.split(',').any(|kind| kind == &*fields.k))
             && is(tool.as_deref(), fields.tool.as_deref())
-            && is(
-                verdict.as_deref(),
-                fields.verdict.as_deref().or(of_connection),
-            )
+            && is(verdict.as_deref(), fields.verdict.as_deref().or(of_connection))
             && is(call.as_deref(), fields.call.as_deref())
             && any(
                 grant.as_deref(),
@@ -381,11 +350,7 @@ impl Filter {
             && any(
                 server.as_deref(),
                 &self.servers,
-                &[
-                    fields.server.as_deref(),
-                    fields.server_name.as_deref(),
-                    target,
-                ],
+                &[fields.server.as_deref(), fields.server_name.as_deref(), target],
             )
     }
 }
@@ -448,10 +413,7 @@ mod tests {
         push_line(7, OUTCOME, &mut lines);
         let text = String::from_utf8(lines).unwrap();
         let own = str::from_utf8(OUTCOME).unwrap();
-        assert_eq!(
-            text,
-            format!("{{\"index\":7,{}\n", own.strip_prefix('{').unwrap())
-        );
+        assert_eq!(text, format!("{{\"index\":7,{}\n", own.strip_prefix('{').unwrap()));
         let mut lines = Vec::new();
         push_line(9, SEAL, &mut lines);
         assert_eq!(lines, [SEAL, b"\n"].concat());

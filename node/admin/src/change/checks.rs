@@ -57,9 +57,8 @@ pub(crate) fn shortened(text: &str) -> String {
 
 /// Reads a duration from now or a timestamp. The result is in the future, within ten years.
 pub(crate) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, AdminApiError> {
-    let wrong = || AdminApiError::Expires {
-        found: text.unwrap_or_default().chars().take(64).collect(),
-    };
+    let wrong =
+        || AdminApiError::Expires { found: text.unwrap_or_default().chars().take(64).collect() };
     let after = |time: Duration| now.0.checked_add(time.as_micros().try_into().ok()?);
     let moment = match text {
         None => after(LIFE_DEFAULT),

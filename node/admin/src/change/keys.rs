@@ -10,10 +10,7 @@ pub(crate) struct KeysNeeded {
 }
 
 impl KeysNeeded {
-    pub(crate) const VAULT: Self = Self {
-        vault: true,
-        payloads: false,
-    };
+    pub(crate) const VAULT: Self = Self { vault: true, payloads: false };
 
     pub(crate) const fn add(&mut self, other: Self) {
         self.vault |= other.vault;

@@ -95,11 +95,7 @@ pub(crate) async fn action(
 }
 
 fn pending(context: &AdminContext, actor: &Actor, request: String, next: &str) -> AdminApiError {
-    let who = if context
-        .replica
-        .read(|state| state.approvals_needed(&actor.0))
-        == 1
-    {
+    let who = if context.replica.read(|state| state.approvals_needed(&actor.0)) == 1 {
         "another approver"
     } else {
         "`admin.token` belongs to no user, so two approvers"
@@ -108,11 +104,7 @@ fn pending(context: &AdminContext, actor: &Actor, request: String, next: &str) -
         "this change needs two-person approval; {who} must run `tollbook approval approve \
          {request}`{next}"
     );
-    AdminApiError::Pending(Box::new(PendingChange {
-        request,
-        detail,
-        ..PendingChange::default()
-    }))
+    AdminApiError::Pending(Box::new(PendingChange { request, detail, ..PendingChange::default() }))
 }
 
 /// Proposes a change. Returns the result, and the request's ID if the change needs approval.
@@ -161,10 +153,7 @@ pub(crate) async fn create_keys(
     needed: KeysNeeded,
 ) -> Result<(), AdminApiError> {
     if needed.payloads {
-        let begun = context
-            .vault
-            .begin_payloads(&context.members, &actor.0)
-            .await;
+        let begun = context.vault.begin_payloads(&context.members, &actor.0).await;
         begun.map_err(AdminApiError::Vault)?;
     }
     let is_missing = || context.replica.read(|state| state.vault().is_none());
@@ -181,7 +170,5 @@ pub(crate) async fn create_keys(
 
 /// Rejects a request that needs a newer cluster version.
 pub(crate) fn check_version(context: &AdminContext, version: u16) -> Result<(), AdminApiError> {
-    context
-        .replica
-        .read(|state| checks::version(state, version))
+    context.replica.read(|state| checks::version(state, version))
 }

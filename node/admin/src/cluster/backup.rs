@@ -85,11 +85,8 @@ pub(crate) async fn state(
     evidence::told(&context, &admin, "backup", String::new()).await?;
     respond::catch_up(&context).await?;
     // `backup create` warns about the keys that stay plaintext.
-    if let Err(error) = Box::pin(day_key_encryption::seal_all(
-        &context.vault,
-        &context.members,
-    ))
-    .await
+    if let Err(error) =
+        Box::pin(day_key_encryption::seal_all(&context.vault, &context.members)).await
     {
         tracing::debug!(%error, "the day keys were not sealed before a backup");
     }
@@ -103,10 +100,7 @@ pub(crate) async fn state(
         }
     }));
     let hash = hash.await.map_err(|_failed| AdminApiError::Internal)?;
-    if context
-        .replica
-        .read(|state| state.version() >= SIGNED_BACKUPS)
-    {
+    if context.replica.read(|state| state.version() >= SIGNED_BACKUPS) {
         evidence::told(&context, &admin, STATE_ACTION, state_query(hash)).await?;
         evidence::wait_until_signed(&context).await?;
     }
@@ -174,10 +168,7 @@ pub(crate) async fn payloads(
     {
         tokio::time::sleep(PAYLOADS_CHECK_EVERY).await;
     }
-    let (log, evicted) = (
-        context.audit_log.whole_log(),
-        Arc::clone(&context.audit_log.evicted),
-    );
+    let (log, evicted) = (context.audit_log.whole_log(), Arc::clone(&context.audit_log.evicted));
     let folder = log.join(layout::PAYLOADS);
     // The archive has the beginning of a file that this node has deleted, or has only the end of.
     let archived = respond::blocking(move || {

@@ -38,10 +38,7 @@ pub(crate) async fn token(
     let authority = identity.dir.authority(&identity.config.cluster.origin);
     let authority = authority.map_err(AdminApiError::NoAuthority)?;
     let token = Token::generate(TokenClass::Join).map_err(|_| AdminApiError::Random)?;
-    let made = Invitation {
-        token,
-        authority: authority.certificate().fingerprint(),
-    };
+    let made = Invitation { token, authority: authority.certificate().fingerprint() };
     let now = respond::now(&context);
     let expires = Micros(now.0.saturating_add(TOKEN_US));
     let put = JoinTokenPut {
@@ -53,12 +50,7 @@ pub(crate) async fn token(
     let title = "create a join token".to_owned();
     let result = submit::commit(&context, &admin, title, &Command::JoinTokenPut(put)).await;
     let result = result.map_err(|refusal| refusal.with_secrets(Some(&made.expose()), None))?;
-    problem::put(
-        result,
-        made.token.id_text(),
-        |_| AdminApiError::Internal,
-        None,
-    )?;
+    problem::put(result, made.token.id_text(), |_| AdminApiError::Internal, None)?;
     let status = context.members.status();
     let me = status.members.get(&status.node);
     let shown = JoinTokenMade {
@@ -83,10 +75,7 @@ pub(crate) async fn promote(
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    change(&context, &admin, &name, "promote", |node| {
-        MemberChange::Promote { node }
-    })
-    .await
+    change(&context, &admin, &name, "promote", |node| MemberChange::Promote { node }).await
 }
 
 /// Removes a node from the cluster permanently.
@@ -95,10 +84,7 @@ pub(crate) async fn remove(
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    change(&context, &admin, &name, "remove", |node| {
-        MemberChange::Remove { node }
-    })
-    .await
+    change(&context, &admin, &name, "remove", |node| MemberChange::Remove { node }).await
 }
 
 async fn change(
@@ -113,26 +99,12 @@ async fn change(
     if matches!(change(node), MemberChange::Remove { .. }) {
         check_not_last_copy(context, node, &member.peer.name).await?;
     }
-    submit::action(
-        context,
-        admin,
-        format!("{what} node {node} ({})", member.peer.name),
-    )
-    .await?;
-    tracing::info!(
-        actor = admin.0,
-        node,
-        what,
-        "a cluster membership change was requested"
-    );
+    submit::action(context, admin, format!("{what} node {node} ({})", member.peer.name)).await?;
+    tracing::info!(actor = admin.0, node, what, "a cluster membership change was requested");
     context.members.change(change(node)).await?;
     let changed = context.members.status();
     let role = changed.members.get(&node).map(|m| role(&changed, node, m));
-    let shown = api::MemberChanged {
-        id: node,
-        name: member.peer.name,
-        role,
-    };
+    let shown = api::MemberChanged { id: node, name: member.peer.name, role };
     respond::object(StatusCode::OK, &shown, None)
 }
 
@@ -144,9 +116,8 @@ async fn check_not_last_copy(
     name: &str,
 ) -> Result<(), AdminApiError> {
     let reports = context.probe.ask_all().await;
-    let complete = reports
-        .iter()
-        .filter(|(_, report)| report.audit_log.whole && !report.payloads_incomplete);
+    let complete =
+        reports.iter().filter(|(_, report)| report.audit_log.whole && !report.payloads_incomplete);
     if reports.len() > 1 && complete.map(|(id, _)| *id).eq([node]) {
         let reason = format!(
             "node `{name}` is the only reachable node with the whole audit log and all payloads; \
@@ -166,9 +137,7 @@ pub(crate) async fn transfer(
     respond::catch_up(&context).await?;
     let to = match to {
         Some(name) => find(context.members.status(), &name)?.0,
-        None => membership::successor(&context.probe)
-            .await
-            .ok_or(AdminApiError::NoOtherVoter)?,
+        None => membership::successor(&context.probe).await.ok_or(AdminApiError::NoOtherVoter)?,
     };
     tracing::info!(actor = admin.0, to, "a leadership transfer was requested");
     let from = context.members.status().leader;
@@ -228,10 +197,7 @@ async fn hand_over(context: &AdminContext, to: NodeId) -> Result<(), AdminApiErr
 
 /// Finds a member by ID, or else by name.
 fn find(status: MemberStatus, text: &str) -> Result<(NodeId, Member), AdminApiError> {
-    let by_id = text
-        .parse()
-        .ok()
-        .filter(|id| status.members.contains_key(id));
+    let by_id = text.parse().ok().filter(|id| status.members.contains_key(id));
     let mut members = status.members.into_iter();
     let found = members.find(|(id, member)| match by_id {
         Some(wanted) => *id == wanted,
@@ -276,15 +242,10 @@ pub(crate) fn shown(context: &AdminContext, told: &BTreeMap<NodeId, NodeReport>)
             name: member.peer.name.clone(),
             role: role(&status, *id, member),
             up: told.is_some(),
-            data: told.map_or_else(
-                || member.peer.data_address.clone(),
-                |told| told.data.clone(),
-            ),
+            data: told.map_or_else(|| member.peer.data_address.clone(), |told| told.data.clone()),
             peer: member.peer.peer_address.clone(),
             applied,
-            lag: last
-                .zip(applied)
-                .map(|(last, has)| last.saturating_sub(has)),
+            lag: last.zip(applied).map(|(last, has)| last.saturating_sub(has)),
             version: told.map(|told| told.software.clone()).or(software),
             starts,
             heard_ms: member
@@ -303,11 +264,5 @@ pub(crate) fn shown(context: &AdminContext, told: &BTreeMap<NodeId, NodeReport>)
         let origin = state.genesis().map(|genesis| genesis.origin.clone());
         (origin, state.version())
     });
-    ClusterStatus {
-        cluster,
-        leader: status.leader,
-        term: status.term,
-        version,
-        nodes,
-    }
+    ClusterStatus { cluster, leader: status.leader, term: status.term, version, nodes }
 }

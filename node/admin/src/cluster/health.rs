@@ -31,11 +31,7 @@ pub(crate) async fn ready(
 ) -> Result<Response, AdminApiError> {
     let reasons = context.gateway.health.unready();
     let ready = reasons.is_empty();
-    let status = if ready {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
-    };
+    let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     respond::object(status, &api::Readiness { ready, reasons }, None)
 }
 
@@ -58,13 +54,7 @@ pub(crate) async fn metrics(
 pub(crate) async fn status(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let not_ready = context
-        .gateway
-        .health
-        .unready()
-        .into_iter()
-        .map(str::to_owned)
-        .collect();
+    let not_ready = context.gateway.health.unready().into_iter().map(str::to_owned).collect();
     let now = respond::now(&context);
     let status = context.replica.read(|state| {
         let applied = state.applied();

@@ -58,28 +58,17 @@ pub(crate) async fn health(
         disk_free: node.disk_free,
         version: node.version,
     });
-    let expires = context
-        .gateway
-        .door
-        .tls()
-        .map(|tls| tls.validity().1.saturating_mul(1_000_000));
-    let last_backup = reports
-        .values()
-        .filter_map(|node| node.last_backup_us)
-        .max();
+    let expires = context.gateway.door.tls().map(|tls| tls.validity().1.saturating_mul(1_000_000));
+    let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();
     let signed = *context.audit_log.signed.borrow();
     let now = respond::now(&context);
     let health = ClusterHealth {
-        degraded: findings
-            .iter()
-            .any(|one| one.level == DiagnosisLevel::Error),
+        degraded: findings.iter().any(|one| one.level == DiagnosisLevel::Error),
         node: context.identity.config.node.name.clone(),
         origin: context.identity.config.cluster.origin.clone(),
         url: context.gateway.door.base_url.clone(),
         certificate_expires: expires.map(Micros).map(time),
-        records: context
-            .replica
-            .read(|state| state.head().map_or(0, Head::size)),
+        records: context.replica.read(|state| state.head().map_or(0, Head::size)),
         signed,
         last_backup: last_backup.map(Micros).map(time),
         locks: context.replica.read(|state| state.locks(now).count()),
@@ -101,11 +90,7 @@ pub(crate) async fn diagnose(
 }
 
 pub(crate) async fn recent_log() -> Response {
-    respond::text(
-        StatusCode::OK,
-        "text/plain; charset=utf-8",
-        process_log::recent(),
-    )
+    respond::text(StatusCode::OK, "text/plain; charset=utf-8", process_log::recent())
 }
 
 /// Records the time of a backup. Only the backup command knows that it is complete and verified.

@@ -61,9 +61,7 @@ pub(crate) async fn link(
     }
     respond::object(
         StatusCode::OK,
-        &ConsoleLink {
-            path: context.console.sessions.link(bearer),
-        },
+        &ConsoleLink { path: context.console.sessions.link(bearer) },
         None,
     )
 }
@@ -73,9 +71,7 @@ pub(crate) async fn ways(
 ) -> Result<Response, AdminApiError> {
     let ways = SignInWays {
         sso: context.broker.sso.url.clone(),
-        has_provider: context
-            .replica
-            .read(|state| state.sign_in_rules().is_some()),
+        has_provider: context.replica.read(|state| state.sign_in_rules().is_some()),
     };
     respond::object(StatusCode::OK, &ways, None)
 }
@@ -93,11 +89,7 @@ pub(crate) async fn begin(
             .and_then(|token| guard::bearer_of(&context, &token)),
         (None, Some(code), None) => context.console.sessions.use_link(&code),
         (None, Some(code), Some(verifier)) => {
-            confirmed(
-                &context,
-                TicketPurpose::Console(&challenge(&verifier)).hash(&code),
-            )
-            .await
+            confirmed(&context, TicketPurpose::Console(&challenge(&verifier)).hash(&code)).await
         }
         _ => Err(AdminApiError::TokenMissing),
     };
@@ -105,12 +97,7 @@ pub(crate) async fn begin(
         bearer.inspect_err(|error| tracing::warn!(%error, "a console sign-in was rejected"))?;
     let (admin, staff) = guard::authorize(&context, &bearer, Permission::Read).await?;
     tracing::info!(admin = admin.0, "a user signed in to the console");
-    let response = me(
-        State(Arc::clone(&context)),
-        Extension(admin),
-        Extension(staff),
-    )
-    .await?;
+    let response = me(State(Arc::clone(&context)), Extension(admin), Extension(staff)).await?;
     Ok(sessions::with_cookie(
         response,
         &guard::cookie_name(&headers),
@@ -128,12 +115,7 @@ pub(crate) async fn end(
     if let Some(session) = sessions::of_cookie(&headers, &name) {
         context.console.sessions.end(session);
     }
-    Ok(sessions::with_cookie(
-        ways(State(context)).await?,
-        &name,
-        "",
-        Duration::ZERO,
-    ))
+    Ok(sessions::with_cookie(ways(State(context)).await?, &name, "", Duration::ZERO))
 }
 
 /// Redeems the code of a user who has signed in at the identity provider, and finds their role.
@@ -145,9 +127,7 @@ async fn confirmed(
         return Err(AdminApiError::LinkUnknown);
     };
     use_ticket(context, code, None).await?;
-    let assigned = context
-        .replica
-        .read(|state| roles::operations::assigned(state, &user));
+    let assigned = context.replica.read(|state| roles::operations::assigned(state, &user));
     let staff = match assigned {
         Ok(staff) => staff,
         Err(_) => sso_roles::begin(context, &user).await?.0,
@@ -186,9 +166,6 @@ pub(crate) async fn use_ticket(
     hash: TokenHash,
     next: Option<Ticket>,
 ) -> Result<(), AdminApiError> {
-    let result = context
-        .replica
-        .commit(&ConsoleCommand::TicketUse(hash, next).into())
-        .await?;
+    let result = context.replica.commit(&ConsoleCommand::TicketUse(hash, next).into()).await?;
     problem::put(result, "", |_| AdminApiError::LinkUsed, None).map(drop)
 }

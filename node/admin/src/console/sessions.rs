@@ -52,10 +52,7 @@ pub struct ConsoleSessions {
 
 impl ConsoleSessions {
     pub fn new(clock: Clock) -> Self {
-        Self {
-            clock,
-            all: Mutex::default(),
-        }
+        Self { clock, all: Mutex::default() }
     }
 
     fn insert(
@@ -68,19 +65,13 @@ impl ConsoleSessions {
         all.retain(|_, one| now < one.end);
         let own = all.iter().filter(|(_, one)| one.bearer == bearer);
         if own.clone().count() >= EACH_MAX
-            && let Some(oldest) = own
-                .min_by_key(|(_, one)| one.idle_end)
-                .map(|(hash, _)| *hash)
+            && let Some(oldest) = own.min_by_key(|(_, one)| one.idle_end).map(|(hash, _)| *hash)
         {
             all.remove(&oldest);
         }
         all.insert(
             purpose.hash(&secret).0,
-            ConsoleSession {
-                bearer,
-                idle_end: Some(now.after(idle)),
-                end: now.after(SESSION_FOR),
-            },
+            ConsoleSession { bearer, idle_end: Some(now.after(idle)), end: now.after(SESSION_FOR) },
         );
         secret
     }
@@ -93,9 +84,7 @@ impl ConsoleSessions {
 
     pub(crate) fn use_link(&self, code: &str) -> Result<AdminCredential, AdminApiError> {
         let mut all = self.all.lock();
-        let link = all
-            .get_mut(&LINK.hash(code).0)
-            .ok_or(AdminApiError::LinkUnknown)?;
+        let link = all.get_mut(&LINK.hash(code).0).ok_or(AdminApiError::LinkUnknown)?;
         if link.idle_end.ok_or(AdminApiError::LinkUsed)? <= self.clock.moment() {
             return Err(AdminApiError::LinkLate);
         }
@@ -142,16 +131,10 @@ impl ConsoleSessions {
 
 /// The session hash from the request's cookie with this name.
 pub(crate) fn of_cookie(headers: &HeaderMap, name: &str) -> Option<TokenHash> {
-    let mut cookies = headers
-        .get_all(COOKIE)
-        .iter()
-        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let mut cookies =
+        headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     let value = cookies.find_map(|cookie| {
-        str::from_utf8(cookie)
-            .ok()?
-            .trim_ascii()
-            .strip_prefix(name)?
-            .strip_prefix('=')
+        str::from_utf8(cookie).ok()?.trim_ascii().strip_prefix(name)?.strip_prefix('=')
     })?;
     Some(TicketPurpose::Session.hash(value))
 }
@@ -165,11 +148,9 @@ pub(crate) fn with_cookie(
     let life = life.as_secs();
     let cookie =
         format!("{name}={value}; Max-Age={life}; Path=/; Secure; HttpOnly; SameSite=Strict");
-    response.headers_mut().extend(
-        HeaderValue::try_from(cookie)
-            .ok()
-            .map(|cookie| (SET_COOKIE, cookie)),
-    );
+    response
+        .headers_mut()
+        .extend(HeaderValue::try_from(cookie).ok().map(|cookie| (SET_COOKIE, cookie)));
     response
 }
 
@@ -186,11 +167,7 @@ mod tests {
             let begun = sessions.clock.moment();
             let is_open = |minute: &u64| {
                 sessions
-                    .find_at(
-                        begun.after(Duration::from_mins(*minute)),
-                        session,
-                        is_activity,
-                    )
+                    .find_at(begun.after(Duration::from_mins(*minute)), session, is_activity)
                     .is_ok()
             };
             assert_eq!((0..1000).take_while(is_open).last(), Some(last_minute));
@@ -200,14 +177,7 @@ mod tests {
     #[test]
     fn an_expired_link_is_reported_as_expired() {
         let sessions = ConsoleSessions::new(Clock::default());
-        let code = sessions.insert(
-            AdminCredential::Directory(String::new()),
-            LINK,
-            Duration::ZERO,
-        );
-        assert!(matches!(
-            sessions.use_link(&code),
-            Err(AdminApiError::LinkLate)
-        ));
+        let code = sessions.insert(AdminCredential::Directory(String::new()), LINK, Duration::ZERO);
+        assert!(matches!(sessions.use_link(&code), Err(AdminApiError::LinkLate)));
     }
 }

@@ -75,11 +75,7 @@ async fn file(Path(name): Path<String>, asked: HeaderMap) -> Result<Response, Ad
             found.ok_or(AdminApiError::PathUnknown)?.1
         }
     };
-    Ok(serve(
-        &asked,
-        name.rsplit('.').next().unwrap_or_default(),
-        text,
-    ))
+    Ok(serve(&asked, name.rsplit('.').next().unwrap_or_default(), text))
 }
 
 fn serve(asked: &HeaderMap, extension: &str, text: &'static str) -> Response {

@@ -51,9 +51,8 @@ impl OwnerFilter {
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let mut all: Vec<api::Credential> = context
-        .replica
-        .read(|state| all(state).map(shown).collect());
+    let mut all: Vec<api::Credential> =
+        context.replica.read(|state| all(state).map(shown).collect());
     all.sort_by(|one, other| (&one.name, &one.owner).cmp(&(&other.name, &other.owner)));
     respond::object(StatusCode::OK, &all, None)
 }
@@ -76,9 +75,7 @@ pub(crate) async fn set(
     JsonBody(new): JsonBody<CredentialValue>,
 ) -> Result<Response, AdminApiError> {
     checks::name("credential", &name)?;
-    context
-        .replica
-        .read(|state| checks::user(state, of.owner.as_deref()))?;
+    context.replica.read(|state| checks::user(state, of.owner.as_deref()))?;
     if of.owner.as_deref() == Some(SHARED) {
         return Err(AdminApiError::Owner);
     }
@@ -90,43 +87,26 @@ pub(crate) async fn set(
     if let SecretValue::Lines(_) = value {
         check_version(&context, SEVERAL_LINES)?;
         if needs_one_line(&context, &reference) {
-            return Err(AdminApiError::CredentialValue(SecretError::SeveralLines {
-                reference,
-            }));
+            return Err(AdminApiError::CredentialValue(SecretError::SeveralLines { reference }));
         }
     }
     check_certificate(&context, &reference, &value)?;
     submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     for _ in 0..TRIES {
         let (vault, owner) = (&context.vault, of.owner.as_deref());
-        let put = vault.seal(
-            &admin.0,
-            &name,
-            owner,
-            value.as_bytes(),
-            vault.version(&name, owner),
-        );
+        let put = vault.seal(&admin.0, &name, owner, value.as_bytes(), vault.version(&name, owner));
         let put = put.map_err(AdminApiError::Sealed)?;
         let version = put.expected.saturating_add(1);
         let put = Command::Vault(VaultCommand::CredentialPut(put));
         let result =
             submit::commit(&context, &admin, format!("set credential {name}"), &put).await?;
         // The credential or the data key changed concurrently. Encrypt again for the new version.
-        if matches!(
-            result,
-            CommandResult::Stale | CommandResult::Conflict { .. }
-        ) {
+        if matches!(result, CommandResult::Stale | CommandResult::Conflict { .. }) {
             continue;
         }
         let record = problem::recorded(result)?;
         let silent = context.probe.wait_until_applied().await;
-        let set = CredentialSet {
-            name,
-            owner: of.owner,
-            version,
-            record,
-            not_yet: silent,
-        };
+        let set = CredentialSet { name, owner: of.owner, version, record, not_yet: silent };
         return respond::object(StatusCode::OK, &set, Some(version));
     }
     Err(AdminApiError::Conflict { revision: 0 })
@@ -150,11 +130,8 @@ pub(crate) fn check_assigned_certificate(
             let old = state.destination(name).map(|old| &old.settings);
             old.is_none_or(|old| old.kind != settings.kind || old.credential != settings.credential)
         })
-        && let Some(fault) = stored_fault(
-            &context.gateway,
-            &format!("stored:{new}"),
-            respond::now(context),
-        )
+        && let Some(fault) =
+            stored_fault(&context.gateway, &format!("stored:{new}"), respond::now(context))
     {
         return Err(AdminApiError::Destination(fault.to_string()));
     }
@@ -167,9 +144,7 @@ pub(crate) fn check_assigned_certificate(
         stored_fault(&context.gateway, new, respond::now(context)).filter(|_| is_new)
     });
     fault.map_or(Ok(()), |fault| {
-        Err(AdminApiError::ServerInvalid(RouteError::StoredCertificate(
-            fault.into(),
-        )))
+        Err(AdminApiError::ServerInvalid(RouteError::StoredCertificate(fault.into())))
     })
 }
 
@@ -205,15 +180,10 @@ fn is_credential_of(destination: &Destination, reference: &Reference) -> bool {
 /// Whether a header, a URL or the SSO client uses this credential. A value of several lines would
 /// replace one that works with one that cannot be sent.
 fn needs_one_line(context: &AdminContext, reference: &Reference) -> bool {
-    let upstreams: Vec<_> = context.replica.read(|state| {
-        state
-            .servers()
-            .map(|server| server.upstream.clone())
-            .collect()
-    });
-    let mut routes = upstreams
-        .iter()
-        .filter_map(|upstream| Route::new(upstream).ok());
+    let upstreams: Vec<_> = context
+        .replica
+        .read(|state| state.servers().map(|server| server.upstream.clone()).collect());
+    let mut routes = upstreams.iter().filter_map(|upstream| Route::new(upstream).ok());
     let is_sent = routes.any(|route| {
         !matches!(route, Route::Stdio(_)) && route.sent_references().any(|used| used == reference)
     });
@@ -231,10 +201,7 @@ fn find(
     of: &OwnerFilter,
 ) -> Result<api::Credential, AdminApiError> {
     let found = context.replica.read(|state| {
-        state
-            .credential(of.owner.as_deref(), name)
-            .filter(|one| !one.is_internal())
-            .map(shown)
+        state.credential(of.owner.as_deref(), name).filter(|one| !one.is_internal()).map(shown)
     });
     found.ok_or_else(|| unknown(name.to_owned()))
 }
@@ -253,13 +220,8 @@ pub(crate) async fn remove(
         name: name.clone(),
         owner: of.owner,
     });
-    let removed = submit::commit(
-        &context,
-        &admin,
-        format!("remove credential {name}"),
-        &remove,
-    )
-    .await?;
+    let removed =
+        submit::commit(&context, &admin, format!("remove credential {name}"), &remove).await?;
     if matches!(removed, CommandResult::NotFound) {
         return Err(unknown(name));
     }
@@ -271,22 +233,15 @@ pub(crate) async fn remove(
 /// Names everything that refers to a credential.
 fn used_by(context: &AdminContext, reference: &Reference) -> Vec<String> {
     let (servers, destinations): (Vec<_>, Vec<_>) = context.replica.read(|state| {
-        let destinations = state
-            .destinations()
-            .filter(|one| is_credential_of(one, reference));
+        let destinations = state.destinations().filter(|one| is_credential_of(one, reference));
         let destinations = destinations.map(|one| format!("destination `{}`", one.name));
         (state.servers().cloned().collect(), destinations.collect())
     });
     let uses = |route: Route| route.references().any(|used| used == reference);
-    let servers = servers
-        .iter()
-        .filter(|one| Route::new(&one.upstream).is_ok_and(uses));
+    let servers = servers.iter().filter(|one| Route::new(&one.upstream).is_ok_and(uses));
     let servers = servers.map(|one| format!("server `{}`", one.name));
     let is_sso = context.broker.is_client_secret(reference);
-    servers
-        .chain(destinations)
-        .chain(is_sso.then(|| "SSO".to_owned()))
-        .collect()
+    servers.chain(destinations).chain(is_sso.then(|| "SSO".to_owned())).collect()
 }
 
 fn unknown(name: String) -> AdminApiError {

@@ -60,13 +60,7 @@ pub(crate) async fn change(
         "rotate the data key"
     };
     submit::action(&context, &admin, what.to_owned()).await?;
-    let changed = rotate(
-        &context.vault,
-        &context.members,
-        admin.0.clone(),
-        why.leaked,
-    )
-    .await;
+    let changed = rotate(&context.vault, &context.members, admin.0.clone(), why.leaked).await;
     changed.map_err(AdminApiError::Vault)?;
     if why.leaked {
         let renewed = context.vault.renew_payload_secret(&admin.0).await;
@@ -86,18 +80,13 @@ pub(crate) async fn recovery_key(
 ) -> Result<Response, AdminApiError> {
     check_version(&context, VAULT)?;
     respond::catch_up(&context).await?;
-    let shown = context
-        .replica
-        .read(|state| state.vault().map(|row| row.shown));
+    let shown = context.replica.read(|state| state.vault().map(|row| row.shown));
     match shown {
         None => return Err(AdminApiError::NoVault),
         Some(true) => return Err(AdminApiError::RecoveryShown),
         Some(false) => {}
     }
-    let key = context
-        .vault
-        .recovery_key()
-        .map_err(AdminApiError::Sealed)?;
+    let key = context.vault.recovery_key().map_err(AdminApiError::Sealed)?;
     let what = "see the recovery key, which decrypts all credentials in a backup";
     submit::action(&context, &admin, what.to_owned()).await?;
     evidence::told(&context, &admin, "disclose", "recovery_key".to_owned()).await?;
@@ -111,9 +100,7 @@ pub(crate) async fn recovery_kept(
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
     check_version(&context, VAULT)?;
-    let kept = Command::Vault(VaultCommand::RecoveryShown {
-        actor: admin.0.clone(),
-    });
+    let kept = Command::Vault(VaultCommand::RecoveryShown { actor: admin.0.clone() });
     let title = "stop showing the recovery key".to_owned();
     let result = submit::commit(&context, &admin, title, &kept).await?;
     problem::put(result, "", |_| AdminApiError::NoVault, None)?;

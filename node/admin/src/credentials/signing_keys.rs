@@ -68,14 +68,9 @@ pub(crate) async fn replace(
 ) -> Result<(), AdminApiError> {
     let old = context.gateway.signer().schedule();
     let from = Micros(respond::now(context).0.saturating_add(overlap_us));
-    let added = context
-        .vault
-        .add_signing_key(&context.members, &admin.0, from);
+    let added = context.vault.add_signing_key(&context.members, &admin.0, from);
     added.await.map_err(AdminApiError::Vault)?;
-    for key in old
-        .into_iter()
-        .filter(|key| key.name != signing_key_name(from))
-    {
+    for key in old.into_iter().filter(|key| key.name != signing_key_name(from)) {
         if overlap_us == 0 || matches!(key.phase, KeyPhase::Pending | KeyPhase::Retired) {
             let (actor, name, owner) = (admin.0.clone(), key.name, None);
             let remove = Command::Vault(VaultCommand::CredentialRemove { actor, name, owner });

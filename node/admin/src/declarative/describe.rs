@@ -52,9 +52,7 @@ pub(crate) fn plan(state: &State, commands: &[Command], values: &ValueView) -> V
         new_servers: puts.map(|(put, _)| (put.server, &*put.name)).collect(),
     };
     let items = commands.chunk_by(is_one_change).filter_map(|group| {
-        values
-            .change(state, group)
-            .or_else(|| describer.command(group.first()?))
+        values.change(state, group).or_else(|| describer.command(group.first()?))
     });
     items.collect()
 }
@@ -65,12 +63,7 @@ fn parsed(text: &str) -> Value {
 
 fn pruning(before: u64, since: Option<Micros>) -> PlanItem {
     let details = since.map(|since| format!("the audit log then begins at about {}", time(since)));
-    item(
-        Remove,
-        "audit records before",
-        &before.to_string(),
-        Vec::from_iter(details),
-    )
+    item(Remove, "audit records before", &before.to_string(), Vec::from_iter(details))
 }
 
 fn hold_lines(hold: &LegalHold) -> Vec<String> {
@@ -82,10 +75,7 @@ fn hold_lines(hold: &LegalHold) -> Vec<String> {
     }))
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "other commands are no changes"
-)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "other commands are no changes")]
 impl Describer<'_> {
     fn command(&self, command: &Command) -> Option<PlanItem> {
         if let Some((put, mode)) = servers::operations::put_by(command) {
@@ -153,10 +143,7 @@ impl Describer<'_> {
             ConsoleCommand::Propose(_, ProposedChange::Setting(_, new), _) => {
                 let old = self.state.two_person();
                 let details = vec![format!("{} -> {}", old.name(), new.name())];
-                PlanItem {
-                    widens: *new < old,
-                    ..item(Change, "setting", "two_person", details)
-                }
+                PlanItem { widens: *new < old, ..item(Change, "setting", "two_person", details) }
             }
             // The link is part of the preceding grant's item.
             ConsoleCommand::TicketPut(_) => return None,
@@ -172,28 +159,16 @@ impl Describer<'_> {
             ToolCommand::RoleRemove { user, .. } if self.state.has_role_rules() => {
                 let rules = self.sso_rules().unwrap_or_default();
                 let rules = field_lines(&json!({"sso.roles": rules.get("roles")}));
-                weakening(
-                    "role",
-                    user,
-                    "the SSO rules then decide the user's role",
-                    rules,
-                )
+                weakening("role", user, "the SSO rules then decide the user's role", rules)
             }
             ToolCommand::RoleRemove { user, .. } => item(Remove, "role", user, Vec::new()),
             ToolCommand::Accept { server, tools, .. } => self.accepted(*server, |name, _| {
                 tools.is_empty() || tools.iter().any(|tool| tool == name)
             }),
-            ToolCommand::AcceptDefinitions {
-                server,
-                definitions,
-                ..
-            } => self.accepted(*server, |_, hash| definitions.contains(hash)),
-            ToolCommand::Review {
-                account,
-                label,
-                reason,
-                ..
-            } => {
+            ToolCommand::AcceptDefinitions { server, definitions, .. } => {
+                self.accepted(*server, |_, hash| definitions.contains(hash))
+            }
+            ToolCommand::Review { account, label, reason, .. } => {
                 let name = match account {
                     Account::Ownerless(grant) => self.grant_name(grant),
                     Account::Owner(user) => user.clone(),
@@ -222,11 +197,7 @@ impl Describer<'_> {
                 let name = self.server_name(&connector.server);
                 let settings = parsed(&connector.settings);
                 let mut item = compared("upstream OAuth of server", name, None, &settings);
-                let accounts = if connector.each_owner {
-                    "one for each user"
-                } else {
-                    "shared"
-                };
+                let accounts = if connector.each_owner { "one for each user" } else { "shared" };
                 item.details.push(format!("accounts: {accounts}"));
                 item
             }
@@ -252,12 +223,7 @@ impl Describer<'_> {
 
     fn export(&self, command: &ExportCommand) -> PlanItem {
         match command {
-            ExportCommand::DestinationPut {
-                name,
-                settings,
-                skips_existing,
-                ..
-            } => {
+            ExportCommand::DestinationPut { name, settings, skips_existing, .. } => {
                 let old = self.state.destination(name);
                 let old = old.map(|old| destinations::operations::config(&old.settings));
                 let mut new = destinations::operations::config(settings);
@@ -270,26 +236,15 @@ impl Describer<'_> {
                     field_lines(&old.map(|old| destinations::operations::config(&old.settings)));
                 weakening("destination", name, "nothing more is sent to it", settings)
             }
-            ExportCommand::HoldPut { hold, .. } => PlanItem {
-                widens: false,
-                ..item(Add, "legal hold", &hold.name, hold_lines(hold))
-            },
+            ExportCommand::HoldPut { hold, .. } => {
+                PlanItem { widens: false, ..item(Add, "legal hold", &hold.name, hold_lines(hold)) }
+            }
             ExportCommand::HoldRemove { name, .. } => {
                 let hold = self.state.legal_holds().find(|hold| hold.name == *name);
                 let terms = hold.map(hold_lines).unwrap_or_default();
-                weakening(
-                    "legal hold",
-                    name,
-                    "what it covers can be deleted again",
-                    terms,
-                )
+                weakening("legal hold", name, "what it covers can be deleted again", terms)
             }
-            ExportCommand::PruneUnexported {
-                pruned,
-                since,
-                reason,
-                ..
-            } => {
+            ExportCommand::PruneUnexported { pruned, since, reason, .. } => {
                 let result = format!("exports never get the records that they lack: {reason}");
                 let item = pruning(pruned.before, Some(*since));
                 weakening(&item.kind, &item.name, &result, item.details)
@@ -303,10 +258,7 @@ impl Describer<'_> {
     }
 
     fn accepted(&self, server: ServerId, is_meant: impl Fn(&str, &[u8; 32]) -> bool) -> PlanItem {
-        self.pinned(
-            server,
-            &servers::describe::accepted(self.state, server, is_meant),
-        )
+        self.pinned(server, &servers::describe::accepted(self.state, server, is_meant))
     }
 
     fn pinned(&self, server: ServerId, new: &ToolHashes) -> PlanItem {

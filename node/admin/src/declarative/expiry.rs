@@ -19,10 +19,8 @@ impl WantedExpiry {
     /// Unlike a single command, a file may have a date that has passed since it was written.
     pub(crate) fn read(text: Option<&str>, now: Micros) -> Result<Self, AdminApiError> {
         let text = text.unwrap_or("90d");
-        let is_date = text
-            .trim()
-            .starts_with(|letter: char| letter.is_ascii_digit())
-            && text.contains('-');
+        let is_date =
+            text.trim().starts_with(|letter: char| letter.is_ascii_digit()) && text.contains('-');
         let (at, is_fixed) = match (span(text), TimeInput::read_at(text, now)) {
             (Some(life), _) if life > 0 => (Micros(now.0.saturating_add(life)), false),
             (None, Ok(when)) if is_date => (when.end, true),
@@ -38,7 +36,6 @@ impl WantedExpiry {
     }
 
     pub(crate) fn of_role(self, old: Option<&RoleAssignment>) -> Micros {
-        old.filter(|_| !self.is_fixed)
-            .map_or(self.at, |old| old.expires)
+        old.filter(|_| !self.is_fixed).map_or(self.at, |old| old.expires)
     }
 }

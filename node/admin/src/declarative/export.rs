@@ -34,29 +34,19 @@ pub(crate) fn configuration(state: &State, now: Micros) -> ExportedConfiguration
         roles: roles.collect(),
         destinations: state
             .destinations()
-            .map(|one| {
-                (
-                    one.name.clone(),
-                    destinations::operations::config(&one.settings),
-                )
-            })
+            .map(|one| (one.name.clone(), destinations::operations::config(&one.settings)))
             .collect(),
         sso: sso.and_then(|rules| serde_json::from_str(&rules.text).ok()),
         scim: settings::scim::config(state),
         settings: Some(settings::export(state)),
     };
-    ExportedConfiguration {
-        configuration,
-        warnings,
-    }
+    ExportedConfiguration { configuration, warnings }
 }
 
 /// Exports a policy's text with Unix line endings and without a byte order mark.
 fn policy(name: &str, text: &str) -> (String, PolicyConfig) {
     let text = text.trim_start_matches('\u{feff}').trim();
-    let config = PolicyConfig {
-        text: Some(text.replace("\r\n", "\n") + "\n"),
-        ..PolicyConfig::default()
-    };
+    let config =
+        PolicyConfig { text: Some(text.replace("\r\n", "\n") + "\n"), ..PolicyConfig::default() };
     (name.to_owned(), config)
 }

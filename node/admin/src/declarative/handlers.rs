@@ -89,18 +89,9 @@ pub(crate) async fn apply(
     if let Some(source) = &source {
         checks::reason(source).map_err(|_| AdminApiError::Source)?;
     }
-    if request
-        .configuration
-        .sets
-        .as_ref()
-        .is_some_and(|sets| !sets.is_empty())
-    {
+    if request.configuration.sets.as_ref().is_some_and(|sets| !sets.is_empty()) {
         submit::check_version(&context, KNOWN_VALUES)?;
-        context
-            .gateway
-            .value_keys()
-            .obtain(SetHolder::Shared)
-            .await?;
+        context.gateway.value_keys().obtain(SetHolder::Shared).await?;
     }
     let mut planned = planned(&context, &admin, request, true).await?;
     if reviewed.is_some_and(|id| !id.eq_ignore_ascii_case(&planned.plan.id)) {
@@ -111,14 +102,8 @@ pub(crate) async fn apply(
     } else {
         commit(&context, &admin, &mut planned, source).await?
     };
-    let status = request
-        .as_ref()
-        .map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
-    let applied = ConfigurationApplied {
-        plan: planned.plan,
-        request,
-        grants: planned.issued,
-    };
+    let status = request.as_ref().map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
+    let applied = ConfigurationApplied { plan: planned.plan, request, grants: planned.issued };
     respond::object(status, &applied, None)
 }
 
@@ -128,10 +113,7 @@ async fn planned(
     request: PlanRequest,
     sees_values: bool,
 ) -> Result<PlannedChanges, AdminApiError> {
-    let mut values = ValueView {
-        key: None,
-        shows_stored: sees_values,
-    };
+    let mut values = ValueView { key: None, shows_stored: sees_values };
     if request.configuration.sets.is_some() {
         respond::catch_up(context).await?;
         let stored = context.gateway.value_keys().open(SetHolder::Shared)?;
@@ -146,10 +128,8 @@ async fn planned(
         labels: context.gateway.labels_of_other_policies("").await,
         values,
     };
-    let planned = on_copy(context, move |state| {
-        plan::plan(state, &plan_context, &request)
-    })
-    .await??;
+    let planned =
+        on_copy(context, move |state| plan::plan(state, &plan_context, &request)).await??;
     for command in &planned.commands {
         credentials::handlers::check_assigned_certificate(context, command)?;
     }
@@ -176,10 +156,7 @@ async fn commit(
     if let Some(source) = &source {
         title += &format!(" from {source}");
     }
-    let origin = PlanOrigin {
-        basis: planned.basis,
-        source: source.unwrap_or_default(),
-    };
+    let origin = PlanOrigin { basis: planned.basis, source: source.unwrap_or_default() };
     let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
     let proposed = submit::propose(context, ProposedChange::Set(set), ChangeKind::Change).await;
     let (result, request) = proposed.map_err(AdminApiError::of_apply)?;

@@ -33,10 +33,7 @@ pub(crate) fn weakening(
     mut details: Vec<String>,
 ) -> PlanItem {
     details.push(result.to_owned());
-    PlanItem {
-        widens: true,
-        ..item(Remove, kind, name, details)
-    }
+    PlanItem { widens: true, ..item(Remove, kind, name, details) }
 }
 
 /// A change that has no description. It warns the approver not to assume that it is harmless.
@@ -67,8 +64,7 @@ pub(crate) fn compared<T: Serialize>(kind: &str, name: &str, old: Option<&T>, ne
 
 pub(crate) fn field_lines(object: &impl Serialize) -> Vec<String> {
     let all = fields(object).into_iter();
-    all.map(|(place, value)| format!("{}: {value}", field_name(&place)))
-        .collect()
+    all.map(|(place, value)| format!("{}: {value}", field_name(&place))).collect()
 }
 
 fn field_name((path, index): &FieldPlace) -> String {
@@ -77,11 +73,7 @@ fn field_name((path, index): &FieldPlace) -> String {
 
 fn fields(object: &impl Serialize) -> BTreeMap<FieldPlace, String> {
     let mut fields = BTreeMap::new();
-    flatten(
-        "",
-        &serde_json::to_value(object).unwrap_or_default(),
-        &mut fields,
-    );
+    flatten("", &serde_json::to_value(object).unwrap_or_default(), &mut fields);
     fields
 }
 

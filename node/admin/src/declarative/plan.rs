@@ -145,9 +145,8 @@ impl<'a> Planner<'a> {
     /// is rejected.
     fn describe(&mut self) {
         let changes = describe::plan(self.state, &self.planned.commands, &self.context.values);
-        let bytes = changes
-            .iter()
-            .map(|one| serde_json::to_vec(&one.lines()).map_or(0, |json| json.len()));
+        let bytes =
+            changes.iter().map(|one| serde_json::to_vec(&one.lines()).map_or(0, |json| json.len()));
         if bytes.sum::<usize>() > PLAN_BYTES_MAX {
             let message = format!(
                 "the plan and its policies exceed the limit of {} MiB; apply the files in parts",
@@ -176,9 +175,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the value, or records the error at `path`.
     pub(crate) fn at<T>(&mut self, path: &[&str], result: Result<T, AdminApiError>) -> Option<T> {
-        result
-            .map_err(|refusal| self.error(path, with_causes(&refusal)))
-            .ok()
+        result.map_err(|refusal| self.error(path, with_causes(&refusal))).ok()
     }
 
     /// The ID of a server that exists after the change.
@@ -215,10 +212,7 @@ impl<'a> Planner<'a> {
         } else {
             "is neither in the files nor in the cluster"
         };
-        self.error(
-            path,
-            format!("{kind} `{name}` {why}; add it under `{list}`"),
-        );
+        self.error(path, format!("{kind} `{name}` {why}; add it under `{list}`"));
     }
 }
 

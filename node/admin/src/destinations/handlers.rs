@@ -61,9 +61,7 @@ pub(crate) async fn put(
     JsonBody(config): JsonBody<DestinationConfig>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let put = context
-        .replica
-        .read(|state| operations::put(state, &admin.0, &name, &config))?;
+    let put = context.replica.read(|state| operations::put(state, &admin.0, &name, &config))?;
     if let Some(put) = put {
         if let ExportCommand::DestinationPut { settings, .. } = &put {
             let usable = check_usable(&context, settings);
@@ -86,9 +84,7 @@ fn check_usable(
     let has_folder = context.identity.config.monitoring.export_dir.is_some();
     if settings.kind == DestinationKind::File && !has_folder {
         let advice = "set `dir` under `[export]` on each node, and restart them";
-        return Err(DeliveryError::new(format!(
-            "this node has no folder for exports; {advice}"
-        )));
+        return Err(DeliveryError::new(format!("this node has no folder for exports; {advice}")));
     }
     let credential = context.senders.credential(settings)?;
     let credential = credential.as_ref().map_or(&[][..], |it| it.as_bytes());
@@ -112,12 +108,7 @@ pub(crate) async fn remove(
         actor: admin.0.clone(),
         name: name.clone(),
     });
-    let result = submit::commit(
-        &context,
-        &admin,
-        format!("remove destination {name}"),
-        &command,
-    );
+    let result = submit::commit(&context, &admin, format!("remove destination {name}"), &command);
     problem::put(result.await?, &name, unknown, None)?;
     respond::object(StatusCode::OK, &ObjectName { name }, None)
 }
@@ -140,9 +131,7 @@ pub(crate) async fn test(
 
 async fn find(context: &AdminContext, name: &str) -> Result<DestinationSettings, AdminApiError> {
     respond::catch_up(context).await?;
-    let found = context
-        .replica
-        .read(|state| Some(state.destination(name)?.settings.clone()));
+    let found = context.replica.read(|state| Some(state.destination(name)?.settings.clone()));
     found.ok_or_else(|| unknown(checks::shortened(name)))
 }
 

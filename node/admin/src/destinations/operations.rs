@@ -52,11 +52,7 @@ pub(crate) fn put(
 
 /// Converts stored settings to the form that the API and configuration files use.
 pub(crate) fn config(settings: &DestinationSettings) -> DestinationConfig {
-    let events = Vec::from_iter(
-        NotificationKind::ALL
-            .into_iter()
-            .filter(|it| settings.sends(*it)),
-    );
+    let events = Vec::from_iter(NotificationKind::ALL.into_iter().filter(|it| settings.sends(*it)));
     let settings = settings.clone();
     DestinationConfig {
         kind: settings.kind,
@@ -94,17 +90,10 @@ fn settings(config: &DestinationConfig) -> Result<DestinationSettings, String> {
     {
         return Err("the console URL must be like `https://tollbook.example.com:7301`".to_owned());
     }
-    if config
-        .credential
-        .as_ref()
-        .is_some_and(|name| !is_name(name))
-    {
+    if config.credential.as_ref().is_some_and(|name| !is_name(name)) {
         return Err("give the name of a stored credential, not its value".to_owned());
     }
-    let mut events = config
-        .events
-        .clone()
-        .unwrap_or_else(|| NotificationKind::ALL.into());
+    let mut events = config.events.clone().unwrap_or_else(|| NotificationKind::ALL.into());
     events.retain(|_| kind.is_webhook());
     events.sort_unstable();
     events.dedup();
@@ -117,9 +106,7 @@ fn settings(config: &DestinationConfig) -> Result<DestinationSettings, String> {
     Ok(DestinationSettings {
         kind,
         url: config.url.clone(),
-        format: kind
-            .is_export()
-            .then(|| config.format.unwrap_or(EventFormat::Flat)),
+        format: kind.is_export().then(|| config.format.unwrap_or(EventFormat::Flat)),
         credential: config.credential.clone(),
         ca: config.ca.as_deref().map(ca).transpose()?,
         events,
@@ -186,6 +173,5 @@ fn witness_key(text: &str) -> Result<String, String> {
     let mut keys = text.split_whitespace().flat_map(VerifierKey::parse);
     let key = keys.find(|key| key.kind() == KeyKind::Cosigner);
     let wrong = "`key` must be the witness's public key, in the form `NAME+ID+KEY`";
-    key.map(|key| key.to_string())
-        .ok_or_else(|| wrong.to_owned())
+    key.map(|key| key.to_string()).ok_or_else(|| wrong.to_owned())
 }

@@ -29,9 +29,7 @@ pub(crate) async fn show(
 
 /// Guesses the browser's operating system from `User-Agent`.
 pub(crate) fn system(headers: &HeaderMap) -> System {
-    let agent = headers
-        .get(USER_AGENT)
-        .and_then(|agent| agent.to_str().ok());
+    let agent = headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
     let mut known = [("Windows", System::Windows), ("Mac", System::Mac)].into_iter();
     let found = known.find(|(name, _)| agent.is_some_and(|agent| agent.contains(name)));
     found.map_or(System::Linux, |(_, system)| system)

@@ -20,12 +20,7 @@ impl Describer<'_> {
         let old = self.state.binding(grant).map(GrantBinding::from);
         PlanItem {
             widens: old.is_some(),
-            ..compared(
-                "binding of grant",
-                &self.grant_name(grant),
-                old.as_ref(),
-                &binding.into(),
-            )
+            ..compared("binding of grant", &self.grant_name(grant), old.as_ref(), &binding.into())
         }
     }
 
@@ -44,10 +39,8 @@ impl Describer<'_> {
             binding: None,
             issuer: put.token.issuer().map(str::to_owned),
         };
-        let before = old.map(|old| GrantConfig {
-            binding: None,
-            ..export::own_terms(self.state, old)
-        });
+        let before =
+            old.map(|old| GrantConfig { binding: None, ..export::own_terms(self.state, old) });
         let mut item = compared("grant", &put.label, before.as_ref(), &new);
         let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
         item.widens = false;
@@ -75,8 +68,7 @@ impl Describer<'_> {
                 && let Some(policy) = &part.policy
             {
                 let server = self.server_name(&part.server);
-                item.details
-                    .push(format!("also for server {server}, under policy {policy}"));
+                item.details.push(format!("also for server {server}, under policy {policy}"));
                 item.widens = true;
                 self.policies.attach(item, policy);
             }
@@ -90,8 +82,7 @@ impl Describer<'_> {
         ];
         let mut item = item(Change, "grant", &self.grant_name(&rotate.grant), details);
         if let Some(grant) = self.state.grant(&rotate.grant) {
-            item.details
-                .extend(field_lines(&export::grant(self.state, grant)));
+            item.details.extend(field_lines(&export::grant(self.state, grant)));
             let parts = self.state.parts_of(grant);
             for policy in parts.filter_map(|(_, part)| part.policy.as_ref()) {
                 self.policies.attach(&mut item, policy);
@@ -104,13 +95,7 @@ impl Describer<'_> {
         let name =
             |grant, server| format!("{}: {}", self.grant_name(grant), self.server_name(server));
         Some(match command {
-            PartCommand::Add {
-                grant,
-                owner,
-                part,
-                prefix,
-                ..
-            } => {
+            PartCommand::Add { grant, owner, part, prefix, .. } => {
                 let action = if part.id == *grant { Change } else { Add };
                 let terms = json!({"owner": owner, "policy": part.policy, "prefix": prefix});
                 let mut item = item(

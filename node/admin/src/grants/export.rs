@@ -26,12 +26,7 @@ pub(crate) fn grant(state: &State, grant: &Grant) -> GrantConfig {
     if !state.has_parts(&grant.id) && grant.server != ServerId::ALL {
         return own;
     }
-    GrantConfig {
-        server: String::new(),
-        servers: Some(servers.collect()),
-        policy: None,
-        ..own
-    }
+    GrantConfig { server: String::new(), servers: Some(servers.collect()), policy: None, ..own }
 }
 
 /// A grant without its further servers.

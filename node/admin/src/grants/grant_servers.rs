@@ -19,8 +19,7 @@ pub(crate) struct PartTerms<'a> {
 
 impl PartTerms<'_> {
     pub(crate) fn prefix(&self) -> String {
-        self.prefix
-            .map_or_else(|| default_prefix(self.name).into(), str::to_owned)
+        self.prefix.map_or_else(|| default_prefix(self.name).into(), str::to_owned)
     }
 }
 
@@ -35,15 +34,8 @@ pub(crate) struct PartPlan<'a> {
 impl<'a> PartPlan<'a> {
     pub(crate) fn of(state: &State, actor: &'a str, grant: &Grant) -> Self {
         let parts = state.parts_of(grant);
-        let taken = parts
-            .map(|(prefix, part)| (prefix.into(), part.server))
-            .collect();
-        Self {
-            actor,
-            grant: grant.id,
-            owner: grant.owner.clone(),
-            taken,
-        }
+        let taken = parts.map(|(prefix, part)| (prefix.into(), part.server)).collect();
+        Self { actor, grant: grant.id, owner: grant.owner.clone(), taken }
     }
 
     /// For a grant that the same change set creates, with `first` as its own server.
@@ -54,12 +46,7 @@ impl<'a> PartPlan<'a> {
         first: Option<&PartTerms<'_>>,
     ) -> Self {
         let taken = first.map(|first| (default_prefix(first.name).into(), first.server));
-        Self {
-            actor,
-            grant,
-            owner: owner.map(str::to_owned),
-            taken: taken.into_iter().collect(),
-        }
+        Self { actor, grant, owner: owner.map(str::to_owned), taken: taken.into_iter().collect() }
     }
 
     pub(crate) fn add(
@@ -68,10 +55,7 @@ impl<'a> PartPlan<'a> {
         terms: &PartTerms<'_>,
     ) -> Result<Command, AdminApiError> {
         if self.taken.iter().any(|(_, server)| *server == terms.server) {
-            return Err(refused(format!(
-                "it has the server `{}` already",
-                terms.name
-            )));
+            return Err(refused(format!("it has the server `{}` already", terms.name)));
         }
         if self.taken.len() >= limits::GRANT_SERVERS {
             return Err(refused("a grant can have at most 256 servers".to_owned()));
@@ -118,19 +102,8 @@ impl<'a> PartPlan<'a> {
         }
         self.taken.push((prefix.clone(), terms.server));
         let (actor, owner) = (self.actor.to_owned(), self.owner.clone());
-        let part = NewPart {
-            id,
-            server: terms.server,
-            policy: terms.policy.map(str::to_owned),
-        };
-        Ok(PartCommand::Add {
-            actor,
-            grant: self.grant,
-            owner,
-            part,
-            prefix,
-        }
-        .into())
+        let part = NewPart { id, server: terms.server, policy: terms.policy.map(str::to_owned) };
+        Ok(PartCommand::Add { actor, grant: self.grant, owner, part, prefix }.into())
     }
 
     pub(crate) fn remove(
@@ -139,23 +112,14 @@ impl<'a> PartPlan<'a> {
         server: ServerId,
     ) -> Result<Command, AdminApiError> {
         checks::version(state, GRANT_PARTS)?;
-        hooks::refuse(
-            state,
-            server,
-            "its grants cannot lose it; revoke the grant instead",
-        )?;
+        hooks::refuse(state, server, "its grants cannot lose it; revoke the grant instead")?;
         if self.taken.extract_if(.., |(_, one)| *one == server).count() == 0 {
             return Err(refused(
                 "it does not have this server; see `tollbook grant show`".to_owned(),
             ));
         }
         let (actor, grant) = (self.actor.to_owned(), self.grant);
-        Ok(PartCommand::Remove {
-            actor,
-            grant,
-            server,
-        }
-        .into())
+        Ok(PartCommand::Remove { actor, grant, server }.into())
     }
 }
 

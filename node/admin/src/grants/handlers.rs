@@ -40,10 +40,7 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let mut grants = context.replica.read(|state| {
-        state
-            .grants()
-            .map(|grant| shown(&context, state, grant))
-            .collect::<Vec<_>>()
+        state.grants().map(|grant| shown(&context, state, grant)).collect::<Vec<_>>()
     });
     grants.sort_by(|one, other| (&one.name, &one.created).cmp(&(&other.name, &other.created)));
     respond::object(StatusCode::OK, &grants, None)
@@ -83,15 +80,9 @@ pub(crate) async fn create(
         expires,
         issuer: new.issuer.as_deref(),
     };
-    let (put, token) = context
-        .replica
-        .read(|state| operations::create(state, &admin.0, &terms))?;
-    let link = new
-        .collect
-        .then(|| operations::link(GrantId(token.id()), now));
-    let (ticket, link) = link
-        .map(|(ticket, path)| (ticket, context.broker.url(&path)))
-        .unzip();
+    let (put, token) = context.replica.read(|state| operations::create(state, &admin.0, &terms))?;
+    let link = new.collect.then(|| operations::link(GrantId(token.id()), now));
+    let (ticket, link) = link.map(|(ticket, path)| (ticket, context.broker.url(&path))).unzip();
     let more =
         |state: &ClusterState| more_servers(state, &admin.0, (GrantId(token.id()), server), &new);
     let mut commands = vec![put];
@@ -160,19 +151,9 @@ fn part_terms<'a>(
     state: &'a ClusterState,
     new: &'a GrantServerNew,
 ) -> Result<PartTerms<'a>, AdminApiError> {
-    let (server, policy) = (
-        servers::operations::find(state, &new.server)?,
-        new.policy.as_deref(),
-    );
-    policy.map_or(Ok(()), |policy| {
-        policies::operations::check_exists(state, policy)
-    })?;
-    Ok(PartTerms {
-        server: server.id,
-        name: &server.name,
-        policy,
-        prefix: new.prefix.as_deref(),
-    })
+    let (server, policy) = (servers::operations::find(state, &new.server)?, new.policy.as_deref());
+    policy.map_or(Ok(()), |policy| policies::operations::check_exists(state, policy))?;
+    Ok(PartTerms { server: server.id, name: &server.name, policy, prefix: new.prefix.as_deref() })
 }
 
 fn more_servers(
@@ -182,12 +163,7 @@ fn more_servers(
     new: &GrantNew,
 ) -> Result<Vec<Command>, AdminApiError> {
     let name = &servers::operations::find(state, &new.server)?.name;
-    let first = PartTerms {
-        server,
-        name,
-        policy: None,
-        prefix: None,
-    };
+    let first = PartTerms { server, name, policy: None, prefix: None };
     let mut plan = PartPlan::of_new(actor, grant, new.owner.as_deref(), Some(&first));
     let add = |one| plan.add(state, &part_terms(state, one)?);
     new.more_servers.iter().map(add).collect()
@@ -230,14 +206,11 @@ async fn change_servers(
 ) -> Result<Response, AdminApiError> {
     let (grant, _) = change.target(with_token).await?;
     let (context, actor) = (&change.context, &change.actor.0);
-    let command = context
-        .replica
-        .read(|state| make(state, &mut PartPlan::of(state, actor, &grant)))?;
+    let command =
+        context.replica.read(|state| make(state, &mut PartPlan::of(state, actor, &grant)))?;
     change.commit(verb, &command, unknown, None).await?;
     context.probe.wait_until_applied().await;
-    let revision = context
-        .replica
-        .read(|state| state.grant(&grant.id).map_or(0, |it| it.revision));
+    let revision = context.replica.read(|state| state.grant(&grant.id).map_or(0, |it| it.revision));
     changed(change, &grant.id, revision)
 }
 
@@ -246,14 +219,8 @@ pub(crate) async fn revoke(change: NamedChange) -> Result<Response, AdminApiErro
     let target =
         change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
     let (grant, held_to) = target.await?;
-    let revoke = Command::GrantRevoke {
-        actor: change.actor.0.clone(),
-        grant,
-        expected: held_to,
-    };
-    let revision = change
-        .commit("revoke grant", &revoke, unknown, held_to)
-        .await?;
+    let revoke = Command::GrantRevoke { actor: change.actor.0.clone(), grant, expected: held_to };
+    let revision = change.commit("revoke grant", &revoke, unknown, held_to).await?;
     changed(change, &grant, revision)
 }
 
@@ -265,9 +232,7 @@ pub(crate) async fn extend(
     let (grant, held_to) = change.target(with_token).await?;
     let expires = checks::expires(time.expires.as_deref(), respond::now(&change.context))?;
     let put = operations::update(&change.actor.0, &grant, |put| put.expires = Some(expires));
-    let revision = change
-        .commit("extend grant", &put, unknown, held_to)
-        .await?;
+    let revision = change.commit("extend grant", &put, unknown, held_to).await?;
     change.context.probe.wait_until_applied().await;
     changed(change, &grant.id, revision)
 }
@@ -288,9 +253,7 @@ pub(crate) async fn set(
     });
     let (grant, held_to) = target.await?;
     let put = operations::update(&change.actor.0, &grant, |put| put.policy = Some(policy));
-    let revision = change
-        .commit("change grant", &put, unknown, held_to)
-        .await?;
+    let revision = change.commit("change grant", &put, unknown, held_to).await?;
     change.context.probe.wait_until_applied().await;
     changed(change, &grant.id, revision)
 }
@@ -305,9 +268,7 @@ pub(crate) async fn bind(
         |state: &ClusterState| operations::bind(state, &change.actor.0, grant.id, Some(&wanted));
     let revision = match change.context.replica.read(bind)? {
         Some(command) => {
-            change
-                .commit("change the binding of grant", &command, unknown, held_to)
-                .await?
+            change.commit("change the binding of grant", &command, unknown, held_to).await?
         }
         None => grant.revision,
     };
@@ -340,9 +301,7 @@ pub(crate) async fn rotate(
         expected: Some(grant.revision),
     });
     // If the client disconnects here, the new token is lost, and the client must rotate again.
-    let revision = change
-        .commit("rotate grant", &rotate, unknown, held_to)
-        .await;
+    let revision = change.commit("rotate grant", &rotate, unknown, held_to).await;
     let revision = revision.map_err(|refusal| refusal.with_secrets(Some(token.expose()), None))?;
     context.probe.wait_until_applied().await;
     let rotated = GrantRotated {
@@ -351,9 +310,7 @@ pub(crate) async fn rotate(
         token: token.expose().to_owned(),
         former_until: (overlap > 0).then(|| times::time(overlap_until)),
         expires: grant.expires.map(times::time),
-        endpoint: context
-            .replica
-            .read(|state| respond::endpoint(context, state, grant.server)),
+        endpoint: context.replica.read(|state| respond::endpoint(context, state, grant.server)),
         revision,
     };
     respond::object(StatusCode::OK, &rotated, Some(revision))
@@ -363,10 +320,7 @@ pub(crate) async fn rotate(
 fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response, AdminApiError> {
     let context = &change.context;
     let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(context, state, grant));
-    let grant = context
-        .replica
-        .read(shown)
-        .ok_or_else(|| unknown(change.name))?;
+    let grant = context.replica.read(shown).ok_or_else(|| unknown(change.name))?;
     respond::object(StatusCode::OK, &grant, Some(revision))
 }
 
@@ -408,11 +362,7 @@ fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String),
 pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant) -> api::Grant {
     let now = context.replica.now().max(state.now());
     let id = Uuid::from_bytes(grant.server.0).to_string();
-    let server = if grant.server == ServerId::ALL {
-        String::new()
-    } else {
-        id
-    };
+    let server = if grant.server == ServerId::ALL { String::new() } else { id };
     let parent = state.parent_of(&grant.id).filter(|_| grant.is_part());
     let parts = state.parts_of(grant).filter(|_| !grant.is_part());
     let status = if grant.revoked_at.is_some() {
@@ -427,9 +377,7 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
     api::Grant {
         id: grant.id.0.iter().copied().map(char::from).collect(),
         name: grant.label.clone(),
-        server: state
-            .server(&grant.server)
-            .map_or_else(|| server.clone(), |s| s.name.clone()),
+        server: state.server(&grant.server).map_or_else(|| server.clone(), |s| s.name.clone()),
         policy: grant.policy.clone(),
         owner: grant.owner.clone(),
         expires: grant.expires.map(times::time),
@@ -445,9 +393,7 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
             .map(|former| times::time(former.until)),
         revision: grant.revision,
         address: respond::endpoint(context, state, ServerId::ALL),
-        servers: parts
-            .map(|(prefix, part)| shown_server(context, state, &prefix, part))
-            .collect(),
+        servers: parts.map(|(prefix, part)| shown_server(context, state, &prefix, part)).collect(),
         parent: parent.map(|parent| parent.label.clone()),
         binding: state.binding(&state.token_holder(grant).id).map(Into::into),
         issuer: state.token_holder(grant).issuer().map(str::to_owned),
@@ -463,10 +409,7 @@ fn shown_server(
     let status = list_status(&context.gateway, state, part);
     GrantServer {
         prefix: prefix.to_owned(),
-        server: state
-            .server(&part.server)
-            .map(|it| it.name.clone())
-            .unwrap_or_default(),
+        server: state.server(&part.server).map(|it| it.name.clone()).unwrap_or_default(),
         policy: part.policy.clone(),
         grant_id: String::from_utf8_lossy(&part.id.0).into_owned(),
         tools: status.list.map(|(tools, _)| tools),

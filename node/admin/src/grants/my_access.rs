@@ -39,23 +39,14 @@ pub(crate) fn routes() -> Router<Arc<AdminContext>> {
     static_files::routes()
         .route("/me", get(async || Redirect::to("me/")))
         .route("/me/", get(static_files::own_access))
-        .route(
-            "/me/session",
-            get(console::handlers::ways).post(begin).delete(end),
-        )
+        .route("/me/session", get(console::handlers::ways).post(begin).delete(end))
         .route("/me/grants", get(list))
         .route("/me/grants/{id}", delete(give_back))
         .route("/me/grants/{id}/token", post(token))
         .route("/me/grants/{id}/keys/{name}", put(store_key))
         .route("/me/confirmations", get(confirmations::list))
-        .route(
-            "/me/confirmations/{id}",
-            get(confirmations::show).post(confirmations::decide),
-        )
-        .route(
-            "/me/confirmations/{id}/sources",
-            get(confirmations::sources),
-        )
+        .route("/me/confirmations/{id}", get(confirmations::show).post(confirmations::decide))
+        .route("/me/confirmations/{id}/sources", get(confirmations::sources))
         .route("/me/sets", get(list_sets))
         .route("/me/sets/{name}/values/{id}", delete(remove_value))
 }
@@ -80,10 +71,7 @@ impl FromRequestParts<Arc<AdminContext>> for MyAccessCaller {
         // Check locally first, so that unauthenticated requests never cause a query to the leader.
         find()?;
         respond::catch_up(context).await?;
-        Ok(Self {
-            holder: find()?,
-            session,
-        })
+        Ok(Self { holder: find()?, session })
     }
 }
 
@@ -95,9 +83,9 @@ fn check_page(
     headers: &HeaderMap,
 ) -> Result<(), AdminApiError> {
     match headers.get(http::header::ORIGIN) {
-        Some(origin) => (*origin == context.broker.origin())
-            .then_some(())
-            .ok_or(AdminApiError::OriginForbidden),
+        Some(origin) => {
+            (*origin == context.broker.origin()).then_some(()).ok_or(AdminApiError::OriginForbidden)
+        }
         None => guard::check_same_origin(method, headers),
     }
 }
@@ -108,19 +96,14 @@ impl MyAccessCaller {
         let TicketHolder::User(name) = &self.holder else {
             return None;
         };
-        state
-            .sso_user(name)
-            .is_some_and(|user| !user.removed)
-            .then_some(name)
+        state.sso_user(name).is_some_and(|user| !user.removed).then_some(name)
     }
 
     /// The holder of the caller's sets. A link opens only those of a grant without an owner.
     fn set_holder(&self, state: &ClusterState) -> Option<SetHolder> {
         if let TicketHolder::Grant(id) = &self.holder {
             self.grants(state).first()?;
-            return state
-                .holder_of(id)
-                .filter(|it| *it == SetHolder::Grant(*id));
+            return state.holder_of(id).filter(|it| *it == SetHolder::Grant(*id));
         }
         Some(SetHolder::User(state.user_named(self.user(state)?)?.id))
     }
@@ -138,10 +121,7 @@ impl MyAccessCaller {
     fn grants<'s>(&self, state: &'s ClusterState) -> Vec<&'s Grant> {
         let mut own: Vec<_> = match &self.holder {
             TicketHolder::Grant(id) => {
-                let parts = state
-                    .grant(id)
-                    .into_iter()
-                    .flat_map(|grant| state.parts_of(grant));
+                let parts = state.grant(id).into_iter().flat_map(|grant| state.parts_of(grant));
                 let parts = parts.map(|(_, part)| part).filter(|part| part.is_part());
                 state.grant(id).into_iter().chain(parts).collect()
             }
@@ -164,16 +144,11 @@ impl MyAccessCaller {
         id: &str,
     ) -> Result<(Grant, Extension<Actor>), AdminApiError> {
         let found = context.replica.read(|state| {
-            self.grants(state)
-                .into_iter()
-                .find(|grant| grant.id.0 == id.as_bytes())
-                .cloned()
+            self.grants(state).into_iter().find(|grant| grant.id.0 == id.as_bytes()).cloned()
         });
         let actor = self.actor()?;
         Ok((
-            found.ok_or_else(|| AdminApiError::GrantUnknown {
-                name: id.to_owned(),
-            })?,
+            found.ok_or_else(|| AdminApiError::GrantUnknown { name: id.to_owned() })?,
             Extension(actor),
         ))
     }
@@ -185,11 +160,7 @@ async fn begin(
     JsonBody(asked): JsonBody<SessionNew>,
 ) -> Result<Response, AdminApiError> {
     check_page(&context, &Method::POST, &headers)?;
-    let challenge = asked
-        .verifier
-        .as_deref()
-        .map(console::handlers::challenge)
-        .unwrap_or_default();
+    let challenge = asked.verifier.as_deref().map(console::handlers::challenge).unwrap_or_default();
     let code = TicketPurpose::Access(&challenge).hash(&asked.code.unwrap_or_default());
     let (cookie, session) = TicketPurpose::Session.draw(
         ticket_holder(&context, code)?,
@@ -246,33 +217,20 @@ fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> 
         (
             usage::shown(context, state, grant, now),
             keys.collect(),
-            grant
-                .policy
-                .as_ref()
-                .and_then(|name| Some(state.policy(name)?.text.clone())),
+            grant.policy.as_ref().and_then(|name| Some(state.policy(name)?.text.clone())),
         )
     });
     let policy: Value =
         serde_json::from_str(policy.unwrap_or_default().trim_start_matches('\u{feff}'))
             .unwrap_or_default();
-    let mut tools = policy
-        .get("tools")
-        .and_then(Value::as_object)
-        .cloned()
-        .unwrap_or_default();
-    for hidden in policy
-        .get("hide")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
+    let mut tools = policy.get("tools").and_then(Value::as_object).cloned().unwrap_or_default();
+    for hidden in
+        policy.get("hide").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
     {
         tools.remove(hidden);
     }
     OwnGrant {
-        allows_others: policy
-            .get("default")
-            .is_some_and(|action| action == "allow"),
+        allows_others: policy.get("default").is_some_and(|action| action == "allow"),
         tools: tools.into_iter().collect(),
         keys,
         clients: client_config::lines(&usage.grant, system),
@@ -286,10 +244,8 @@ fn key_names(state: &ClusterState, grant: &Grant) -> Vec<String> {
         .server(&grant.server)
         .filter(|_| state.acting_user(grant).is_some())
         .and_then(|server| Route::new(&server.upstream).ok());
-    let own = route
-        .iter()
-        .flat_map(Route::references)
-        .filter(|one| matches!(one, Reference::Own(_)));
+    let own =
+        route.iter().flat_map(Route::references).filter(|one| matches!(one, Reference::Own(_)));
     own.map(|one| one.name().to_owned()).collect()
 }
 
@@ -301,9 +257,7 @@ async fn token(
     let (_, actor) = visitor.grant(&context, &id)?;
     handlers::rotate(
         NamedChange::unconditional(context.0, actor.0, id.0),
-        JsonBody(GrantTurn {
-            overlap: Some("0s".to_owned()),
-        }),
+        JsonBody(GrantTurn { overlap: Some("0s".to_owned()) }),
     )
     .await
 }
@@ -324,10 +278,7 @@ async fn store_key(
     value: JsonBody<CredentialValue>,
 ) -> Result<Response, AdminApiError> {
     let (grant, actor) = visitor.grant(&context, &id)?;
-    if !context
-        .replica
-        .read(|state| key_names(state, &grant).contains(&name))
-    {
+    if !context.replica.read(|state| key_names(state, &grant).contains(&name)) {
         return Err(AdminApiError::CredentialUnknown { name });
     }
     credentials::handlers::set(

@@ -97,14 +97,7 @@ pub(crate) fn bind(
     }
     checks::version(state, SENDERS)?;
     let actor = actor.to_owned();
-    Ok(Some(
-        SenderCommand::Bind {
-            actor,
-            grant,
-            binding,
-        }
-        .into(),
-    ))
+    Ok(Some(SenderCommand::Bind { actor, grant, binding }.into()))
 }
 
 /// A one-time link for collecting a grant's token: its command, and its path on the SSO listener.

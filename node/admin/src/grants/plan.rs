@@ -20,10 +20,7 @@ use crate::web::problem::AdminApiError;
 impl Planner<'_> {
     pub(crate) fn grants(&mut self) {
         self.unlisted_grants();
-        let revoked = self
-            .state
-            .grants()
-            .filter_map(|one| Some((&*one.label, one.revoked_at?)));
+        let revoked = self.state.grants().filter_map(|one| Some((&*one.label, one.revoked_at?)));
         let revoked: BTreeMap<&str, Micros> = revoked.collect();
         for (name, wanted) in &self.wanted.grants {
             let servers = self.wanted_servers(name, wanted);
@@ -55,10 +52,8 @@ impl Planner<'_> {
         let mut uses = BTreeMap::new();
         for grant in state.grants_after("") {
             let is_pruned = self.request.prune && export::is_active(grant, self.context.now);
-            if let Some((policy, server)) = grant
-                .policy
-                .as_ref()
-                .zip(hooks::server(state, grant.server))
+            if let Some((policy, server)) =
+                grant.policy.as_ref().zip(hooks::server(state, grant.server))
                 && !is_pruned
                 && !wanted.grants.contains_key(&grant.label)
             {
@@ -66,20 +61,12 @@ impl Planner<'_> {
             }
         }
         for (name, grant) in &wanted.grants {
-            if let Some(policy) = grant
-                .policy
-                .as_ref()
-                .filter(|_| self.is_hooks(&grant.server))
-            {
+            if let Some(policy) = grant.policy.as_ref().filter(|_| self.is_hooks(&grant.server)) {
                 uses.insert(policy, (&grant.server, vec!["grants", name, "policy"]));
             }
         }
         for (policy, (server, path)) in uses {
-            let mut puts = self
-                .planned
-                .commands
-                .iter()
-                .filter_map(policies::operations::put_by);
+            let mut puts = self.planned.commands.iter().filter_map(policies::operations::put_by);
             let planned = puts.find(|put| put.name == *policy).map(|put| &put.text);
             if let Some(text) = planned.or_else(|| Some(&state.policy(policy)?.text)) {
                 self.at(&path, hooks::check_policy(server, policy, text));
@@ -95,27 +82,20 @@ impl Planner<'_> {
         end: WantedExpiry,
     ) {
         let name = &old.label;
-        if self
-            .at(&["grants", name], operations::with_token(self.state, name))
-            .is_none()
-        {
+        if self.at(&["grants", name], operations::with_token(self.state, name)).is_none() {
             return;
         }
         let has_same_owner = match &wanted.owner {
             Some(owner) => {
                 let present = self.renamed_to(owner);
-                self.state
-                    .is_owned_by(old.owner.as_deref(), present.as_ref().unwrap_or(owner))
+                self.state.is_owned_by(old.owner.as_deref(), present.as_ref().unwrap_or(owner))
             }
             None => old.owner.is_none(),
         };
         // Replace the grant and its token if the owner or the only server changes. The token's
         // holder must not act as another user or reach a different server.
-        let has = |one: &PartTerms<'_>| {
-            self.state
-                .parts_of(old)
-                .any(|(_, it)| it.server == one.server)
-        };
+        let has =
+            |one: &PartTerms<'_>| self.state.parts_of(old).any(|(_, it)| it.server == one.server);
         let keeps_servers = match wanted.servers {
             Some(_) => hooks::server(self.state, old.server).is_none(),
             None => servers.iter().all(has),
@@ -124,11 +104,7 @@ impl Planner<'_> {
             self.push(self.revocation(old.id));
             return self.create_grant(name, wanted, servers, end);
         }
-        let expires = if end.is_fixed {
-            Some(end.at)
-        } else {
-            old.expires
-        };
+        let expires = if end.is_fixed { Some(end.at) } else { old.expires };
         if !end.is_fixed && !export::is_active(old, self.context.now) {
             self.warn(format!(
                 "grant `{name}` has expired; give it a date in `expires`, or run `tollbook grant \
@@ -162,12 +138,8 @@ impl Planner<'_> {
     }
 
     fn bind(&mut self, name: &str, grant: GrantId, wanted: &GrantConfig) {
-        let bind = operations::bind(
-            self.state,
-            &self.context.actor,
-            grant,
-            wanted.binding.as_ref(),
-        );
+        let bind =
+            operations::bind(self.state, &self.context.actor, grant, wanted.binding.as_ref());
         if let Some(command) = self.at(&["grants", name, "binding"], bind).flatten() {
             self.push(command);
         }
@@ -182,15 +154,11 @@ impl Planner<'_> {
     ) {
         let context = self.context;
         if end.at <= context.now {
-            return self.warn(format!(
-                "grant `{name}` is not created, because its date has passed"
-            ));
+            return self
+                .warn(format!("grant `{name}` is not created, because its date has passed"));
         }
         let owner = wanted.owner.as_deref();
-        if owner
-            .and_then(|user| self.state.sso_user(user))
-            .is_some_and(|user| user.removed)
-        {
+        if owner.and_then(|user| self.state.sso_user(user)).is_some_and(|user| user.removed) {
             let message = "this user was offboarded; remove the grant from the files, or run \
                            `tollbook user allow`";
             return self.error(&["grants", name, "owner"], message.to_owned());
@@ -241,9 +209,7 @@ impl Planner<'_> {
         if self.request.collect {
             let url = context.sso_url.as_ref().ok_or(AdminApiError::SsoOff);
             let (command, path) = operations::link(GrantId(token.id()), context.now);
-            issued.link = self
-                .at(&["grants", name], url)
-                .map(|url| url.clone() + &path);
+            issued.link = self.at(&["grants", name], url).map(|url| url.clone() + &path);
             self.push(command);
         }
         self.planned.issued.push(issued);
@@ -255,9 +221,7 @@ impl Planner<'_> {
         let (state, wanted) = (self.state, self.wanted);
         for grant in state.grants_after("") {
             let own = state.parts_of(grant).map(|(_, part)| part);
-            let own: Vec<_> = own
-                .filter(|part| part.id == grant.id || part.is_part())
-                .collect();
+            let own: Vec<_> = own.filter(|part| part.id == grant.id || part.is_part()).collect();
             let mut servers = own.iter().filter_map(|part| state.server(&part.server));
             let keeps_server = servers.all(|one| wanted.servers.contains_key(&one.name));
             let mut policies = own.iter().filter_map(|part| part.policy.as_ref());
@@ -281,10 +245,6 @@ impl Planner<'_> {
     }
 
     fn revocation(&self, grant: GrantId) -> Command {
-        Command::GrantRevoke {
-            actor: self.actor(),
-            grant,
-            expected: None,
-        }
+        Command::GrantRevoke { actor: self.actor(), grant, expected: None }
     }
 }

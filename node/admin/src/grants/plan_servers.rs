@@ -18,10 +18,7 @@ impl Planner<'_> {
         let usual = wanted.policy.as_deref();
         usual.inspect(|policy| self.policy(&["grants", name, "policy"], policy));
         if wanted.server.is_empty() == wanted.servers.is_none() {
-            self.error(
-                &["grants", name],
-                "a grant needs either `server` or `servers`".to_owned(),
-            );
+            self.error(&["grants", name], "a grant needs either `server` or `servers`".to_owned());
             return None;
         }
         let Some(servers) = &wanted.servers else {
@@ -39,12 +36,7 @@ impl Planner<'_> {
             let path = ["grants", name, "servers", server];
             let id = self.server(&path, server)?;
             self.refuse_hooks(&path, server, hooks::ONLY_SERVER)?;
-            Some(PartTerms {
-                server: id,
-                name: server,
-                policy: policy.or(usual),
-                prefix,
-            })
+            Some(PartTerms { server: id, name: server, policy: policy.or(usual), prefix })
         });
         each.collect::<Vec<_>>().into_iter().collect()
     }
@@ -52,11 +44,7 @@ impl Planner<'_> {
     /// Changes the policies of a grant's further servers. This must precede a change of the grant
     /// itself, which gives its parts new revisions.
     pub(crate) fn change_policies(&mut self, grant: &Grant, wanted: &[PartTerms<'_>]) {
-        for (_, part) in self
-            .state
-            .parts_of(grant)
-            .filter(|(_, part)| part.is_part())
-        {
+        for (_, part) in self.state.parts_of(grant).filter(|(_, part)| part.is_part()) {
             let same = wanted.iter().find(|one| one.server == part.server);
             if let Some(same) = same.filter(|same| same.policy != part.policy.as_deref()) {
                 let policy = same.policy.map(str::to_owned);
@@ -101,10 +89,7 @@ impl Planner<'_> {
         new: impl Iterator<Item = &'t PartTerms<'t>>,
     ) {
         for one in new {
-            let added = self.at(
-                &["grants", name, "servers", one.name],
-                plan.add(self.state, one),
-            );
+            let added = self.at(&["grants", name, "servers", one.name], plan.add(self.state, one));
             self.planned.commands.extend(added);
         }
     }

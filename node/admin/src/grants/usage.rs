@@ -38,11 +38,7 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
     QueryParams(asked): QueryParams<UsageParams>,
 ) -> Result<Response, AdminApiError> {
-    respond::object(
-        StatusCode::OK,
-        &respond::blocking(move || page(&context, asked)).await?,
-        None,
-    )
+    respond::object(StatusCode::OK, &respond::blocking(move || page(&context, asked)).await?, None)
 }
 
 fn page(context: &AdminContext, asked: UsageParams) -> UsagePage {
@@ -54,18 +50,12 @@ fn page(context: &AdminContext, asked: UsageParams) -> UsagePage {
             .chain(&grant.policy)
             .any(|name| name.to_lowercase().contains(&find))
     };
-    let mut page = UsagePage {
-        grants: Vec::new(),
-        after: Some(asked.after),
-    };
+    let mut page = UsagePage { grants: Vec::new(), after: Some(asked.after) };
     while page.grants.len() < PAGE
         && let Some(after) = page.after.take()
     {
         context.replica.read(|state| {
-            for grant in state
-                .grants_after(&after)
-                .take(TURN.min(PAGE - page.grants.len()))
-            {
+            for grant in state.grants_after(&after).take(TURN.min(PAGE - page.grants.len())) {
                 page.after = Some(grant.label.clone());
                 if is_found(grant) && (!asked.attention || needs_attention(state, grant, now)) {
                     page.grants.push(shown(context, state, grant, now));
@@ -81,12 +71,8 @@ fn page(context: &AdminContext, asked: UsageParams) -> UsagePage {
 }
 
 fn needs_attention(state: &ClusterState, grant: &Grant, now: Micros) -> bool {
-    grant
-        .expires
-        .is_some_and(|end| now < end && end.0 - now.0 < WEEK_US)
-        || state
-            .usage(grant, now)
-            .any(|(limit, used)| used * 5 > limit.max * 4)
+    grant.expires.is_some_and(|end| now < end && end.0 - now.0 < WEEK_US)
+        || state.usage(grant, now).any(|(limit, used)| used * 5 > limit.max * 4)
 }
 
 pub(crate) fn shown(

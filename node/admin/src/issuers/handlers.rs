@@ -86,9 +86,7 @@ pub(crate) async fn put(
         if let (IssuerCommand::Put { expected, .. }, Some(revision)) = (&mut put, held_to) {
             *expected = revision;
         }
-        change
-            .commit("set issuer", &put.into(), unknown, held_to)
-            .await?;
+        change.commit("set issuer", &put.into(), unknown, held_to).await?;
         context.probe.wait_until_applied().await;
     }
     shown(context, name).await
@@ -98,9 +96,7 @@ pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiErro
     change.target(find).await?;
     let (actor, name) = (change.actor.0.clone(), change.name.clone());
     let remove = IssuerCommand::Remove { actor, name };
-    change
-        .commit("remove issuer", &remove.into(), unknown, None)
-        .await?;
+    change.commit("remove issuer", &remove.into(), unknown, None).await?;
     let name = change.name;
     respond::object(StatusCode::OK, &ObjectName { name }, None)
 }

@@ -55,9 +55,7 @@ pub(crate) fn placeholder(state: &State, name: &str) -> Result<TokenHash, AdminA
     checks::name("issuer", name)?;
     TokenHash::of_issuer(name).ok_or_else(|| {
         let limit = limits::ISSUER_NAME_BYTES;
-        invalid(format!(
-            "an issuer's name has at most {limit} characters; choose a shorter one"
-        ))
+        invalid(format!("an issuer's name has at most {limit} characters; choose a shorter one"))
     })
 }
 
@@ -93,15 +91,13 @@ pub(super) fn check_distinct<'a>(
     mut others: impl Iterator<Item = (&'a str, IssuerIdentity<'a>)>,
 ) -> Result<(), AdminApiError> {
     let own = (&*config.issuer, config.usage, &*config.audience);
-    others
-        .find(|(_, other)| *other == own)
-        .map_or(Ok(()), |(name, _)| {
-            Err(invalid(format!(
-                "issuer `{}` has the same `issuer`, `use` and `audience`; add the rules there, or \
+    others.find(|(_, other)| *other == own).map_or(Ok(()), |(name, _)| {
+        Err(invalid(format!(
+            "issuer `{}` has the same `issuer`, `use` and `audience`; add the rules there, or \
              choose another audience",
-                shortened(name)
-            )))
-        })
+            shortened(name)
+        )))
+    })
 }
 
 /// Builds the command that stores an issuer; `None` if the issuer is unchanged. `has_grant` says
@@ -192,9 +188,7 @@ fn keys(config: &IssuerConfig) -> Result<IssuerKeys, AdminApiError> {
                      private keys, shared secrets and encryption keys"
                 )));
             }
-            Ok(IssuerKeys::Inline(
-                keys.iter().map(Value::to_string).collect(),
-            ))
+            Ok(IssuerKeys::Inline(keys.iter().map(Value::to_string).collect()))
         }
         (None, Some(url)) => require(is_fetchable(url), "`jwks_url` must be an `https` URL")
             .map(|()| IssuerKeys::Url(url.clone())),
@@ -221,9 +215,7 @@ fn rule(config: &IssuerConfig, rule: &IssuerRuleConfig) -> Result<IssuerRule, Ad
         "the subject of a rule for a `client` must be the client ID, as in `issuer`",
     )?;
     require(
-        rule.claims
-            .iter()
-            .all(|(name, value)| is_value(name) && is_value(value)),
+        rule.claims.iter().all(|(name, value)| is_value(name) && is_value(value)),
         "the name and the value of a claim are each one line of 1 to 256 bytes",
     )?;
     checks::name("grant", &rule.grant)?;

@@ -20,9 +20,8 @@ use crate::web::{problem, respond};
 pub(crate) async fn holds(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let all: Vec<HoldConfig> = context
-        .replica
-        .read(|state| state.legal_holds().map(operations::hold_config).collect());
+    let all: Vec<HoldConfig> =
+        context.replica.read(|state| state.legal_holds().map(operations::hold_config).collect());
     respond::object(StatusCode::OK, &all, None)
 }
 
@@ -32,9 +31,7 @@ pub(crate) async fn place_hold(
     JsonBody(hold): JsonBody<HoldConfig>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let put = context
-        .replica
-        .read(|state| operations::hold(state, &admin.0, &hold))?;
+    let put = context.replica.read(|state| operations::hold(state, &admin.0, &hold))?;
     let title = format!("place legal hold {}", hold.name);
     problem::done(submit::commit(&context, &admin, title, &put.into()).await?)?;
     // Each node expires payloads independently, so wait until all reachable nodes have the hold.
@@ -48,17 +45,11 @@ pub(crate) async fn release_hold(
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    if !context
-        .replica
-        .read(|state| state.legal_holds().any(|hold| hold.name == name))
-    {
+    if !context.replica.read(|state| state.legal_holds().any(|hold| hold.name == name)) {
         return Err(AdminApiError::HoldUnknown(checks::shortened(&name)));
     }
     let (actor, title) = (admin.0.clone(), format!("release legal hold {name}"));
-    let command = ExportCommand::HoldRemove {
-        actor,
-        name: name.clone(),
-    };
+    let command = ExportCommand::HoldRemove { actor, name: name.clone() };
     let result = submit::commit(&context, &admin, title, &command.into()).await?;
     problem::put(result, &name, AdminApiError::HoldUnknown, None)?;
     respond::object(StatusCode::OK, &ObjectName { name }, None)

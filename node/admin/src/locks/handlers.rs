@@ -28,12 +28,9 @@ pub(super) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let now = respond::now(&context);
-    let mut all: Vec<LockInfo> = context.replica.read(|state| {
-        state
-            .locks(now)
-            .map(|lock| operations::shown(state, lock))
-            .collect()
-    });
+    let mut all: Vec<LockInfo> = context
+        .replica
+        .read(|state| state.locks(now).map(|lock| operations::shown(state, lock)).collect());
     all.sort_by(|one, other| one.placed.cmp(&other.placed));
     respond::object(StatusCode::OK, &all, None)
 }
@@ -47,19 +44,14 @@ pub(super) async fn add(
 ) -> Result<Response, AdminApiError> {
     checks::reason(&new.reason)?;
     respond::catch_up(&context).await?;
-    let target = context
-        .replica
-        .read(|state| operations::target(state, &new))?;
+    let target = context.replica.read(|state| operations::target(state, &new))?;
     let now = respond::now(&context);
     let mut until = operations::end(new.duration.as_deref().unwrap_or("forever"), now)?;
     let mut source = LockSource::Administrator;
     // In an emergency, a shorter lock is better than an error.
     if staff.is_some_and(|staff| staff.role == StaffRole::Responder) {
         let latest = times::after(now, RESPONDER_MAX);
-        (source, until) = (
-            LockSource::Responder,
-            Some(until.map_or(latest, |it| it.min(latest))),
-        );
+        (source, until) = (LockSource::Responder, Some(until.map_or(latest, |it| it.min(latest))));
     }
     let terms = LockTerms {
         id: LockId(getrandom::u32().map_err(|_| AdminApiError::Random)?),
@@ -69,16 +61,8 @@ pub(super) async fn add(
         author: actor.clone(),
         until,
     };
-    let lock = StoredLock {
-        terms: terms.clone(),
-        placed: now,
-    };
-    problem::done(
-        context
-            .replica
-            .commit(&LockCommand::Add { actor, terms }.into())
-            .await?,
-    )?;
+    let lock = StoredLock { terms: terms.clone(), placed: now };
+    problem::done(context.replica.commit(&LockCommand::Add { actor, terms }.into()).await?)?;
     let shown = context
         .replica
         .read(|state| operations::shown(state, state.lock(lock.terms.id).unwrap_or(&lock)));
@@ -93,11 +77,7 @@ pub(super) async fn set_end(
 ) -> Result<Response, AdminApiError> {
     let (id, mut lock) = find(&context, &id).await?;
     let until = operations::end(&duration, respond::now(&context))?;
-    let set = LockCommand::SetEnd {
-        actor: admin.0.clone(),
-        id,
-        until,
-    };
+    let set = LockCommand::SetEnd { actor: admin.0.clone(), id, until };
     commit(&context, &admin, ("shorten", &lock), set).await?;
     lock.expires = until.map(times::time);
     respond::object(StatusCode::OK, &lock, None)
@@ -116,11 +96,7 @@ pub(super) async fn remove(
         Some(_) if staff.is_some() => return Err(AdminApiError::BreakGlass),
         Some(reason) => {
             checks::reason(&reason)?;
-            tracing::error!(
-                actor,
-                reason,
-                "a lock is being removed with break-glass access"
-            );
+            tracing::error!(actor, reason, "a lock is being removed with break-glass access");
             LockCommand::BreakGlass { actor, id, reason }
         }
     };
@@ -131,9 +107,7 @@ pub(super) async fn remove(
 async fn find(context: &AdminContext, id: &str) -> Result<(LockId, LockInfo), AdminApiError> {
     respond::catch_up(context).await?;
     let now = respond::now(context);
-    context
-        .replica
-        .read(|state| operations::find(state, id, now))
+    context.replica.read(|state| operations::find(state, id, now))
 }
 
 /// `verb` begins the title of an approval request.

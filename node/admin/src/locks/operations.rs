@@ -35,41 +35,25 @@ fn unknown<'a>(
         || format!("see `tollbook {list}`"),
         |near| format!("did you mean `{}`?", shortened(near)),
     );
-    AdminApiError::Lock(format!(
-        "no {what} is named `{}`; {advice}",
-        shortened(name)
-    ))
+    AdminApiError::Lock(format!("no {what} is named `{}`; {advice}", shortened(name)))
 }
 
 pub(super) fn target(state: &State, new: &NewLock) -> Result<LockTarget, AdminApiError> {
     if let Err(AdminApiError::TooOld { node }) = checks::version(state, LOCKS) {
         return Err(AdminApiError::LockTooOld { node });
     }
-    let has_selector = [&new.server, &new.tool, &new.user, &new.grant]
-        .iter()
-        .any(|it| it.is_some());
+    let has_selector =
+        [&new.server, &new.tool, &new.user, &new.grant].iter().any(|it| it.is_some());
     match (new.all, has_selector) {
         (false, false) => return invalid("name a server, tool, user or grant, or lock all calls"),
         (true, true) => return invalid("a lock on all calls takes no other selector"),
         (false, true) | (true, false) => {}
     }
     let mut target = LockTarget {
-        server: new
-            .server
-            .as_deref()
-            .map(|name| server(state, name))
-            .transpose()?,
+        server: new.server.as_deref().map(|name| server(state, name)).transpose()?,
         tool: None,
-        user: new
-            .user
-            .as_deref()
-            .map(|name| user(state, name))
-            .transpose()?,
-        grant: new
-            .grant
-            .as_deref()
-            .map(|name| grant(state, name))
-            .transpose()?,
+        user: new.user.as_deref().map(|name| user(state, name)).transpose()?,
+        grant: new.grant.as_deref().map(|name| grant(state, name)).transpose()?,
     };
     let servers = servers_of(state, &target)?;
     if let Some(name) = &new.tool {
@@ -81,18 +65,8 @@ pub(super) fn target(state: &State, new: &NewLock) -> Result<LockTarget, AdminAp
 
 fn server(state: &State, name: &str) -> Result<ServerId, AdminApiError> {
     let by_id = || state.server(&ServerId(uuid::Uuid::try_parse(name).ok()?.into_bytes()));
-    let found = state
-        .server_by_name(name)
-        .or_else(by_id)
-        .map(|server| server.id);
-    found.ok_or_else(|| {
-        unknown(
-            "server",
-            name,
-            state.servers().map(|it| &*it.name),
-            "server list",
-        )
-    })
+    let found = state.server_by_name(name).or_else(by_id).map(|server| server.id);
+    found.ok_or_else(|| unknown("server", name, state.servers().map(|it| &*it.name), "server list"))
 }
 
 fn user(state: &State, name: &str) -> Result<UserId, AdminApiError> {
@@ -106,16 +80,10 @@ fn grant(state: &State, name: &str) -> Result<GrantId, AdminApiError> {
     match found {
         // The audit log names a call's grant by its part, such as `anna/shop`.
         Some(grant) if grant.revoked_at.is_none() => Ok(state.whole_grant(grant.id)),
-        Some(_) => invalid(format!(
-            "grant `{}` is revoked, so it makes no calls",
-            shortened(name)
-        )),
-        None => Err(unknown(
-            "grant",
-            name,
-            state.grants_after("").map(|it| &*it.label),
-            "grant list",
-        )),
+        Some(_) => invalid(format!("grant `{}` is revoked, so it makes no calls", shortened(name))),
+        None => {
+            Err(unknown("grant", name, state.grants_after("").map(|it| &*it.label), "grant list"))
+        }
     }
 }
 
@@ -159,9 +127,7 @@ fn check_tool(
         return Ok(());
     }
     // At `/mcp/`, a tool's name begins with the prefix of its server.
-    let bare = name
-        .split_once('_')
-        .and_then(|(_, rest)| known().find(|tool| *tool == rest));
+    let bare = name.split_once('_').and_then(|(_, rest)| known().find(|tool| *tool == rest));
     let near = bare.or_else(|| nearest(name, known()));
     let near = near.map(|near| format!("did you mean `{}`? ", shortened(near)));
     invalid(format!(

@@ -10,15 +10,11 @@ impl Planner<'_> {
         let (state, now) = (self.state, self.context.now);
         for lock in state.locks(now).take(NAMED_MAX) {
             let (id, title) = (lock.terms.id, state.lock_title(&lock.terms.target));
-            self.warn(format!(
-                "lock {id} ({title}) stays in place; `apply` never removes a lock"
-            ));
+            self.warn(format!("lock {id} ({title}) stays in place; `apply` never removes a lock"));
         }
         let more = state.locks(now).skip(NAMED_MAX).count();
         if more > 0 {
-            self.warn(format!(
-                "more locks stay in place ({more}); see `tollbook lock list`"
-            ));
+            self.warn(format!("more locks stay in place ({more}); see `tollbook lock list`"));
         }
     }
 }

@@ -49,11 +49,7 @@ impl<'a> PolicyTexts<'a> {
         let is_safe = |direction: &str| ["tightens", "neutral"].contains(&direction);
         let widens = differences.iter().any(|one| !is_safe(&one.direction));
         // The differences of a new policy would only repeat its text.
-        let details = if action == Add {
-            Vec::new()
-        } else {
-            lines(&differences)
-        };
+        let details = if action == Add { Vec::new() } else { lines(&differences) };
         let mut item = item(action, "policy", &put.name, details);
         // A new policy allows nothing until a grant or an SSO rule names it.
         let is_used = action == Change || self.used.contains(&put.name);
@@ -63,10 +59,7 @@ impl<'a> PolicyTexts<'a> {
     }
 
     pub(crate) fn removal(&self, name: &str) -> PlanItem {
-        let shadow = self
-            .state
-            .shadow(name)
-            .map(|_| "its shadow is removed too".to_owned());
+        let shadow = self.state.shadow(name).map(|_| "its shadow is removed too".to_owned());
         item(Remove, "policy", name, Vec::from_iter(shadow))
     }
 
@@ -88,24 +81,18 @@ impl<'a> PolicyTexts<'a> {
 
     /// Adds the text that a policy has after the plan.
     pub(crate) fn attach(&self, item: &mut PlanItem, name: &str) {
-        self.once(item, format!("policy {name}"), || {
-            Some(formatted(&self.afterwards(name)?.1))
-        });
+        self.once(item, format!("policy {name}"), || Some(formatted(&self.afterwards(name)?.1)));
     }
 
     /// Adds what changes for a grant that moves from one policy to another.
     pub(crate) fn attach_differences(&self, item: &mut PlanItem, old: &str, new: &str) {
-        self.once(
-            item,
-            format!("differences from policy {old} to {new}"),
-            || {
-                let active = operations::active(self.state, old);
-                let (differences, _) = operations::compare(active, &self.afterwards(new)?.1);
-                let all = lines(&differences);
-                let all = all.iter().map(|line| escape_line(line));
-                Some(Vec::from_iter(all).join("\n")).filter(|text| !text.is_empty())
-            },
-        );
+        self.once(item, format!("differences from policy {old} to {new}"), || {
+            let active = operations::active(self.state, old);
+            let (differences, _) = operations::compare(active, &self.afterwards(new)?.1);
+            let all = lines(&differences);
+            let all = all.iter().map(|line| escape_line(line));
+            Some(Vec::from_iter(all).join("\n")).filter(|text| !text.is_empty())
+        });
     }
 
     fn once(&self, item: &mut PlanItem, title: String, text: impl FnOnce() -> Option<String>) {
@@ -115,10 +102,7 @@ impl<'a> PolicyTexts<'a> {
     }
 
     fn afterwards(&self, name: &str) -> Option<(PolicyDigest, String)> {
-        let planned = self
-            .planned
-            .get(name)
-            .map(|put| (put.digest, put.text.clone()));
+        let planned = self.planned.get(name).map(|put| (put.digest, put.text.clone()));
         planned.or_else(|| operations::active(self.state, name))
     }
 }

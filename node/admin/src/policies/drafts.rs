@@ -33,24 +33,13 @@ pub(crate) async fn revision(
             (policy.digest, &*policy.text)
         } else {
             (
-                policy
-                    .past
-                    .iter()
-                    .find(|past| past.revision == revision)?
-                    .digest,
+                policy.past.iter().find(|past| past.revision == revision)?.digest,
                 state.former_text(&name, revision)?,
             )
         };
-        Some(PolicyText {
-            digest: hex(&digest.0),
-            text: text.to_owned(),
-        })
+        Some(PolicyText { digest: hex(&digest.0), text: text.to_owned() })
     });
-    respond::object(
-        StatusCode::OK,
-        &found.ok_or(AdminApiError::RevisionUnknown)?,
-        None,
-    )
+    respond::object(StatusCode::OK, &found.ok_or(AdminApiError::RevisionUnknown)?, None)
 }
 
 pub(crate) async fn check(
@@ -61,16 +50,10 @@ pub(crate) async fn check(
 ) -> Result<Response, AdminApiError> {
     let (put, policy) = handlers::read(&context, &admin, &name, request).await?;
     let (differences, kind) = handlers::compare(&context, &put).await?;
-    let waits = context
-        .replica
-        .read(|state| state.needs_two_person_approval(&name, kind));
+    let waits = context.replica.read(|state| state.needs_two_person_approval(&name, kind));
     respond::object(
         StatusCode::OK,
-        &DraftChecked {
-            warnings: findings(policy.warnings()),
-            differences,
-            waits,
-        },
+        &DraftChecked { warnings: findings(policy.warnings()), differences, waits },
         None,
     )
 }
@@ -102,11 +85,7 @@ pub(crate) async fn run_replay(
         &context,
         &admin,
         "rehearse",
-        format!(
-            "policy={name}&draft={}&since={}",
-            hex(&put.digest.0),
-            since.0
-        ),
+        format!("policy={name}&draft={}&since={}", hex(&put.digest.0), since.0),
     )
     .await?;
     if context.replica.read(|state| state.policy(&name).is_none()) {
@@ -125,9 +104,5 @@ pub(crate) async fn run_replay(
         let _turn = turn;
         job.run(&name, &draft, since)
     });
-    respond::object(
-        StatusCode::OK,
-        &report.await.flatten().map_err(respond::unreadable)?,
-        None,
-    )
+    respond::object(StatusCode::OK, &report.await.flatten().map_err(respond::unreadable)?, None)
 }

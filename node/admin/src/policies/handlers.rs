@@ -24,9 +24,8 @@ use crate::{AdminContext, declarative};
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let policies = context
-        .replica
-        .read(|state| Vec::from_iter(state.policies().map(|one| shown(state, one))));
+    let policies =
+        context.replica.read(|state| Vec::from_iter(state.policies().map(|one| shown(state, one))));
     respond::object(StatusCode::OK, &policies, None)
 }
 
@@ -83,9 +82,7 @@ pub(crate) async fn compare(
     context: &AdminContext,
     put: &PolicyPut,
 ) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminApiError> {
-    let active = context
-        .replica
-        .read(|state| operations::active(state, &put.name));
+    let active = context.replica.read(|state| operations::active(state, &put.name));
     let draft = put.text.clone();
     respond::blocking(move || operations::compare(active, &draft)).await
 }
@@ -111,9 +108,7 @@ async fn put(
     })?;
     submit::create_keys(&context, &change.actor, keys).await?;
     if kind.is_none()
-        && context
-            .replica
-            .read(|state| state.needs_two_person_approval(&name, ChangeKind::Change))
+        && context.replica.read(|state| state.needs_two_person_approval(&name, ChangeKind::Change))
     {
         let put = put.clone();
         let classify = move |state: &ClusterState| operations::change_kind(state, &put);
@@ -121,30 +116,17 @@ async fn put(
     }
     let (result, request) = match kind {
         Some(kind) => submit::propose(&context, ProposedChange::Policy(put), kind).await?,
-        None => (
-            context.replica.commit(&Command::PolicyPut(put)).await?,
-            None,
-        ),
+        None => (context.replica.commit(&Command::PolicyPut(put)).await?, None),
     };
     // The command carried the `If-Match` revision, so a concurrent update through any node
     // conflicts.
     let (status, (revision, changed)) = match request {
         Some(_) => (StatusCode::ACCEPTED, (revision, false)),
-        None => (
-            StatusCode::OK,
-            problem::put(result, &name, unknown, held_to)?,
-        ),
+        None => (StatusCode::OK, problem::put(result, &name, unknown, held_to)?),
     };
     respond::object(
         status,
-        &PolicyApplied {
-            name,
-            revision,
-            digest,
-            changed,
-            warnings,
-            request,
-        },
+        &PolicyApplied { name, revision, digest, changed, warnings, request },
         Some(revision),
     )
 }
@@ -175,9 +157,7 @@ fn shown(state: &ClusterState, policy: &Policy) -> api::Policy {
         revision: policy.revision,
         digest: hex(&policy.digest.0),
         applied: times::time(policy.applied),
-        author: state
-            .policy_author(&policy.name, policy.revision)
-            .map(str::to_owned),
+        author: state.policy_author(&policy.name, policy.revision).map(str::to_owned),
         shadow: state.shadow(&policy.name).map(|it| hex(&it.digest.0)),
         text: None,
         past: Vec::new(),
@@ -189,9 +169,7 @@ fn past(state: &ClusterState, policy: &Policy) -> Vec<api::PolicyRevision> {
         revision: one.revision,
         digest: hex(&one.digest.0),
         applied: times::time(one.applied),
-        author: state
-            .policy_author(&policy.name, one.revision)
-            .map(str::to_owned),
+        author: state.policy_author(&policy.name, one.revision).map(str::to_owned),
     });
     all.collect()
 }

@@ -102,10 +102,7 @@ pub(crate) fn compare(
         text: one.text,
     });
     let kind = digest.filter(|_| is_stricter);
-    (
-        shown.collect(),
-        kind.map_or(ChangeKind::Change, ChangeKind::Tightening),
-    )
+    (shown.collect(), kind.map_or(ChangeKind::Change, ChangeKind::Tightening))
 }
 
 /// Classifies a new revision for two-person approval. Parsing takes milliseconds.
@@ -120,20 +117,12 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
     let named = named.and_then(|(old, new)| only_restricts(old.root(), new.root()));
     // SSO rules create grants without approval, for any server that they name.
     let is_of_sso = state.sign_in_rules().is_some_and(|rules| {
-        Rules::parse(&rules.text).map_or(true, |rules| {
-            rules.grants.iter().any(|rule| rule.policy == put.name)
-        })
+        Rules::parse(&rules.text)
+            .map_or(true, |rules| rules.grants.iter().any(|rule| rule.policy == put.name))
     });
-    let grants = state
-        .grants_after("")
-        .filter(|grant| grant.policy.as_ref() == Some(&put.name));
+    let grants = state.grants_after("").filter(|grant| grant.policy.as_ref() == Some(&put.name));
     let mut servers = BTreeSet::from_iter(grants.map(|grant| grant.server));
-    servers.extend(
-        state
-            .servers()
-            .map(|server| server.id)
-            .filter(|_| is_of_sso),
-    );
+    servers.extend(state.servers().map(|server| server.id).filter(|_| is_of_sso));
     let is_listed = |tool: &String| servers.iter().all(|id| state.tool(*id, tool).is_some());
     if named.is_some_and(|tools| tools.iter().all(is_listed)) {
         ChangeKind::Restricting(digest)
@@ -143,11 +132,7 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
 }
 
 fn parsed(text: &str) -> Option<Json> {
-    parse(
-        text.trim_start_matches('\u{feff}').to_owned(),
-        &ProfileLimits::CALL,
-    )
-    .ok()
+    parse(text.trim_start_matches('\u{feff}').to_owned(), &ProfileLimits::CALL).ok()
 }
 
 pub(crate) fn findings(found: &[tollbook_policy::Finding]) -> Vec<Finding> {

@@ -45,10 +45,7 @@ impl Planner<'_> {
                 let (name, Finding { line, message, .. }) = (&put.name, warning);
                 self.warn(format!("policy `{name}`, line {line}: {message}"));
             }
-            let keys = self.at(
-                &["policies", &put.name],
-                operations::admit(self.state, &policy),
-            );
+            let keys = self.at(&["policies", &put.name], operations::admit(self.state, &policy));
             self.planned.keys.add(keys.unwrap_or_default());
             let kind = operations::change_kind(self.state, &put);
             let change = ProposedChange::Policy(put);
@@ -73,15 +70,14 @@ impl Planner<'_> {
     /// A policy's errors keep their lines, which count from the start of its text.
     fn policy_errors(&mut self, section: &str, name: &str, refusal: AdminApiError) {
         let AdminApiError::Findings(findings) = refusal else {
-            return self
-                .at::<()>(&[section, name], Err(refusal))
-                .unwrap_or_default();
+            return self.at::<()>(&[section, name], Err(refusal)).unwrap_or_default();
         };
         let before = pointer(&[section, name, "document"]);
-        self.errors.extend(findings.into_iter().map(|one| Finding {
-            pointer: before.clone() + &one.pointer,
-            ..one
-        }));
+        self.errors.extend(
+            findings
+                .into_iter()
+                .map(|one| Finding { pointer: before.clone() + &one.pointer, ..one }),
+        );
     }
 
     pub(crate) fn unlisted_policies(&mut self) {
@@ -117,10 +113,7 @@ impl Planner<'_> {
             }
         }
         for name in remaining.into_keys() {
-            let remove = ShadowCommand::Remove {
-                actor: self.actor(),
-                name: name.to_owned(),
-            };
+            let remove = ShadowCommand::Remove { actor: self.actor(), name: name.to_owned() };
             self.unlisted("shadow of policy", name, remove.into());
         }
     }

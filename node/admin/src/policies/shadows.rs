@@ -34,22 +34,15 @@ async fn stored(context: &AdminContext, name: &str) -> Result<ShadowPolicy, Admi
     respond::catch_up(context).await?;
     context.replica.read(|state| {
         operations::check_exists(state, name)?;
-        state
-            .shadow(name)
-            .cloned()
-            .ok_or_else(|| no_shadow(name.to_owned()))
+        state.shadow(name).cloned().ok_or_else(|| no_shadow(name.to_owned()))
     })
 }
 
 async fn shown(context: &AdminContext, name: &str) -> Result<Shadow, AdminApiError> {
     let shadow = stored(context, name).await?;
-    let active = context
-        .replica
-        .read(|state| operations::active(state, name));
+    let active = context.replica.read(|state| operations::active(state, name));
     let is_newer = |policy: &Policy| policy.applied > shadow.applied;
-    let outdated = context
-        .replica
-        .read(|state| state.policy(name).is_some_and(is_newer));
+    let outdated = context.replica.read(|state| state.policy(name).is_some_and(is_newer));
     respond::blocking(move || Shadow {
         outdated,
         differences: operations::compare(active, &shadow.text).0,
@@ -82,32 +75,19 @@ pub(crate) async fn apply(
         operations::check_exists(state, name)?;
         operations::admit(state, &policy).map(drop)
     })?;
-    let command = ShadowCommand::Put {
-        actor: put.actor,
-        name: put.name,
-        digest: put.digest,
-        text: put.text,
-    };
-    change
-        .commit("shadow policy", &command.into(), unknown, None)
-        .await?;
+    let command =
+        ShadowCommand::Put { actor: put.actor, name: put.name, digest: put.digest, text: put.text };
+    change.commit("shadow policy", &command.into(), unknown, None).await?;
     context.probe.wait_until_applied().await;
-    let shadow = Shadow {
-        warnings: findings(policy.warnings()),
-        ..shown(context, name).await?
-    };
+    let shadow = Shadow { warnings: findings(policy.warnings()), ..shown(context, name).await? };
     respond::object(StatusCode::OK, &shadow, None)
 }
 
 pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
     let shadow = shown(&change.context, &change.name).await?;
-    let command = ShadowCommand::Remove {
-        actor: change.actor.0.clone(),
-        name: change.name.clone(),
-    };
-    change
-        .commit("remove the shadow of", &command.into(), no_shadow, None)
-        .await?;
+    let command =
+        ShadowCommand::Remove { actor: change.actor.0.clone(), name: change.name.clone() };
+    change.commit("remove the shadow of", &command.into(), no_shadow, None).await?;
     respond::object(StatusCode::OK, &shadow, None)
 }
 
@@ -124,10 +104,7 @@ pub(crate) async fn report(
     Path(name): Path<String>,
     QueryParams(asked): QueryParams<ReportPeriod>,
 ) -> Result<Response, AdminApiError> {
-    let since = asked
-        .since
-        .as_deref()
-        .map(|text| respond::ago(&context, text));
+    let since = asked.since.as_deref().map(|text| respond::ago(&context, text));
     let since = since.transpose()?.unwrap_or(Micros(0));
     let shadow = stored(&context, &name).await?;
     let reach = *context.audit_log.cluster.reach().borrow();
@@ -147,9 +124,5 @@ pub(crate) async fn report(
             compiled.map_err(|_| std::io::Error::other("the shadow does not compile"))?;
         compare(&audit_log, (&shadow, &compiled), since, &abandoned)
     });
-    respond::object(
-        StatusCode::OK,
-        &report.await.flatten().map_err(respond::unreadable)?,
-        None,
-    )
+    respond::object(StatusCode::OK, &report.await.flatten().map_err(respond::unreadable)?, None)
 }

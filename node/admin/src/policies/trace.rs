@@ -35,9 +35,7 @@ pub(crate) async fn trace(
             return Err(invalid("they are not an object".to_owned()));
         }
         let (tool, arguments) = (&asked.tool, Some(json.root()));
-        let denied = Counters::new()
-            .admit(&policy, tool, arguments, Pin::Free(None))
-            .err();
+        let denied = Counters::new().admit(&policy, tool, arguments, Pin::Free(None)).err();
         let steps = policy.trace(tool, arguments, &Counters::new()).steps;
         Ok(CallTrace {
             decision: match &denied {
@@ -56,32 +54,19 @@ pub(crate) async fn trace(
 fn shown(step: &TracedStep<'_, '_>) -> CallTraceStep {
     let conditions = step.rules.iter().flat_map(rule_lines);
     let limits = step.limits.iter().map(|one| {
-        let amount = one
-            .amount
-            .map_or_else(|| "an unreadable amount".to_owned(), |it| it.to_string());
+        let amount =
+            one.amount.map_or_else(|| "an unreadable amount".to_owned(), |it| it.to_string());
         let row = one.row;
-        format!(
-            "uses {amount} of {} {} per {}",
-            row.max,
-            row.counter,
-            row.window.name()
-        )
+        format!("uses {amount} of {} {} per {}", row.max, row.counter, row.window.name())
     });
-    let stranger = step.stranger.map(|key| {
-        format!(
-            "the argument {} is not listed",
-            checks::shortened(key.raw())
-        )
-    });
+    let stranger = step
+        .stranger
+        .map(|key| format!("the argument {} is not listed", checks::shortened(key.raw())));
     CallTraceStep {
         step: step.step.name(),
         denies: step.denies,
         decides: step.decides,
-        details: stranger
-            .into_iter()
-            .chain(conditions)
-            .chain(limits)
-            .collect(),
+        details: stranger.into_iter().chain(conditions).chain(limits).collect(),
     }
 }
 
@@ -122,8 +107,5 @@ fn condition_line(one: &TracedCondition<'_, '_>) -> String {
         .or_else(|| Some(one.why?.text()))
         .map(|why| format!(" ({why})"))
         .unwrap_or_default();
-    format!(
-        "{} is {found}, so the condition {} is {result}{why}",
-        one.path, one.operator
-    )
+    format!("{} is {found}, so the condition {} is {result}{why}", one.path, one.operator)
 }

@@ -93,8 +93,7 @@ fn page(
                 items.extend(ReviewItem::of_grant(state, grant, now));
                 last = Some(&grant.label);
             }
-            last.filter(|last| state.grants_after(last).next().is_some())
-                .cloned()
+            last.filter(|last| state.grants_after(last).next().is_some()).cloned()
         });
         match next {
             Some(next) => after = next,

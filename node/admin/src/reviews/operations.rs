@@ -40,17 +40,9 @@ pub(super) fn removal(
         ReviewedAccess::Grant(id) => match state.grant(id) {
             Some(grant) if grant.has_token() && state.parts_of(grant).nth(1).is_some() => {
                 let (grant, server) = (grant.id, grant.server);
-                Command::from(PartCommand::Remove {
-                    actor,
-                    grant,
-                    server,
-                })
+                Command::from(PartCommand::Remove { actor, grant, server })
             }
-            Some(_) | None => Command::GrantRevoke {
-                actor,
-                grant: *id,
-                expected: None,
-            },
+            Some(_) | None => Command::GrantRevoke { actor, grant: *id, expected: None },
         },
         ReviewedAccess::Role(user) if state.is_sso_role(user) => {
             return Err("the SSO rules give this role; change them or the user's groups");
@@ -98,10 +90,7 @@ impl ReviewTally {
     /// Returns the totals, and the command that records them unless the review has no decision.
     pub(super) fn finish(self, actor: &str, review: &str) -> (ReviewTotals, Option<Command>) {
         let revoked = self.decisions.values().filter(|it| it.revokes).count() as u64;
-        let totals = ReviewTotals {
-            revoked,
-            ..self.totals
-        };
+        let totals = ReviewTotals { revoked, ..self.totals };
         let summary = ReviewSummary {
             actor: actor.to_owned(),
             review: review.to_owned(),

@@ -52,14 +52,7 @@ impl ReviewItem {
             last_used: "unknown".to_owned(),
             ..shown
         };
-        Some(Self {
-            access,
-            id,
-            fingerprint,
-            shown,
-            usable_from: None,
-            named: Default::default(),
-        })
+        Some(Self { access, id, fingerprint, shown, usable_from: None, named: Default::default() })
     }
 
     /// `None` if the grant has ended, or only holds parts, which are grants with their own rows.
@@ -115,11 +108,7 @@ impl ReviewItem {
         let mut summary = format!("{gives} for {subjects}");
         let hash = *blake3::hash(summary.as_bytes()).as_bytes().first_chunk()?;
         summary.truncate(summary.floor_char_boundary(limits::REASON_BYTES));
-        let access = ReviewedAccess::SsoRule {
-            hash,
-            summary,
-            policy: rule.policy.clone(),
-        };
+        let access = ReviewedAccess::SsoRule { hash, summary, policy: rule.policy.clone() };
         let shown = ReviewRow {
             kind: "sso_rule".to_owned(),
             name: place,
@@ -129,14 +118,8 @@ impl ReviewItem {
             role: rule.role,
             ..ReviewRow::default()
         };
-        let named = (
-            rule.groups.unwrap_or_default(),
-            rule.owners.unwrap_or_default(),
-        );
-        Some(Self {
-            named,
-            ..Self::new(state, access, shown)?
-        })
+        let named = (rule.groups.unwrap_or_default(), rule.owners.unwrap_or_default());
+        Some(Self { named, ..Self::new(state, access, shown)? })
     }
 
     /// Whether the access is this user's, or is a rule that names them or one of their groups.
@@ -156,11 +139,7 @@ impl ReviewItem {
         let past = past.filter(|it| it.revokes || it.fingerprint == hex(&self.fingerprint));
         row.last_decision = past.map(|past| PastDecision {
             review: past.review.clone(),
-            decision: if past.revokes {
-                ReviewChoice::Revoke
-            } else {
-                ReviewChoice::Keep
-            },
+            decision: if past.revokes { ReviewChoice::Revoke } else { ReviewChoice::Keep },
             reviewer: past.reviewer.clone(),
             time: time(Micros(past.t)),
         });

@@ -12,16 +12,10 @@ pub(crate) fn role(state: &State, staff: &RoleAssignment, servers: &[String]) ->
     let old = state.role_assignment_of(&staff.user);
     let old_servers = state.role_servers(&staff.user);
     let before = old.map(|old| export::role(old, old_servers));
-    let mut item = compared(
-        "role",
-        &staff.user,
-        before.as_ref(),
-        &export::role(staff, servers),
-    );
+    let mut item = compared("role", &staff.user, before.as_ref(), &export::role(staff, servers));
     if operations::is_usable(staff.token) && old.is_none_or(|old| old.token != staff.token) {
         // The approver can ask the user whether this is the hash of their own token.
-        item.details
-            .push(format!("token hash: {}", hex(&staff.token.0)));
+        item.details.push(format!("token hash: {}", hex(&staff.token.0)));
     } else if let Some(old) = old {
         item.widens =
             old.role != staff.role || old_servers != servers || old.expires < staff.expires;

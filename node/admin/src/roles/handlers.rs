@@ -48,18 +48,10 @@ pub(crate) async fn add(
         }
         let names = (&*admin.0, &*new.user);
         let (hash, token) = operations::next_token(state, names, new.token_hash.as_deref())?;
-        let staff = RoleAssignment {
-            user: new.user,
-            role: new.role,
-            token: hash,
-            expires: expires?,
-        };
+        let staff =
+            RoleAssignment { user: new.user, role: new.role, token: hash, expires: expires? };
         let servers = server_names(state, &new.servers)?;
-        Ok(WantedRole {
-            staff,
-            servers,
-            token,
-        })
+        Ok(WantedRole { staff, servers, token })
     });
     respond::object(StatusCode::CREATED, &made.await?, None)
 }
@@ -97,10 +89,7 @@ pub(crate) async fn rotate(
     if passes_alone {
         check_role_token(&bearer, &headers)?;
     }
-    let (now, title) = (
-        respond::now(&context),
-        format!("replace the token of {user}"),
-    );
+    let (now, title) = (respond::now(&context), format!("replace the token of {user}"));
     let rotated = assign(&context, &admin, title, |state| {
         let mut staff = operations::assigned(state, &user)?;
         if asked.expires.is_some() || staff.expires <= now {
@@ -112,11 +101,7 @@ pub(crate) async fn rotate(
             return Err(AdminApiError::TokenOfOther { name: staff.user });
         }
         staff.token = hash;
-        Ok(WantedRole {
-            servers: state.role_servers(&user).to_vec(),
-            staff,
-            token,
-        })
+        Ok(WantedRole { servers: state.role_servers(&user).to_vec(), staff, token })
     });
     respond::object(StatusCode::OK, &rotated.await?, None)
 }
@@ -136,15 +121,7 @@ pub(crate) async fn rotate_own(
 ) -> Result<Response, AdminApiError> {
     check_role_token(&bearer, &headers)?;
     let (name, asked) = (Path(user.0.clone()), JsonBody(RoleRotation::default()));
-    rotate(
-        context,
-        Extension(user),
-        Extension(bearer),
-        name,
-        headers,
-        asked,
-    )
-    .await
+    rotate(context, Extension(user), Extension(bearer), name, headers, asked).await
 }
 
 pub(crate) async fn remove(

@@ -44,18 +44,11 @@ pub(crate) fn assign(
         && current.is_none_or(|old| old.role == staff.role);
     let command: Command = if keeps_terms {
         // Prefer the older command, which members of older versions understand.
-        let put = ToolCommand::RolePut {
-            actor,
-            staff,
-            replaces,
-        };
+        let put = ToolCommand::RolePut { actor, staff, replaces };
         put.into()
     } else {
-        let assign = AdminCommand::RoleAssign {
-            actor,
-            role: ScopedRole { staff, servers },
-            replaces,
-        };
+        let assign =
+            AdminCommand::RoleAssign { actor, role: ScopedRole { staff, servers }, replaces };
         assign.into()
     };
     checks::version(state, command.version())?;

@@ -66,15 +66,11 @@ impl Planner<'_> {
             ));
         }
         let staff = match old.clone() {
-            Some(old) => Ok(RoleAssignment {
-                role: wanted.role,
-                expires: end.of_role(Some(&old)),
-                ..old
-            }),
+            Some(old) => {
+                Ok(RoleAssignment { role: wanted.role, expires: end.of_role(Some(&old)), ..old })
+            }
             None if end.at <= self.context.now => {
-                return self.warn(format!(
-                    "`{name}` gets no role, because its date has passed"
-                ));
+                return self.warn(format!("`{name}` gets no role, because its date has passed"));
             }
             None if self.state.sso_user(name).is_some_and(|user| user.removed) => {
                 let message = "this user was offboarded; remove the role from the files, or run \
@@ -99,12 +95,7 @@ impl Planner<'_> {
     }
 
     pub(crate) fn approvers_afterwards(&self) -> usize {
-        let listed = |user: &str| {
-            self.wanted
-                .roles
-                .keys()
-                .any(|one| UserKey::matches(one, user))
-        };
+        let listed = |user: &str| self.wanted.roles.keys().any(|one| UserKey::matches(one, user));
         let stays = |user: &str| !self.request.prune || self.state.is_sso_role(user);
         let others = self.state.approvers();
         let others = others.filter(|one| !listed(&one.user) && stays(&one.user));
@@ -115,8 +106,6 @@ impl Planner<'_> {
         };
         let wanted = self.wanted.roles.iter();
         others.count()
-            + wanted
-                .filter(|(name, role)| is_approver(role) && lasts(name, role))
-                .count()
+            + wanted.filter(|(name, role)| is_approver(role) && lasts(name, role)).count()
     }
 }

@@ -33,15 +33,11 @@ pub(crate) async fn begin(
         SIGN_IN_FOR.min(account.provider.rules.access)
     };
     let ends = after(respond::now(context), life);
-    let is_assigned = context
-        .replica
-        .read(|state| operations::assigned(state, user).is_ok());
+    let is_assigned = context.replica.read(|state| operations::assigned(state, user).is_ok());
     if !is_assigned {
         follow_rules(context, user, &account, ends).await?;
     }
-    let staff = context
-        .replica
-        .read(|state| state.role_assignment_of(user).cloned());
+    let staff = context.replica.read(|state| state.role_assignment_of(user).cloned());
     let staff = staff.ok_or(AdminApiError::RoleOver)?;
     Ok((staff.clone(), ends.min(staff.expires)))
 }
@@ -96,9 +92,7 @@ async fn follow_rules(
     expires: Micros,
 ) -> Result<(), AdminApiError> {
     let (rules, revision) = (&account.provider.rules, account.provider.revision);
-    let may_act = context
-        .replica
-        .read(|state| operations::check_name(state, user).is_ok());
+    let may_act = context.replica.read(|state| operations::check_name(state, user).is_ok());
     let rule = rules.role_of(context.broker.is_user(user), &account.groups);
     let Some(rule) = rule.filter(|_| may_act) else {
         store(context, user, revision, None).await?;

@@ -58,10 +58,7 @@ pub(super) fn upstream(
             options,
         },
         // Members of older versions understand this variant.
-        (Some(url), None) if is_plain => Upstream::Http {
-            url,
-            headers: pairs(new.headers),
-        },
+        (Some(url), None) if is_plain => Upstream::Http { url, headers: pairs(new.headers) },
         (Some(url), None) if new.pass_headers.is_empty() => Upstream::Endpoint {
             url,
             headers: pairs(new.headers),
@@ -99,18 +96,9 @@ fn stdio_upstream(
     let options = sandbox::stored(wanted.unwrap_or_default())?;
     let (command, environment, writes) = (stdio.command, pairs(stdio.environment), stdio.writes);
     Ok(if options.is_empty() {
-        Upstream::Stdio {
-            command,
-            environment,
-            writes,
-        }
+        Upstream::Stdio { command, environment, writes }
     } else {
-        Upstream::Sandboxed {
-            command,
-            environment,
-            writes,
-            options,
-        }
+        Upstream::Sandboxed { command, environment, writes, options }
     })
 }
 
@@ -127,13 +115,9 @@ fn options(
     // Parsed first, so that only certificates are stored: the text may also hold a private key.
     let ca = ca.map(|pem| PrivateCa::parse(pem.as_bytes())).transpose();
     let ca = ca.map_err(|fault| AdminApiError::ServerInvalid(RouteError::Ca(fault)))?;
-    let signs = new
-        .sign_requests
-        .or_else(|| old.map(Upstream::signs_requests));
-    let certificate = or_old(
-        new.client_certificate.as_deref(),
-        old.and_then(Upstream::client_certificate),
-    );
+    let signs = new.sign_requests.or_else(|| old.map(Upstream::signs_requests));
+    let certificate =
+        or_old(new.client_certificate.as_deref(), old.and_then(Upstream::client_certificate));
     let options = [
         ca.map(|ca| ServerOption::Ca(ca.pem().into())),
         (signs == Some(true)).then_some(ServerOption::SignRequests),
@@ -150,8 +134,7 @@ pub(super) fn request(
 ) -> Result<api::ServerNew, AdminApiError> {
     let references = |values: &BTreeMap<String, String>| {
         let all = values.clone().into_iter();
-        all.map(|(name, from)| HeaderReference { name, from })
-            .collect()
+        all.map(|(name, from)| HeaderReference { name, from }).collect()
     };
     let stdio = StdioOptions {
         command: wanted.command.clone(),
@@ -176,11 +159,7 @@ pub(super) fn request(
         ca: Some(wanted.ca.clone().unwrap_or_default()),
         sign_requests: Some(wanted.sign_requests),
         client_certificate: Some(wanted.client_certificate.clone().unwrap_or_default()),
-        on_change: if wanted.hooks {
-            wanted.on_change
-        } else {
-            Some(mode)
-        },
+        on_change: if wanted.hooks { wanted.on_change } else { Some(mode) },
     })
 }
 
@@ -250,9 +229,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
             .as_ref()
             .filter(|_| is_mcp)
             .map(|url| format!("{url}/mcp/{}", server.name)),
-        oauth: state
-            .connector(&server.id)
-            .map(|one| connection(state, server, one)),
+        oauth: state.connector(&server.id).map(|one| connection(state, server, one)),
         headers: list(upstream.headers()),
         transport: transport(upstream),
         networks: upstream.networks().to_vec(),
@@ -303,20 +280,11 @@ fn connection(state: &State, server: &Server, connector: &Connector) -> api::OAu
 }
 
 pub(super) fn held(state: &State, server: ServerId) -> usize {
-    state
-        .tools_of(server)
-        .filter(|tool| state.is_quarantined(tool))
-        .count()
+    state.tools_of(server).filter(|tool| state.is_quarantined(tool)).count()
 }
 
 fn rejected(state: &State, server: ServerId) -> usize {
-    let held = state
-        .tools_of(server)
-        .filter(|tool| state.is_quarantined(tool));
-    held.filter(|tool| {
-        state
-            .awaited(tool)
-            .is_some_and(|it| state.is_rejected(server, it.hash))
-    })
-    .count()
+    let held = state.tools_of(server).filter(|tool| state.is_quarantined(tool));
+    held.filter(|tool| state.awaited(tool).is_some_and(|it| state.is_rejected(server, it.hash)))
+        .count()
 }

@@ -38,13 +38,11 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
             }
         }
         if old.name != put.name {
-            item.details
-                .push(format!("name: {} -> {}", old.name, put.name));
+            item.details.push(format!("name: {} -> {}", old.name, put.name));
             // SSO rules and approvers' limits refer to servers by name.
             item.widens = true;
         } else if before == Some(after) && item.widens {
-            item.details
-                .push("a value that is redacted here changes".to_owned());
+            item.details.push("a value that is redacted here changes".to_owned());
         }
     }
     item
@@ -53,9 +51,7 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
 /// A plan shows an absent field as `(none)`, which for a sandbox limit would say the opposite.
 fn with_limits_in_words(config: &ServerConfig) -> Value {
     let mut fields = json!(config);
-    if let Some(all) = fields
-        .as_object_mut()
-        .filter(|_| !config.command.is_empty())
+    if let Some(all) = fields.as_object_mut().filter(|_| !config.command.is_empty())
         && let Value::Object(sandbox) = all.entry("sandbox").or_insert_with(|| json!({}))
     {
         let StdioSandbox { network, reads, .. } = &config.sandbox;
@@ -94,8 +90,7 @@ pub(crate) fn pinned(state: &State, server: ServerId, name: &str, new: &ToolHash
         let tool = state.tool(server, name);
         let listed = tool.and_then(|tool| state.definitions_of(tool).find(|one| one.hash == *hash));
         let note = listed.map_or(" (this cluster has not seen the definition)", |_| "");
-        item.details
-            .push(format!("accept {name} {}{note}", hex(hash)));
+        item.details.push(format!("accept {name} {}{note}", hex(hash)));
         if let Some((tool, definition)) = tool.zip(listed) {
             attach(&mut item, "new", name, definition);
             if let Some(current) = &tool.accepted {
@@ -112,9 +107,7 @@ fn only_in<'h>(
     one: &'h ToolHashes,
     other: &'h ToolHashes,
 ) -> impl Iterator<Item = (&'h str, &'h [u8; 32])> {
-    let all = one
-        .iter()
-        .flat_map(|(tool, hashes)| hashes.iter().map(move |hash| (&**tool, hash)));
+    let all = one.iter().flat_map(|(tool, hashes)| hashes.iter().map(move |hash| (&**tool, hash)));
     all.filter(|(tool, hash)| other.get(*tool).is_none_or(|all| !all.contains(*hash)))
 }
 
@@ -134,14 +127,10 @@ pub(crate) fn rejected(state: &State, server: ServerId, name: &str, hash: &[u8; 
 fn attach(item: &mut PlanItem, status: &str, tool: &str, definition: &Definition) {
     let title = format!("tool {tool}, {status} definition");
     let findings = definition.findings.iter();
-    item.details
-        .extend(findings.map(|finding| format!("{title}: {finding}")));
+    item.details.extend(findings.map(|finding| format!("{title}: {finding}")));
     let text = definition.text.as_deref();
     let text = text.unwrap_or("(too large to store; read it at the server)");
-    item.documents.insert(
-        format!("{title} {}", hex(&definition.hash)),
-        text.to_owned(),
-    );
+    item.documents.insert(format!("{title} {}", hex(&definition.hash)), text.to_owned());
 }
 
 /// A credential's value is never shown, so the approver is told where it takes effect.

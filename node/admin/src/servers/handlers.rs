@@ -32,10 +32,7 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let mut servers = context.replica.read(|state| {
-        state
-            .servers()
-            .map(|server| shown(&context, state, server))
-            .collect::<Vec<_>>()
+        state.servers().map(|server| shown(&context, state, server)).collect::<Vec<_>>()
     });
     servers.sort_by(|one, other| one.name.cmp(&other.name));
     respond::object(StatusCode::OK, &servers, None)
@@ -45,9 +42,8 @@ pub(crate) async fn show(
     State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    let server = context
-        .replica
-        .read(|state| find(state, &name).map(|s| shown(&context, state, s)))?;
+    let server =
+        context.replica.read(|state| find(state, &name).map(|s| shown(&context, state, s)))?;
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 
@@ -70,34 +66,19 @@ pub(crate) async fn replace(
     });
     let ((id, revision), held_to) = target.await?;
     // Pass the revision, so that a concurrent update through any node conflicts.
-    let server = put(
-        &change.context,
-        &change.actor,
-        id,
-        new,
-        Some((revision, held_to)),
-    )
-    .await?;
+    let server = put(&change.context, &change.actor, id, new, Some((revision, held_to))).await?;
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 
 pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
     let target = change.target(|state, name| {
         let server = find(state, name)?;
-        Ok((
-            (server.id, shown(&change.context, state, server)),
-            server.revision,
-        ))
+        Ok(((server.id, shown(&change.context, state, server)), server.revision))
     });
     let ((id, server), held_to) = target.await?;
-    let remove = Command::ServerRemove {
-        actor: change.actor.0.clone(),
-        server: id,
-        expected: held_to,
-    };
-    change
-        .commit("remove server", &remove, unknown, held_to)
-        .await?;
+    let remove =
+        Command::ServerRemove { actor: change.actor.0.clone(), server: id, expected: held_to };
+    change.commit("remove server", &remove, unknown, held_to).await?;
     respond::object(StatusCode::OK, &server, None)
 }
 
@@ -152,10 +133,7 @@ async fn tested(
         return context.replica.read(shown).ok_or_else(|| unknown(name));
     }
     let gateway = Arc::clone(&context.gateway);
-    let asking = context
-        .gateway
-        .tasks
-        .spawn(async move { survey(&gateway, id).await });
+    let asking = context.gateway.tasks.spawn(async move { survey(&gateway, id).await });
     let unreachable = || doctor::unreachable(&context.gateway, &name, upstream);
     let problem = match tokio::time::timeout(TOOLS_WAIT, asking).await {
         Ok(Ok(Ok(true))) => None,

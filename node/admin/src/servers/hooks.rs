@@ -20,27 +20,19 @@ pub(crate) const NO_SSO: &str = "an SSO rule cannot grant it, because hooks cann
 
 /// The fields of a policy's tool that cannot apply to a hook call, and why.
 const INAPPLICABLE_FIELDS: [(&str, &str); 4] = [
-    (
-        "results",
-        "the gateway cannot filter a built-in tool's result",
-    ),
+    ("results", "the gateway cannot filter a built-in tool's result"),
     ("wrap", "the gateway cannot change a built-in tool's result"),
     ("schema", "built-in tools have no pinned schema"),
     ("remember", "an agent can forge a reported result"),
 ];
 
 pub(crate) fn refusal(server: &str, reason: &str) -> AdminApiError {
-    AdminApiError::HooksServer {
-        name: server.to_owned(),
-        reason: reason.to_owned(),
-    }
+    AdminApiError::HooksServer { name: server.to_owned(), reason: reason.to_owned() }
 }
 
 /// The server with this ID, if it is a hooks server.
 pub(crate) fn server(state: &State, id: ServerId) -> Option<&Server> {
-    state
-        .server(&id)
-        .filter(|server| server.upstream.is_hooks())
+    state.server(&id).filter(|server| server.upstream.is_hooks())
 }
 
 /// Fails with `reason` if the server is a hooks server.
@@ -55,16 +47,12 @@ pub(crate) fn check_assigned_policy(
     policy: &str,
 ) -> Result<(), AdminApiError> {
     let both = server(state, id).zip(state.policy(policy));
-    both.map_or(Ok(()), |(server, stored)| {
-        check_policy(&server.name, policy, &stored.text)
-    })
+    both.map_or(Ok(()), |(server, stored)| check_policy(&server.name, policy, &stored.text))
 }
 
 /// Checks a policy's new text, if a grant of a hooks server has that policy.
 pub(crate) fn check_revision(state: &State, policy: &str, text: &str) -> Result<(), AdminApiError> {
-    let mut grants = state
-        .grants_after("")
-        .filter(|grant| grant.policy.as_deref() == Some(policy));
+    let mut grants = state.grants_after("").filter(|grant| grant.policy.as_deref() == Some(policy));
     let server = grants.find_map(|grant| server(state, grant.server));
     server.map_or(Ok(()), |server| check_policy(&server.name, policy, text))
 }

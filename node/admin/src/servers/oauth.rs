@@ -69,11 +69,8 @@ pub(crate) async fn begin(
     Path(name): Path<String>,
     JsonBody(mut options): JsonBody<ConnectOptions>,
 ) -> Result<Response, AdminApiError> {
-    let (server, broker, each_owner) = (
-        server(&context, &name).await?,
-        &context.broker,
-        options.each_owner,
-    );
+    let (server, broker, each_owner) =
+        (server(&context, &name).await?, &context.broker, options.each_owner);
     let target = oauth_target(Route::new(&server.upstream).map_err(AdminApiError::ServerInvalid)?)?;
     if each_owner {
         broker.sso.url.as_ref().ok_or(AdminApiError::SsoOff)?;
@@ -84,38 +81,23 @@ pub(crate) async fn begin(
         check_version(&context, OAUTH_OPTIONS)?;
     }
     if let Some(secret) = &mut options.client_secret {
-        let plain = given(
-            secret.as_bytes(),
-            &Reference::Stored("client-secret".to_owned()),
-        );
+        let plain = given(secret.as_bytes(), &Reference::Stored("client-secret".to_owned()));
         *secret =
             String::from_utf8_lossy(plain.map_err(AdminApiError::CredentialValue)?.as_bytes())
                 .into_owned();
     }
-    let found = Box::pin(discover(
-        &broker.fetcher,
-        &target,
-        options,
-        known(&context, server.id),
-    ));
-    let client = tokio::time::timeout(DISCOVERED_WITHIN, found)
-        .await
-        .map_err(|_| OAuthError::Late)??;
+    let found = Box::pin(discover(&broker.fetcher, &target, options, known(&context, server.id)));
+    let client =
+        tokio::time::timeout(DISCOVERED_WITHIN, found).await.map_err(|_| OAuthError::Late)??;
     // Create the keys before the browser flow starts, so that a failure does not waste the consent.
     submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     let begun = if each_owner {
         store(&context, &admin, &server, &client, None).await?;
-        ConnectBegun {
-            address: broker.url("/connect/") + &server.name,
-            state: None,
-        }
+        ConnectBegun { address: broker.url("/connect/") + &server.name, state: None }
     } else if client.settings.client_credentials {
         let tokens = client.own_tokens().await?;
         store(&context, &admin, &server, &client, Some(&tokens)).await?;
-        ConnectBegun {
-            address: String::new(),
-            state: None,
-        }
+        ConnectBegun { address: String::new(), state: None }
     } else {
         await_browser(&context, server, client)?
     };
@@ -127,29 +109,19 @@ fn await_browser(
     server: Server,
     client: IssuerClient,
 ) -> Result<ConnectBegun, OAuthError> {
-    let (attempt, until) = (
-        AuthorizationAttempt::draw(),
-        context.identity.clock.moment().after(ANSWERED_WITHIN),
-    );
-    let begun = ConnectBegun {
-        address: client.address(&attempt)?,
-        state: Some(attempt.state.clone()),
-    };
+    let (attempt, until) =
+        (AuthorizationAttempt::draw(), context.identity.clock.moment().after(ANSWERED_WITHIN));
+    let begun =
+        ConnectBegun { address: client.address(&attempt)?, state: Some(attempt.state.clone()) };
     let mut waiting = context.connecting.lock();
     waiting.truncate(WAITING_MAX - 1);
-    waiting.push_front(PendingUpstreamAuthorization {
-        server,
-        client,
-        attempt,
-        until,
-    });
+    waiting.push_front(PendingUpstreamAuthorization { server, client, attempt, until });
     Ok(begun)
 }
 
 fn known(context: &AdminContext, server: ServerId) -> KnownClients {
-    let all: Vec<ServerId> = context
-        .replica
-        .read(|state| state.connectors().map(|one| one.server).collect());
+    let all: Vec<ServerId> =
+        context.replica.read(|state| state.connectors().map(|one| one.server).collect());
     let client = |server: &ServerId| Some(context.broker.server_client(server).ok()?.0);
     let name = server_tokens(&server);
     KnownClients {
@@ -168,10 +140,7 @@ pub(crate) async fn finish(
     Path(name): Path<String>,
     JsonBody(answer): JsonBody<BrowserAnswer>,
 ) -> Result<Response, AdminApiError> {
-    let (id, now) = (
-        server(&context, &name).await?.id,
-        context.identity.clock.moment(),
-    );
+    let (id, now) = (server(&context, &name).await?.id, context.identity.clock.moment());
     let wrong = |what| OAuthError::Answer { what };
     let answer = Parameters::parse(answer.query.as_bytes())
         .ok_or_else(|| wrong("has a duplicate parameter"))?;
@@ -188,14 +157,7 @@ pub(crate) async fn finish(
     let tokens = begun.client.redeem(&begun.attempt, &answer).await?;
     let expiry = &mut begun.client.settings.expiry;
     *expiry = tokens.final_expiry().or(*expiry);
-    store(
-        &context,
-        &admin,
-        &begun.server,
-        &begun.client,
-        Some(&tokens),
-    )
-    .await?;
+    store(&context, &admin, &begun.server, &begun.client, Some(&tokens)).await?;
     handlers::show(State(context), Path(name)).await
 }
 
@@ -252,19 +214,14 @@ pub(crate) async fn disconnect(
 ) -> Result<Response, AdminApiError> {
     let server = server(&context, &name).await?.id;
     let tokens = context.broker.tokens_of_server(server);
-    let remove = OAuthCommand::ConnectorRemove {
-        actor: admin.0,
-        server,
-    };
+    let remove = OAuthCommand::ConnectorRemove { actor: admin.0, server };
     let result = context.replica.commit(&remove.into()).await?;
     if result == CommandResult::NotFound {
         return Err(AdminApiError::OAuthUnknown);
     }
     problem::recorded(result)?;
     context.probe.wait_until_applied().await;
-    let ended = Disconnected {
-        deleted: tokens.len(),
-        not_revoked: context.broker.revoke(tokens).await,
-    };
+    let ended =
+        Disconnected { deleted: tokens.len(), not_revoked: context.broker.revoke(tokens).await };
     respond::object(StatusCode::OK, &ended, None)
 }

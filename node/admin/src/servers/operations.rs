@@ -102,12 +102,8 @@ pub(crate) fn new_id() -> ServerId {
 
 /// Finds a server by ID, or else by name.
 pub(crate) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Server, AdminApiError> {
-    let by_id = Uuid::try_parse(text)
-        .ok()
-        .and_then(|id| state.server(&ServerId(id.into_bytes())));
-    by_id
-        .or_else(|| state.server_by_name(text))
-        .ok_or_else(|| unknown(text.to_owned()))
+    let by_id = Uuid::try_parse(text).ok().and_then(|id| state.server(&ServerId(id.into_bytes())));
+    by_id.or_else(|| state.server_by_name(text)).ok_or_else(|| unknown(text.to_owned()))
 }
 
 /// The server's address, if the gateway can use upstream OAuth with this server.
@@ -117,11 +113,7 @@ pub(crate) fn oauth_target(route: Route) -> Result<Target, AdminApiError> {
     };
     let has_key = !target.references().is_empty()
         || fixed.iter().any(|header| header.name() == AUTHORIZATION);
-    if has_key {
-        Err(AdminApiError::OAuthServer)
-    } else {
-        Ok(target)
-    }
+    if has_key { Err(AdminApiError::OAuthServer) } else { Ok(target) }
 }
 
 pub(crate) fn unknown(name: String) -> AdminApiError {
@@ -140,20 +132,13 @@ pub(crate) fn warnings(upstream: &Upstream) -> Vec<String> {
     } else {
         None
     };
-    variables
-        .chain(upstream.url().and_then(unencrypted))
-        .chain(install)
-        .collect()
+    variables.chain(upstream.url().and_then(unencrypted)).chain(install).collect()
 }
 
 /// The parts of a definition that would reach the server with a variable's name in place of its
 /// value. Their text is not repeated, because it may be a secret.
 fn unexpanded(upstream: &Upstream) -> Vec<String> {
-    let has_local = |text: &str| {
-        ["{env:", "{file:", "{cred:"]
-            .iter()
-            .any(|it| text.contains(it))
-    };
+    let has_local = |text: &str| ["{env:", "{file:", "{cred:"].iter().any(|it| text.contains(it));
     let has_stored = |text: &str| text.contains("{stored:") || text.contains("{own:");
     let has_variable = |text: &str| placeholders(text).next().is_some() || has_local(text);
     let (mut places, mut values) = (Vec::new(), upstream.headers());
@@ -177,12 +162,7 @@ fn unexpanded(upstream: &Upstream) -> Vec<String> {
         if stdio.writes.iter().any(|it| has_variable(it)) {
             places.push("a writable directory of the server".to_owned());
         }
-        if stdio
-            .reads()
-            .unwrap_or_default()
-            .iter()
-            .any(|it| has_variable(it))
-        {
+        if stdio.reads().unwrap_or_default().iter().any(|it| has_variable(it)) {
             places.push("a readable directory of the server".to_owned());
         }
     }

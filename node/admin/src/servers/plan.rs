@@ -29,9 +29,7 @@ impl Planner<'_> {
     fn has_only_references(&mut self, name: &str, wanted: &ServerConfig) -> bool {
         let (errors, fields) = (self.errors.len(), secrets::hide(&mut wanted.clone()));
         for field in &fields {
-            let path = ["servers", name]
-                .into_iter()
-                .chain(field.iter().map(String::as_str));
+            let path = ["servers", name].into_iter().chain(field.iter().map(String::as_str));
             let message = "this value contains a secret, or one was left out by `export`; store it \
                            with `tollbook credential set`, and write `{stored:NAME}` in its place";
             self.error(&path.collect::<Vec<_>>(), message.to_owned());
@@ -66,10 +64,7 @@ impl Planner<'_> {
         let old = self.state.server(&id);
         let old = old.map(|old| convert::config(&old.upstream, self.state.inventory(id).on_change));
         if old != Some(convert::config(&planned.upstream, mode)) {
-            self.planned
-                .plan
-                .warnings
-                .extend(operations::warnings(&planned.upstream));
+            self.planned.plan.warnings.extend(operations::warnings(&planned.upstream));
             self.push(planned.command);
         }
     }
@@ -94,10 +89,7 @@ impl Planner<'_> {
         let Some(tools) = &wanted.tools else {
             return;
         };
-        if self
-            .refuse_hooks(&["servers", name, "tools"], name, hooks::NO_SETTINGS)
-            .is_none()
-        {
+        if self.refuse_hooks(&["servers", name, "tools"], name, hooks::NO_SETTINGS).is_none() {
             return;
         }
         if wanted.on_change == Some(OnChange::Note) {
@@ -124,11 +116,7 @@ impl Planner<'_> {
         let is_first = hashes.is_empty() && self.state.pinned_hashes(server).is_none();
         if is_first || hashes != self.state.accepted_hashes(server) {
             let actor = self.actor();
-            self.push(AdminCommand::ToolsPin {
-                actor,
-                server,
-                hashes,
-            });
+            self.push(AdminCommand::ToolsPin { actor, server, hashes });
         }
     }
 
@@ -136,10 +124,7 @@ impl Planner<'_> {
     pub(crate) fn is_hooks(&self, name: &str) -> bool {
         let stored = self.state.server_by_name(name);
         let is_stored_hooks = stored.is_some_and(|server| server.upstream.is_hooks());
-        self.wanted
-            .servers
-            .get(name)
-            .map_or(is_stored_hooks, |wanted| wanted.hooks)
+        self.wanted.servers.get(name).map_or(is_stored_hooks, |wanted| wanted.hooks)
     }
 
     /// Records an error at `path` and returns `None` if the server is a hooks server.

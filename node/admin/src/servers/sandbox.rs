@@ -26,13 +26,7 @@ pub(crate) enum SandboxConflict {
 
 /// The options to store, in a fixed order, so that equal options compare as equal.
 pub(super) fn stored(sandbox: StdioSandbox) -> Result<Vec<StdioOption>, SandboxConflict> {
-    let StdioSandbox {
-        network,
-        observe,
-        private_networks,
-        reads,
-        home_per_user,
-    } = sandbox;
+    let StdioSandbox { network, observe, private_networks, reads, home_per_user } = sandbox;
     let is_offline = network.as_ref().is_some_and(Vec::is_empty);
     let hosts = network.unwrap_or_default();
     let mut values = hosts.iter().chain(reads.iter().flatten());
@@ -50,11 +44,7 @@ pub(super) fn stored(sandbox: StdioSandbox) -> Result<Vec<StdioOption>, SandboxC
     if !is_limited && !private_networks.is_empty() {
         return Err(SandboxConflict::PrivateWithoutLimit);
     }
-    let network = NetworkLimit {
-        hosts,
-        private_networks,
-        observe,
-    };
+    let network = NetworkLimit { hosts, private_networks, observe };
     let options = [
         home_per_user.then_some(StdioOption::HomePerUser),
         is_limited.then_some(StdioOption::Network(network)),
@@ -76,11 +66,7 @@ pub(super) fn shown(upstream: &Upstream) -> StdioSandbox {
     for option in upstream.stdio().iter().flat_map(|stdio| stdio.options) {
         match option {
             StdioOption::HomePerUser => sandbox.home_per_user = true,
-            StdioOption::Network(NetworkLimit {
-                hosts,
-                private_networks,
-                observe,
-            }) => {
+            StdioOption::Network(NetworkLimit { hosts, private_networks, observe }) => {
                 // An empty list would say that the server has no network.
                 sandbox.network = (!(*observe && hosts.is_empty())).then(|| hosts.clone());
                 sandbox.private_networks.clone_from(private_networks);

@@ -20,23 +20,15 @@ use crate::web::respond;
 
 pub(super) const CYCLONEDX: &str = "application/vnd.cyclonedx+json";
 /// The characters that are escaped in one part of a package URL.
-const PURL_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'.')
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'~')
-    .remove(b':');
+const PURL_ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_').remove(b'~').remove(b':');
 
 pub(super) async fn export(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let (mut components, mut services) = (Vec::new(), Vec::new());
     for server in software::inventory(&context) {
-        let list = if server.is_stdio {
-            &mut components
-        } else {
-            &mut services
-        };
+        let list = if server.is_stdio { &mut components } else { &mut services };
         let versions = server.current_versions().enumerate();
         list.extend(versions.map(|(at, version)| entry(&server, at, version)));
     }
@@ -73,14 +65,8 @@ fn entry(server: &ServerSoftware, at: usize, seen: Option<&SoftwareVersion>) -> 
     let properties = [
         ("server", Some(&*server.server)),
         ("server-id", Some(&*server.id)),
-        (
-            "version-source",
-            version.and(Some(source)).or(Some("unknown")),
-        ),
-        (
-            "reported-name",
-            seen.and_then(|it| it.reported_name.as_deref()),
-        ),
+        ("version-source", version.and(Some(source)).or(Some("unknown"))),
+        ("reported-name", seen.and_then(|it| it.reported_name.as_deref())),
         ("reported-version", reported),
         ("first-seen", seen.map(|seen| &*seen.first_seen)),
     ];
@@ -91,19 +77,13 @@ fn entry(server: &ServerSoftware, at: usize, seen: Option<&SoftwareVersion>) -> 
     let fields = [
         ("bom-ref", Some(format!("{}/{at}", server.id).into())),
         ("type", server.is_stdio.then(|| "application".into())),
-        (
-            "name",
-            Some(json!(package.map_or(&server.server, |it| &it.name))),
-        ),
+        ("name", Some(json!(package.map_or(&server.server, |it| &it.name)))),
         ("version", version.map(Value::from)),
         ("purl", package.and_then(purl).map(Value::from)),
         ("hashes", hashes),
         ("properties", Some(properties.collect())),
     ];
-    (fields
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?))))
-    .collect()
+    (fields.into_iter().filter_map(|(name, value)| Some((name, value?)))).collect()
 }
 
 /// `None` for an executable, which is in no registry.
@@ -115,9 +95,6 @@ fn purl(package: &SoftwarePackage) -> Option<String> {
     };
     let escape = |text| utf8_percent_encode(text, PURL_ESCAPED).to_string();
     let name = Vec::from_iter(package.name.splitn(2, '/').map(escape)).join("/");
-    let version = package
-        .version
-        .as_deref()
-        .map(|it| format!("@{}", escape(it)));
+    let version = package.version.as_deref().map(|it| format!("@{}", escape(it)));
     Some(format!("pkg:{kind}/{name}{}", version.unwrap_or_default()))
 }

@@ -57,34 +57,16 @@ mod tests {
     #[test]
     fn a_secret_is_found_in_each_field_that_can_hold_one() {
         for (server, field) in [
-            (
-                json!({"url": "https://h/mcp?x=1&api_key=canary-91b2"}),
-                "url",
-            ),
+            (json!({"url": "https://h/mcp?x=1&api_key=canary-91b2"}), "url"),
             (
                 json!({"headers": {"Authorization": "text:Bearer canary-91b2"}}),
                 "headers.Authorization",
             ),
-            (
-                json!({"headers": {"X-Api-Key": "text:canary-91b2"}}),
-                "headers.X-Api-Key",
-            ),
-            (
-                json!({"env": {"PGPASSWORD": "text:canary-91b2"}}),
-                "env.PGPASSWORD",
-            ),
-            (
-                json!({"command": ["s", "--token", "canary-91b2"]}),
-                "command",
-            ),
-            (
-                json!({"command": ["s", "--api-key=canary-91b2"]}),
-                "command",
-            ),
-            (
-                json!({"command": ["s", "postgres://app:canary-91b2@db/shop"]}),
-                "command",
-            ),
+            (json!({"headers": {"X-Api-Key": "text:canary-91b2"}}), "headers.X-Api-Key"),
+            (json!({"env": {"PGPASSWORD": "text:canary-91b2"}}), "env.PGPASSWORD"),
+            (json!({"command": ["s", "--token", "canary-91b2"]}), "command"),
+            (json!({"command": ["s", "--api-key=canary-91b2"]}), "command"),
+            (json!({"command": ["s", "postgres://app:canary-91b2@db/shop"]}), "command"),
         ] {
             let (fields, text) = hidden(server);
             assert_eq!(fields, [field], "{text}");

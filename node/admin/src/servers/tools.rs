@@ -44,10 +44,7 @@ pub(crate) async fn list(
             server: server.name.clone(),
             on_change: state.inventory(server.id).on_change,
             hash: hex(&state.inventory_hash(server.id)),
-            tools: state
-                .tools_of(server.id)
-                .filter_map(|tool| shown(state, tool))
-                .collect(),
+            tools: state.tools_of(server.id).filter_map(|tool| shown(state, tool)).collect(),
             warnings: context
                 .gateway
                 .health
@@ -59,10 +56,7 @@ pub(crate) async fn list(
     })?;
     let listed = respond::blocking(move || {
         let described = listed.tools.iter().map(|tool| {
-            DescribedTool::pinned(
-                &tool.name,
-                tool.offered.as_deref().or(tool.accepted.as_deref()),
-            )
+            DescribedTool::pinned(&tool.name, tool.offered.as_deref().or(tool.accepted.as_deref()))
         });
         let classified = classify_all(&Vec::from_iter(described));
         for (tool, found) in listed.tools.iter_mut().zip(classified) {
@@ -93,11 +87,7 @@ pub(crate) async fn recommendation(
         let server = find(state, &name)?;
         for tool in state.tools_of(server.id) {
             let before = accepted.len();
-            accepted.extend(
-                state
-                    .accepted_of(tool)
-                    .map(|it| (tool.name.clone(), it.text.clone())),
-            );
+            accepted.extend(state.accepted_of(tool).map(|it| (tool.name.clone(), it.text.clone())));
             quarantined.extend((accepted.len() == before).then(|| tool.name.clone()));
         }
         Ok::<_, AdminApiError>((server.name.clone(), server.upstream.is_hooks()))
@@ -109,20 +99,12 @@ pub(crate) async fn recommendation(
         if is_hooks {
             return recommend_for_hooks(asked.read_only);
         }
-        let tools = accepted
-            .iter()
-            .map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));
+        let tools =
+            accepted.iter().map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));
         recommend(&Vec::from_iter(tools), Some(&server), asked.read_only)
     });
     let recommendation = recommendation.await??;
-    respond::object(
-        StatusCode::OK,
-        &ServerRecommendation {
-            recommendation,
-            quarantined,
-        },
-        None,
-    )
+    respond::object(StatusCode::OK, &ServerRecommendation { recommendation, quarantined }, None)
 }
 
 pub(crate) async fn accept(
@@ -132,14 +114,7 @@ pub(crate) async fn accept(
     JsonBody(asked): JsonBody<Acceptance>,
 ) -> Result<Response, AdminApiError> {
     let is_by_tool = asked.definitions.is_empty();
-    check_version(
-        &context,
-        if is_by_tool {
-            TOOL_CONTROL
-        } else {
-            TOOL_VARIANTS
-        },
-    )?;
+    check_version(&context, if is_by_tool { TOOL_CONTROL } else { TOOL_VARIANTS })?;
     respond::catch_up(&context).await?;
     let command = context.replica.read(|state| {
         let server = find(state, &name)?.id;
@@ -148,11 +123,7 @@ pub(crate) async fn accept(
         if !hex(&hash).eq_ignore_ascii_case(&asked.hash) {
             return Err(AdminApiError::ToolsChanged);
         }
-        if let Some(name) = asked
-            .tools
-            .iter()
-            .find(|tool| state.tool(server, tool).is_none())
-        {
+        if let Some(name) = asked.tools.iter().find(|tool| state.tool(server, tool).is_none()) {
             return Err(AdminApiError::ToolUnknown { name: name.clone() });
         }
         if !is_by_tool {
@@ -163,20 +134,11 @@ pub(crate) async fn accept(
                 definitions: named_definitions(state, server, &asked)?,
             });
         }
-        Ok(ToolCommand::Accept {
-            actor: admin.0.clone(),
-            server,
-            hash,
-            tools: asked.tools,
-        })
+        Ok(ToolCommand::Accept { actor: admin.0.clone(), server, hash, tools: asked.tools })
     })?;
-    let result = submit::commit(
-        &context,
-        &admin,
-        format!("accept tools of {name}"),
-        &command.into(),
-    )
-    .await?;
+    let result =
+        submit::commit(&context, &admin, format!("accept tools of {name}"), &command.into())
+            .await?;
     if matches!(result, CommandResult::Stale | CommandResult::NotFound) {
         return Err(AdminApiError::ToolsChanged);
     }
@@ -195,9 +157,7 @@ pub(crate) async fn reject(
     respond::catch_up(&context).await?;
     let command = AdminCommand::ToolReject {
         actor: admin.0.clone(),
-        server: context
-            .replica
-            .read(|state| find(state, &name).map(|server| server.id))?,
+        server: context.replica.read(|state| find(state, &name).map(|server| server.id))?,
         hash: unhex(&asked.definition).ok_or(AdminApiError::ToolsChanged)?,
     };
     let title = format!("reject a tool of {name}");
@@ -215,22 +175,15 @@ fn named_definitions(
     server: ServerId,
     asked: &Acceptance,
 ) -> Result<Vec<[u8; 32]>, AdminApiError> {
-    let all = state
-        .tools_of(server)
-        .flat_map(|tool| state.definitions_of(tool));
+    let all = state.tools_of(server).flat_map(|tool| state.definitions_of(tool));
     let all: BTreeMap<_, _> = all.map(|one| (hex(&one.hash), one.hash)).collect();
-    let tools = state
-        .tools_of(server)
-        .filter(|tool| asked.tools.contains(&tool.name));
-    let mut named: BTreeSet<_> = tools
-        .flat_map(|tool| state.waiting_of(tool))
-        .map(|one| one.hash)
-        .collect();
+    let tools = state.tools_of(server).filter(|tool| asked.tools.contains(&tool.name));
+    let mut named: BTreeSet<_> =
+        tools.flat_map(|tool| state.waiting_of(tool)).map(|one| one.hash).collect();
     for digits in &asked.definitions {
         let digits = digits.to_ascii_lowercase();
-        let mut found = all
-            .range(digits.clone()..)
-            .take_while(|(hash, _)| hash.starts_with(&digits));
+        let mut found =
+            all.range(digits.clone()..).take_while(|(hash, _)| hash.starts_with(&digits));
         // Require a unique match, because a server can craft two definitions with the same hash
         // prefix.
         match (found.next(), found.next()) {
@@ -246,12 +199,8 @@ fn shown(state: &ClusterState, tool: &Tool) -> Option<ServerTool> {
     let listed = offered.or_else(|| tool.listed())?;
     let (standing, accepted) =
         state.standing(tool.server, Some(tool), Some((listed.hash, listed.shape)));
-    let is_shown = |one: &Definition| {
-        accepted
-            .into_iter()
-            .chain(offered)
-            .any(|it| it.hash == one.hash)
-    };
+    let is_shown =
+        |one: &Definition| accepted.into_iter().chain(offered).any(|it| it.hash == one.hash);
     let variants = state.definitions_of(tool).filter(|one| !is_shown(one));
     let variants = variants.map(|one| ServerToolVariant {
         rejected: state.is_rejected(tool.server, one.hash),

@@ -13,11 +13,8 @@ pub(super) struct DeclaredSets(pub(super) Vec<(String, SetDefinition)>);
 pub(super) fn policy_texts(state: &State) -> Vec<(String, String)> {
     let active = state.policies().map(|it| (&it.name, &it.text));
     let shadows = state.shadows().map(|it| (&it.name, &it.text));
-    let all = active
-        .chain(shadows)
-        .filter(|(_, text)| text.contains("\"sets\""));
-    all.map(|(name, text)| (name.clone(), text.clone()))
-        .collect()
+    let all = active.chain(shadows).filter(|(_, text)| text.contains("\"sets\""));
+    all.map(|(name, text)| (name.clone(), text.clone())).collect()
 }
 
 impl DeclaredSets {
@@ -37,9 +34,7 @@ impl DeclaredSets {
     }
 
     pub(super) fn kinds(&self, name: &str, is_shared: bool) -> BTreeSet<ValueKind> {
-        let fitting = self
-            .named(name)
-            .filter(|(_, set)| set.is_shared == is_shared);
+        let fitting = self.named(name).filter(|(_, set)| set.is_shared == is_shared);
         fitting.map(|(_, set)| set.kind).collect()
     }
 
@@ -48,10 +43,7 @@ impl DeclaredSets {
         self.named(name).next().is_none().then(|| {
             let near = nearest(name, self.0.iter().map(|(_, set)| &*set.name));
             let near = near.map(|near| format!(" (did you mean `{near}`?)"));
-            format!(
-                "no policy declares the set `{name}`{}",
-                near.unwrap_or_default()
-            )
+            format!("no policy declares the set `{name}`{}", near.unwrap_or_default())
         })
     }
 
@@ -63,10 +55,7 @@ impl DeclaredSets {
         kind: Option<ValueKind>,
     ) -> Option<String> {
         let differences = |set: &SetDefinition| {
-            (
-                set.is_shared != is_shared,
-                kind.is_some_and(|kind| kind != set.kind),
-            )
+            (set.is_shared != is_shared, kind.is_some_and(|kind| kind != set.kind))
         };
         let (policy, set) = self.named(name).min_by_key(|(_, set)| differences(set))?;
         let how = match differences(set) {

@@ -28,11 +28,7 @@ pub(super) fn holder_name(state: &State, holder: SetHolder) -> String {
 }
 
 fn known(command: &Command) -> Option<&KnownCommand> {
-    if let Command::Known(inner) = command {
-        Some(inner)
-    } else {
-        None
-    }
+    if let Command::Known(inner) = command { Some(inner) } else { None }
 }
 
 /// The set to which a command adds values, or from which it removes them.
@@ -79,10 +75,8 @@ impl ValueView {
             }
         }
         lines.sort();
-        let mut details = vec![
-            format!("for: {}", holder_name(state, holder)),
-            format!("count: {}", lines.len()),
-        ];
+        let mut details =
+            vec![format!("for: {}", holder_name(state, holder)), format!("count: {}", lines.len())];
         if action == Add || self.shows_stored {
             details.extend(lines);
         }
@@ -95,10 +89,7 @@ impl ValueView {
             Some(until) => format!("{} until {}", new.kind, time(until)),
             None => format!("{} without expiry", new.kind),
         };
-        new.values
-            .iter()
-            .map(|(hash, sealed)| self.line(&terms, hash, sealed))
-            .collect()
+        new.values.iter().map(|(hash, sealed)| self.line(&terms, hash, sealed)).collect()
     }
 
     fn line(&self, terms: &str, hash: &ValueHash, sealed: &[u8]) -> String {

@@ -27,9 +27,7 @@ pub(crate) fn add_to(
     });
     match section {
         Ok(section) => exported.configuration.sets = Some(section),
-        Err(why) => exported
-            .warnings
-            .push(format!("the shared sets are left out: {why}")),
+        Err(why) => exported.warnings.push(format!("the shared sets are left out: {why}")),
     }
 }
 

@@ -42,9 +42,7 @@ impl HolderParams {
         respond::catch_up(context).await?;
         submit::check_version(context, KNOWN_VALUES)?;
         let (user, grant) = (self.user.as_deref(), self.grant.as_deref());
-        context
-            .replica
-            .read(|state| operations::holder(state, user, grant))
+        context.replica.read(|state| operations::holder(state, user, grant))
     }
 
     async fn set(&self, context: &AdminContext, name: &str) -> Result<SetSnapshot, AdminApiError> {
@@ -55,9 +53,7 @@ impl HolderParams {
 
 fn snapshot(context: &AdminContext, holder: SetHolder, name: &str) -> SetSnapshot {
     let now = respond::now(context);
-    context
-        .replica
-        .read(|state| SetSnapshot::of(state, holder, name, now))
+    context.replica.read(|state| SetSnapshot::of(state, holder, name, now))
 }
 
 fn count(state: &ClusterState, holder: SetHolder, name: &str, now: Micros) -> usize {
@@ -76,9 +72,7 @@ pub(super) async fn list(
 async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, AdminApiError> {
     let (is_shared, now) = (holder == SetHolder::Shared, respond::now(context));
     let texts = context.replica.read(|state| {
-        let grants = state
-            .grants_of_holder(holder)
-            .filter(|it| it.revoked_at.is_none());
+        let grants = state.grants_of_holder(holder).filter(|it| it.revoked_at.is_none());
         let used: BTreeSet<_> = grants.filter_map(|grant| grant.policy.as_deref()).collect();
         let mut texts = policy_texts(state);
         texts.retain(|(name, _)| is_shared || used.contains(&**name));
@@ -90,16 +84,9 @@ async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, A
         let mut names: BTreeSet<&str> = state.sets_of(holder).map(|(name, _)| &**name).collect();
         names.extend(declared.0.iter().map(|(_, set)| &*set.name));
         let summary = |name: &str| {
-            let mut kinds: BTreeSet<&str> = declared
-                .named(name)
-                .map(|(_, set)| set.kind.name())
-                .collect();
-            kinds.extend(
-                state
-                    .known_values(holder, name)
-                    .values()
-                    .map(|it| &*it.kind),
-            );
+            let mut kinds: BTreeSet<&str> =
+                declared.named(name).map(|(_, set)| set.kind.name()).collect();
+            kinds.extend(state.known_values(holder, name).values().map(|it| &*it.kind));
             let policies: BTreeSet<_> = declared.named(name).map(|(policy, _)| policy).collect();
             SetSummary {
                 name: name.to_owned(),
@@ -156,25 +143,14 @@ pub(super) async fn add(
 ) -> Result<Response, AdminApiError> {
     let set = whose.set(&context, &name).await?;
     let (holder, now, actor) = (set.holder, respond::now(&context), admin.0.clone());
-    let (texts, subject) = context
-        .replica
-        .read(|state| (policy_texts(state), holder_name(state, holder)));
-    let is_removed = |id| {
-        context
-            .replica
-            .read(|state| state.user(&id).is_none_or(|it| it.names.is_empty()))
-    };
+    let (texts, subject) =
+        context.replica.read(|state| (policy_texts(state), holder_name(state, holder)));
+    let is_removed =
+        |id| context.replica.read(|state| state.user(&id).is_none_or(|it| it.names.is_empty()));
     if matches!(holder, SetHolder::User(id) if is_removed(id)) {
-        return Err(invalid(format!(
-            "nothing was added, because {subject} was removed"
-        )));
+        return Err(invalid(format!("nothing was added, because {subject} was removed")));
     }
-    let check = move || {
-        (
-            set.check_addition(&DeclaredSets::compile(&texts), &asked, now),
-            set,
-        )
-    };
+    let check = move || (set.check_addition(&DeclaredSets::compile(&texts), &asked, now), set);
     let (checked, set) = respond::blocking(check).await?;
     let checked = checked?;
     let mut warnings = checked.warnings;
@@ -190,33 +166,18 @@ pub(super) async fn add(
             stored.is_none_or(|stored| stored.until != checked.until)
         });
         // The state checks this too, but only after an approver has reviewed the change.
-        (size <= limits::SET_VALUES).then(|| {
-            (
-                values.len(),
-                set.add(&actor, &key, (checked.kind, checked.until), &values),
-            )
-        })
+        (size <= limits::SET_VALUES)
+            .then(|| (values.len(), set.add(&actor, &key, (checked.kind, checked.until), &values)))
     };
-    let (changed, commands) = respond::blocking(seal)
-        .await?
-        .ok_or(AdminApiError::Full(Bound::SetValues))?;
+    let (changed, commands) =
+        respond::blocking(seal).await?.ok_or(AdminApiError::Full(Bound::SetValues))?;
     let plural = if changed == 1 { "" } else { "s" };
     let title = format!("add {changed} value{plural} to set {name} of {subject}");
     commit(&context, &admin, title, &commands)
         .await
         .map_err(|error| error.with_warnings(&warnings))?;
-    let count = context
-        .replica
-        .read(|state| count(state, holder, &name, now));
-    respond::object(
-        StatusCode::OK,
-        &SetChanged {
-            changed,
-            count,
-            warnings,
-        },
-        None,
-    )
+    let count = context.replica.read(|state| count(state, holder, &name, now));
+    respond::object(StatusCode::OK, &SetChanged { changed, count, warnings }, None)
 }
 
 pub(super) async fn remove(
@@ -232,11 +193,7 @@ pub(super) async fn remove(
     let set = whose.set(&context, &name).await?;
     let (holder, now, actor) = (set.holder, respond::now(&context), admin.0.clone());
     let unknown = || value_unknown(&context, holder, &name);
-    let key = context
-        .gateway
-        .value_keys()
-        .open(holder)?
-        .ok_or_else(unknown)?;
+    let key = context.gateway.value_keys().open(holder)?.ok_or_else(unknown)?;
     let find = move || {
         let mut hashes: BTreeSet<_> = set.values.keys().copied().filter(|_| asked.all).collect();
         let mut missing = asked.values;
@@ -245,23 +202,13 @@ pub(super) async fn remove(
             hashes.extend(&found);
             found.is_empty()
         });
-        (
-            hashes.len(),
-            set.remove(&actor, &key, &Vec::from_iter(hashes)),
-            missing,
-        )
+        (hashes.len(), set.remove(&actor, &key, &Vec::from_iter(hashes)), missing)
     };
     let (changed, commands, missing) = respond::blocking(find).await?;
     if changed == 0 {
         return Err(unknown());
     }
-    commit(
-        &context,
-        &admin,
-        format!("remove values from set {name}"),
-        &commands,
-    )
-    .await?;
+    commit(&context, &admin, format!("remove values from set {name}"), &commands).await?;
     let warnings = Vec::from_iter(missing.first().map(|first| {
         format!(
             "the set did not have {} of the values; the first is `{}`",
@@ -269,18 +216,8 @@ pub(super) async fn remove(
             shortened(first)
         )
     }));
-    let count = context
-        .replica
-        .read(|state| count(state, holder, &name, now));
-    respond::object(
-        StatusCode::OK,
-        &SetChanged {
-            changed,
-            count,
-            warnings,
-        },
-        None,
-    )
+    let count = context.replica.read(|state| count(state, holder, &name, now));
+    respond::object(StatusCode::OK, &SetChanged { changed, count, warnings }, None)
 }
 
 fn value_unknown(context: &AdminContext, holder: SetHolder, set: &str) -> AdminApiError {
@@ -297,18 +234,12 @@ pub(super) async fn reset(
 ) -> Result<Response, AdminApiError> {
     let holder = whose.holder(&context).await?;
     if holder == SetHolder::Shared {
-        return Err(invalid(
-            "name the user or grant whose supplied values to forget",
-        ));
+        return Err(invalid("name the user or grant whose supplied values to forget"));
     }
-    let (key, subject) = context
-        .replica
-        .read(|state| (state.holder_key(holder), holder_name(state, holder)));
+    let (key, subject) =
+        context.replica.read(|state| (state.holder_key(holder), holder_name(state, holder)));
     if key.is_some() {
-        let reset = KnownCommand::SuppliedReset {
-            actor: admin.0.clone(),
-            holder,
-        };
+        let reset = KnownCommand::SuppliedReset { actor: admin.0.clone(), holder };
         commit(
             &context,
             &admin,
@@ -331,9 +262,7 @@ async fn commit(
     }
     let result = submit::commit_all(context, admin, title, commands).await?;
     if matches!(result, CommandResult::Stale | CommandResult::NotFound) {
-        return Err(invalid(
-            "nothing was changed, because the user was just removed or erased",
-        ));
+        return Err(invalid("nothing was changed, because the user was just removed or erased"));
     }
     problem::done(result)?;
     // Each node looks values up in its own copy of the state.
@@ -347,9 +276,7 @@ pub(crate) fn own_sets(
     holder: SetHolder,
 ) -> Result<Vec<KnownSet>, AdminApiError> {
     let now = respond::now(context);
-    let sets = context
-        .replica
-        .read(|state| SetSnapshot::all(state, holder, now));
+    let sets = context.replica.read(|state| SetSnapshot::all(state, holder, now));
     let key = context.gateway.value_keys().open(holder)?;
     sets.iter().map(|set| set.decrypt(key.as_ref())).collect()
 }
@@ -368,11 +295,5 @@ pub(crate) async fn remove_own(
     let found = hash.zip(context.gateway.value_keys().open(holder)?);
     let (hash, key) = found.ok_or_else(|| value_unknown(context, holder, set))?;
     let commands = stored.remove(&actor.0, &key, &[*hash]);
-    commit(
-        context,
-        actor,
-        format!("remove a value from set {set}"),
-        &commands,
-    )
-    .await
+    commit(context, actor, format!("remove a value from set {set}"), &commands).await
 }

@@ -50,9 +50,7 @@ pub(super) fn holder(
         },
         (None, Some(name)) => {
             let grant = grants::operations::find(state, name)?;
-            state
-                .holder_of(&grant.id)
-                .ok_or(AdminApiError::UsersMigrating)
+            state.holder_of(&grant.id).ok_or(AdminApiError::UsersMigrating)
         }
         (Some(_), Some(_)) => Err(invalid("give either a user or a grant, not both")),
     }
@@ -70,19 +68,14 @@ pub(super) fn check_name(name: &str) -> Result<(), AdminApiError> {
 pub(super) fn kind_named(name: &str) -> Result<ValueKind, AdminApiError> {
     ValueKind::named(name).ok_or_else(|| {
         let all = ValueKind::ALL.map(ValueKind::name).join("`, `");
-        invalid(format!(
-            "`{}` is not a kind of value; use one of `{all}`",
-            shortened(name)
-        ))
+        invalid(format!("`{}` is not a kind of value; use one of `{all}`", shortened(name)))
     })
 }
 
 pub(super) fn normal_form(kind: ValueKind, text: &str) -> Result<String, AdminApiError> {
     kind.normalize(text).ok_or_else(|| {
         let (text, name, expected) = (shortened(text), kind.name(), kind.expected());
-        invalid(format!(
-            "`{text}` is not a value of the kind `{name}`; give {expected}"
-        ))
+        invalid(format!("`{text}` is not a value of the kind `{name}`; give {expected}"))
     })
 }
 
@@ -91,15 +84,9 @@ pub(super) fn path_warning<'v>(
     kind: ValueKind,
     mut texts: impl Iterator<Item = &'v String>,
 ) -> Option<String> {
-    let has_path = |text: &str| {
-        text.replacen("://", "", 1)
-            .trim_end_matches('/')
-            .contains('/')
-    };
+    let has_path = |text: &str| text.replacen("://", "", 1).trim_end_matches('/').contains('/');
     let url = shortened(texts.find(|text| kind == ValueKind::Host && has_path(text))?);
-    Some(format!(
-        "only the host of a URL such as `{url}` is stored, so all its paths are known"
-    ))
+    Some(format!("only the host of a URL such as `{url}` is stored, so all its paths are known"))
 }
 
 /// Audit records state an expiry in whole seconds.
@@ -113,26 +100,17 @@ impl SetSnapshot {
     pub(super) fn of(state: &State, holder: SetHolder, name: &str, now: Micros) -> Self {
         let mut values = state.known_values(holder, name).clone();
         values.retain(|_, value| value.is_active(now));
-        Self {
-            holder,
-            name: name.to_owned(),
-            values,
-        }
+        Self { holder, name: name.to_owned(), values }
     }
 
     /// The holder's sets that have unexpired values.
     pub(super) fn all(state: &State, holder: SetHolder, now: Micros) -> Vec<Self> {
-        let all = state
-            .sets_of(holder)
-            .map(|(name, _)| Self::of(state, holder, name, now));
+        let all = state.sets_of(holder).map(|(name, _)| Self::of(state, holder, name, now));
         all.filter(|set| !set.values.is_empty()).collect()
     }
 
     pub(super) fn kinds(&self) -> BTreeSet<ValueKind> {
-        self.values
-            .values()
-            .filter_map(|it| ValueKind::named(&it.kind))
-            .collect()
+        self.values.values().filter_map(|it| ValueKind::named(&it.kind)).collect()
     }
 
     pub(super) fn decrypt(&self, key: Option<&ValueKey>) -> Result<KnownSet, AdminApiError> {
@@ -146,14 +124,9 @@ impl SetSnapshot {
                 expires: stored.until.map(time),
             })
         });
-        let mut values = values
-            .collect::<Option<Vec<_>>>()
-            .ok_or(ValueKeyError::Sealed)?;
+        let mut values = values.collect::<Option<Vec<_>>>().ok_or(ValueKeyError::Sealed)?;
         values.sort_by(|one, other| one.value.cmp(&other.value));
-        Ok(KnownSet {
-            name: self.name.clone(),
-            values,
-        })
+        Ok(KnownSet { name: self.name.clone(), values })
     }
 
     pub(super) fn check_addition(
@@ -170,38 +143,25 @@ impl SetSnapshot {
         let kind = self.kind_to_add(declared, asked.kind.as_deref())?;
         let until = asked.expires.as_deref().map(|text| {
             let future = Some(expiry(text, now)?.at).filter(|at| now < *at);
-            future.ok_or_else(|| AdminApiError::Expires {
-                found: shortened(text),
-            })
+            future.ok_or_else(|| AdminApiError::Expires { found: shortened(text) })
         });
         let (mut values, mut errors) = (BTreeSet::new(), Vec::new());
         for (at, text) in asked.values.iter().enumerate() {
             match normal_form(kind, text) {
                 Ok(normal) => drop(values.insert(normal)),
                 Err(_) if errors.len() == ERRORS_MAX => break,
-                Err(why) => errors.push(error_at(
-                    "value",
-                    &["values", &at.to_string()],
-                    why.to_string(),
-                )),
+                Err(why) => {
+                    errors.push(error_at("value", &["values", &at.to_string()], why.to_string()))
+                }
             }
         }
         if !errors.is_empty() {
             return Err(AdminApiError::SetValues(errors));
         }
-        let unused = declared
-            .missing(&self.name)
-            .map(|why| why + ", so its values have no effect yet");
-        let warnings = unused
-            .into_iter()
-            .chain(path_warning(kind, asked.values.iter()))
-            .collect();
-        Ok(CheckedAddition {
-            kind,
-            until: until.transpose()?,
-            values,
-            warnings,
-        })
+        let unused =
+            declared.missing(&self.name).map(|why| why + ", so its values have no effect yet");
+        let warnings = unused.into_iter().chain(path_warning(kind, asked.values.iter())).collect();
+        Ok(CheckedAddition { kind, until: until.transpose()?, values, warnings })
     }
 
     fn kind_to_add(
@@ -218,21 +178,16 @@ impl SetSnapshot {
                 (true, false) => "leave out `--user` and `--grant`",
                 (false, _) => "use that kind",
             };
-            return Err(invalid(format!(
-                "nothing was added, because {conflict}; {advice}"
-            )));
+            return Err(invalid(format!("nothing was added, because {conflict}; {advice}")));
         }
         let only = |all: &BTreeSet<ValueKind>| all.first().copied().filter(|_| all.len() == 1);
         let of_values = only(&stored).filter(|kind| kinds.is_empty() || kinds.contains(kind));
-        let kind = asked
-            .or_else(|| only(&kinds))
-            .or(of_values)
-            .ok_or_else(|| {
-                let why = declared.missing(name).unwrap_or_else(|| {
-                    format!("policies declare the set `{name}` with different kinds")
-                });
-                invalid(format!("{why}; give the values' kind with `--kind`"))
-            })?;
+        let kind = asked.or_else(|| only(&kinds)).or(of_values).ok_or_else(|| {
+            let why = declared.missing(name).unwrap_or_else(|| {
+                format!("policies declare the set `{name}` with different kinds")
+            });
+            invalid(format!("{why}; give the values' kind with `--kind`"))
+        })?;
         // Configuration files give a shared set one kind.
         match stored.iter().find(|other| is_shared && **other != kind) {
             None => Ok(kind),
@@ -261,11 +216,7 @@ impl SetSnapshot {
                 values.iter().map(String::as_str),
             ),
         };
-        values
-            .chunks(limits::VALUES_PUT)
-            .map(add)
-            .map(Command::from)
-            .collect()
+        values.chunks(limits::VALUES_PUT).map(add).map(Command::from).collect()
     }
 
     /// The hashes under which the set has this text.
@@ -273,32 +224,26 @@ impl SetSnapshot {
         let hashes = ValueKind::ALL
             .into_iter()
             .filter_map(|kind| Some(key.hash(kind, &kind.normalize(text)?)));
-        hashes
-            .filter(|hash| self.values.contains_key(hash))
-            .collect()
+        hashes.filter(|hash| self.values.contains_key(hash)).collect()
     }
 
     /// The commands have the values' fingerprints, so that no result adds the values again.
     pub(super) fn remove(&self, actor: &str, key: &ValueKey, hashes: &[ValueHash]) -> Vec<Command> {
-        let fingerprint = |hash| {
-            let stored = self
-                .values
-                .get(hash)
-                .filter(|_| self.holder != SetHolder::Shared)?;
-            Some(key.fingerprint(
-                ValueKind::named(&stored.kind)?,
-                &key.decrypt(hash, &stored.sealed)?,
-            ))
-        };
-        let commands = hashes
-            .chunks(limits::VALUES_PUT)
-            .map(|hashes| KnownCommand::Remove {
-                actor: actor.to_owned(),
-                holder: self.holder,
-                set: self.name.as_str().into(),
-                values: hashes.to_vec(),
-                fingerprints: hashes.iter().filter_map(fingerprint).collect(),
-            });
+        let fingerprint =
+            |hash| {
+                let stored = self.values.get(hash).filter(|_| self.holder != SetHolder::Shared)?;
+                Some(key.fingerprint(
+                    ValueKind::named(&stored.kind)?,
+                    &key.decrypt(hash, &stored.sealed)?,
+                ))
+            };
+        let commands = hashes.chunks(limits::VALUES_PUT).map(|hashes| KnownCommand::Remove {
+            actor: actor.to_owned(),
+            holder: self.holder,
+            set: self.name.as_str().into(),
+            values: hashes.to_vec(),
+            fingerprints: hashes.iter().filter_map(fingerprint).collect(),
+        });
         commands.map(Command::from).collect()
     }
 }

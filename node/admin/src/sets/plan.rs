@@ -22,18 +22,8 @@ type WantedValues = BTreeMap<String, Option<WantedExpiry>>;
 /// Lets `plan` run before the shared key exists, which only `apply` may create.
 pub(crate) fn placeholder_key() -> ValueKey {
     let (generation, bytes) = (0, [0; 32]);
-    let stored = HolderKey {
-        id: [0; 16],
-        sealed: SealedDayKey { generation, bytes },
-    };
-    ValueKey::derive(
-        SetHolder::Shared,
-        stored,
-        PayloadSecret {
-            generation,
-            key: bytes.into(),
-        },
-    )
+    let stored = HolderKey { id: [0; 16], sealed: SealedDayKey { generation, bytes } };
+    ValueKey::derive(SetHolder::Shared, stored, PayloadSecret { generation, key: bytes.into() })
 }
 
 impl Planner<'_> {
@@ -47,14 +37,9 @@ impl Planner<'_> {
                 continue;
             } else if self.request.prune {
                 let all = Vec::from_iter(set.values.keys().copied());
-                self.planned
-                    .commands
-                    .extend(set.remove(&self.context.actor, key, &all));
+                self.planned.commands.extend(set.remove(&self.context.actor, key, &all));
             } else {
-                self.planned
-                    .plan
-                    .unmanaged
-                    .push(format!("set {}", set.name));
+                self.planned.plan.unmanaged.push(format!("set {}", set.name));
             }
         }
         let declared = self.declared_sets();
@@ -62,15 +47,12 @@ impl Planner<'_> {
             let usable = checks::version(self.state, KNOWN_VALUES)
                 .and_then(|()| operations::check_name(name));
             self.at(&["sets", name], usable);
-            let Some(kind) = self.at(
-                &["sets", name, "kind"],
-                operations::kind_named(&config.kind),
-            ) else {
+            let Some(kind) = self.at(&["sets", name, "kind"], operations::kind_named(&config.kind))
+            else {
                 continue;
             };
-            if let Some(why) = declared
-                .missing(name)
-                .or_else(|| declared.conflict(name, true, Some(kind)))
+            if let Some(why) =
+                declared.missing(name).or_else(|| declared.conflict(name, true, Some(kind)))
             {
                 self.warn(format!("{why}, so its values in the files have no effect"));
             }
@@ -86,9 +68,7 @@ impl Planner<'_> {
     /// The sets that policies declare once the plan is applied.
     fn declared_sets(&self) -> DeclaredSets {
         let puts = self.planned.commands.iter().filter_map(put_by);
-        let new: BTreeMap<_, _> = puts
-            .map(|put| (put.name.clone(), put.text.clone()))
-            .collect();
+        let new: BTreeMap<_, _> = puts.map(|put| (put.name.clone(), put.text.clone())).collect();
         let mut texts = policy_texts(self.state);
         texts.retain(|(name, _)| !new.contains_key(name));
         texts.extend(new);
@@ -124,13 +104,10 @@ impl Planner<'_> {
                 );
             }
         }
-        let expired = values
-            .extract_if(.., |_, expiry| expiry.is_some_and(|it| it.at <= now))
-            .count();
+        let expired =
+            values.extract_if(.., |_, expiry| expiry.is_some_and(|it| it.at <= now)).count();
         if expired > 0 {
-            self.warn(format!(
-                "set `{name}`: values in the files have expired ({expired})"
-            ));
+            self.warn(format!("set `{name}`: values in the files have expired ({expired})"));
         }
         values
     }

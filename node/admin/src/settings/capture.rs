@@ -31,13 +31,8 @@ const RETENTION_SECONDS: RangeInclusive<u64> = 1..=36_500 * 86_400;
 
 pub(super) fn routes() -> Vec<AdminRoute> {
     vec![
-        get(
-            "audit/capture",
-            Read,
-            show,
-            "Get the payload capture setting",
-        )
-        .returns::<CaptureStatus>(),
+        get("audit/capture", Read, show, "Get the payload capture setting")
+            .returns::<CaptureStatus>(),
         put(
             "audit/capture",
             Administer,
@@ -88,10 +83,7 @@ fn checked(
 ) -> Result<(CaptureSetting, KeysNeeded), AdminApiError> {
     checks::version(state, PAYLOADS)?;
     let setting = changed(state.capture(), change).map_err(AdminApiError::Capture)?;
-    let keys = KeysNeeded {
-        vault: false,
-        payloads: setting.level > CaptureLevel::None,
-    };
+    let keys = KeysNeeded { vault: false, payloads: setting.level > CaptureLevel::None };
     Ok((setting, keys))
 }
 
@@ -130,9 +122,7 @@ pub(super) fn plan(planner: &mut Planner<'_>, wanted: &CaptureConfig) {
 
 fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminApiError> {
     let limit = wanted.limit.as_deref().map(|text| {
-        read_size(text).ok_or(AdminApiError::Capture(
-            "`limit` must be a size such as `256KiB`",
-        ))
+        read_size(text).ok_or(AdminApiError::Capture("`limit` must be a size such as `256KiB`"))
     });
     let retention = wanted.retention.as_deref().map(|text| {
         let wrong = AdminApiError::Capture("`retention` must be a duration such as `90d`");
@@ -159,8 +149,7 @@ pub(super) fn describe(state: &State, new: CaptureSetting) -> PlanItem {
     let mut item = compared("setting", "capture", before.as_ref(), &after);
     let is_shorter = new.retention_us < old.retention_us;
     if is_shorter {
-        item.details
-            .push("older payloads are deleted for good".to_owned());
+        item.details.push("older payloads are deleted for good".to_owned());
     }
     item.widens = is_shorter || new.level < old.level || new.limit_bytes < old.limit_bytes;
     item

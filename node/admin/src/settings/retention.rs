@@ -30,21 +30,11 @@ const RETENTION: RangeInclusive<Duration> =
 
 pub(super) fn routes() -> Vec<AdminRoute> {
     vec![
-        get(
-            "audit/retention",
-            Read,
-            show,
-            "Get how long audit records are retained",
-        )
-        .returns::<RetentionSetting>(),
-        put(
-            "audit/retention",
-            Administer,
-            change,
-            "Set how long audit records are retained",
-        )
-        .returns::<RetentionSetting>()
-        .may_wait(),
+        get("audit/retention", Read, show, "Get how long audit records are retained")
+            .returns::<RetentionSetting>(),
+        put("audit/retention", Administer, change, "Set how long audit records are retained")
+            .returns::<RetentionSetting>()
+            .may_wait(),
     ]
 }
 
@@ -61,9 +51,7 @@ async fn change(
     JsonBody(new): JsonBody<RetentionSetting>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let put = context
-        .replica
-        .read(|state| command(state, &admin.0, &new.retention))?;
+    let put = context.replica.read(|state| command(state, &admin.0, &new.retention))?;
     if let Some(put) = put {
         let title = "change the audit log's retention".to_owned();
         problem::done(submit::commit(&context, &admin, title, &put.into()).await?)?;
@@ -83,10 +71,7 @@ fn command(
     }
     checks::version(state, DESTINATIONS)?;
     let actor = actor.to_owned();
-    Ok(Some(ExportCommand::RetentionPut {
-        actor,
-        retention_us,
-    }))
+    Ok(Some(ExportCommand::RetentionPut { actor, retention_us }))
 }
 
 fn parse(text: &str) -> Result<Option<u64>, &'static str> {
@@ -106,10 +91,7 @@ fn parse(text: &str) -> Result<Option<u64>, &'static str> {
 
 /// Formats the setting as a user would write it.
 pub(super) fn written(retention_us: Option<u64>) -> String {
-    retention_us.map_or_else(
-        || FOREVER.to_owned(),
-        |us| write_duration(Duration::from_micros(us)),
-    )
+    retention_us.map_or_else(|| FOREVER.to_owned(), |us| write_duration(Duration::from_micros(us)))
 }
 
 pub(super) fn plan(planner: &mut Planner<'_>, wanted: &str) {

@@ -30,14 +30,9 @@ use crate::web::route::{AdminRoute, delete, get, post, put};
 pub(super) fn routes() -> Vec<AdminRoute> {
     vec![
         get("scim", Read, show, "Get the SCIM setting and status").returns::<ScimStatus>(),
-        put(
-            "scim",
-            Administer,
-            change,
-            "Turn SCIM on or off, and map its groups",
-        )
-        .returns::<ScimStatus>()
-        .may_wait(),
+        put("scim", Administer, change, "Turn SCIM on or off, and map its groups")
+            .returns::<ScimStatus>()
+            .may_wait(),
         post("scim/token", Administer, rotate, "Replace the SCIM token")
             .returns::<ScimTokenIssued>()
             .may_wait(),
@@ -108,10 +103,7 @@ async fn rotate(
     respond::catch_up(&context).await?;
     let given = asked.token_hash.as_deref();
     let (hash, token) = context.replica.read(|state| next_token(state, given))?;
-    let put = ScimCommand::TokenPut {
-        actor: admin.0.clone(),
-        token: hash,
-    };
+    let put = ScimCommand::TokenPut { actor: admin.0.clone(), token: hash };
     commit(&context, &admin, "replace the SCIM token".to_owned(), put).await?;
     respond::object(StatusCode::OK, &ScimTokenIssued { token }, None)
 }
@@ -123,9 +115,7 @@ fn next_token(
     given: Option<&str>,
 ) -> Result<(TokenHash, Option<String>), AdminApiError> {
     if !state.scim_setting().is_some_and(|it| it.is_enabled) {
-        return Err(AdminApiError::Scim(
-            "SCIM is off; run `tollbook scim enable`",
-        ));
+        return Err(AdminApiError::Scim("SCIM is off; run `tollbook scim enable`"));
     } else if let Some(given) = given {
         let wrong = "the hash must be the 64 hex digits from `tollbook scim token --generate`";
         let hash = unhex(given.trim()).ok_or(AdminApiError::Scim(wrong))?;
@@ -206,10 +196,9 @@ fn command(
 }
 
 pub(crate) fn config(state: &State) -> Option<ScimConfig> {
-    state.scim_setting().map(|setting| ScimConfig {
-        enabled: setting.is_enabled,
-        groups: setting.groups.clone(),
-    })
+    state
+        .scim_setting()
+        .map(|setting| ScimConfig { enabled: setting.is_enabled, groups: setting.groups.clone() })
 }
 
 pub(super) fn plan(planner: &mut Planner<'_>) {
@@ -228,14 +217,8 @@ pub(crate) fn describe(
     policies: &PolicyTexts<'_>,
     change: &ScimCommand,
 ) -> PlanItem {
-    if let ScimCommand::Configure {
-        is_enabled, groups, ..
-    } = change
-    {
-        let new = ScimConfig {
-            enabled: *is_enabled,
-            groups: groups.clone(),
-        };
+    if let ScimCommand::Configure { is_enabled, groups, .. } = change {
+        let new = ScimConfig { enabled: *is_enabled, groups: groups.clone() };
         let mut item = compared("SCIM setting", "", config(state).as_ref(), &new);
         item.details.push(String::from(if *is_enabled {
             "the identity provider suspends users and fills these groups without approval"

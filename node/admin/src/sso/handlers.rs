@@ -26,10 +26,8 @@ use crate::{AdminContext, policies, servers, users};
 pub(crate) async fn show(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let row = context
-        .replica
-        .read(|state| state.sign_in_rules().cloned())
-        .ok_or(OAuthError::NoRules)?;
+    let row =
+        context.replica.read(|state| state.sign_in_rules().cloned()).ok_or(OAuthError::NoRules)?;
     let shown = api::ActiveSsoRules {
         revision: row.revision,
         redirect: context.broker.url("/signed-in"),
@@ -43,22 +41,15 @@ pub(crate) async fn apply(
     Extension(admin): Extension<Actor>,
     request: Request,
 ) -> Result<Response, AdminApiError> {
-    let body = respond::body(
-        request,
-        limits::OAUTH_TEXT_BYTES,
-        context.gateway.deadlines().body,
-    )
-    .await?;
+    let body =
+        respond::body(request, limits::OAUTH_TEXT_BYTES, context.gateway.deadlines().body).await?;
     let broker = &context.broker;
     broker.sso.url.as_ref().ok_or(AdminApiError::SsoOff)?;
     let text = str::from_utf8(&body).map_err(|_| AdminApiError::Utf8)?;
     respond::catch_up(&context).await?;
     let (put, rules) = context.replica.read(|state| {
         let (put, rules) = operations::put(state, &admin.0, text)?;
-        let limits = rules
-            .roles
-            .iter()
-            .flat_map(|rule| rule.servers.iter().flatten());
+        let limits = rules.roles.iter().flat_map(|rule| rule.servers.iter().flatten());
         for name in rules.grants.iter().map(|rule| &rule.server).chain(limits) {
             let server = state.server_by_name(name);
             server.ok_or_else(|| servers::operations::unknown(name.clone()))?;
@@ -102,9 +93,8 @@ pub(crate) async fn list(
             let both = state.grant(&one.grant).zip(of.owner.as_ref());
             both.is_some_and(|(grant, user)| state.is_owned_by(grant.owner.as_deref(), user))
         };
-        let wanted = state
-            .sign_ins()
-            .filter(|one| now < one.ends && (of.owner.is_none() || is_theirs(one)));
+        let wanted =
+            state.sign_ins().filter(|one| now < one.ends && (of.owner.is_none() || is_theirs(one)));
         wanted.filter_map(|one| shown(state, one)).collect()
     });
     all.sort_by(|one, other| (&one.owner, &one.created).cmp(&(&other.owner, &other.created)));
@@ -117,20 +107,12 @@ pub(crate) async fn end(
     Path(id): Path<String>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let id = SignInId(
-        id.as_bytes()
-            .try_into()
-            .map_err(|_| AdminApiError::SignInUnknown)?,
-    );
+    let id = SignInId(id.as_bytes().try_into().map_err(|_| AdminApiError::SignInUnknown)?);
     let ended = context
         .replica
         .read(|state| shown(state, state.sign_in(&id)?))
         .ok_or(AdminApiError::SignInUnknown)?;
-    let end = OAuthCommand::End {
-        actor: admin.0,
-        id,
-        why: SignInEnd::Asked,
-    };
+    let end = OAuthCommand::End { actor: admin.0, id, why: SignInEnd::Asked };
     context.replica.commit(&end.into()).await?;
     context.probe.wait_until_applied().await;
     respond::object(StatusCode::OK, &ended, None)
@@ -142,13 +124,8 @@ pub(crate) async fn allow(
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
     check_version(&context, OAUTH)?;
-    let name = context
-        .replica
-        .read(|state| users::operations::name_to_change(state, &name))?;
-    let allow = OAuthCommand::OwnerAllow {
-        actor: admin.0.clone(),
-        owner: name.clone(),
-    };
+    let name = context.replica.read(|state| users::operations::name_to_change(state, &name))?;
+    let allow = OAuthCommand::OwnerAllow { actor: admin.0.clone(), owner: name.clone() };
     let title = format!("allow user {name} to sign in");
     let result = submit::commit(&context, &admin, title, &allow.into()).await?;
     if result == CommandResult::NotFound {

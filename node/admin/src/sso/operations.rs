@@ -20,9 +20,6 @@ pub(crate) fn put(
     checks::version(state, rules.cluster_version())?;
     // Store normalized JSON, so that a whitespace change does not invalidate users' tokens.
     let document: Value = serde_json::from_str(text).map_err(AdminApiError::Json)?;
-    let put = OAuthCommand::RulesPut {
-        actor: actor.to_owned(),
-        text: document.to_string(),
-    };
+    let put = OAuthCommand::RulesPut { actor: actor.to_owned(), text: document.to_string() };
     Ok((put.into(), rules))
 }

@@ -46,17 +46,10 @@ impl Planner<'_> {
         let Some(Ok(Value::Object(mut document))) = stored.map(serde_json::from_str) else {
             return;
         };
-        let lists = [
-            document.insert("grants".to_owned(), json!([])),
-            document.remove("roles"),
-        ];
+        let lists = [document.insert("grants".to_owned(), json!([])), document.remove("roles")];
         if lists.iter().flatten().any(|list| *list != json!([])) {
             let (actor, text) = (self.actor(), Value::Object(document).to_string());
-            self.unlisted(
-                "SSO",
-                "rules",
-                OAuthCommand::RulesPut { actor, text }.into(),
-            );
+            self.unlisted("SSO", "rules", OAuthCommand::RulesPut { actor, text }.into());
         }
     }
 }

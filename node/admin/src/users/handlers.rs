@@ -40,9 +40,7 @@ fn summaries(state: &ClusterState) -> Vec<UserSummary> {
             suspended: state.is_suspended(name),
             ..UserSummary::default()
         };
-        add(users
-            .entry((UserKey::of(name), account))
-            .or_insert_with(new));
+        add(users.entry((UserKey::of(name), account)).or_insert_with(new));
     };
     for sso_user in state.sso_users() {
         count(&sso_user.owner, &|user| {
@@ -69,9 +67,7 @@ pub(crate) async fn rename(
 ) -> Result<Response, AdminApiError> {
     check_version(&context, CHANGE_SETS)?;
     respond::catch_up(&context).await?;
-    let from = context
-        .replica
-        .read(|state| operations::name_to_change(state, &from))?;
+    let from = context.replica.read(|state| operations::name_to_change(state, &from))?;
     let unknown = || AdminApiError::OwnerUnknown { name: from.clone() };
     let taken = || AdminApiError::UserNameTaken { name: name.clone() };
     context.replica.read(|state| {
@@ -84,11 +80,8 @@ pub(crate) async fn rename(
             Ok(())
         }
     })?;
-    let rename = AdminCommand::UserRename {
-        actor: admin.0.clone(),
-        from: from.clone(),
-        to: name.clone(),
-    };
+    let rename =
+        AdminCommand::UserRename { actor: admin.0.clone(), from: from.clone(), to: name.clone() };
     let title = format!("rename user {from} to {name}");
     let result = submit::commit(&context, &admin, title, &rename.into()).await?;
     if result == CommandResult::NotFound {
@@ -112,12 +105,10 @@ pub(crate) async fn show(
         let (stored, user) = (stored.as_deref(), state.select_user(&name).ok());
         let theirs = |owner: Option<&str>| stored.is_some_and(|it| state.is_owned_by(owner, it));
         let grants =
-            state
-                .grants()
-                .filter(|grant| match user.zip(state.grant_history(&grant.id)) {
-                    Some((user, history)) => history.user == Some(user.id),
-                    None => theirs(grant.owner.as_deref()),
-                });
+            state.grants().filter(|grant| match user.zip(state.grant_history(&grant.id)) {
+                Some((user, history)) => history.user == Some(user.id),
+                None => theirs(grant.owner.as_deref()),
+            });
         let grants = grants.map(|grant| grants::handlers::shown(&context, state, grant));
         let credentials = all(state).filter(|one| theirs(one.owner.as_deref()));
         let name = stored.or_else(|| user.map(User::name)).unwrap_or_default();
@@ -128,11 +119,7 @@ pub(crate) async fn show(
             name: name.to_owned(),
             former_names: others.map(str::to_owned).collect(),
             grants: grants.collect(),
-            seen: seen(
-                state,
-                stored.and_then(|it| state.account_named(it)).as_ref(),
-                now,
-            ),
+            seen: seen(state, stored.and_then(|it| state.account_named(it)).as_ref(), now),
             role: stored.and_then(|it| Some(state.role_assignment_of(it)?.role)),
             credentials: credentials.map(shown).collect(),
             suspended: stored.is_some_and(|it| state.is_suspended(it)),
@@ -160,24 +147,15 @@ pub(crate) async fn remove(
 ) -> Result<Response, AdminApiError> {
     check_version(&context, VAULT)?;
     respond::catch_up(&context).await?;
-    let name = context
-        .replica
-        .read(|state| operations::name_to_change(state, &name))?;
-    let names = context
-        .replica
-        .read(|state| Some(state.user_named(&name)?.names.clone()));
+    let name = context.replica.read(|state| operations::name_to_change(state, &name))?;
+    let names = context.replica.read(|state| Some(state.user_named(&name)?.names.clone()));
     let names = names.unwrap_or_else(|| vec![name.clone()]);
     let count = |state: &ClusterState, names: &[String]| {
         let theirs = |owner: Option<&str>| names.iter().any(|it| state.is_owned_by(owner, it));
         let live = state.grants().filter(|grant| grant.revoked_at.is_none());
         let grants = live.filter(|grant| theirs(grant.owner.as_deref())).count();
         let credentials = all(state);
-        (
-            grants,
-            credentials
-                .filter(|one| theirs(one.owner.as_deref()))
-                .count(),
-        )
+        (grants, credentials.filter(|one| theirs(one.owner.as_deref())).count())
     };
     let (grants, credentials) = context.replica.read(|state| count(state, &names));
     let has_account = context.replica.read(|state| {
@@ -187,26 +165,15 @@ pub(crate) async fn remove(
     if grants + credentials == 0 && !has_account {
         return Err(AdminApiError::OwnerUnknown { name });
     }
-    let tokens = Vec::from_iter(
-        names
-            .iter()
-            .flat_map(|it| context.broker.tokens_of_owner(it)),
-    );
+    let tokens = Vec::from_iter(names.iter().flat_map(|it| context.broker.tokens_of_owner(it)));
     let remove = |owner: &String| {
         let (actor, owner) = (admin.0.clone(), owner.clone());
-        context
-            .replica
-            .commit(&Command::Vault(VaultCommand::OwnerRemove { actor, owner }))
+        context.replica.commit(&Command::Vault(VaultCommand::OwnerRemove { actor, owner }))
     };
     // One entry revokes all grants unless the user has thousands, so repeat until none is left.
     let mut record = problem::recorded(remove(&name).await?)?;
     for name in &names {
-        while context
-            .replica
-            .read(|state| count(state, std::slice::from_ref(name)))
-            .0
-            > 0
-        {
+        while context.replica.read(|state| count(state, std::slice::from_ref(name))).0 > 0 {
             record = problem::recorded(remove(name).await?)?;
         }
     }
@@ -224,26 +191,19 @@ pub(crate) async fn remove(
 }
 
 fn servers_with_separate_homes(state: &ClusterState) -> Vec<String> {
-    let servers = state
-        .servers()
-        .filter(|it| has_separate_homes(&it.upstream));
+    let servers = state.servers().filter(|it| has_separate_homes(&it.upstream));
     servers.map(|server| server.name.clone()).collect()
 }
 
 fn account(state: &ClusterState, user: &SsoUser) -> api::OwnerAccount {
     let servers = state.connectors().map(|connector| connector.server);
-    let theirs = servers.filter(|server| {
-        state
-            .credential(Some(&user.owner), &server_tokens(server))
-            .is_some()
-    });
+    let theirs = servers
+        .filter(|server| state.credential(Some(&user.owner), &server_tokens(server)).is_some());
     api::OwnerAccount {
         subject: user.subject.as_ref().map(|subject| subject.id.clone()),
         groups: user.groups.clone(),
         removed: user.removed,
-        connected: theirs
-            .filter_map(|id| Some(state.server(&id)?.name.clone()))
-            .collect(),
+        connected: theirs.filter_map(|id| Some(state.server(&id)?.name.clone())).collect(),
     }
 }
 
@@ -253,9 +213,6 @@ pub(crate) fn seen(
     account: Option<&Account>,
     now: Micros,
 ) -> BTreeMap<String, u64> {
-    let sums = account
-        .into_iter()
-        .flat_map(|account| state.label_totals(account, now));
-    sums.map(|(label, bytes)| (label.to_owned(), bytes))
-        .collect()
+    let sums = account.into_iter().flat_map(|account| state.label_totals(account, now));
+    sums.map(|(label, bytes)| (label.to_owned(), bytes)).collect()
 }

@@ -60,10 +60,7 @@ pub(crate) async fn require_admin_auth(
             response.map(|body| while_allowed(context, bearer, session, body))
         }
         Err(refused) => {
-            let source = request
-                .extensions()
-                .get::<ConnectInfo<IpAddr>>()
-                .map(|info| info.0);
+            let source = request.extensions().get::<ConnectInfo<IpAddr>>().map(|info| info.0);
             tracing::warn!(?source, error = %refused, "an admin request was rejected");
             refused.into_response()
         }
@@ -87,13 +84,8 @@ fn as_problem(response: Response) -> Response {
 
 /// Cookies are not scoped by port, so each console on a host needs its own cookie name.
 pub(crate) fn cookie_name(headers: &HeaderMap) -> String {
-    let host = once(headers, &HOST)
-        .and_then(Result::ok)
-        .unwrap_or_default();
-    let port = host
-        .rsplit(':')
-        .next()
-        .and_then(|port| port.parse::<u16>().ok());
+    let host = once(headers, &HOST).and_then(Result::ok).unwrap_or_default();
+    let port = host.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
     format!("__Host-console-{}", port.unwrap_or(0))
 }
 
@@ -111,10 +103,7 @@ fn identify(
     };
     check_same_origin(method, headers)?;
     Ok((
-        context
-            .console
-            .sessions
-            .find(session, !headers.contains_key(IN_BACKGROUND))?,
+        context.console.sessions.find(session, !headers.contains_key(IN_BACKGROUND))?,
         Some(session),
     ))
 }
@@ -138,10 +127,7 @@ pub(crate) fn bearer_of(
             .find(|staff| staff.token == hash)
             .map(|staff| AdminCredential::User(staff.user.clone(), hash)),
     };
-    context
-        .replica
-        .read(known)
-        .ok_or(AdminApiError::TokenUnknown)
+    context.replica.read(known).ok_or(AdminApiError::TokenUnknown)
 }
 
 fn has_own_origin(headers: &HeaderMap) -> bool {
@@ -153,9 +139,8 @@ fn has_own_origin(headers: &HeaderMap) -> bool {
 
 /// Accepts a cookie only from our own origin. `SameSite` does not exclude other ports of this host.
 pub(crate) fn check_same_origin(method: &Method, headers: &HeaderMap) -> Result<(), AdminApiError> {
-    let is_near = headers
-        .get("sec-fetch-site")
-        .is_none_or(|site| site == "same-origin" || site == "none");
+    let is_near =
+        headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin" || site == "none");
     let needs_origin = !method.is_safe() || headers.contains_key(ORIGIN);
     (is_near && (!needs_origin || has_own_origin(headers)))
         .then_some(())
@@ -168,22 +153,14 @@ pub(crate) fn check_names(
     context: &AdminContext,
     headers: &HeaderMap,
 ) -> Result<(), AdminApiError> {
-    let host = once(headers, &HOST)
-        .and_then(Result::ok)
-        .ok_or(AdminApiError::HostUnknown)?;
+    let host = once(headers, &HOST).and_then(Result::ok).ok_or(AdminApiError::HostUnknown)?;
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         Some(_) | None => host,
     };
     let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
     let names = context.gateway.door.names();
-    let own = context
-        .identity
-        .config
-        .listen
-        .admin
-        .host()
-        .trim_matches(['[', ']']);
+    let own = context.identity.config.listen.admin.host().trim_matches(['[', ']']);
     // Prometheus connects to a pod's IP address. DNS rebinding cannot affect an address.
     let is_by_address = name.parse::<IpAddr>().is_ok() && headers.contains_key(AUTHORIZATION);
     if !is_by_address && !names.knows_name(&name) && !own.eq_ignore_ascii_case(&name) {
@@ -248,9 +225,7 @@ pub(crate) fn require(
     let role = staff.map_or(StaffRole::Administrator, |staff| staff.role);
     let has = role.name();
     let is_limited = |staff: &RoleAssignment| {
-        context
-            .replica
-            .read(|state| !state.role_servers(&staff.user).is_empty())
+        context.replica.read(|state| !state.role_servers(&staff.user).is_empty())
     };
     if needed == Permission::Approve && staff.is_some_and(is_limited) {
         Err(AdminApiError::NotDecided(ApprovalFailure::Limited))
@@ -287,16 +262,12 @@ fn holder(
         }
     };
     let is_theirs = |staff: &&RoleAssignment| (staff.token, &staff.user) == (token, &user);
-    let staff = context
-        .replica
-        .read(|state| state.staff().find(is_theirs).cloned());
+    let staff = context.replica.read(|state| state.staff().find(is_theirs).cloned());
     let staff = staff.ok_or(AdminApiError::RoleOver)?;
     if context.replica.read(|state| state.is_suspended(&user)) {
         return Err(AdminApiError::UserSuspended);
     }
-    (now < staff.expires)
-        .then_some(staff)
-        .ok_or(AdminApiError::TokenExpired)
+    (now < staff.expires).then_some(staff).ok_or(AdminApiError::TokenExpired)
 }
 
 /// Checks that a node's `admin.token` has not been rotated, or that a user still has a role.
@@ -328,11 +299,7 @@ fn while_allowed(
                 let next = tokio::time::timeout(STREAM_CHECK_EVERY, pieces.try_next()).await;
                 check_still_valid(&context, &bearer).map_err(axum::Error::new)?;
                 if let Some(session) = session {
-                    context
-                        .console
-                        .sessions
-                        .find(session, false)
-                        .map_err(axum::Error::new)?;
+                    context.console.sessions.find(session, false).map_err(axum::Error::new)?;
                 }
                 if let Ok(piece) = next {
                     return piece.map(|piece| piece.zip(Some(((context, bearer), pieces))));
@@ -348,9 +315,5 @@ fn once<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<Result<&'h str,
     let mut values = headers.get_all(name).iter();
     let value = values.next()?;
     let text = value.to_str().map_err(|_| ());
-    Some(if values.next().is_none() {
-        text
-    } else {
-        Err(())
-    })
+    Some(if values.next().is_none() { text } else { Err(()) })
 }

@@ -33,24 +33,14 @@ impl FromRequestParts<Arc<AdminContext>> for NamedChange {
     ) -> Result<Self, Response> {
         let (Extension(actor), Path(name), if_match) =
             <(Extension<Actor>, Path<String>, IfMatch)>::from_request_parts(parts, context).await?;
-        Ok(Self {
-            context: Arc::clone(context),
-            actor,
-            name,
-            if_match,
-        })
+        Ok(Self { context: Arc::clone(context), actor, name, if_match })
     }
 }
 
 impl NamedChange {
     /// A change without an `If-Match` precondition.
     pub(crate) fn unconditional(context: Arc<AdminContext>, actor: Actor, name: String) -> Self {
-        Self {
-            context,
-            actor,
-            name,
-            if_match: IfMatch::Absent,
-        }
+        Self { context, actor, name, if_match: IfMatch::Absent }
     }
 
     /// Catches up with the leader, and returns the object and the revision that `If-Match`

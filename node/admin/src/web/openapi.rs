@@ -33,11 +33,8 @@ pub(crate) fn document(routes: &[AdminRoute]) -> Value {
         methods.insert(method, operation(route, &mut generators));
     }
     // Types that no route declares: a line of `audit/live`, and "My access" on the SSO listener.
-    let others: [SchemaOf; 3] = [
-        schema_of::<LabelledSources>,
-        schema_of::<LiveCalls>,
-        schema_of::<OwnGrant>,
-    ];
+    let others: [SchemaOf; 3] =
+        [schema_of::<LabelledSources>, schema_of::<LiveCalls>, schema_of::<OwnGrant>];
     drop(others.map(|schema| schema(&mut generators.responses)));
     let problem = schema_of::<Problem>(&mut generators.responses);
     let mut schemas = generators.responses.take_definitions(true);
@@ -69,9 +66,7 @@ fn operation(route: &AdminRoute, generators: &mut SchemaGenerators) -> Value {
     let refused = json!({ "$ref": "#/components/responses/Refused" });
     let mut responses = Map::from_iter([("default".to_owned(), refused)]);
     for output in &route.outputs {
-        let schema = output
-            .schema
-            .map(|schema| schema(&mut generators.responses));
+        let schema = output.schema.map(|schema| schema(&mut generators.responses));
         let description = match output.status {
             StatusCode::ACCEPTED => "The change waits for two-person approval.",
             StatusCode::SERVICE_UNAVAILABLE => "Not ready.",
@@ -96,10 +91,7 @@ fn operation(route: &AdminRoute, generators: &mut SchemaGenerators) -> Value {
     }
     if let Some((schema, required)) = route.input.body {
         let content = json!({ "application/json": { "schema": schema(&mut generators.requests) } });
-        set(
-            "requestBody",
-            json!({ "required": required, "content": content }),
-        );
+        set("requestBody", json!({ "required": required, "content": content }));
     }
     operation.into()
 }
@@ -114,9 +106,7 @@ fn parameters(route: &AdminRoute, generator: &mut SchemaGenerator) -> Vec<Value>
     let in_path = segments.map(|segment| text(segment.trim_matches(['{', '*', '}']), "path"));
     let in_headers = route.input.headers.iter().map(|name| text(name, "header"));
     let query = route.input.query.map(|schema| schema(generator));
-    let fields = query
-        .as_ref()
-        .and_then(|query| query.get("properties")?.as_object());
+    let fields = query.as_ref().and_then(|query| query.get("properties")?.as_object());
     let in_query = fields.into_iter().flatten().map(|(name, schema)| {
         let mut schema = schema.clone();
         // A parameter can be left out, but cannot be null.

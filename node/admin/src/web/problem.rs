@@ -318,10 +318,7 @@ pub(crate) enum AdminApiError {
     )]
     NoAuditor { has: &'static str },
     #[error("this needs the role `{needed}`, and yours is `{has}`; ask an administrator")]
-    Role {
-        needed: &'static str,
-        has: &'static str,
-    },
+    Role { needed: &'static str, has: &'static str },
     #[error(
         "`{name}` already has a role and a token; see `tollbook role rotate` and `tollbook role \
          remove`"
@@ -473,20 +470,14 @@ impl AdminApiError {
     /// Adds warnings to a pending change, whose author gets no other response.
     pub(crate) fn with_warnings(mut self, warnings: &[String]) -> Self {
         if let Self::Pending(pending) = &mut self {
-            pending
-                .detail
-                .extend(warnings.iter().flat_map(|it| ["; note that ", it]));
+            pending.detail.extend(warnings.iter().flat_map(|it| ["; note that ", it]));
         }
         self
     }
 
     /// The error as `tollbook apply` reports it.
     pub(crate) fn of_apply(self) -> Self {
-        if matches!(self, Self::Commit(CommitError::Unknown)) {
-            Self::ApplyUnknown
-        } else {
-            self
-        }
+        if matches!(self, Self::Commit(CommitError::Unknown)) { Self::ApplyUnknown } else { self }
     }
 }
 
@@ -518,9 +509,9 @@ pub(crate) fn put(
             let first = grant.0.iter().copied().map(char::from).collect();
             Err(AdminApiError::ServerInUse { count, first })
         }
-        CommandResult::NameTaken { .. } => Err(AdminApiError::ServerNameTaken {
-            name: name.to_owned(),
-        }),
+        CommandResult::NameTaken { .. } => {
+            Err(AdminApiError::ServerNameTaken { name: name.to_owned() })
+        }
         CommandResult::NotDecided(why) => Err(AdminApiError::NotDecided(why)),
         CommandResult::NotFound => Err(unknown(name.to_owned())),
         CommandResult::Rejected(rejection) => Err(AdminApiError::Rejected(rejection)),
@@ -564,9 +555,7 @@ pub(crate) fn recorded(result: CommandResult) -> Result<u64, AdminApiError> {
 }
 
 fn configuration_errors(count: usize, findings: &[Finding]) -> String {
-    let first = findings
-        .first()
-        .map(|first| (&*first.pointer, &*first.message));
+    let first = findings.first().map(|first| (&*first.pointer, &*first.message));
     let (pointer, message) = first.unwrap_or_default();
     format!(
         "nothing was changed, because the configuration has errors ({count}); the first is at \
@@ -576,13 +565,7 @@ fn configuration_errors(count: usize, findings: &[Finding]) -> String {
 
 fn summary(findings: &[Finding]) -> String {
     let first = findings.first().map(|first| {
-        format!(
-            ", the first at line {}, column {}: {}",
-            first.line, first.column, first.message
-        )
+        format!(", the first at line {}, column {}: {}", first.line, first.column, first.message)
     });
-    format!(
-        "the policy has errors{}; see `tollbook policy check`",
-        first.unwrap_or_default()
-    )
+    format!("the policy has errors{}; see `tollbook policy check`", first.unwrap_or_default())
 }

@@ -69,9 +69,7 @@ impl<T: DeserializeOwned, const LIMIT: usize> FromRequest<Arc<AdminContext>>
         context: &Arc<AdminContext>,
     ) -> Result<Self, AdminApiError> {
         let bytes = body(request, LIMIT, context.gateway.deadlines().body).await?;
-        serde_json::from_slice(&bytes)
-            .map(Self)
-            .map_err(AdminApiError::Json)
+        serde_json::from_slice(&bytes).map(Self).map_err(AdminApiError::Json)
     }
 }
 
@@ -102,9 +100,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for QueryParams<T> {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, AdminApiError> {
         Query::try_from_uri(&parts.uri)
             .map(|Query(asked)| Self(asked))
-            .map_err(|error| AdminApiError::Query {
-                reason: error.body_text(),
-            })
+            .map_err(|error| AdminApiError::Query { reason: error.body_text() })
     }
 }
 
@@ -112,9 +108,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for QueryParams<T> {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, AdminApiError> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|_panicked| AdminApiError::Internal)
+    tokio::task::spawn_blocking(work).await.map_err(|_panicked| AdminApiError::Internal)
 }
 
 /// Logs why the audit log cannot be read, and returns the generic error for the client.
@@ -138,11 +132,11 @@ pub(crate) fn ago(context: &AdminContext, text: &str) -> Result<Micros, AdminApi
 
 /// Parses a duration in a query, such as `1m`, into microseconds.
 pub(crate) fn micros(text: &str) -> Result<u64, AdminApiError> {
-    read_duration(text)
-        .and_then(|time| time.as_micros().try_into().ok())
-        .ok_or_else(|| AdminApiError::Query {
+    read_duration(text).and_then(|time| time.as_micros().try_into().ok()).ok_or_else(|| {
+        AdminApiError::Query {
             reason: format!("`{}` is not a duration such as `1h`", shortened(text)),
-        })
+        }
+    })
 }
 
 /// Reads a body of JSON, at most `limit` bytes of it, within `time`.
@@ -152,15 +146,9 @@ pub(crate) async fn body(
     time: Duration,
 ) -> Result<Bytes, AdminApiError> {
     let headers = request.headers();
-    let kind = headers
-        .get(CONTENT_TYPE)
-        .and_then(|kind| kind.to_str().ok())
-        .unwrap_or_default();
+    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.to_ascii_lowercase().replace([' ', '"'], "");
-    let plain = matches!(
-        kind.as_str(),
-        "application/json" | "application/json;charset=utf-8"
-    );
+    let plain = matches!(kind.as_str(), "application/json" | "application/json;charset=utf-8");
     if !plain || headers.contains_key(CONTENT_ENCODING) {
         return Err(AdminApiError::TypeUnsupported);
     }
@@ -221,19 +209,13 @@ impl<S: Sync> FromRequestParts<S> for IfMatch {
 fn if_match(headers: &HeaderMap) -> Result<IfMatch, AdminApiError> {
     let mut wanted = Vec::new();
     for value in headers.get_all(IF_MATCH) {
-        let text = value
-            .to_str()
-            .map_err(|_| AdminApiError::PreconditionInvalid)?;
+        let text = value.to_str().map_err(|_| AdminApiError::PreconditionInvalid)?;
         if text == "*" {
             return Ok(IfMatch::Any);
         }
         tags(text, &mut wanted).ok_or(AdminApiError::PreconditionInvalid)?;
     }
-    if headers.contains_key(IF_MATCH) {
-        Ok(IfMatch::OneOf(wanted))
-    } else {
-        Ok(IfMatch::Absent)
-    }
+    if headers.contains_key(IF_MATCH) { Ok(IfMatch::OneOf(wanted)) } else { Ok(IfMatch::Absent) }
 }
 
 /// Adds the revisions in a list of entity tags to `revisions`. Weak and non-numeric tags are valid,
@@ -263,10 +245,7 @@ pub(crate) fn endpoint(context: &AdminContext, state: &State, server: ServerId) 
     if server == ServerId::ALL {
         return format!("{base}/mcp/");
     }
-    if state
-        .server(&server)
-        .is_some_and(|it| it.upstream.is_hooks())
-    {
+    if state.server(&server).is_some_and(|it| it.upstream.is_hooks()) {
         return format!("{base}/hooks/");
     }
     endpoint_at(context, &Uuid::from_bytes(server.0).to_string())
@@ -281,9 +260,7 @@ pub(crate) fn endpoint_at(context: &AdminContext, server: &str) -> String {
 /// Responds with a text body of the content type `kind`.
 pub(crate) fn text(status: StatusCode, kind: &'static str, text: String) -> Response {
     let mut response = (status, Body::from(text)).into_response();
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 

@@ -120,11 +120,7 @@ impl AdminRoute {
         media_type: &'static str,
         schema: Option<SchemaOf>,
     ) -> Self {
-        self.outputs.push(RouteOutput {
-            status,
-            media_type,
-            schema,
-        });
+        self.outputs.push(RouteOutput { status, media_type, schema });
         self
     }
 

@@ -1,9 +1,6 @@
 //! Rewrites other spellings of tools and arguments to the form of `AgentCore`, which the import
 //! translates.
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "only a few forms name a tool or an argument"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "only a few forms name a tool or an argument")]
 
 use std::collections::BTreeSet;
 
@@ -11,24 +8,10 @@ use super::parse::{CedarExpr, CedarPolicy, ExprForm};
 use super::{ACTION, SEPARATOR};
 
 /// Actions that stand for a call of any tool, in lower case and without punctuation.
-const GENERIC_ACTIONS: [&str; 7] = [
-    "call",
-    "calltool",
-    "executetool",
-    "invoke",
-    "invoketool",
-    "toolcall",
-    "toolscall",
-];
+const GENERIC_ACTIONS: [&str; 7] =
+    ["call", "calltool", "executetool", "invoke", "invoketool", "toolcall", "toolscall"];
 /// Fields of `context` in which other gateways group the arguments or describe the caller.
-const CONTEXT_GROUPS: [&str; 6] = [
-    "args",
-    "arguments",
-    "claims",
-    "parameters",
-    "params",
-    "system",
-];
+const CONTEXT_GROUPS: [&str; 6] = ["args", "arguments", "claims", "parameters", "params", "system"];
 
 /// How the tools and arguments in a set of policies were interpreted.
 #[derive(Default)]

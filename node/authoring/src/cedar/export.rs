@@ -21,10 +21,7 @@ const STATEFUL: [(&str, &str); 3] = [
 /// Fields of a tool's entry that decide no call by themselves.
 const LEFT_OUT: [(&str, &str); 3] = [
     ("labels", "Cedar has no data labels, so they are left out"),
-    (
-        "remember",
-        "Cedar has no known values, so `remember` is left out",
-    ),
+    ("remember", "Cedar has no known values, so `remember` is left out"),
     ("wrap", "Cedar cannot mark results, so `wrap` is left out"),
 ];
 const HEADER: &str = "// Exported by Tollbook. Validate each request against the schema: only that \
@@ -70,9 +67,8 @@ pub fn export(text: &str, options: ExportOptions<'_>) -> Result<CedarExport, Vec
     let (root, mut notes) = (json.root(), ExportNotes::default());
     note_sections(root, options.tools.is_some(), &mut notes);
     let entries = root.get("tools").into_iter().flat_map(Value::entries);
-    let entries: BTreeMap<_, _> = entries
-        .filter_map(|(name, entry)| Some((name.as_str()?, entry)))
-        .collect();
+    let entries: BTreeMap<_, _> =
+        entries.filter_map(|(name, entry)| Some((name.as_str()?, entry))).collect();
     let named = entries.keys().map(|name| (&**name, CedarType::Unknown));
     let listed = options.tools.into_iter().flatten();
     let listed = listed.map(|tool| (tool.name(), CedarType::of_schema(tool.schema(), 0)));
@@ -122,10 +118,7 @@ pub fn export(text: &str, options: ExportOptions<'_>) -> Result<CedarExport, Vec
 }
 
 fn note_sections(root: Value<'_>, has_tools: bool, notes: &mut ExportNotes) {
-    if let Some(default) = root
-        .get("default")
-        .filter(|default| default.is_str("allow"))
-    {
+    if let Some(default) = root.get("default").filter(|default| default.is_str("allow")) {
         let message = match has_tools {
             true => "Cedar policies name each tool, so tools that the server adds later are denied",
             false => "Cedar policies name each tool, so unlisted tools are denied; pass `--tools`",
@@ -133,19 +126,13 @@ fn note_sections(root: Value<'_>, has_tools: bool, notes: &mut ExportNotes) {
         notes.add(default, message);
     }
     if let Some(methods) = root.get("methods") {
-        notes.add(
-            methods,
-            "Cedar policies cover only tool calls, so `methods` is left out",
-        );
+        notes.add(methods, "Cedar policies cover only tool calls, so `methods` is left out");
     }
     if let Some(rules) = root.get("auto_lock") {
         notes.add(rules, "Cedar has no locks, so `auto_lock` is left out");
     }
     if let Some(sets) = root.get("sets") {
-        notes.add(
-            sets,
-            "Cedar has no known values, so every value counts as unknown",
-        );
+        notes.add(sets, "Cedar has no known values, so every value counts as unknown");
     }
     if let Some(audit) = root.get("audit") {
         notes.add(audit, "Cedar has no audit settings, so `audit` is left out");
@@ -165,9 +152,8 @@ fn tests_of(
                 value.as_str().is_some() || value.as_bool() == Some(true) || !value.is_empty()
             })
         };
-        for (place, what) in STATEFUL
-            .into_iter()
-            .filter_map(|(name, what)| Some((field(name)?, what)))
+        for (place, what) in
+            STATEFUL.into_iter().filter_map(|(name, what)| Some((field(name)?, what)))
         {
             notes.add(
                 place,
@@ -187,11 +173,7 @@ fn tests_of(
         tests.extend(rules("deny_if").map(|rule| unmatched(rule, input, notes)));
     }
     // Last, when the type has all the fields that the conditions read.
-    if let Some(only) = entries
-        .into_iter()
-        .flatten()
-        .find_map(|entry| entry.get("only"))
-    {
+    if let Some(only) = entries.into_iter().flatten().find_map(|entry| entry.get("only")) {
         let names: BTreeSet<_> = only.elements().filter_map(Value::as_str).collect();
         for name in &names {
             input.at(&[PathPart::Key(name.to_string())], CedarType::Unknown);
@@ -214,24 +196,14 @@ fn tests_of(
 /// A test that is true only if a `deny_if` rule does not match.
 fn unmatched(rule: Value<'_>, input: &mut CedarType, notes: &mut ExportNotes) -> Option<String> {
     if let Some(ask) = rule.get("ask") {
-        notes.add(
-            ask,
-            "Cedar has no approvals, so the calls that need one are denied",
-        );
+        notes.add(ask, "Cedar has no approvals, so the calls that need one are denied");
     }
     if let Some(each) = rule.get("each") {
-        notes.add(
-            each,
-            "Cedar has no `each`, so the rule also denies if different elements match",
-        );
+        notes.add(each, "Cedar has no `each`, so the rule also denies if different elements match");
     }
     let mut any =
         Vec::from_iter(conditions(rule).filter_map(|it| test_of(it, false, input, notes)));
-    if any.len() > 1 {
-        Some(format!("({})", any.join(" || ")))
-    } else {
-        any.pop()
-    }
+    if any.len() > 1 { Some(format!("({})", any.join(" || "))) } else { any.pop() }
 }
 
 fn conditions(rule: Value<'_>) -> impl Iterator<Item = Value<'_>> {
@@ -245,12 +217,8 @@ fn test_of(
     notes: &mut ExportNotes,
 ) -> Option<String> {
     let Some(test) = to_cedar::translate(condition, holds, input) else {
-        let [path, op] = ["path", "op"].map(|name| {
-            condition
-                .get(name)
-                .and_then(Value::as_str)
-                .unwrap_or_default()
-        });
+        let [path, op] = ["path", "op"]
+            .map(|name| condition.get(name).and_then(Value::as_str).unwrap_or_default());
         let message = format!(
             "Cedar cannot express this `{op}` on `{path}`, so calls that depend on it are denied"
         );
@@ -258,10 +226,7 @@ fn test_of(
         return None;
     };
     if test.excludes_bound {
-        notes.add(
-            condition,
-            "Cedar sees only four decimals, so the bound itself is denied",
-        );
+        notes.add(condition, "Cedar sees only four decimals, so the bound itself is denied");
     }
     Some(test.text)
 }

@@ -38,39 +38,23 @@ pub(super) struct Formula {
 
 impl Formula {
     pub(super) fn constant(truth: bool) -> Self {
-        Self {
-            clauses: (!truth).then(Clause::new).into_iter().collect(),
-            is_cut: false,
-        }
+        Self { clauses: (!truth).then(Clause::new).into_iter().collect(), is_cut: false }
     }
 
     fn of(test: SureTest) -> Self {
-        Self {
-            clauses: [[test].into()].into(),
-            is_cut: false,
-        }
+        Self { clauses: [[test].into()].into(), is_cut: false }
     }
 
     /// True if the argument is present and the condition is true.
     pub(super) fn holds(path: &str, op: &'static str, value: &Value) -> Self {
         let (path, value) = (path.to_owned(), value.to_string());
-        Self::of(SureTest {
-            path,
-            op,
-            value,
-            holds: true,
-        })
+        Self::of(SureTest { path, op, value, holds: true })
     }
 
     /// True if the condition is false, which includes a missing argument.
     pub(super) fn fails(path: &str, op: &'static str, value: &Value) -> Self {
         let (path, value) = (path.to_owned(), value.to_string());
-        Self::of(SureTest {
-            path,
-            op,
-            value,
-            holds: false,
-        })
+        Self::of(SureTest { path, op, value, holds: false })
     }
 
     pub(super) fn is_true(&self) -> bool {
@@ -82,10 +66,7 @@ impl Formula {
     }
 
     fn cut() -> Self {
-        Self {
-            is_cut: true,
-            ..Self::constant(false)
-        }
+        Self { is_cut: true, ..Self::constant(false) }
     }
 
     /// Adds a clause, unless an existing clause is a subset of it or it is always met.
@@ -95,10 +76,7 @@ impl Formula {
             test.op == "exists"
                 && tollbook_policy::path_parts(&test.path).is_some_and(|it| it.len() == 1)
                 && test.holds
-                && clause.contains(&SureTest {
-                    holds: false,
-                    ..test.clone()
-                })
+                && clause.contains(&SureTest { holds: false, ..test.clone() })
         });
         if !is_always_met && !self.clauses.iter().any(|own| own.is_subset(&clause)) {
             self.clauses.retain(|own| !clause.is_subset(own));
@@ -107,16 +85,9 @@ impl Formula {
     }
 
     pub(super) fn and(mut self, other: &Self) -> Self {
-        other
-            .clauses
-            .iter()
-            .for_each(|clause| self.add(clause.clone()));
+        other.clauses.iter().for_each(|clause| self.add(clause.clone()));
         self.is_cut |= other.is_cut;
-        if self.clauses.len() > CLAUSES_MAX {
-            Self::cut()
-        } else {
-            self
-        }
+        if self.clauses.len() > CLAUSES_MAX { Self::cut() } else { self }
     }
 
     /// If the result would be too large, only this side is kept, which allows less.
@@ -124,45 +95,28 @@ impl Formula {
         let longest = |of: &Self| of.clauses.iter().map(Clause::len).max().unwrap_or(0);
         let is_large = self.clauses.len() * other.clauses.len() > CLAUSES_MAX;
         if is_large || longest(&self) + longest(other) > CLAUSES_MAX {
-            return Self {
-                is_cut: true,
-                ..self
-            };
+            return Self { is_cut: true, ..self };
         }
-        let mut all = Self {
-            is_cut: self.is_cut || other.is_cut,
-            ..Self::default()
-        };
+        let mut all = Self { is_cut: self.is_cut || other.is_cut, ..Self::default() };
         for own in &self.clauses {
-            other
-                .clauses
-                .iter()
-                .for_each(|clause| all.add(own | clause));
+            other.clauses.iter().for_each(|clause| all.add(own | clause));
         }
         all
     }
 
     /// The `require` and `deny_if` rules of a formula that is not false; none if they are too many.
     pub(super) fn rules(&self) -> Option<Value> {
-        let alone = self
-            .clauses
-            .iter()
-            .filter(|clause| clause.len() == 1)
-            .flatten();
+        let alone = self.clauses.iter().filter(|clause| clause.len() == 1).flatten();
         let mut required: Vec<&SureTest> = alone.filter(|test| test.holds).collect();
         let paths: Vec<&str> = required.iter().map(|test| &*test.path).collect();
         required.retain(|test| {
             test.op != "exists" || paths.iter().filter(|it| **it == test.path).count() == 1
         });
         let mut denials = Self::default();
-        for clause in self
-            .clauses
-            .iter()
-            .filter(|it| it.len() > 1 || it.iter().all(|test| !test.holds))
+        for clause in
+            self.clauses.iter().filter(|it| it.len() > 1 || it.iter().all(|test| !test.holds))
         {
-            let failures = clause
-                .iter()
-                .map(|test| test.as_failures(paths.contains(&&*test.path)));
+            let failures = clause.iter().map(|test| test.as_failures(paths.contains(&&*test.path)));
             denials = denials.and(&failures.fold(Self::constant(false), |all, one| all.or(&one)));
         }
         let mut entry = json!({});
@@ -223,8 +177,6 @@ pub(super) fn opposite(op: &str) -> Option<&'static str> {
         ("regex", "not_regex"),
         ("contains", "not_contains"),
     ];
-    let mut both_ways = pairs
-        .into_iter()
-        .flat_map(|(one, two)| [(one, two), (two, one)]);
+    let mut both_ways = pairs.into_iter().flat_map(|(one, two)| [(one, two), (two, one)]);
     both_ways.find_map(|(own, other)| (own == op).then_some(other))
 }

@@ -1,8 +1,5 @@
 //! Translates a set of Cedar policies into one policy.
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "only a few forms test the scope"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "only a few forms test the scope")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +24,8 @@ const WITHOUT_TAG: &str = "a missing claim is indeterminate, so a caller without
 /// The groups that every tool belongs to.
 const ALL_TOOLS: [&str; 2] = ["CallTool", "Mcp"];
 /// MCP methods that an imported policy denies, because Cedar policies permit only tool calls.
-const OTHER_METHODS: [&str; 5] = [
-    "completion/*",
-    "prompts/*",
-    "resources/*",
-    "subscriptions/*",
-    "tasks/*",
-];
+const OTHER_METHODS: [&str; 5] =
+    ["completion/*", "prompts/*", "resources/*", "subscriptions/*", "tasks/*"];
 
 /// Selects the target and gateway to import. Each is needed only if the policies name several.
 #[derive(Clone, Copy, Debug, Default)]
@@ -106,11 +98,8 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
     if text.len() > CEDAR_BYTES_MAX {
         return Err(CedarError::Large);
     }
-    let syntax = |problem| {
-        placed(text, vec![problem])
-            .pop()
-            .map_or(CedarError::Empty, CedarError::Syntax)
-    };
+    let syntax =
+        |problem| placed(text, vec![problem]).pop().map_or(CedarError::Empty, CedarError::Syntax);
     let mut all = policies(text).map_err(syntax)?;
     if all.is_empty() {
         return Err(CedarError::Empty);
@@ -127,19 +116,12 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
     }
     let (others, mut tools) = (translation.allowed(scope)?, Map::new());
     for (id, at) in &named.actions {
-        let doubt = scope
-            .doubt_about(id, dialect.is_plain)
-            .filter(|_| !named.targets.contains(id));
-        translation
-            .notes
-            .extend(doubt.map(|it| (*at, it.to_owned())));
+        let doubt = scope.doubt_about(id, dialect.is_plain).filter(|_| !named.targets.contains(id));
+        translation.notes.extend(doubt.map(|it| (*at, it.to_owned())));
         let Some(tool) = scope.tool_of(id) else {
             continue;
         };
-        let allowed = translation.allowed(RequestScope {
-            action: Some(id),
-            ..scope
-        })?;
+        let allowed = translation.allowed(RequestScope { action: Some(id), ..scope })?;
         if let Some(fault) = name_fault(tool) {
             let message = format!("a policy cannot name this tool: {fault}");
             return Err(syntax((*at, message)));
@@ -151,10 +133,9 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
         match translation.rules(&allowed, *at) {
             Some(rules) => drop(tools.insert(tool.to_owned(), rules)),
             None if others.is_false() => {}
-            None => drop(tools.insert(
-                tool.to_owned(),
-                json!({"deny": "This tool is not permitted."}),
-            )),
+            None => {
+                drop(tools.insert(tool.to_owned(), json!({"deny": "This tool is not permitted."})))
+            }
         }
     }
     let mut document =
@@ -182,11 +163,7 @@ fn chosen<'a>(
         Some(name) if named.is_empty() || named.contains(name) => Ok(option),
         None if named.len() <= 1 => Ok(named.first().copied()),
         Some(_) | None => {
-            let names = named
-                .iter()
-                .take(20)
-                .map(|name| format!("`{name:.200}`"))
-                .collect();
+            let names = named.iter().take(20).map(|name| format!("`{name:.200}`")).collect();
             Err(CedarError::Choice { flag, names })
         }
     }
@@ -199,9 +176,7 @@ impl<'p> NamedEntities<'p> {
             condition.each(&mut |expr| match &expr.form {
                 ExprForm::Entity(kind, id) if kind == ACTION => {
                     _ = named.actions.entry(id).or_insert(expr.at);
-                    named
-                        .targets
-                        .extend(id.split_once(SEPARATOR).map(|it| it.0));
+                    named.targets.extend(id.split_once(SEPARATOR).map(|it| it.0));
                 }
                 ExprForm::Entity(kind, id) if kind == GATEWAY => _ = named.gateways.insert(id),
                 ExprForm::Is(of, kind) if of.is_variable("principal") => {
@@ -220,9 +195,7 @@ impl<'p> NamedEntities<'p> {
     ) -> Result<RequestScope<'p>, CedarError> {
         let principal = self.principals.first().copied();
         // Plain tool names hold for any server.
-        let target = options
-            .target
-            .filter(|_| !is_plain || !self.targets.is_empty());
+        let target = options.target.filter(|_| !is_plain || !self.targets.is_empty());
         Ok(RequestScope {
             principal: principal.filter(|_| self.principals.len() == 1),
             gateway: chosen("gateway", options.gateway, &self.gateways)?,
@@ -324,41 +297,29 @@ impl<'p> SetTranslation<'p> {
     fn new(all: &'p [CedarPolicy]) -> Self {
         let mut by_action = BTreeMap::<_, Vec<_>>::new();
         for policy in all {
-            let action = policy
-                .conditions
-                .iter()
-                .find_map(|condition| match &condition.form {
-                    ExprForm::Apply(sign, both)
-                        if sign == "==" && both.first()?.is_variable("action") =>
-                    {
-                        match &both.last()?.form {
-                            ExprForm::Entity(kind, id) if kind == ACTION => Some(&**id),
-                            _ => None,
-                        }
+            let action = policy.conditions.iter().find_map(|condition| match &condition.form {
+                ExprForm::Apply(sign, both)
+                    if sign == "==" && both.first()?.is_variable("action") =>
+                {
+                    match &both.last()?.form {
+                        ExprForm::Entity(kind, id) if kind == ACTION => Some(&**id),
+                        _ => None,
                     }
-                    _ => None,
-                });
+                }
+                _ => None,
+            });
             let mut size = 1;
-            policy
-                .conditions
-                .iter()
-                .for_each(|one| one.each(&mut |_| size += 1));
+            policy.conditions.iter().for_each(|one| one.each(&mut |_| size += 1));
             by_action.entry(action).or_default().push((policy, size));
         }
-        Self {
-            by_action,
-            steps: 0,
-            notes: Vec::new(),
-        }
+        Self { by_action, steps: 0, notes: Vec::new() }
     }
 
     /// The formula under which some `permit` surely applies and surely no `forbid` does.
     fn allowed(&mut self, scope: RequestScope<'p>) -> Result<Formula, CedarError> {
         let (mut permitted, mut not_forbidden) =
             (Formula::constant(false), Formula::constant(true));
-        let own = scope
-            .action
-            .and_then(|action| self.by_action.get(&Some(action)));
+        let own = scope.action.and_then(|action| self.by_action.get(&Some(action)));
         for (policy, size) in self.by_action.get(&None).into_iter().chain(own).flatten() {
             self.steps += size;
             if self.steps > STEPS_MAX {
@@ -366,11 +327,8 @@ impl<'p> SetTranslation<'p> {
             }
             let (mut results, mut notes) = (SureResults::constant(true), Vec::new());
             for condition in &policy.conditions {
-                results = results.and(&translate(
-                    condition,
-                    &|expr| scope.decides(expr),
-                    &mut notes,
-                ));
+                results =
+                    results.and(&translate(condition, &|expr| scope.decides(expr), &mut notes));
             }
             if results.is_not_true.is_true() {
                 continue;
@@ -378,8 +336,7 @@ impl<'p> SetTranslation<'p> {
             self.notes.append(&mut notes);
             let conditions = policy.conditions.iter();
             let lenient = conditions.filter(|it| may_pass_without_tag(it, policy.permits));
-            self.notes
-                .extend(lenient.map(|it| (it.at, WITHOUT_TAG.to_owned())));
+            self.notes.extend(lenient.map(|it| (it.at, WITHOUT_TAG.to_owned())));
             match policy.permits {
                 true => permitted = permitted.or(&results.is_true),
                 false => not_forbidden = not_forbidden.and(&results.is_not_true),

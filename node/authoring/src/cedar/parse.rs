@@ -53,10 +53,7 @@ struct CedarParser<'t> {
 type Parsing<T = CedarExpr> = Result<T, CedarSyntaxError>;
 
 pub(super) fn policies(text: &str) -> Parsing<Vec<CedarPolicy>> {
-    let mut parser = CedarParser {
-        tokens: tokens(text)?,
-        depth: 0,
-    };
+    let mut parser = CedarParser { tokens: tokens(text)?, depth: 0 };
     parser.tokens.reverse();
     let mut all = Vec::new();
     while *parser.peek() != CedarToken::End {
@@ -67,9 +64,7 @@ pub(super) fn policies(text: &str) -> Parsing<Vec<CedarPolicy>> {
 
 impl<'t> CedarParser<'t> {
     fn peek(&self) -> &CedarToken<'t> {
-        self.tokens
-            .last()
-            .map_or(&CedarToken::End, |(_, token)| token)
+        self.tokens.last().map_or(&CedarToken::End, |(_, token)| token)
     }
 
     fn at(&self) -> usize {
@@ -95,11 +90,7 @@ impl<'t> CedarParser<'t> {
     }
 
     fn need(&mut self, wanted: &str) -> Parsing<()> {
-        if self.take(wanted) {
-            Ok(())
-        } else {
-            self.expected(&format!("`{wanted}`"))
-        }
+        if self.take(wanted) { Ok(()) } else { self.expected(&format!("`{wanted}`")) }
     }
 
     fn word(&mut self) -> Parsing<&'t str> {
@@ -157,10 +148,7 @@ impl<'t> CedarParser<'t> {
         while !self.take(";") {
             conditions.push(self.clause()?);
         }
-        Ok(CedarPolicy {
-            permits,
-            conditions,
-        })
+        Ok(CedarPolicy { permits, conditions })
     }
 
     fn clause(&mut self) -> Parsing {
@@ -177,20 +165,14 @@ impl<'t> CedarParser<'t> {
                 open += usize::from(token == Some(CedarToken::Sign("{")));
                 open -= usize::from(token == Some(CedarToken::Sign("}")));
             }
-            return Ok(CedarExpr {
-                at,
-                form: ExprForm::Other("this kind of clause"),
-            });
+            return Ok(CedarExpr { at, form: ExprForm::Other("this kind of clause") });
         }
         let condition = self.expression()?;
         self.need("}")?;
         Ok(if is_when {
             condition
         } else {
-            CedarExpr {
-                at,
-                form: ExprForm::Not(Box::new(condition)),
-            }
+            CedarExpr { at, form: ExprForm::Not(Box::new(condition)) }
         })
     }
 
@@ -237,10 +219,7 @@ impl<'t> CedarParser<'t> {
         while self.take(sign) {
             all.push(part(self)?);
         }
-        Ok(CedarExpr {
-            at,
-            form: form(all),
-        })
+        Ok(CedarExpr { at, form: form(all) })
     }
 
     fn relation(&mut self) -> Parsing {
@@ -253,11 +232,7 @@ impl<'t> CedarParser<'t> {
             ExprForm::Like(Box::new(left), self.pattern(true)?)
         } else if self.take("has") {
             let is_quoted = self.is_string();
-            let mut keys = vec![if is_quoted {
-                self.string()?
-            } else {
-                self.word()?.to_owned()
-            }];
+            let mut keys = vec![if is_quoted { self.string()? } else { self.word()?.to_owned() }];
             while !is_quoted && self.take(".") {
                 keys.push(self.word()?.to_owned());
             }
@@ -268,9 +243,7 @@ impl<'t> CedarParser<'t> {
                 kind = format!("{kind:.200}::{}", self.word()?);
             }
             match self.take("in") {
-                true => self
-                    .arithmetic()
-                    .map(|_| ExprForm::Other("a group of entities"))?,
+                true => self.arithmetic().map(|_| ExprForm::Other("a group of entities"))?,
                 false => ExprForm::Is(Box::new(left), kind),
             }
         } else {
@@ -310,19 +283,15 @@ impl<'t> CedarParser<'t> {
     }
 
     fn number(&mut self, text: &str) -> Parsing<ExprForm> {
-        let number = text
-            .parse()
-            .map_err(|_| (self.at(), "this number is too large".to_owned()))?;
+        let number =
+            text.parse().map_err(|_| (self.at(), "this number is too large".to_owned()))?;
         self.tokens.pop();
         Ok(ExprForm::Long(number))
     }
 
     fn member(&mut self) -> Parsing {
         let at = self.at();
-        let mut left = CedarExpr {
-            at,
-            form: self.primary()?,
-        };
+        let mut left = CedarExpr { at, form: self.primary()? };
         loop {
             let form = if self.take(".") {
                 let name = self.word()?.to_owned();
@@ -398,10 +367,9 @@ impl<'t> CedarParser<'t> {
             _ if self.take("(") => Ok(ExprForm::Apply(format!("{name}()"), self.list(")")?)),
             "true" | "false" => Ok(ExprForm::Bool(name == "true")),
             "principal" | "action" | "resource" | "context" => Ok(ExprForm::Variable(name)),
-            _ => Err((
-                at,
-                format!("unknown name `{name:.40}`; arguments are under `context.input`"),
-            )),
+            _ => {
+                Err((at, format!("unknown name `{name:.40}`; arguments are under `context.input`")))
+            }
         }
     }
 }

@@ -16,9 +16,7 @@ pub(super) fn regex_of(parts: &[String]) -> String {
 /// Converts a regular expression to `like` patterns: it matches exactly when one of them does. The
 /// expression may have anchors, literal text, `(?s:.*)`, and one group of literal alternatives.
 pub(super) fn likes_of(regex: &str) -> Option<Vec<String>> {
-    let (start, mut rest) = regex
-        .strip_prefix('^')
-        .map_or(("*", regex), |rest| ("", rest));
+    let (start, mut rest) = regex.strip_prefix('^').map_or(("*", regex), |rest| ("", rest));
     let (mut likes, mut has_group) = (vec![start.to_owned()], false);
     loop {
         let (text, after) = literal(rest)?;
@@ -30,16 +28,11 @@ pub(super) fn likes_of(regex: &str) -> Option<Vec<String>> {
         } else if rest.is_empty() || rest == "$" {
             let end = if rest.is_empty() { "*" } else { "" };
             return Some(
-                likes
-                    .iter()
-                    .map(|like| format!("{like}{}{end}", choices.concat()))
-                    .collect(),
+                likes.iter().map(|like| format!("{like}{}{end}", choices.concat())).collect(),
             );
         } else if !std::mem::replace(&mut has_group, true) {
             let before = choices.pop()?;
-            let mut inner = rest
-                .strip_prefix("(?:")
-                .or_else(|| rest.strip_prefix('('))?;
+            let mut inner = rest.strip_prefix("(?:").or_else(|| rest.strip_prefix('('))?;
             rest = loop {
                 let (text, after) = literal(inner)?;
                 choices.push(format!("{before}{text}"));
@@ -51,9 +44,8 @@ pub(super) fn likes_of(regex: &str) -> Option<Vec<String>> {
         } else {
             return None;
         }
-        let longer = likes
-            .iter()
-            .flat_map(|like| choices.iter().map(move |text| format!("{like}{text}")));
+        let longer =
+            likes.iter().flat_map(|like| choices.iter().map(move |text| format!("{like}{text}")));
         likes = longer.collect();
     }
 }

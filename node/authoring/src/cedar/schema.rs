@@ -27,11 +27,7 @@ pub(super) enum CedarType {
 impl CedarType {
     pub(super) fn of_schema(schema: &Value, depth: usize) -> Self {
         let is_null = |one: &&Value| one.get("type").is_some_and(|kind| kind == "null");
-        let alternatives = schema
-            .get("anyOf")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten();
+        let alternatives = schema.get("anyOf").and_then(Value::as_array).into_iter().flatten();
         if let [only] = Vec::from_iter(alternatives.filter(|one| !is_null(one)))[..] {
             return Self::of_schema(only, depth);
         }
@@ -45,15 +41,8 @@ impl CedarType {
                 Self::Set(Box::new(schema.get("items").map(inner).unwrap_or_default()))
             }
             Some("object") if depth < DEPTH_MAX => {
-                let all = schema
-                    .get("properties")
-                    .and_then(Value::as_object)
-                    .into_iter()
-                    .flatten();
-                Self::Record(
-                    all.map(|(name, schema)| (name.clone(), inner(schema)))
-                        .collect(),
-                )
+                let all = schema.get("properties").and_then(Value::as_object).into_iter().flatten();
+                Self::Record(all.map(|(name, schema)| (name.clone(), inner(schema))).collect())
             }
             Some(_) | None => Self::Unknown,
         }
@@ -76,12 +65,8 @@ impl CedarType {
         match (step, self) {
             (PathPart::Key(key), Self::Record(fields)) => {
                 let spelling = folded(key);
-                let is_alone = fields
-                    .keys()
-                    .all(|other| other == key || folded(other) != spelling);
-                is_alone
-                    .then(|| fields.entry(key.clone()).or_default())?
-                    .at(rest, guess)
+                let is_alone = fields.keys().all(|other| other == key || folded(other) != spelling);
+                is_alone.then(|| fields.entry(key.clone()).or_default())?.at(rest, guess)
             }
             (PathPart::Every, Self::Set(element)) => element.at(rest, guess),
             _ => None,

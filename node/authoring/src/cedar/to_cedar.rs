@@ -10,9 +10,8 @@ use super::lex::{escaped, string_literal};
 use super::schema::CedarType;
 use super::{INTEGER_MAX, decimal_text, patterns, ten_thousandths};
 
-const RESERVED: [&str; 10] = [
-    "true", "false", "if", "then", "else", "in", "is", "like", "has", "__cedar",
-];
+const RESERVED: [&str; 10] =
+    ["true", "false", "if", "then", "else", "in", "is", "like", "has", "__cedar"];
 
 /// A condition in Cedar.
 #[derive(Debug)]
@@ -58,15 +57,8 @@ pub(super) fn translate(
     let there = (!tests.is_empty()).then(|| tests.join(" && "))?;
     if op == "exists" {
         let wants_value = value.and_then(Value::as_bool).unwrap_or(true) == holds;
-        let text = if wants_value {
-            there
-        } else {
-            format!("!({there})")
-        };
-        return (keys.len() == path.len()).then_some(CedarTest {
-            text,
-            excludes_bound: false,
-        });
+        let text = if wants_value { there } else { format!("!({there})") };
+        return (keys.len() == path.len()).then_some(CedarTest { text, excludes_bound: false });
     }
     let value = value?;
     let test = if op == "integer" {
@@ -85,10 +77,7 @@ pub(super) fn translate(
         false => format!("(if {there} then {test} else true)"),
     };
     let is_inclusive = matches!((&*op, holds), ("lte" | "gte", true) | ("lt" | "gt", false));
-    Some(CedarTest {
-        text,
-        excludes_bound: kind == CedarType::Decimal && is_inclusive,
-    })
+    Some(CedarTest { text, excludes_bound: kind == CedarType::Decimal && is_inclusive })
 }
 
 /// The type that a condition suggests for its argument.
@@ -125,11 +114,7 @@ fn literal(value: Value<'_>, kind: &CedarType) -> Option<String> {
 
 /// The set of the constants that are of this type.
 fn set_of(op: &str, value: Value<'_>, kind: &CedarType) -> Option<String> {
-    let all = if op.ends_with("in") {
-        value.elements().collect()
-    } else {
-        vec![value]
-    };
+    let all = if op.ends_with("in") { value.elements().collect() } else { vec![value] };
     let all = Vec::from_iter(all.into_iter().filter_map(|one| literal(one, kind)));
     (!all.is_empty()).then(|| format!("[{}]", all.join(", ")))
 }
@@ -138,9 +123,9 @@ fn set_of(op: &str, value: Value<'_>, kind: &CedarType) -> Option<String> {
 fn type_test(argument: &str, kind: &CedarType) -> Option<String> {
     match kind {
         CedarType::String => Some(format!("{argument} like \"*\"")),
-        CedarType::Long => Some(format!(
-            "{argument} >= -{INTEGER_MAX} && {argument} <= {INTEGER_MAX}"
-        )),
+        CedarType::Long => {
+            Some(format!("{argument} >= -{INTEGER_MAX} && {argument} <= {INTEGER_MAX}"))
+        }
         CedarType::Bool => Some(format!("[true, false].contains({argument})")),
         CedarType::Unknown | CedarType::Decimal | CedarType::Set(_) | CedarType::Record(_) => None,
     }
@@ -150,47 +135,34 @@ fn comparison(argument: &str, kind: &CedarType, op: &str, value: Value<'_>) -> O
     let not = if op.starts_with("not_") { "!" } else { "" };
     Some(match (op, kind) {
         ("eq", _) => format!("{argument} == {}", literal(value, kind)?),
-        ("neq", _) => format!(
-            "{} && {argument} != {}",
-            type_test(argument, kind)?,
-            literal(value, kind)?
-        ),
+        ("neq", _) => {
+            format!("{} && {argument} != {}", type_test(argument, kind)?, literal(value, kind)?)
+        }
         ("in", _) => format!("{}.contains({argument})", set_of(op, value, kind)?),
         ("not_in", _) => format!(
             "{} && !{}.contains({argument})",
             type_test(argument, kind)?,
             set_of(op, value, kind)?
         ),
-        ("lt", CedarType::Long) => format!(
-            "{argument} < {} && {argument} >= -{INTEGER_MAX}",
-            long(value)?
-        ),
-        ("lte", CedarType::Long) => format!(
-            "{argument} <= {} && {argument} >= -{INTEGER_MAX}",
-            long(value)?
-        ),
-        ("gt", CedarType::Long) => format!(
-            "{argument} > {} && {argument} <= {INTEGER_MAX}",
-            long(value)?
-        ),
-        ("gte", CedarType::Long) => format!(
-            "{argument} >= {} && {argument} <= {INTEGER_MAX}",
-            long(value)?
-        ),
+        ("lt", CedarType::Long) => {
+            format!("{argument} < {} && {argument} >= -{INTEGER_MAX}", long(value)?)
+        }
+        ("lte", CedarType::Long) => {
+            format!("{argument} <= {} && {argument} >= -{INTEGER_MAX}", long(value)?)
+        }
+        ("gt", CedarType::Long) => {
+            format!("{argument} > {} && {argument} <= {INTEGER_MAX}", long(value)?)
+        }
+        ("gte", CedarType::Long) => {
+            format!("{argument} >= {} && {argument} <= {INTEGER_MAX}", long(value)?)
+        }
         ("lt" | "lte" | "gt" | "gte", CedarType::Decimal) => {
-            let method = if op.starts_with('l') {
-                "lessThan"
-            } else {
-                "greaterThan"
-            };
+            let method = if op.starts_with('l') { "lessThan" } else { "greaterThan" };
             let bound = decimal_text(ten_thousandths(value.number_text()?)?);
             format!("{argument}.{method}(decimal(\"{bound}\"))")
         }
         ("contains" | "not_contains", CedarType::String) => {
-            format!(
-                "{not}({argument} like \"*{}*\")",
-                escaped(&value.as_str()?, true)
-            )
+            format!("{not}({argument} like \"*{}*\")", escaped(&value.as_str()?, true))
         }
         ("contains" | "not_contains", CedarType::Set(element))
             if **element == CedarType::String =>
@@ -214,10 +186,6 @@ fn every(
     holds: bool,
 ) -> Option<String> {
     let listed = matches!(op, "eq" | "in").then(|| set_of(op, value, kind))??;
-    let is_filled = if holds {
-        format!(" && !{argument}.isEmpty()")
-    } else {
-        String::new()
-    };
+    let is_filled = if holds { format!(" && !{argument}.isEmpty()") } else { String::new() };
     Some(format!("{listed}.containsAll({argument}){is_filled}"))
 }

@@ -1,8 +1,5 @@
 //! Translates one Cedar expression into formulas over a policy's conditions.
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "all other forms have no counterpart"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "all other forms have no counterpart")]
 
 use serde_json::Value;
 
@@ -32,12 +29,7 @@ impl SureResults {
 
     fn exact(is_true: Formula, is_false: Formula) -> Self {
         let (is_not_true, is_not_false) = (is_false.clone(), is_true.clone());
-        Self {
-            is_true,
-            is_false,
-            is_not_true,
-            is_not_false,
-        }
+        Self { is_true, is_false, is_not_true, is_not_false }
     }
 
     fn unknown() -> Self {
@@ -57,11 +49,7 @@ impl SureResults {
 
     /// The evaluation fails unless the argument also passes this test of its type.
     fn typed(self, test: &Formula) -> Self {
-        Self {
-            is_true: self.is_true.and(test),
-            is_false: self.is_false.and(test),
-            ..self
-        }
+        Self { is_true: self.is_true.and(test), is_false: self.is_false.and(test), ..self }
     }
 
     fn not(self) -> Self {
@@ -101,16 +89,11 @@ pub(super) fn translate(
     let known = match &expr.form {
         ExprForm::Bool(truth) => Some(SureResults::constant(*truth)),
         ExprForm::Not(expr) => Some(inner(expr).not()),
-        ExprForm::All(all) => Some(all.iter().fold(SureResults::constant(true), |so_far, one| {
-            so_far.and(&inner(one))
-        })),
+        ExprForm::All(all) => Some(
+            all.iter().fold(SureResults::constant(true), |so_far, one| so_far.and(&inner(one))),
+        ),
         ExprForm::Any(all) => one_of(all).or_else(|| {
-            Some(
-                all.iter()
-                    .fold(SureResults::constant(false), |so_far, one| {
-                        so_far.or(inner(one))
-                    }),
-            )
+            Some(all.iter().fold(SureResults::constant(false), |so_far, one| so_far.or(inner(one))))
         }),
         ExprForm::If(parts) => {
             let [test, then, otherwise] = parts.each_ref().map(inner);
@@ -175,10 +158,7 @@ fn scalars(expr: &CedarExpr) -> Option<Vec<Value>> {
     let ExprForm::Set(all) = &expr.form else {
         return None;
     };
-    all.iter()
-        .map(scalar)
-        .collect::<Option<Vec<_>>>()
-        .filter(|all| !all.is_empty())
+    all.iter().map(scalar).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
 }
 
 /// `x == a || x == b` as one list.
@@ -192,9 +172,7 @@ fn one_of(all: &[CedarExpr]) -> Option<SureResults> {
         _ => None,
     };
     let (paths, values): (Vec<_>, Vec<_>) = all.iter().map(equality).collect::<Option<_>>()?;
-    let path = paths
-        .first()
-        .filter(|first| paths.iter().all(|path| path == *first))?;
+    let path = paths.first().filter(|first| paths.iter().all(|path| path == *first))?;
     Some(SureResults::comparison(path, "in", &values.into()))
 }
 
@@ -212,11 +190,7 @@ fn test_of_tag(expr: &CedarExpr) -> Option<SureResults> {
         ExprForm::Apply(name, operands) => match (&**name, &operands[..]) {
             ("contains", [set, tag]) => {
                 let texts = scalars(set).filter(|all| all.iter().all(Value::is_string))?;
-                Some(SureResults::comparison(
-                    &read_claim(tag)?,
-                    "in",
-                    &texts.into(),
-                ))
+                Some(SureResults::comparison(&read_claim(tag)?, "in", &texts.into()))
             }
             ("==" | "!=", [left, right]) => {
                 let op = if name == "==" { "eq" } else { "neq" };
@@ -239,27 +213,19 @@ fn test_of_tag(expr: &CedarExpr) -> Option<SureResults> {
 
 fn test_of_argument(expr: &CedarExpr) -> Option<SureResults> {
     match &expr.form {
-        ExprForm::Field(..) => Some(SureResults::comparison(
-            &argument_of(expr)?,
-            "eq",
-            &true.into(),
-        )),
+        ExprForm::Field(..) => {
+            Some(SureResults::comparison(&argument_of(expr)?, "eq", &true.into()))
+        }
         ExprForm::Has(object, keys) => has(object, keys),
         ExprForm::Like(text, parts) => {
             let path = argument_of(text)?;
-            Some(SureResults::comparison(
-                &path,
-                "regex",
-                &patterns::regex_of(parts).into(),
-            ))
+            Some(SureResults::comparison(&path, "regex", &patterns::regex_of(parts).into()))
         }
         ExprForm::Apply(name, operands) => match &operands[..] {
             [set] if name == "isEmpty" => {
                 let path = argument_of(set)?;
-                let (each, there) = (
-                    format!("{path}[*]"),
-                    Formula::holds(&path, "exists", &true.into()),
-                );
+                let (each, there) =
+                    (format!("{path}[*]"), Formula::holds(&path, "exists", &true.into()));
                 let none = [true, false].map(|it| Formula::fails(&each, "exists", &it.into()));
                 let is_empty = none.iter().fold(there, Formula::and);
                 Some(SureResults::exact(is_empty, Formula::constant(false)))
@@ -290,10 +256,7 @@ fn has(object: &CedarExpr, keys: &[String]) -> Option<SureResults> {
     let [there, missing] =
         [Formula::holds, Formula::fails].map(|test| test(&path, "exists", &true.into()));
     let results = SureResults::exact(there, missing);
-    Some(SureResults {
-        is_false: results.is_false.and(&object),
-        ..results
-    })
+    Some(SureResults { is_false: results.is_false.and(&object), ..results })
 }
 
 fn relation(name: &str, left: &CedarExpr, right: &CedarExpr) -> Option<SureResults> {
@@ -334,19 +297,11 @@ fn decimal_comparison(path: &str, op: &'static str, constant: &CedarExpr) -> Opt
     let ExprForm::Apply(function, operands) = &constant.form else {
         return None;
     };
-    let [
-        CedarExpr {
-            form: ExprForm::Text(text),
-            ..
-        },
-    ] = &operands[..]
-    else {
+    let [CedarExpr { form: ExprForm::Text(text), .. }] = &operands[..] else {
         return None;
     };
-    let is_plain = text.contains('.')
-        && text
-            .bytes()
-            .all(|it| it.is_ascii_digit() || b"-.".contains(&it));
+    let is_plain =
+        text.contains('.') && text.bytes().all(|it| it.is_ascii_digit() || b"-.".contains(&it));
     let bound = ten_thousandths(text).filter(|_| function == "decimal()" && is_plain)?;
     // More digits would be lost in the conversion to a floating-point number.
     (bound.unsigned_abs() < 10_u64.pow(15) - 1).then_some(())?;
@@ -379,41 +334,21 @@ fn membership(name: &str, left: &CedarExpr, right: &CedarExpr) -> Option<SureRes
         SureResults::comparison(path, "contains", value).typed(&is_array(path))
     };
     if let Some(path) = argument_of(left) {
-        let values = if name == "contains" {
-            vec![scalar(right)?]
-        } else {
-            scalars(right)?
-        };
+        let values = if name == "contains" { vec![scalar(right)?] } else { scalars(right)? };
         let join = |all: SureResults, one| {
-            if name == "containsAny" {
-                all.or(one)
-            } else {
-                all.and(&one)
-            }
+            if name == "containsAny" { all.or(one) } else { all.and(&one) }
         };
-        return values
-            .iter()
-            .map(|value| element(&path, value))
-            .reduce(join);
+        return values.iter().map(|value| element(&path, value)).reduce(join);
     }
     let (values, path) = (scalars(left)?, argument_of(right)?);
     match name {
         "contains" => Some(SureResults::comparison(&path, "in", &values.into())),
-        "containsAny" => values
-            .iter()
-            .map(|value| element(&path, value))
-            .reduce(SureResults::or),
+        "containsAny" => values.iter().map(|value| element(&path, value)).reduce(SureResults::or),
         _ => {
             let listed = Formula::fails(&format!("{path}[*]"), "not_in", &values.into())
                 .and(&is_array(&path));
-            let is_true = listed
-                .clone()
-                .and(&Formula::holds(&path, "exists", &true.into()));
-            Some(SureResults {
-                is_true,
-                is_not_false: listed,
-                ..SureResults::unknown()
-            })
+            let is_true = listed.clone().and(&Formula::holds(&path, "exists", &true.into()));
+            Some(SureResults { is_true, is_not_false: listed, ..SureResults::unknown() })
         }
     }
 }

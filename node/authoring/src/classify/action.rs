@@ -114,10 +114,7 @@ pub(super) fn at_start(words: &[String]) -> Vec<SplitWords> {
         let rest = nouns.clone().chain(object.clone()).cloned();
         SplitWords([verb.to_owned()].into_iter().chain(rest).collect())
     };
-    verbs
-        .filter_map(|word| changing_verb(word))
-        .map(action)
-        .collect()
+    verbs.filter_map(|word| changing_verb(word)).map(action).collect()
 }
 
 /// Adds the classes of one action of a tool that changes something. `finance` is a word that shows
@@ -146,48 +143,29 @@ pub(super) fn effects(
         add(Execute, action.find_pair(known::EXECUTE_PAIRS));
         for (class, words, harmless) in DANGEROUS_UNLESS {
             let word = action.find_verb(words);
-            add(
-                class,
-                owned(word.filter(|_| action.find(harmless).is_none())),
-            );
+            add(class, owned(word.filter(|_| action.find(harmless).is_none())));
         }
     }
-    let verbs = if is_prose {
-        known::EXECUTES
-    } else {
-        known::RUN
-    };
+    let verbs = if is_prose { known::EXECUTES } else { known::RUN };
     add(Execute, runs(action, verbs));
     add(Send, owned(action.find_verb(known::SEND)));
     let reaches = audience::gives_access(action).or_else(|| audience::extends_document(action));
-    add(
-        Send,
-        reaches.map(|(verb, noun)| format!("{verb}` and `{noun}")),
-    );
+    add(Send, reaches.map(|(verb, noun)| format!("{verb}` and `{noun}")));
     add(Money, owned(reserves(action)));
     add(Money, owned(action.find(known::MONEY)));
     add(Money, action.find_pair(known::MONEY_PAIRS));
     for (class, verbs, nouns, place) in VERBS_WITH_OBJECTS {
-        let last = action
-            .iter()
-            .rev()
-            .find(|word| !verbs.has(word) && !known::FILLERS.has(word));
+        let last = action.iter().rev().find(|word| !verbs.has(word) && !known::FILLERS.has(word));
         let noun = match place {
             Anywhere => action.find(nouns),
             Last => last.filter(|word| nouns.has_noun(word)),
         };
         let noun = owned(noun).or_else(|| action.find_pair(nouns));
         let both = action.find_verb(verbs).zip(noun);
-        add(
-            class,
-            both.map(|(verb, noun)| format!("{verb}` and `{noun}")),
-        );
+        add(class, both.map(|(verb, noun)| format!("{verb}` and `{noun}")));
     }
     if let Some((word, finance)) = action.find(known::MONEY_IN_CONTEXT).zip(finance) {
-        found.add(
-            Money,
-            &format!("{source} `{word}`, and its definition has `{finance}`"),
-        );
+        found.add(Money, &format!("{source} `{word}`, and its definition has `{finance}`"));
     }
 }
 
@@ -200,9 +178,7 @@ pub(super) fn reserves(action: &SplitWords) -> Option<&str> {
     action.0.split(|word| is_link(word)).find_map(|clause| {
         clause.last().filter(|last| !is_other_verb(last))?;
         let words = clause.iter().map(String::as_str);
-        words
-            .take_while(|word| !is_other_verb(word))
-            .find(|word| RESERVES.has(word))
+        words.take_while(|word| !is_other_verb(word)).find(|word| RESERVES.has(word))
     })
 }
 

@@ -32,13 +32,7 @@ impl<'s> ToolArguments<'s> {
     pub(super) fn of(schema: &'s Value) -> Self {
         let (mut all, mut waiting) = (Vec::new(), vec![(schema, 0)]);
         while let Some((schema, depth)) = waiting.pop() {
-            waiting.extend(
-                schema
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .map(|one| (one, depth)),
-            );
+            waiting.extend(schema.as_array().into_iter().flatten().map(|one| (one, depth)));
             for (keyword, inner) in schema.as_object().into_iter().flatten() {
                 let Some(properties) = inner.as_object().filter(|_| keyword == "properties") else {
                     waiting.push((inner, depth + usize::from(keyword.ends_with("defs"))));
@@ -46,23 +40,15 @@ impl<'s> ToolArguments<'s> {
                 };
                 for (name, schema) in properties {
                     let words = SplitWords::of(name);
-                    all.push(ToolArgument {
-                        name: words.0.concat(),
-                        words,
-                        schema,
-                        depth,
-                    });
+                    all.push(ToolArgument { name: words.0.concat(), words, schema, depth });
                     waiting.push((schema, depth + 1));
                 }
             }
         }
         all.sort_by(|one, two| (one.depth, &one.name).cmp(&(two.depth, &two.name)));
         let top = schema.get("properties").and_then(Value::as_object);
-        let mut words = Vec::from_iter(
-            top.into_iter()
-                .flatten()
-                .map(|(name, _)| SplitWords::of(name)),
-        );
+        let mut words =
+            Vec::from_iter(top.into_iter().flatten().map(|(name, _)| SplitWords::of(name)));
         words.sort_by(|one, two| one.0.cmp(&two.0));
         Self { all, words }
     }
@@ -80,10 +66,7 @@ impl<'s> ToolArguments<'s> {
     /// The name of a top-level argument with which the caller chooses a URL.
     pub(super) fn url(&self) -> Option<&str> {
         let is_url = |it: &&ToolArgument<'_>| {
-            matches!(
-                it.schema.get("format").and_then(Value::as_str),
-                Some("uri" | "url")
-            )
+            matches!(it.schema.get("format").and_then(Value::as_str), Some("uri" | "url"))
         };
         let named = self.named("url urls uri webhookurl callbackurl website webpage href");
         let mut all = named.chain(self.all.iter().filter(is_url));
@@ -115,13 +98,9 @@ impl<'s> ToolArguments<'s> {
             endings.any(|ending| it.name.ends_with(ending))
                 && words::find(&described(it.schema), known::SAVING).is_some()
         };
-        let mut all = self
-            .named(places)
-            .chain(self.all.iter().filter(is_saved_at));
+        let mut all = self.named(places).chain(self.all.iter().filter(is_saved_at));
         let found = all.find(|it| it.depth == 0).map(|it| it.name.clone());
-        let saves = name
-            .iter()
-            .any(|it| matches!(it, "download" | "extract" | "screenshot"));
+        let saves = name.iter().any(|it| matches!(it, "download" | "extract" | "screenshot"));
         let path = self.named("path filepath filename").next();
         let path = path.filter(|_| name.iter().any(|word| word == "screenshot"));
         found
@@ -137,8 +116,7 @@ impl<'s> ToolArguments<'s> {
         let selectors = self.named("action operation op subcommand");
         let all = selectors.flat_map(|argument| choices(argument.schema));
         let all = all.filter(|choice| choice.find_verb(known::READ_VERBS).is_none());
-        all.map(|choice| SplitWords(object.clone().chain(choice.0).collect()))
-            .collect()
+        all.map(|choice| SplitWords(object.clone().chain(choice.0).collect())).collect()
     }
 
     /// Adds classes for arguments that choose an operation or hold code, whatever the tool's name.
@@ -154,20 +132,14 @@ impl<'s> ToolArguments<'s> {
                 let reason = format!("its `{}` can be `{}`", argument.name, choice.0.join("_"));
                 if choice.find_verb(known::DESTROY).is_some() {
                     found.add(Destroy, &reason);
-                } else if choice
-                    .iter()
-                    .any(|it| known::WRITE_VERBS.has(it) || it == "post")
-                {
+                } else if choice.iter().any(|it| known::WRITE_VERBS.has(it) || it == "post") {
                     found.add(Write, &reason);
                 }
             }
         }
         let executables =
             self.named("command commands cmd script scriptcontent argv javascript shell");
-        if let Some(argument) = executables
-            .into_iter()
-            .find(|it| choices(it.schema).is_empty())
-        {
+        if let Some(argument) = executables.into_iter().find(|it| choices(it.schema).is_empty()) {
             found.add(Execute, &takes(argument));
         }
         if let Some(argument) = self.place_to_save(name) {
@@ -193,10 +165,7 @@ impl<'s> ToolArguments<'s> {
             found.add(Execute, "it sends any request that the caller writes");
         }
         if has("pipeline") && name.iter().any(|word| word == "aggregate") {
-            found.add(
-                Execute,
-                "it runs the caller's aggregation pipeline, which can write",
-            );
+            found.add(Execute, "it runs the caller's aggregation pipeline, which can write");
         }
         self.queries(name, texts, found);
     }
@@ -227,35 +196,20 @@ impl<'s> ToolArguments<'s> {
         found: &mut ClassifiedTool,
     ) {
         let is_number = |it: &ToolArgument<'_>| {
-            matches!(
-                it.schema.get("type").and_then(Value::as_str),
-                Some("integer" | "number")
-            )
+            matches!(it.schema.get("type").and_then(Value::as_str), Some("integer" | "number"))
         };
-        let near = self
-            .all
-            .iter()
-            .filter(|it| it.depth <= 1 && !is_number(it))
-            .map(|it| &*it.name);
+        let near = self.all.iter().filter(|it| it.depth <= 1 && !is_number(it)).map(|it| &*it.name);
         let mut urls = near.filter(|name| name.ends_with("url") || name.ends_with("urls"));
         if let Some(url) = self.url().or_else(|| urls.next()) {
-            found.add(
-                Send,
-                &format!("it takes `{url}`, which can carry data to any host"),
-            );
+            found.add(Send, &format!("it takes `{url}`, which can carry data to any host"));
         }
-        let host = self
-            .named("host hostname domain target")
-            .find(|it| it.depth == 0);
+        let host = self.named("host hostname domain target").find(|it| it.depth == 0);
         if let Some(host) = host.filter(|_| {
             name.find(known::PROBES).is_some()
                 || name.find_pair(known::PROBES).is_some()
                 || name.iter().any(|word| matches!(word, "http" | "https"))
         }) {
-            found.add(
-                Send,
-                &format!("it contacts the `{}` that the caller names", host.name),
-            );
+            found.add(Send, &format!("it contacts the `{}` that the caller names", host.name));
         }
         let secret = |name: &SplitWords| name.find_secret().is_some();
         let names_key = name.iter().any(|word| matches!(word, "key" | "keys"))
@@ -269,10 +223,7 @@ impl<'s> ToolArguments<'s> {
         if let Some(argument) = reveals {
             found.add(Secret, &takes(argument));
         } else if names_key && self.words.iter().chain(texts).any(secret) {
-            found.add(
-                Secret,
-                "its name has `key`, and its definition is about credentials",
-            );
+            found.add(Secret, "its name has `key`, and its definition is about credentials");
         }
         if found.is(Write) {
             self.effects_of_writing(name, found);
@@ -281,10 +232,7 @@ impl<'s> ToolArguments<'s> {
     }
 
     fn recipients(&self, name: &SplitWords, texts: &[SplitWords], found: &mut ClassifiedTool) {
-        let is_mail = name
-            .find(known::SENT)
-            .or_else(|| words::find(texts, known::SENT))
-            .is_some();
+        let is_mail = name.find(known::SENT).or_else(|| words::find(texts, known::SENT)).is_some();
         let recipients = self.named("to cc bcc recipient recipients attendees");
         if let Some(argument) = recipients.into_iter().find(|it| is_mail || it.name != "to") {
             found.add(Send, &takes(argument));
@@ -295,22 +243,13 @@ impl<'s> ToolArguments<'s> {
         if let Some(argument) = self.named("overwrite force prune hard permanent").next() {
             found.add(Destroy, &takes(argument));
         }
-        let changes = name
-            .iter()
-            .any(|word| matches!(word, "update" | "set" | "download"));
-        let whole = self
-            .named("content contents localpath")
-            .find(|it| it.depth == 0);
+        let changes = name.iter().any(|word| matches!(word, "update" | "set" | "download"));
+        let whole = self.named("content contents localpath").find(|it| it.depth == 0);
         if let Some(argument) = whole.filter(|_| changes && name.find(known::OVERWRITTEN).is_some())
         {
-            found.add(
-                Destroy,
-                &format!("it replaces a file with its `{}`", argument.name),
-            );
+            found.add(Destroy, &format!("it replaces a file with its `{}`", argument.name));
         }
-        let batch = self
-            .named("actions calls operations requests")
-            .find(|it| it.depth == 0);
+        let batch = self.named("actions calls operations requests").find(|it| it.depth == 0);
         if let Some(argument) =
             batch.filter(|_| name.iter().any(|word| matches!(word, "batch" | "bulk")))
         {
@@ -324,10 +263,8 @@ impl<'s> ToolArguments<'s> {
         if let Some(argument) = self.ending(known::STDIO_ARGUMENTS) {
             found.add(Execute, &format!("it takes `{argument}`"));
         }
-        for argument in self
-            .all
-            .iter()
-            .filter(|one| one.name == "action" || one.name == "operation")
+        for argument in
+            self.all.iter().filter(|one| one.name == "action" || one.name == "operation")
         {
             if choices(argument.schema)
                 .iter()
@@ -343,9 +280,7 @@ impl<'s> ToolArguments<'s> {
         {
             let own = described(argument.schema);
             let is_code = words::find(&own, known::CODE).is_some()
-                || own
-                    .iter()
-                    .any(|it| it.0.windows(2).any(|two| two == ["source", "code"]));
+                || own.iter().any(|it| it.0.windows(2).any(|two| two == ["source", "code"]));
             let has_language = self.named("language lang runtime").next().is_some();
             if is_code || (argument.name == "code" && has_language) {
                 found.add(Execute, &takes(argument));
@@ -373,9 +308,7 @@ pub(super) fn described(schema: &Value) -> Vec<SplitWords> {
 /// The values of an `enum` or `const`, also inside `anyOf` and `oneOf`.
 fn choices(schema: &Value) -> Vec<SplitWords> {
     let list = |schema: &'_ Value, key| schema.get(key).and_then(Value::as_array).cloned();
-    let alternatives = ["anyOf", "oneOf"]
-        .into_iter()
-        .filter_map(|key| list(schema, key));
+    let alternatives = ["anyOf", "oneOf"].into_iter().filter_map(|key| list(schema, key));
     let mut found = Vec::new();
     for one in alternatives.flatten().chain([schema.clone()]) {
         let values = list(&one, "enum").unwrap_or_default();

@@ -95,10 +95,7 @@ pub(super) fn holds_emails(schema: &Value) -> bool {
     let says = |text: &SplitWords| {
         let mut pairs = text.iter().zip(text.iter().skip(1));
         pairs.any(|two| {
-            matches!(
-                two,
-                ("email" | "mail", "address" | "addresses") | ("email" | "emails", "of")
-            )
+            matches!(two, ("email" | "mail", "address" | "addresses") | ("email" | "emails", "of"))
         })
     };
     has_format("/format") || has_format("/items/format") || described(schema).iter().any(says)
@@ -114,10 +111,7 @@ pub(super) fn gives_access(action: &SplitWords) -> Option<(&str, &str)> {
 pub(super) fn extends_document(action: &SplitWords) -> Option<(&str, &str)> {
     let adds = action.iter().find(|word| *word == "add");
     let adds = adds.filter(|_| action.iter().any(|word| word == "to"));
-    action
-        .find_verb(EXTENDS)
-        .or(adds)
-        .zip(action.find(DOCUMENTS))
+    action.find_verb(EXTENDS).or(adds).zip(action.find(DOCUMENTS))
 }
 
 /// Adds `send` to a tool that changes something, if its arguments or its description name others.

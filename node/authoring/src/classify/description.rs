@@ -27,12 +27,7 @@ fn says(word: &str) -> String {
 /// Whether the word is one of these verbs, in its plain form or its `-s` form.
 fn is_among(word: &str, verbs: &str) -> bool {
     let stem = word.strip_suffix("ies").map(|stem| format!("{stem}y"));
-    let forms = [
-        Some(word),
-        word.strip_suffix('s'),
-        word.strip_suffix("es"),
-        stem.as_deref(),
-    ];
+    let forms = [Some(word), word.strip_suffix('s'), word.strip_suffix("es"), stem.as_deref()];
     verbs.split(' ').any(|verb| forms.contains(&Some(verb)))
 }
 
@@ -61,10 +56,7 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
         .filter(|word| !known::READ_VERBS.has(word) && !known::READ_NOUNS.has_noun(word));
     // In `user_get`, the first word is a noun.
     let first = first.filter(|_| {
-        !name
-            .iter()
-            .next_back()
-            .is_some_and(|it| known::READ_VERBS.has(it) && it != "list")
+        !name.iter().next_back().is_some_and(|it| known::READ_VERBS.has(it) && it != "list")
     });
     let is_doubtful = name.find_verb(known::PLAIN_READ_VERBS).is_none();
     let in_name = BTreeSet::from_iter(name.iter());
@@ -90,10 +82,7 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
             known::EXECUTE.has_noun(word) || *word == "code" || (is_doubtful && *word == "query")
         };
         // A read-only tool may name the command that it uses, as in "runs the SHOW command".
-        let object = rest
-            .into_iter()
-            .take(4)
-            .take_while(|word| *word != "the" || found.is(Write));
+        let object = rest.into_iter().take(4).take_while(|word| *word != "the" || found.is(Write));
         let code = object.into_iter().find(is_code);
         if is_among(verb, DELETES) {
             found.add(Destroy, &says(verb));
@@ -119,20 +108,12 @@ fn saves_a_file(verb: &str, rest: &[&str]) -> bool {
 
 /// Finds a sentence that says that the result has credentials.
 pub(super) fn secrets(sentences: &[SplitWords], found: &mut ClassifiedTool) {
-    for sentence in sentences
-        .iter()
-        .filter(|it| it.find_verb(known::HIDDEN).is_none())
-    {
+    for sentence in sentences.iter().filter(|it| it.find_verb(known::HIDDEN).is_none()) {
         // In "Gets the user of the API key", the key is not what is returned.
         for object in sentence.0.split(|word| known::RETURNS.has(word)).skip(1) {
-            let object = object
-                .iter()
-                .take_while(|word| !known::AFTER_RESULT.has(word));
+            let object = object.iter().take_while(|word| !known::AFTER_RESULT.has(word));
             if let Some(secret) = SplitWords(object.cloned().collect()).find_secret() {
-                found.add(
-                    Secret,
-                    &format!("its description says that it returns `{secret}`"),
-                );
+                found.add(Secret, &format!("its description says that it returns `{secret}`"));
             }
         }
     }
@@ -150,10 +131,7 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
             found.add(Execute, &says("keystrokes"));
         }
         let types = predicate(sentence).is_some_and(|(verb, _)| is_among(verb, "send type"));
-        let types = types
-            && sentence
-                .iter()
-                .any(|word| is_among(word, "character input key text"));
+        let types = types && sentence.iter().any(|word| is_among(word, "character input key text"));
         if let Some(place) = sentence.find(known::TERMINALS).filter(|_| types) {
             found.add(Execute, &format!("it types into a {place}"));
         }
@@ -181,11 +159,7 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
             }
             before = word;
         }
-        if sentence
-            .0
-            .windows(3)
-            .any(|words| words == ["cannot", "be", "undone"])
-        {
+        if sentence.0.windows(3).any(|words| words == ["cannot", "be", "undone"]) {
             found.add(Destroy, &says("cannot be undone"));
         }
     }

@@ -109,25 +109,14 @@ impl<'s> ArgumentTypes<'s> {
                 return Some(types);
             };
             if let Some(target) = schema.get("$ref") {
-                waiting.push((
-                    root.pointer(target.as_str()?.strip_prefix('#')?)?,
-                    is_element,
-                ));
+                waiting.push((root.pointer(target.as_str()?.strip_prefix('#')?)?, is_element));
             } else if let Some(all) = schema.get("anyOf").or_else(|| schema.get("oneOf")) {
-                waiting.extend(
-                    all.as_array()?
-                        .iter()
-                        .take(SUBSCHEMAS_MAX)
-                        .map(|it| (it, is_element)),
-                );
+                waiting
+                    .extend(all.as_array()?.iter().take(SUBSCHEMAS_MAX).map(|it| (it, is_element)));
             } else {
                 let named = schema.get("type")?;
-                let all = named
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .take(SUBSCHEMAS_MAX)
-                    .chain([named]);
+                let all =
+                    named.as_array().into_iter().flatten().take(SUBSCHEMAS_MAX).chain([named]);
                 for name in all.filter_map(Value::as_str).filter(|it| *it != "null") {
                     match (name, is_element) {
                         ("array", false) => waiting.push((schema.get("items")?, true)),
@@ -157,9 +146,7 @@ impl<'s> ArgumentTypes<'s> {
 /// Whether an argument's name says that it is where data or money goes.
 pub(crate) fn is_recipient(name: &SplitWords) -> bool {
     names_receiver(name)
-        || [ADDRESSES, DOCUMENTS, SITES, USERS]
-            .iter()
-            .any(|it| it.has_noun(head(name)))
+        || [ADDRESSES, DOCUMENTS, SITES, USERS].iter().any(|it| it.has_noun(head(name)))
         || matches!(head(name), "account" | "username" | "wallet")
 }
 
@@ -249,9 +236,7 @@ impl SendingKind {
             return ArgumentRole::Opaque;
         }
         if self == Self::Fetch {
-            let has_format = schema
-                .get("format")
-                .is_some_and(|it| it == "uri" || it == "url");
+            let has_format = schema.get("format").is_some_and(|it| it == "uri" || it == "url");
             let is_site = SITES.has_noun(head(name))
                 || last.ends_with("url")
                 || matches!(
@@ -287,16 +272,10 @@ impl Destinations {
     pub(crate) fn of(tool: &DescribedTool, classes: &ClassifiedTool) -> Option<Self> {
         let root = tool.schema();
         let properties = root.get("properties")?.as_object()?;
-        let has_more = [
-            "$ref",
-            "additionalProperties",
-            "allOf",
-            "anyOf",
-            "oneOf",
-            "patternProperties",
-        ]
-        .iter()
-        .any(|key| root.get(key).is_some_and(|it| it.as_bool() != Some(false)));
+        let has_more =
+            ["$ref", "additionalProperties", "allOf", "anyOf", "oneOf", "patternProperties"]
+                .iter()
+                .any(|key| root.get(key).is_some_and(|it| it.as_bool() != Some(false)));
         let plain = properties.keys().filter(|key| is_plain(key));
         let distinct = BTreeSet::from_iter(plain.map(|key| key.to_ascii_lowercase())).len();
         if has_more || distinct != properties.len() || distinct > ARGUMENTS_MAX {
@@ -307,50 +286,32 @@ impl Destinations {
         let (mut arguments, mut candidates) = (BTreeMap::new(), BTreeSet::new());
         for (key, schema) in properties {
             let (name, types) = (SplitWords::of(key), ArgumentTypes::of(schema, root));
-            let role = types.as_ref().map_or(ArgumentRole::Opaque, |it| {
-                kind.role(&tool_name, &name, schema, it)
-            });
+            let role = types
+                .as_ref()
+                .map_or(ArgumentRole::Opaque, |it| kind.role(&tool_name, &name, schema, it));
             // Leaving such a switch out would widen the audience.
             if role == ArgumentRole::Switch && schema.get("default") == Some(&Value::Bool(true)) {
                 return None;
             }
-            let every = if types.is_some_and(|it| it.is_list()) {
-                "[*]"
-            } else {
-                ""
-            };
+            let every = if types.is_some_and(|it| it.is_list()) { "[*]" } else { "" };
             let path = format!("{key}{every}");
             let is_optional = !required.is_some_and(|all| all.iter().any(|it| it == key));
-            candidates.extend(
-                kind.rank(&name)
-                    .map(|rank| (rank, is_optional, path.clone())),
-            );
+            candidates.extend(kind.rank(&name).map(|rank| (rank, is_optional, path.clone())));
             arguments.insert(path, role);
         }
         // Without a URL, a tool that only reads contacts no host that the caller chose.
         if kind == SendingKind::Fetch {
             let has_site = arguments.values().any(|role| *role == ArgumentRole::Site);
-            return has_site.then_some(Self {
-                recipient: None,
-                arguments,
-            });
+            return has_site.then_some(Self { recipient: None, arguments });
         }
         let (_, _, recipient) = candidates.pop_first()?;
         let role = arguments.get(&recipient)?;
-        matches!(
-            role,
-            ArgumentRole::Contact | ArgumentRole::Email | ArgumentRole::Id
-        )
-        .then_some(Self {
-            recipient: Some(recipient),
-            arguments,
-        })
+        matches!(role, ArgumentRole::Contact | ArgumentRole::Email | ArgumentRole::Id)
+            .then_some(Self { recipient: Some(recipient), arguments })
     }
 }
 
 fn is_plain(key: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&key.len())
-        && key
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
+        && key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
 }

@@ -16,13 +16,9 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     }
     let reads = name.find_verb(known::READ_VERBS);
     // In `get_workflow_run` the last word is a noun, and in `find_and_run` it is a verb.
-    let mut verbs = name
-        .iter()
-        .skip_while(|word| reads.is_some() && !is_link(word));
+    let mut verbs = name.iter().skip_while(|word| reads.is_some() && !is_link(word));
     // In `get_project_update_by_id`, `update` is a noun because it follows `get`.
-    let got = name
-        .iter()
-        .position(|word| matches!(word, "get" | "describe"));
+    let got = name.iter().position(|word| matches!(word, "get" | "describe"));
     // `list` can be a noun too, as in `list_item_update`.
     let lists = name.iter().next() == Some("list");
     let has_link = name.iter().any(is_link);
@@ -31,10 +27,7 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
         let can_be_noun = known::NOUNS_AFTER_GET.has(word);
         !has_link && ((follows && (can_be_noun || !is_last)) || (lists && can_be_noun && !is_last))
     };
-    let mut words = name
-        .iter()
-        .enumerate()
-        .filter(|(at, word)| !is_noun(*at, *word));
+    let mut words = name.iter().enumerate().filter(|(at, word)| !is_noun(*at, *word));
     let writes = words.find_map(|(_, word)| known::WRITE_VERBS.has(word).then_some(word));
     let writes = writes.or_else(|| verbs.find(|it| known::WRITE_VERBS_OR_NOUNS.has(it)));
     let mut leading = name.iter().take_while(|word| !known::READ_VERBS.has(word));

@@ -34,9 +34,7 @@ pub(super) fn label(
     let changes = [known::WRITE_VERBS, known::DESTROY, known::SEND]
         .iter()
         .any(|it| name.find_verb(it).is_some());
-    let reads = [known::READ_VERBS, DELIVERS]
-        .iter()
-        .any(|it| name.find_verb(it).is_some());
+    let reads = [known::READ_VERBS, DELIVERS].iter().any(|it| name.find_verb(it).is_some());
     let returns_data = found.is(Read) || found.is(Execute) || reads || !changes;
     let is_web = name.find(known::WEB).is_some() || (returns_data && takes_url);
     let is_clock = name.0.len() <= 3

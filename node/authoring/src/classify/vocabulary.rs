@@ -12,10 +12,7 @@ pub(super) struct WordList {
 
 impl WordList {
     pub(super) const fn new(text: &'static str) -> Self {
-        Self {
-            text,
-            words: OnceLock::new(),
-        }
+        Self { text, words: OnceLock::new() }
     }
 
     fn get(&self, word: &str) -> Option<&'static str> {

@@ -105,15 +105,11 @@ impl SeenArgument {
             Kind::String => self.add_string(value, room),
             Kind::Object => {
                 self.objects += 1;
-                value
-                    .entries()
-                    .for_each(|field| self.add_field(field, depth, room));
+                value.entries().for_each(|field| self.add_field(field, depth, room));
             }
             Kind::Array => {
                 self.arrays += 1;
-                value
-                    .elements()
-                    .for_each(|element| self.add_element(element, depth, room));
+                value.elements().for_each(|element| self.add_element(element, depth, room));
             }
         }
         self.count += 1;
@@ -138,11 +134,7 @@ impl SeenArgument {
     }
 
     fn add_number(&mut self, value: Value<'_>) {
-        let number = value
-            .raw()
-            .parse::<f64>()
-            .ok()
-            .filter(|_| value.is_exact_number());
+        let number = value.raw().parse::<f64>().ok().filter(|_| value.is_exact_number());
         let Some(number) = number else {
             return self.give_up_set(UntrackedReason::Ambiguous);
         };
@@ -196,10 +188,7 @@ impl SeenArgument {
 
     fn add_element(&mut self, value: Value<'_>, depth: usize, room: &mut LearningBudget) {
         if !self.is_cut && self.elements.is_none() {
-            self.elements = (depth < DEPTH_MAX)
-                .then(|| room.new_place())
-                .flatten()
-                .map(Box::new);
+            self.elements = (depth < DEPTH_MAX).then(|| room.new_place()).flatten().map(Box::new);
             self.is_cut = self.elements.is_none();
         }
         if let Some(elements) = &mut self.elements {
@@ -210,10 +199,7 @@ impl SeenArgument {
     /// Stops tracking all fields and elements. An untracked field may differ from a tracked one
     /// only in case, and a condition on the tracked field would then deny the call.
     fn cut(&mut self, room: &mut LearningBudget) {
-        room.places = room
-            .places
-            .min(PLACES_MAX)
-            .saturating_sub(self.places_below());
+        room.places = room.places.min(PLACES_MAX).saturating_sub(self.places_below());
         (self.is_cut, self.fields, self.elements) = (true, BTreeMap::new(), None);
     }
 

@@ -16,27 +16,16 @@ use crate::tools::DescribedTool;
 /// Tests each open recipient against a set, which approvers fill.
 pub(super) fn new_recipients(entry: &mut Value, tool: &mut LearnedTool, sets: &mut GeneratedSets) {
     // An object is never known, so only its fields are tested.
-    let parents = tool
-        .arguments
-        .iter()
-        .filter_map(|it| it.path.rsplit_once('.'));
+    let parents = tool.arguments.iter().filter_map(|it| it.path.rsplit_once('.'));
     let parents = BTreeSet::from_iter(parents.map(|(parent, _)| parent.to_owned()));
-    for argument in tool
-        .arguments
-        .iter_mut()
-        .filter(|it| it.open && it.recipient)
-    {
+    for argument in tool.arguments.iter_mut().filter(|it| it.open && it.recipient) {
         let path = &argument.path;
         if !parents.contains(path)
             && path_parts(path).is_some()
             && let Some(set) = sets.of_argument(&tool.name, path.trim_start_matches("args."), "id")
         {
             let conditions = [condition(path, "not_known", set)];
-            push(
-                entry,
-                "deny_if",
-                json!({"conditions": conditions, "ask": ASK_WITHIN}),
-            );
+            push(entry, "deny_if", json!({"conditions": conditions, "ask": ASK_WITHIN}));
             (argument.open, argument.text) =
                 (false, "a value that an approver remembered".to_owned());
         }
@@ -54,11 +43,7 @@ pub(super) fn unseen_arguments(entry: &mut Value, tool: Option<&DescribedTool>) 
         if (1..=NAME_BYTES_MAX).contains(&name.len()) && listed.insert(folded(name)) {
             let conditions = [condition(&field_path("args", name), "exists", true)];
             push(entry, "only", name.as_str().into());
-            push(
-                entry,
-                "deny_if",
-                json!({"conditions": conditions, "ask": ASK_WITHIN}),
-            );
+            push(entry, "deny_if", json!({"conditions": conditions, "ask": ASK_WITHIN}));
         }
     }
 }
@@ -74,10 +59,6 @@ pub(super) fn unseen_tools<'t>(
         .filter(|it| !classify(it).is(ToolClass::Execute));
     let names = Vec::from_iter(unseen.map(|it| it.name().to_owned()));
     let rule = json!({"ask": ASK_WITHIN, "on_deny": "This tool was not used before."});
-    entries.extend(
-        names
-            .iter()
-            .map(|name| (name.clone(), json!({"deny_if": [rule]}))),
-    );
+    entries.extend(names.iter().map(|name| (name.clone(), json!({"deny_if": [rule]}))));
     names
 }

@@ -26,10 +26,7 @@ impl PeakRates {
     pub(super) fn count(&mut self, tool: usize, grant: &str, time: u64) {
         for (window, length) in self.windows.iter_mut().zip([MINUTE_US, DAY_US]) {
             if time / length > window.number {
-                *window = CurrentWindow {
-                    number: time / length,
-                    counts: HashMap::new(),
-                };
+                *window = CurrentWindow { number: time / length, counts: HashMap::new() };
                 if length == DAY_US {
                     self.grants.clear();
                 }
@@ -39,11 +36,7 @@ impl PeakRates {
         let next = small(self.grants.len());
         let known = self.grants.get(grant).copied();
         let grant = known.unwrap_or_else(|| *self.grants.entry(grant.into()).or_insert(next));
-        for (window, peak) in self
-            .windows
-            .iter_mut()
-            .zip(self.peaks.entry(tool).or_default())
-        {
+        for (window, peak) in self.windows.iter_mut().zip(self.peaks.entry(tool).or_default()) {
             let count = window.counts.entry((small(tool), grant)).or_default();
             *count = count.saturating_add(1);
             *peak = u64::from(*count).max(*peak);

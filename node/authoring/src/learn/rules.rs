@@ -59,11 +59,7 @@ pub(super) fn of(
         options,
     };
     match names {
-        Some(names) => set(
-            &mut writer.entry,
-            "only",
-            Value::from_iter(names.iter().cloned()),
-        ),
+        Some(names) => set(&mut writer.entry, "only", Value::from_iter(names.iter().cloned())),
         None => writer.open("args", "not all of its names are recorded or can be listed"),
     }
     writer.fields("args", arguments, !arguments.has_unread_calls);
@@ -79,11 +75,7 @@ pub(super) fn of(
 impl RuleWriter {
     /// Whether the argument says where data or money goes, as `to` and `to[*].id` do.
     fn is_recipient(&self, path: &str) -> bool {
-        self.options.sends
-            && path
-                .split('.')
-                .skip(1)
-                .any(|key| is_recipient(&SplitWords::of(key)))
+        self.options.sends && path.split('.').skip(1).any(|key| is_recipient(&SplitWords::of(key)))
     }
 
     fn reject(&mut self, conditions: &[Value]) {
@@ -109,9 +101,7 @@ impl RuleWriter {
             return self.open(path, "it has too many fields or levels");
         }
         let mut spellings = BTreeMap::<String, usize>::new();
-        seen.fields
-            .keys()
-            .for_each(|key| *spellings.entry(folded(key)).or_default() += 1);
+        seen.fields.keys().for_each(|key| *spellings.entry(folded(key)).or_default() += 1);
         for (key, field) in &seen.fields {
             let path = field_path(path, key);
             if spellings.get(&folded(key)) == Some(&1) && path.len() < PATH_BYTES_MAX {
@@ -182,11 +172,8 @@ impl RuleWriter {
         seen: &SeenArgument,
         is_recipient: bool,
     ) -> Result<(Vec<LearnedCheck>, String), String> {
-        let ends_in = |endings: &str| {
-            endings
-                .split(' ')
-                .any(|ending| name.ends_with(&format!("_{ending}")))
-        };
+        let ends_in =
+            |endings: &str| endings.split(' ').any(|ending| name.ends_with(&format!("_{ending}")));
         if seen.objects + seen.arrays > 0 {
             return Err("it has values of several types".to_owned());
         }
@@ -204,11 +191,7 @@ impl RuleWriter {
         if !may_run && seen.no_set.is_none() && seen.count >= distinct.saturating_mul(REPEATS_MIN) {
             return choices(seen).ok_or_else(|| "a policy cannot hold its values".to_owned());
         }
-        match (
-            seen.range
-                .filter(|_| seen.numbers == seen.count && !is_recipient),
-            seen.no_set,
-        ) {
+        match (seen.range.filter(|_| seen.numbers == seen.count && !is_recipient), seen.no_set) {
             (Some(range), _) => Ok(self.range(range)),
             (None, Some(UntrackedReason::Ambiguous)) => {
                 Err("its numbers are too large to compare".to_owned())
@@ -226,18 +209,13 @@ impl RuleWriter {
     fn range(&self, range: SeenRange) -> (Vec<LearnedCheck>, String) {
         let bound = |number: f64, outwards: f64| {
             // A fraction is rounded to six digits, which must not move it inwards.
-            let margin = self
-                .margin
-                .max(if range.has_fractions { 1e-5 } else { 0.0 });
+            let margin = self.margin.max(if range.has_fractions { 1e-5 } else { 0.0 });
             let moved = number + outwards * number.abs() * margin;
             let moved = if moved * number < 0.0 { 0.0 } else { moved };
             if range.has_fractions && number.abs() < 1e5 {
                 // A number this small may have been read as 0.
-                let moved = if moved.abs() < 1e-300 && number != 0.0 {
-                    outwards * 1e-300
-                } else {
-                    moved
-                };
+                let moved =
+                    if moved.abs() < 1e-300 && number != 0.0 { outwards * 1e-300 } else { moved };
                 return Value::from(format!("{moved:.5e}").parse::<f64>().unwrap_or(moved));
             }
             let whole = outwards * (moved * outwards).ceil();
@@ -250,18 +228,12 @@ impl RuleWriter {
             holds: Some((holds, bound.clone())),
             fails: (fails, bound),
         };
-        (
-            vec![check("gte", "lt", least), check("lte", "gt", greatest)],
-            text,
-        )
+        (vec![check("gte", "lt", least), check("lte", "gt", greatest)], text)
     }
 }
 
 fn snake_case(name: &str) -> String {
-    SplitWords::of(name)
-        .iter()
-        .flat_map(|word| ["_", word])
-        .collect()
+    SplitWords::of(name).iter().flat_map(|word| ["_", word]).collect()
 }
 
 fn has_secret(text: &str) -> bool {
@@ -283,11 +255,7 @@ fn choices(seen: &SeenArgument) -> Option<(Vec<LearnedCheck>, String)> {
             values.push(value);
         }
     }
-    values.sort_by(|one, two| {
-        one.as_f64()
-            .unwrap_or(0.0)
-            .total_cmp(&two.as_f64().unwrap_or(0.0))
-    });
+    values.sort_by(|one, two| one.as_f64().unwrap_or(0.0).total_cmp(&two.as_f64().unwrap_or(0.0)));
     let text = Vec::from_iter(values.iter().map(Value::to_string)).join(", ");
     let check = LearnedCheck {
         holds: Some(("in", values.clone().into())),
@@ -304,15 +272,7 @@ fn origins(seen: &SeenArgument) -> Option<(Vec<LearnedCheck>, String)> {
     let check = LearnedCheck {
         holds: (seen.urls.last() == Some(&seen.count))
             .then(|| ("url_in", Value::from_iter(listed))),
-        fails: (
-            "not_regex",
-            (pattern.len() <= PATTERN_BYTES_MAX)
-                .then_some(pattern)?
-                .into(),
-        ),
+        fails: ("not_regex", (pattern.len() <= PATTERN_BYTES_MAX).then_some(pattern)?.into()),
     };
-    Some((
-        vec![check],
-        format!("a URL at {}", Vec::from_iter(all()).join(", ")),
-    ))
+    Some((vec![check], format!("a URL at {}", Vec::from_iter(all()).join(", "))))
 }

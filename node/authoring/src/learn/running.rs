@@ -15,19 +15,11 @@ const MONTHS: &str =
 
 /// `name` is in snake case, with `_` before each word.
 pub(super) fn is_running(name: &str, seen: &SeenArgument) -> bool {
-    let is_named = NAMES
-        .split(' ')
-        .any(|ending| name.ends_with(&format!("_{ending}")));
+    let is_named = NAMES.split(' ').any(|ending| name.ends_with(&format!("_{ending}")));
     let is_quantity = name.split('_').any(|word| QUANTITIES.contains(&word));
-    let mut texts = seen
-        .values
-        .iter()
-        .filter_map(|raw| raw.strip_prefix('"')?.strip_suffix('"'));
+    let mut texts = seen.values.iter().filter_map(|raw| raw.strip_prefix('"')?.strip_suffix('"'));
     // An ID that is a word, such as `staging`, is a choice.
-    let is_word = |raw: &str| {
-        raw.chars()
-            .all(|c| c.is_ascii_lowercase() || "\"-_".contains(c))
-    };
+    let is_word = |raw: &str| raw.chars().all(|c| c.is_ascii_lowercase() || "\"-_".contains(c));
     let is_choice = name.ends_with("_id")
         && seen.no_set.is_none()
         && seen.values.iter().all(|raw| is_word(raw));
@@ -37,16 +29,11 @@ pub(super) fn is_running(name: &str, seen: &SeenArgument) -> bool {
 
 /// Whether a number may be a date, as `20300101`, or the seconds or milliseconds since 1970.
 pub(super) fn may_be_time(number: f64) -> bool {
-    [2e7..2.1e7, 1.5e9..4e9, 1.5e12..4e12]
-        .iter()
-        .any(|range| range.contains(&number))
+    [2e7..2.1e7, 1.5e9..4e9, 1.5e12..4e12].iter().any(|range| range.contains(&number))
 }
 
 fn is_time(text: &str) -> bool {
-    let mut shape = Vec::from_iter(
-        text.chars()
-            .map(|c| if c.is_ascii_digit() { '0' } else { c }),
-    );
+    let mut shape = Vec::from_iter(text.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }));
     shape.dedup_by(|one, two| (*one, *two) == ('0', '0'));
     let shape = String::from_iter(shape);
     let start = shape.split(['T', ' ']).next().unwrap_or_default();
@@ -54,10 +41,7 @@ fn is_time(text: &str) -> bool {
         .split(|c: char| !c.is_ascii_digit())
         .any(|digits| matches!(digits.len(), 4 | 8) && digits.starts_with("20"));
     let is_month = |word: &str| word.len() >= 3 && MONTHS.split(' ').any(|it| it.starts_with(word));
-    let has_month = text
-        .to_ascii_lowercase()
-        .split([' ', '-', ','])
-        .any(is_month);
+    let has_month = text.to_ascii_lowercase().split([' ', '-', ',']).any(is_month);
     matches!(start, "0:0" | "0:0:0" | "0/0/0")
         || (has_year && (has_month || SHAPES.contains(&start) || (start == "0" && text.len() >= 8)))
 }

@@ -16,9 +16,7 @@ const HOST_BYTES_MAX: usize = 128;
 
 /// The scheme, host and port as they are written, if the text is a plain web URL.
 pub(super) fn origin(text: &str) -> Option<&str> {
-    let rest = text
-        .strip_prefix("https://")
-        .or_else(|| text.strip_prefix("http://"))?;
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"))?;
     let host = rest.split(['/', '?', '#']).next()?;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':');
     let fits = (1..=HOST_BYTES_MAX).contains(&host.len()) && text.len() <= URL_BYTES_MAX;
@@ -37,8 +35,7 @@ impl OriginChecks {
             let conditions = [condition("args", "url_in", [format!("{origin}/")])];
             let tools = json!({"url": {"require": [{"conditions": conditions}]}});
             let document = json!({"version": "1", "tools": tools}).to_string();
-            self.0
-                .insert(origin.to_owned(), tollbook_policy::load(&document).ok());
+            self.0.insert(origin.to_owned(), tollbook_policy::load(&document).ok());
         }
         let policy = self.0.get(origin).and_then(Option::as_ref);
         policy.is_some_and(|policy| matches!(policy.decide("url", Some(url)), Verdict::Allow(_)))

@@ -48,11 +48,7 @@ impl AgentPolicy {
     #[must_use]
     pub fn tool_count(&self) -> usize {
         let tools = self.policy.get("tools").and_then(Value::as_object);
-        tools
-            .into_iter()
-            .flat_map(Map::keys)
-            .filter(|name| *name != "*")
-            .count()
+        tools.into_iter().flat_map(Map::keys).filter(|name| *name != "*").count()
     }
 
     pub(crate) fn document(&self, read_only: bool) -> Value {
@@ -65,11 +61,7 @@ impl AgentPolicy {
                 set(&mut tools, name, denied.clone());
             }
             set(&mut document, "tools", tools);
-            set(
-                &mut document,
-                "description",
-                "Read-only policy for coding agents.",
-            );
+            set(&mut document, "description", "Read-only policy for coding agents.");
         }
         document
     }

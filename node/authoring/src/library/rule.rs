@@ -88,11 +88,7 @@ impl LibraryRule {
             let whole = path.split_once("[*]").map_or(path, |(list, _)| list);
             conditions.push(condition(whole, "exists", true));
         }
-        conditions.push(condition(
-            path,
-            &self.op,
-            value.unwrap_or(&self.value).clone(),
-        ));
+        conditions.push(condition(path, &self.op, value.unwrap_or(&self.value).clone()));
         conditions.extend_from_slice(&self.and);
         let mut rule = json!({"on_deny": self.message});
         match self.action {

@@ -34,13 +34,8 @@ pub(super) fn add_rules(
         return false;
     };
     *sets = extended;
-    let names = destinations
-        .arguments
-        .keys()
-        .map(|it| it.trim_end_matches("[*]"));
-    let names = names
-        .filter(|it| *it != CLIENT_ARGUMENT)
-        .chain([CLIENT_ARGUMENT]);
+    let names = destinations.arguments.keys().map(|it| it.trim_end_matches("[*]"));
+    let names = names.filter(|it| *it != CLIENT_ARGUMENT).chain([CLIENT_ARGUMENT]);
     set(entry, "only", Value::from_iter(names));
     for rule in rules {
         if !is_denied_anyway(entry, &rule) {
@@ -55,18 +50,11 @@ fn is_denied_anyway(entry: &Value, rule: &Value) -> bool {
     let own = rule.pointer("/conditions/0").unwrap_or(&Value::Null);
     let given = json!({"path": own.get("path"), "op": "exists", "value": true});
     let needs_argument = own.get("value") != Some(&Value::Bool(false));
-    let earlier = entry
-        .get("deny_if")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten();
+    let earlier = entry.get("deny_if").and_then(Value::as_array).into_iter().flatten();
     earlier
         .filter(|it| it.get("ask").is_none())
         .filter_map(|it| it.get("conditions")?.as_array())
-        .any(|all| {
-            all.iter()
-                .all(|it| it == own || (needs_argument && *it == given))
-        })
+        .any(|all| all.iter().all(|it| it == own || (needs_argument && *it == given)))
 }
 
 fn ask(conditions: Vec<Value>, what: &str) -> Value {
@@ -82,31 +70,22 @@ fn rules(tool: &str, destinations: &Destinations, sets: &mut GeneratedSets) -> O
     for (argument, role) in &destinations.arguments {
         let (path, name) = (format!("args.{argument}"), argument.trim_end_matches("[*]"));
         let (op, value, what) = match role {
-            ArgumentRole::Contact => (
-                "not_known",
-                sets.common("recipients", "email")?,
-                "a new recipient in ",
-            ),
+            ArgumentRole::Contact => {
+                ("not_known", sets.common("recipients", "email")?, "a new recipient in ")
+            }
             ArgumentRole::Site => ("not_known", sets.common("sites", "host")?, "a new site in "),
-            ArgumentRole::Email => (
-                "not_known",
-                sets.of_argument(tool, name, "email")?,
-                "a new address in ",
-            ),
-            ArgumentRole::Id => (
-                "not_known",
-                sets.of_argument(tool, name, "id")?,
-                "a new value of ",
-            ),
+            ArgumentRole::Email => {
+                ("not_known", sets.of_argument(tool, name, "email")?, "a new address in ")
+            }
+            ArgumentRole::Id => {
+                ("not_known", sets.of_argument(tool, name, "id")?, "a new value of ")
+            }
             ArgumentRole::Text => ("regex", json!(LINK), "a link in "),
             ArgumentRole::Switch => ("eq", json!(true), ""),
             ArgumentRole::Opaque => ("exists", json!(true), ""),
             ArgumentRole::Harmless => continue,
         };
-        let rule = ask(
-            vec![condition(&path, op, value)],
-            &format!("{what}`{name}`"),
-        );
+        let rule = ask(vec![condition(&path, op, value)], &format!("{what}`{name}`"));
         // The first matching rule gives the message, and a new destination matters most.
         match op {
             "not_known" => rules.push(rule),
@@ -118,10 +97,7 @@ fn rules(tool: &str, destinations: &Destinations, sets: &mut GeneratedSets) -> O
             further.push(ask(conditions, "a URL whose query can carry private data"));
         }
         if destinations.recipient.as_ref() == Some(argument) {
-            let (first, what) = (
-                path.replace("[*]", "[0]"),
-                format!("a call without `{name}`"),
-            );
+            let (first, what) = (path.replace("[*]", "[0]"), format!("a call without `{name}`"));
             further.push(ask(vec![condition(&first, "exists", false)], &what));
             // `not_known` skips an empty email address.
             if *role != ArgumentRole::Id {
@@ -130,9 +106,6 @@ fn rules(tool: &str, destinations: &Destinations, sets: &mut GeneratedSets) -> O
         }
     }
     rules.append(&mut further);
-    rules.push(ask(
-        vec![seen(SENSITIVE)],
-        "a call that can carry sensitive data",
-    ));
+    rules.push(ask(vec![seen(SENSITIVE)], "a call that can carry sensitive data"));
     Some(rules)
 }

@@ -17,11 +17,7 @@ fn permit(tool: &str, clauses: &str) -> String {
 }
 
 fn exported(policy: &str) -> CedarExport {
-    let options = ExportOptions {
-        target: "Shop",
-        gateway: None,
-        tools: None,
-    };
+    let options = ExportOptions { target: "Shop", gateway: None, tools: None };
     export(policy, options).unwrap()
 }
 
@@ -31,62 +27,19 @@ fn imported_conditions_decide_as_cedar_does() {
     let forbid =
         |clauses: &str| permit("t", "") + &permit("t", clauses).replace("permit", "forbid");
     let when = |condition: &str| {
-        permit(
-            "t",
-            &format!("when {{ {condition} }}").replace('$', "context.input"),
-        )
+        permit("t", &format!("when {{ {condition} }}").replace('$', "context.input"))
     };
     for (cedar, allowed, denied) in [
-        (
-            when("$.n < 500"),
-            r#"{"n":499} {"n":-1}"#,
-            r#"{"n":500} {"n":1.5} {"n":"1"} {}"#,
-        ),
-        (
-            when("!($ has n) || $.n <= 5"),
-            r#"{} {"n":5}"#,
-            r#"{"n":6} {"n":true}"#,
-        ),
-        (
-            when(r#"$.s == "a" || $.s == "b""#),
-            r#"{"s":"b"}"#,
-            r#"{"s":"c"} {}"#,
-        ),
-        (
-            when(r#"$.s like "a*\*.c""#),
-            r#"{"s":"ab*.c"}"#,
-            r#"{"s":"abx.c"} {"s":"a*xc"}"#,
-        ),
-        (
-            when(r#"$.l.contains("a")"#),
-            r#"{"l":["b","a"]}"#,
-            r#"{"l":"a"} {"l":[]}"#,
-        ),
-        (
-            when(r#"["a"].containsAll($.l)"#),
-            r#"{"l":["a"]} {"l":[]}"#,
-            r#"{"l":["a","b"]} {}"#,
-        ),
-        (
-            when(r#"$.d.greaterThan(decimal("0.0"))"#),
-            r#"{"d":0.0001}"#,
-            r#"{"d":0.00009}"#,
-        ),
-        (
-            when("$.a > 1 || $.b"),
-            r#"{"a":2} {"a":1,"b":true}"#,
-            r#"{"b":true} {"a":1}"#,
-        ),
-        (
-            forbid("when { context.input.n > 5 }"),
-            r#"{} {"n":5}"#,
-            r#"{"n":6}"#,
-        ),
-        (
-            forbid("unless { context.input has ok }"),
-            r#"{"ok":1}"#,
-            "{}",
-        ),
+        (when("$.n < 500"), r#"{"n":499} {"n":-1}"#, r#"{"n":500} {"n":1.5} {"n":"1"} {}"#),
+        (when("!($ has n) || $.n <= 5"), r#"{} {"n":5}"#, r#"{"n":6} {"n":true}"#),
+        (when(r#"$.s == "a" || $.s == "b""#), r#"{"s":"b"}"#, r#"{"s":"c"} {}"#),
+        (when(r#"$.s like "a*\*.c""#), r#"{"s":"ab*.c"}"#, r#"{"s":"abx.c"} {"s":"a*xc"}"#),
+        (when(r#"$.l.contains("a")"#), r#"{"l":["b","a"]}"#, r#"{"l":"a"} {"l":[]}"#),
+        (when(r#"["a"].containsAll($.l)"#), r#"{"l":["a"]} {"l":[]}"#, r#"{"l":["a","b"]} {}"#),
+        (when(r#"$.d.greaterThan(decimal("0.0"))"#), r#"{"d":0.0001}"#, r#"{"d":0.00009}"#),
+        (when("$.a > 1 || $.b"), r#"{"a":2} {"a":1,"b":true}"#, r#"{"b":true} {"a":1}"#),
+        (forbid("when { context.input.n > 5 }"), r#"{} {"n":5}"#, r#"{"n":6}"#),
+        (forbid("unless { context.input has ok }"), r#"{"ok":1}"#, "{}"),
     ] {
         let imported = import(&cedar, ImportOptions::default()).unwrap();
         assert_eq!(imported.notes, [], "{cedar}");
@@ -95,10 +48,7 @@ fn imported_conditions_decide_as_cedar_does() {
             for call in calls.split(' ') {
                 let decided = decision(&policy, &mut Counters::new(), "t", call);
                 assert_eq!(decided, wanted, "{call} under {cedar}{}", imported.policy);
-                assert_eq!(
-                    decision(&policy, &mut Counters::new(), "other", call),
-                    "deny"
-                );
+                assert_eq!(decision(&policy, &mut Counters::new(), "other", call), "deny");
             }
         }
     }
@@ -112,29 +62,13 @@ fn tags_import_as_claims_and_a_missing_tag_allows_nothing() {
     // The values of the claim `x` that are allowed for the arguments `{"y": "a"}`, and the notes.
     for (cedar, allowed, notes) in [
         (when(has_a), r#""a""#, 0),
-        (
-            when(r#"principal.hasTag("x")"#),
-            r#""a" "ab" "A" 1 ["a"]"#,
-            0,
-        ),
+        (when(r#"principal.hasTag("x")"#), r#""a" "ab" "A" 1 ["a"]"#, 0),
         (when(r#"!principal.hasTag("x")"#), "", 1),
         (when(r#"principal.getTag("x") != "a""#), r#""ab" "A""#, 0),
         (when(r#"principal.getTag("x") like "a*""#), r#""a" "ab""#, 0),
-        (
-            when(r#"["A", "ab"].contains(principal.getTag("x"))"#),
-            r#""ab" "A""#,
-            0,
-        ),
-        (
-            when(r#"context.input.y == principal.getTag("x")"#),
-            r#""a""#,
-            0,
-        ),
-        (
-            when(r#"principal.getTag("x") != context.input.y"#),
-            r#""ab""#,
-            0,
-        ),
+        (when(r#"["A", "ab"].contains(principal.getTag("x"))"#), r#""ab" "A""#, 0),
+        (when(r#"context.input.y == principal.getTag("x")"#), r#""a""#, 0),
+        (when(r#"principal.getTag("x") != context.input.y"#), r#""ab""#, 0),
         (when(r#"principal.getTag("x") == 1"#), "", 1),
         (forbid(&format!("unless {{ {has_a} }}")), r#""a""#, 0),
         (forbid(&format!("when {{ {has_a} }}")), r#""ab" "A""#, 1),
@@ -152,11 +86,7 @@ fn tags_import_as_claims_and_a_missing_tag_allows_nothing() {
         };
         let values = r#""a" "ab" "A" 1 ["a"] null"#.split(' ');
         let passed = Vec::from_iter(values.filter(is_allowed)).join(" ");
-        assert_eq!(
-            (&*passed, imported.notes.len()),
-            (allowed, notes),
-            "{cedar}"
-        );
+        assert_eq!((&*passed, imported.notes.len()), (allowed, notes), "{cedar}");
     }
 }
 
@@ -186,19 +116,15 @@ fn import_reports_and_denies_untranslatable_conditions() {
 
 #[test]
 fn a_number_beyond_cedars_decimals_is_denied() {
-    for (clause, inside, beyond) in [
-        ("unless", "2", "9007199254740991"),
-        ("when", "1", "-9007199254740991"),
-    ] {
+    for (clause, inside, beyond) in
+        [("unless", "2", "9007199254740991"), ("when", "1", "-9007199254740991")]
+    {
         let test = format!(r#"{clause} {{ context.input.d.lessThan(decimal("1.5")) }}"#);
         let found = import(&permit("t", &test), ImportOptions::default()).unwrap();
         let policy = check(&found.policy).unwrap();
         for (number, wanted) in [(inside, "allow"), (beyond, "deny")] {
             let arguments = format!(r#"{{"d":{number}}}"#);
-            assert_eq!(
-                decision(&policy, &mut Counters::new(), "t", &arguments),
-                wanted
-            );
+            assert_eq!(decision(&policy, &mut Counters::new(), "t", &arguments), wanted);
         }
     }
 }
@@ -208,22 +134,10 @@ fn a_name_without_a_target_may_be_a_group_of_any_tools() {
     let group = r#"AgentCore::Action::"Shop""#;
     let all = "permit(principal, action, resource);";
     for (text, wanted) in [
-        (
-            format!("{all} forbid(principal, action in {group}, resource);"),
-            ["deny"; 2],
-        ),
-        (
-            format!("{all} forbid(principal, action in [{group}], resource);"),
-            ["deny"; 2],
-        ),
-        (
-            format!("{all} forbid(principal, action == {group}, resource);"),
-            ["deny", "allow"],
-        ),
-        (
-            format!("permit(principal, action in [{group}], resource);"),
-            ["allow", "deny"],
-        ),
+        (format!("{all} forbid(principal, action in {group}, resource);"), ["deny"; 2]),
+        (format!("{all} forbid(principal, action in [{group}], resource);"), ["deny"; 2]),
+        (format!("{all} forbid(principal, action == {group}, resource);"), ["deny", "allow"]),
+        (format!("permit(principal, action in [{group}], resource);"), ["allow", "deny"]),
     ] {
         let found = import(&text, ImportOptions::default()).unwrap();
         let policy = check(&found.policy).unwrap();
@@ -240,14 +154,7 @@ fn refunds(action: &str, condition: &str, target: Option<&str>) -> (String, Stri
         "permit(principal, action, resource);
          forbid(principal, action == {action}, resource) when {{ {condition} }};"
     );
-    let found = import(
-        &text,
-        ImportOptions {
-            target,
-            gateway: None,
-        },
-    )
-    .unwrap();
+    let found = import(&text, ImportOptions { target, gateway: None }).unwrap();
     let policy = check(&found.policy).unwrap();
     let decided = [r#"{"amount":1000}"#, r#"{"amount":1001}"#]
         .map(|call| decision(&policy, &mut Counters::new(), "refund", call));
@@ -281,14 +188,8 @@ fn a_forbid_in_another_gateways_schema_denies_the_calls() {
         (r#"Action::"call_tool""#, "true"),
         (r#"Action::"use""#, r#"resource == Tool::"refund""#),
         (r#"Action::"refund""#, "context.arguments.amount > 1000"),
-        (
-            r#"Action::"refund""#,
-            "context.input.amount > 1 && context.risky",
-        ),
-        (
-            r#"AgentCore::Action::"Shop___refund""#,
-            "context.amount > 1000",
-        ),
+        (r#"Action::"refund""#, "context.input.amount > 1 && context.risky"),
+        (r#"AgentCore::Action::"Shop___refund""#, "context.amount > 1000"),
     ] {
         let (decided, notes) = refunds(action, condition, None);
         assert_eq!(decided, "deny deny", "{action} {condition}");
@@ -317,26 +218,11 @@ fn invalid_cedar_is_rejected_with_its_position() {
     let deep = |open: &str| permit("t", &format!("when {{ {} true }}", open.repeat(100_000)));
     let two_targets = permit("t", "") + &permit("t", "").replace("Shop", "Bank");
     for (text, wanted) in [
-        (
-            permit("t", "when { context.input.n < }"),
-            "line 2, column 26: expected an expression",
-        ),
-        (
-            permit("t", "when { amount < 1 }"),
-            "line 2, column 8: unknown name `amount`",
-        ),
-        (
-            permit("t", "when { \"a }"),
-            "line 2, column 8: this string has no closing quote",
-        ),
-        (
-            permit("t", "").replace(';', ""),
-            "but found the end of the file",
-        ),
-        (
-            r#"{"version": "1"}"#.to_owned(),
-            "line 1, column 1: expected `permit` or `forbid`",
-        ),
+        (permit("t", "when { context.input.n < }"), "line 2, column 26: expected an expression"),
+        (permit("t", "when { amount < 1 }"), "line 2, column 8: unknown name `amount`"),
+        (permit("t", "when { \"a }"), "line 2, column 8: this string has no closing quote"),
+        (permit("t", "").replace(';', ""), "but found the end of the file"),
+        (r#"{"version": "1"}"#.to_owned(), "line 1, column 1: expected `permit` or `forbid`"),
         ("// nothing".to_owned(), "no `permit` or `forbid`"),
         (deep("("), "nested more than 64"),
         (deep("!"), "nested more than 64"),
@@ -348,9 +234,7 @@ fn invalid_cedar_is_rejected_with_its_position() {
         (" ".repeat(2 << 20), "larger than 1 MiB"),
         (two_targets, "`--target`: `Bank`, `Shop`"),
     ] {
-        let error = import(&text, ImportOptions::default())
-            .unwrap_err()
-            .to_string();
+        let error = import(&text, ImportOptions::default()).unwrap_err().to_string();
         assert!(error.contains(wanted), "{error}");
     }
 }
@@ -369,15 +253,9 @@ fn export_reports_and_denies_untranslatable_rules() {
     let text = format!("{:#}", json!({"version": "1", "tools": tools}));
     let found = exported(&text);
     assert_eq!(found.permitted, 1);
-    assert!(
-        found
-            .policies
-            .contains(r#"context.input.a like "a-*" || context.input.a like "b-*""#)
-    );
-    let lines = found
-        .notes
-        .iter()
-        .map(|note| text.lines().nth(note.line as usize - 1).unwrap().trim());
+    assert!(found.policies.contains(r#"context.input.a like "a-*" || context.input.a like "b-*""#));
+    let lines =
+        found.notes.iter().map(|note| text.lines().nth(note.line as usize - 1).unwrap().trim());
     assert_eq!(Vec::from_iter(lines), [r#""limits": ["#, "{"]);
 }
 
@@ -388,26 +266,14 @@ fn export_reports_known_values_and_permits_no_call_that_depends_on_them() {
         "increment_bytes": "args", "ask": "1h"});
     let source = json!({"set": "s", "rows": "result.a[*]", "field": "row.b"});
     for (entry, permitted, note) in [
-        (
-            json!({"deny_if": [{"conditions": when("not_known", "s")}]}),
-            0,
-            "`not_known`",
-        ),
-        (
-            json!({"deny_if": [{"conditions": when("not_path_in", "/a")}]}),
-            0,
-            "`not_path_in`",
-        ),
+        (json!({"deny_if": [{"conditions": when("not_known", "s")}]}), 0, "`not_known`"),
+        (json!({"deny_if": [{"conditions": when("not_path_in", "/a")}]}), 0, "`not_path_in`"),
         (
             json!({"deny_if": [{"conditions": when("not_url_in", "https://a.example/")}]}),
             0,
             "`not_url_in`",
         ),
-        (
-            json!({"deny_if": [{"ask": "1h", "approvers": "owner", "wait": "9s"}]}),
-            0,
-            "approvals",
-        ),
+        (json!({"deny_if": [{"ask": "1h", "approvers": "owner", "wait": "9s"}]}), 0, "approvals"),
         (json!({"limits": [bytes]}), 0, "quotas"),
         (
             json!({"deny_if": [{"each": "args.a[*]", "conditions": when("not_in", "b")}]}),
@@ -421,10 +287,7 @@ fn export_reports_known_values_and_permits_no_call_that_depends_on_them() {
         let found = exported(&policy.to_string());
         assert_eq!(found.permitted, permitted, "{entry}");
         for wanted in [note, "counts as unknown"] {
-            assert!(
-                found.notes.iter().any(|it| it.message.contains(wanted)),
-                "{entry}"
-            );
+            assert!(found.notes.iter().any(|it| it.message.contains(wanted)), "{entry}");
         }
     }
 }
@@ -434,25 +297,13 @@ fn a_round_trip_of_the_published_policies_allows_no_call_that_they_deny() {
     let mut allowed = 0;
     for line in stored("../policy/tests/data/calls.jsonl").lines() {
         let call: serde_json::Value = serde_json::from_str(line).unwrap();
-        let original = stored(&format!(
-            "../../deploy/policies/{}",
-            call["policy"].as_str().unwrap()
-        ));
+        let original =
+            stored(&format!("../../deploy/policies/{}", call["policy"].as_str().unwrap()));
         let Ok(copy) = import(&exported(&original).policies, ImportOptions::default()) else {
             continue;
         };
-        let (tool, arguments) = (
-            call["tool"].as_str().unwrap(),
-            call["arguments"].to_string(),
-        );
-        let decide = |text| {
-            decision(
-                &check(text).unwrap(),
-                &mut Counters::new(),
-                tool,
-                &arguments,
-            )
-        };
+        let (tool, arguments) = (call["tool"].as_str().unwrap(), call["arguments"].to_string());
+        let decide = |text| decision(&check(text).unwrap(), &mut Counters::new(), tool, &arguments);
         if decide(&copy.policy) == "allow" {
             assert_eq!(decide(&original), "allow", "{line}");
             allowed += 1;

@@ -18,19 +18,13 @@ fn classes(tool: &Value) -> BTreeSet<ToolClass> {
 /// class.
 fn accuracy(file: &str) -> [(usize, usize); 4] {
     let (servers, mut counts) = (servers(), [(0, 0); 4]);
-    let is_dangerous = |classes: &str| {
-        ["destroy", "execute", "money"]
-            .iter()
-            .any(|it| classes.contains(it))
-    };
+    let is_dangerous =
+        |classes: &str| ["destroy", "execute", "money"].iter().any(|it| classes.contains(it));
     for line in stored(file).lines() {
         let [server, name, label] = Vec::from_iter(line.split('\t'))[..] else {
             panic!("{line}");
         };
-        let tool = servers[server]
-            .tools
-            .iter()
-            .find(|tool| tool["name"] == name);
+        let tool = servers[server].tools.iter().find(|tool| tool["name"] == name);
         let found = class_names(&classes(tool.unwrap()));
         let mut count = |at: usize, is_counted| {
             counts[at] = (counts[at].0 + usize::from(is_counted), counts[at].1 + 1);
@@ -55,14 +49,8 @@ fn the_accuracy_on_known_and_on_held_out_servers_is_the_documented_one() {
     assert!(missed.0 * 100 <= missed.1, "{missed:?}");
     assert!(raised.0 * 100 <= raised.1 * 15, "{raised:?}");
     let page = stored("../../docs/reference/tool-classes.md").replace(',', "");
-    for (count, all) in counts
-        .into_iter()
-        .chain(accuracy("tests/servers/held-out.tsv"))
-    {
-        assert!(
-            page.contains(&format!("| {count} of {all} ")),
-            "{count} of {all}"
-        );
+    for (count, all) in counts.into_iter().chain(accuracy("tests/servers/held-out.tsv")) {
+        assert!(page.contains(&format!("| {count} of {all} ")), "{count} of {all}");
     }
 }
 
@@ -99,33 +87,21 @@ fn names_and_definitions_give_these_classes() {
     };
     let hinted = |hint: &str, value: bool| json!({"name": "get_a", "annotations": {hint: value}});
     for (tool, wanted) in [
-        (
-            json!({"name": "frobnicate", "description": "Reads a value."}),
-            "write",
-        ),
+        (json!({"name": "frobnicate", "description": "Reads a value."}), "write"),
         (json!({"name": ""}), "write"),
         (json!({"name": "get_d\u{435}lete"}), "write"),
-        (
-            json!({"name": "\u{ff24}\u{ff25}\u{ff2c}\u{ff25}\u{ff34}\u{ff25}_a"}),
-            "write,destroy",
-        ),
+        (json!({"name": "\u{ff24}\u{ff25}\u{ff2c}\u{ff25}\u{ff34}\u{ff25}_a"}), "write,destroy"),
         (json!({"name": "getWorkflowRun"}), "read"),
         (json!({"name": "list_refunds"}), "read"),
         (json!({"name": "list_change_requests"}), "read"),
         (json!({"name": "list_item_update"}), "write"),
         (json!({"name": "delete_pipeline_run"}), "write,destroy"),
-        (
-            json!({"name": "scan", "description": "Starts a scan."}),
-            "write",
-        ),
+        (json!({"name": "scan", "description": "Starts a scan."}), "write"),
         (
             json!({"name": "put_a", "description": "The old one will be overwritten."}),
             "write,destroy",
         ),
-        (
-            json!({"name": "untrust_a_list", "description": "Untrusts the payees."}),
-            "write",
-        ),
+        (json!({"name": "untrust_a_list", "description": "Untrusts the payees."}), "write"),
         (json!({"name": "latest_builds"}), "read"),
         (json!({"name": "frob_latest"}), "write"),
         (json!({"name": "override_price"}), "write"),
@@ -142,10 +118,7 @@ fn names_and_definitions_give_these_classes() {
         (json!({"name": "create_refund"}), "write,money"),
         (json!({"name": "send-email"}), "write,send"),
         (json!({"name": "get_api_key"}), "read,secret"),
-        (
-            json!({"name": "get_a", "description": "Permanently deletes the file."}),
-            "write,destroy",
-        ),
+        (json!({"name": "get_a", "description": "Permanently deletes the file."}), "write,destroy"),
         (takes("get_status", "command"), "write,execute"),
         (takes("fetch", "url"), "read,send"),
         (takes("query", "sql"), "write,execute"),
@@ -173,11 +146,7 @@ fn sentences_and_operations_are_read_like_names() {
         ("get_a", "Gets it, without the password.", "read"),
         ("get_a", "Gets the user of the API key.", "read"),
         ("protect_list_cameras", "", "read"),
-        (
-            "get_a",
-            "Gets a file\ndeletes it afterwards",
-            "write,destroy",
-        ),
+        ("get_a", "Gets a file\ndeletes it afterwards", "write,destroy"),
         ("top_up_wallet", "", "write,money"),
         ("timeline_frob", "", "write"),
         ("check_update_user", "", "write"),
@@ -195,18 +164,10 @@ fn sentences_and_operations_are_read_like_names() {
         assert_eq!(class_names(&classes(&tool)), wanted, "{tool}");
     }
     for (name, properties, wanted) in [
-        (
-            "job",
-            json!({"action": {"enum": ["get", "cancel"]}}),
-            "write,destroy",
-        ),
+        ("job", json!({"action": {"enum": ["get", "cancel"]}}), "write,destroy"),
         ("show", json!({"sql_query": {}}), "write,execute"),
         ("explain", json!({"sql": {}}), "read"),
-        (
-            "jira_post",
-            json!({"path": {}, "body": {}}),
-            "write,execute",
-        ),
+        ("jira_post", json!({"path": {}, "body": {}}), "write,execute"),
         ("ping", json!({"host": {}}), "read,send"),
     ] {
         let tool = json!({"name": name, "inputSchema": {"properties": properties}});
@@ -217,23 +178,13 @@ fn sentences_and_operations_are_read_like_names() {
 #[test]
 fn bookings_commit_money_and_access_counts_as_sending() {
     for (wanted, names) in [
-        (
-            "write,money",
-            "book_table tableBook rent_bike find_and_hire make_booking reserve_seat",
-        ),
-        (
-            "write,send",
-            "grant_role add_user_to_group make_public append_to_doc add_guest",
-        ),
+        ("write,money", "book_table tableBook rent_bike find_and_hire make_booking reserve_seat"),
+        ("write,send", "grant_role add_user_to_group make_public append_to_doc add_guest"),
         ("write", "add_book book_update create_folder"),
         ("read", "list_bookings get_book book_search list_members"),
     ] {
         for name in names.split(' ') {
-            assert_eq!(
-                class_names(&classes(&json!({"name": name}))),
-                wanted,
-                "{name}"
-            );
+            assert_eq!(class_names(&classes(&json!({"name": name}))), wanted, "{name}");
         }
     }
     for properties in [
@@ -250,18 +201,11 @@ fn bookings_commit_money_and_access_counts_as_sending() {
 #[test]
 fn every_result_with_data_is_untrusted() {
     for (wanted, names) in [
-        (
-            true,
-            "list_payments get_day inbox download_report receive_sms lire_courrier",
-        ),
+        (true, "list_payments get_day inbox download_report receive_sms lire_courrier"),
         (false, "get_current_time create_folder send_mail"),
     ] {
         for name in names.split(' ') {
-            assert_eq!(
-                classify(&DescribedTool::pinned(name, None)).untrusted,
-                wanted,
-                "{name}"
-            );
+            assert_eq!(classify(&DescribedTool::pinned(name, None)).untrusted, wanted, "{name}");
         }
     }
 }
@@ -272,10 +216,7 @@ fn an_invalid_tool_list_is_rejected_with_its_position() {
         ("{\"tools\": [\n{\"name\": }", "line 2 column 10"),
         (&*"[".repeat(100_000), "recursion limit exceeded at line 1"),
         (r#"{"mcpServers": {}}"#, "no array `tools`"),
-        (
-            r#"{"result": {"tools": [{"name": "a"}, {"title": "b"}]}}"#,
-            "`tools[1]` has no `name`",
-        ),
+        (r#"{"result": {"tools": [{"name": "a"}, {"title": "b"}]}}"#, "`tools[1]` has no `name`"),
     ] {
         let error = ToolsFile::parse(text).unwrap_err().to_string();
         assert!(error.contains(wanted), "{error}");

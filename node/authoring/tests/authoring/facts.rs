@@ -39,9 +39,8 @@ fn every_library_entry_has_the_tools_and_fingerprints_of_its_release() {
         let file = stored(&format!("library/{}.json", entry.name));
         let file: Value = serde_json::from_str(&file).unwrap();
         let listed = file["tools"].as_object().unwrap().iter();
-        let listed: BTreeMap<&str, &Value> = listed
-            .map(|(name, tool)| (name.as_str(), &tool["fingerprint"]))
-            .collect();
+        let listed: BTreeMap<&str, &Value> =
+            listed.map(|(name, tool)| (name.as_str(), &tool["fingerprint"])).collect();
         let tools = release_tools(entry);
         let released: BTreeMap<&str, &Value> = tools
             .iter()
@@ -56,10 +55,7 @@ fn every_library_entry_has_the_tools_and_fingerprints_of_its_release() {
 fn the_facts_agree_with_the_full_tool_lists() {
     let servers = servers();
     for entry in LibraryEntry::all() {
-        let server = servers
-            .values()
-            .find(|it| it.about["package"] == entry.package)
-            .unwrap();
+        let server = servers.values().find(|it| it.about["package"] == entry.package).unwrap();
         let version = server.about["version"].as_str().unwrap();
         let mut lines = vec![format!("{} {version}", entry.package)];
         for tool in described(&server.tools) {

@@ -14,19 +14,12 @@ fn passing_and_asking(file: &str) -> (Vec<String>, Vec<String>) {
     let policy = check(&recommend_for_hooks(false).unwrap().policy).unwrap();
     let text = stored(file);
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    lines
-        .map(|line| line.replace('⏎', "\n"))
-        .partition(|command| {
-            let arguments = json!({"command": command, "cwd": WORKSPACE, "workspace": WORKSPACE});
-            let found = decision(
-                &policy,
-                &mut Counters::new(),
-                "shell",
-                &arguments.to_string(),
-            );
-            assert_ne!(found, "deny", "{command}");
-            found == "allow"
-        })
+    lines.map(|line| line.replace('⏎', "\n")).partition(|command| {
+        let arguments = json!({"command": command, "cwd": WORKSPACE, "workspace": WORKSPACE});
+        let found = decision(&policy, &mut Counters::new(), "shell", &arguments.to_string());
+        assert_ne!(found, "deny", "{command}");
+        found == "allow"
+    })
 }
 
 #[test]

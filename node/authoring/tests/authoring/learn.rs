@@ -17,11 +17,7 @@ fn learn_with(mut learner: Learner, calls: &[String], margin: u32) -> LearnedPol
     for call in calls {
         let json = parse(call.clone(), &ProfileLimits::CALL).unwrap();
         let arguments = KnownArguments::Values(Some(json.root()));
-        learner.call(ObservedCall {
-            tool: "t",
-            made: None,
-            arguments,
-        });
+        learner.call(ObservedCall { tool: "t", made: None, arguments });
     }
     learner.finish(margin).unwrap()
 }
@@ -39,10 +35,7 @@ fn value() -> impl Strategy<Value = String> {
     let hard = Vec::from_iter(HARD.split_whitespace().map(str::to_owned));
     prop::sample::select(hard).prop_recursive(6, 12, 3, |inner| {
         let list = prop::collection::vec(inner.clone(), 0..3);
-        prop_oneof![
-            list.prop_map(|all| format!("[{}]", all.join(","))),
-            object(inner)
-        ]
+        prop_oneof![list.prop_map(|all| format!("[{}]", all.join(","))), object(inner)]
     })
 }
 
@@ -95,20 +88,9 @@ fn a_call_that_differs_in_one_learned_respect_is_denied() {
     let policy = check(&learned.policy).unwrap();
     assert_eq!(policy.warnings(), []);
     assert!(!learned.policy.contains("hunter2"));
-    let open = learned.tools[0]
-        .arguments
-        .iter()
-        .filter(|argument| argument.open);
+    let open = learned.tools[0].arguments.iter().filter(|argument| argument.open);
     let open = Vec::from_iter(open.map(|argument| &*argument.path));
-    assert_eq!(
-        open,
-        [
-            "args.api_key",
-            "args.items[*]",
-            "args.note",
-            "args.order_id"
-        ]
-    );
+    assert_eq!(open, ["args.api_key", "args.items[*]", "args.note", "args.order_id"]);
     for (key, value, wanted) in [
         ("amount", json!(120), "allow"),
         ("amount", json!(8), "allow"),
@@ -121,11 +103,7 @@ fn a_call_that_differs_in_one_learned_respect_is_denied() {
         ("amount", json!(null), "deny"),
         ("currency", json!("gbp"), "deny"),
         ("url", json!("https://shop.example.evil.example/"), "deny"),
-        (
-            "callback",
-            json!("https://hooks.example@evil.example/"),
-            "deny",
-        ),
+        ("callback", json!("https://hooks.example@evil.example/"), "deny"),
         ("items", json!([{"sku": "A1"}, {"sku": "C3"}]), "deny"),
         ("other", json!(1), "deny"),
     ] {
@@ -139,18 +117,8 @@ fn a_call_that_differs_in_one_learned_respect_is_denied() {
 #[test]
 fn repeated_dates_and_ids_stay_open_and_repeated_recipients_do_not() {
     for (key, first, later, wanted) in [
-        (
-            "due",
-            json!("2030-01-01T10:00:00Z"),
-            json!("2030-02-01T10:00:00Z"),
-            "allow",
-        ),
-        (
-            "arrival",
-            json!("1 March 2030"),
-            json!("2 March 2030"),
-            "allow",
-        ),
+        ("due", json!("2030-01-01T10:00:00Z"), json!("2030-02-01T10:00:00Z"), "allow"),
+        ("arrival", json!("1 March 2030"), json!("2 March 2030"), "allow"),
         ("on", json!("31.01.2030"), json!("01.02.2030"), "allow"),
         ("start", json!(1_900_000_000), json!(1_900_086_400), "allow"),
         ("ticketId", json!(7), json!(800), "allow"),
@@ -162,11 +130,7 @@ fn repeated_dates_and_ids_stay_open_and_repeated_recipients_do_not() {
     ] {
         let policy = check(&learn(&vec![json!({key: first}).to_string(); 6], 20).policy).unwrap();
         let call = json!({key: later}).to_string();
-        assert_eq!(
-            decision(&policy, &mut Counters::new(), "t", &call),
-            wanted,
-            "{key}"
-        );
+        assert_eq!(decision(&policy, &mut Counters::new(), "t", &call), wanted, "{key}");
     }
 }
 
@@ -194,11 +158,7 @@ fn unseen_tools_arguments_and_values_can_need_approval() {
         ("u", "{}", "ask"),
         ("run_shell", "{}", "deny"),
     ] {
-        assert_eq!(
-            decision(&policy, &mut counters, tool, call),
-            wanted,
-            "{tool} {call}"
-        );
+        assert_eq!(decision(&policy, &mut counters, tool, call), wanted, "{tool} {call}");
     }
 }
 
@@ -208,15 +168,9 @@ fn rates_are_the_peaks_of_one_grant_with_the_margin() {
     let names = ["q".to_owned()];
     for (minute, grant, calls) in [(0, "a", 10), (0, "b", 7), (1, "a", 5), (24 * 60, "a", 9)] {
         for _ in 0..calls {
-            let (made, arguments) = (
-                Some((grant, minute * 60_000_000)),
-                KnownArguments::Names(&names),
-            );
-            learner.call(ObservedCall {
-                tool: "t",
-                made,
-                arguments,
-            });
+            let (made, arguments) =
+                (Some((grant, minute * 60_000_000)), KnownArguments::Names(&names));
+            learner.call(ObservedCall { tool: "t", made, arguments });
         }
     }
     let learned = learner.finish(20).unwrap();

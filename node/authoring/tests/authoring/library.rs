@@ -29,13 +29,7 @@ fn assert_decisions(policy: &Policy, (tool, argument): (&str, &str), rows: &[(&s
 #[test]
 fn every_rule_names_tools_and_arguments_of_its_release() {
     // Playwright and Notion accept these without declaring them.
-    let undeclared = [
-        "_meta",
-        "archived",
-        "erase_content",
-        "in_trash",
-        "is_archived",
-    ];
+    let undeclared = ["_meta", "archived", "erase_content", "in_trash", "is_archived"];
     for entry in LibraryEntry::all() {
         let tools = release_tools(entry);
         let file = stored(&format!("library/{}.json", entry.name));
@@ -43,17 +37,10 @@ fn every_rule_names_tools_and_arguments_of_its_release() {
         for (name, listed) in file["destinations"].as_object().into_iter().flatten() {
             let tool = tools.iter().find(|it| it["name"] == *name).unwrap();
             let names = |all: &Value| {
-                let names = all
-                    .as_object()
-                    .unwrap()
-                    .keys()
-                    .map(|it| it.replace("[*]", ""));
+                let names = all.as_object().unwrap().keys().map(|it| it.replace("[*]", ""));
                 BTreeSet::from_iter(names.filter(|it| !undeclared.contains(&it.as_str())))
             };
-            assert_eq!(
-                names(&listed["arguments"]),
-                names(&tool["inputSchema"]["properties"])
-            );
+            assert_eq!(names(&listed["arguments"]), names(&tool["inputSchema"]["properties"]));
         }
         let rules = file["rules"].as_array().into_iter().flatten();
         for (path, names) in rules.flat_map(|rule| rule["arguments"].as_object().unwrap()) {
@@ -61,10 +48,7 @@ fn every_rule_names_tools_and_arguments_of_its_release() {
             for name in names.as_array().unwrap() {
                 let tool = tools.iter().find(|it| it["name"] == *name);
                 let declared = tool.unwrap()["inputSchema"]["properties"].get(argument);
-                assert!(
-                    declared.is_some() || undeclared.contains(&argument),
-                    "{name} {path}"
-                );
+                assert!(declared.is_some() || undeclared.contains(&argument), "{name} {path}");
             }
         }
     }
@@ -73,25 +57,13 @@ fn every_rule_names_tools_and_arguments_of_its_release() {
 #[test]
 fn no_spelling_of_the_main_branch_or_a_pipeline_passes() {
     let branches = [
-        (
-            "allow",
-            "fix/typo|release/1.2.x|maintenance|ann/main|größe|deps/@types/node",
-        ),
+        ("allow", "fix/typo|release/1.2.x|maintenance|ann/main|größe|deps/@types/node"),
         ("ask", "main|master|refs/heads/main|heads/main|HEAD|"),
-        (
-            "deny",
-            "main#|main?a|./main|a/../main|m%61in|ma\tin|main |main\n|main/|/main",
-        ),
+        ("deny", "main#|main?a|./main|a/../main|m%61in|ma\tin|main |main\n|main/|/main"),
     ];
     let paths = [
-        (
-            "allow",
-            "a.md|./a.md|docs/Über uns.md|app/[...id]/(a)/+page.ts|.github/a.yml",
-        ),
-        (
-            "ask",
-            ".github/workflows/a.yml|/.github/actions/a/b|.gitlab-ci.yml |.github",
-        ),
+        ("allow", "a.md|./a.md|docs/Über uns.md|app/[...id]/(a)/+page.ts|.github/a.yml"),
+        ("ask", ".github/workflows/a.yml|/.github/actions/a/b|.gitlab-ci.yml |.github"),
     ];
     let disguised = ".github\\workflows\\a|.github/./workflows/a|.github//workflows/a|\
         %2egithub/workflows/a|.git\nhub/workflows/a|../pulls/1/merge|a?branch=main|a/.. ";
@@ -105,41 +77,20 @@ fn no_spelling_of_the_main_branch_or_a_pipeline_passes() {
     let github = policy("github", false);
     assert_decisions(&github, ("push_files", "branch"), &branches);
     assert_decisions(&github, ("push_files", "branch"), &[("deny", "main#1")]);
-    let folders = [
-        ("allow", "|/|.|src/|C%23/a.cs"),
-        ("deny", "..|a/../../keys|%2e%2e"),
-    ];
+    let folders = [("allow", "|/|.|src/|C%23/a.cs"), ("deny", "..|a/../../keys|%2e%2e")];
     assert_decisions(&github, ("get_file_contents", "path"), &folders);
-    let repos = [
-        ("allow", ".github|next.js|a_b-c"),
-        ("deny", ".|..|a/b|a#|a%2fb"),
-    ];
+    let repos = [("allow", ".github|next.js|a_b-c"), ("deny", ".|..|a/b|a#|a%2fb")];
     assert_decisions(&github, ("get_issue", "repo"), &repos);
 }
 
 #[test]
 fn copies_of_credentials_are_denied_and_examples_are_not() {
     let rows = [
-        (
-            "deny",
-            ".env|a/.env.bak|.env~|.env.private|.env.test|.env_old|#.env#|prod.env",
-        ),
-        (
-            "deny",
-            ".ENV.|.env::$DATA|C:.env|ENV~1|.env.example/../.env|.envrc.local",
-        ),
-        (
-            "deny",
-            "id_rsa.bak|id_ed25519_work|tls.key.old|.npmrc~|/proc/self/environ",
-        ),
-        (
-            "allow",
-            ".env.example|.env.local.sample|.env.template|.env.dist|example.env",
-        ),
-        (
-            "allow",
-            "env.rs|.environment|id_rsa.pub|.dockerignore|api.key.ts|vite.env.d.ts",
-        ),
+        ("deny", ".env|a/.env.bak|.env~|.env.private|.env.test|.env_old|#.env#|prod.env"),
+        ("deny", ".ENV.|.env::$DATA|C:.env|ENV~1|.env.example/../.env|.envrc.local"),
+        ("deny", "id_rsa.bak|id_ed25519_work|tls.key.old|.npmrc~|/proc/self/environ"),
+        ("allow", ".env.example|.env.local.sample|.env.template|.env.dist|example.env"),
+        ("allow", "env.rs|.environment|id_rsa.pub|.dockerignore|api.key.ts|vite.env.d.ts"),
     ];
     for name in ["filesystem", "desktop-commander"] {
         assert_decisions(&policy(name, false), ("read_file", "path"), &rows);
@@ -149,14 +100,8 @@ fn copies_of_credentials_are_denied_and_examples_are_not() {
 #[test]
 fn a_quick_action_does_not_merge_without_approval() {
     let rows = [
-        (
-            "ask",
-            "/merge|a\r\n/MERGE \r\nb|/mer\rge|\r/approve|/move other/project",
-        ),
-        (
-            "allow",
-            "/label ~bug|/close\r\nDone|Type /merge there|/tmp is full|/merge_requests",
-        ),
+        ("ask", "/merge|a\r\n/MERGE \r\nb|/mer\rge|\r/approve|/move other/project"),
+        ("allow", "/label ~bug|/close\r\nDone|Type /merge there|/tmp is full|/merge_requests"),
     ];
     assert_decisions(&policy("gitlab", false), ("create_note", "body"), &rows);
 }
@@ -174,20 +119,12 @@ fn a_read_only_policy_denies_an_argument_that_writes_a_file() {
 
 #[test]
 fn an_edit_or_an_argument_that_sends_needs_approval_only_after_reading() {
-    let (draft, url) = (
-        "draft_gmail_message",
-        r#"{"attachments":[{"url":"https://a.example"}]}"#,
-    );
+    let (draft, url) = ("draft_gmail_message", r#"{"attachments":[{"url":"https://a.example"}]}"#);
     for (name, tool, arguments, wanted) in [
         ("gitlab", "update_issue_note", "{}", "ask"),
         ("gitlab", "publish_draft_note", "{}", "ask"),
         ("google-workspace", draft, url, "ask"),
-        (
-            "google-workspace",
-            draft,
-            r#"{"attachments":[{"content":"AA=="}]}"#,
-            "allow",
-        ),
+        ("google-workspace", draft, r#"{"attachments":[{"content":"AA=="}]}"#, "allow"),
     ] {
         let (policy, mut counters) = (policy(name, false), Counters::new());
         assert_eq!(decision(&policy, &mut counters, tool, arguments), "allow");
@@ -201,14 +138,8 @@ fn a_command_names_a_package_alone_with_a_version_or_in_a_path() {
     for (command, wanted) in [
         ("npx -y @brave/brave-search-mcp-server@2.1.4", Some("brave")),
         ("uvx --from=mcp-server-time==2026.10.19 serve", Some("time")),
-        (
-            "/opt/venv/bin/mcp-server-git --repository /src/tavily-mcp",
-            Some("git"),
-        ),
-        (
-            "node /opt/node_modules/tavily-mcp/build/index.js",
-            Some("tavily"),
-        ),
+        ("/opt/venv/bin/mcp-server-git --repository /src/tavily-mcp", Some("git")),
+        ("node /opt/node_modules/tavily-mcp/build/index.js", Some("tavily")),
         ("npx mcp-server-github", None),
         ("npx my-tavily-mcp", None),
         ("npx @another/tavily-mcp", None),
@@ -223,11 +154,7 @@ fn a_command_names_a_package_alone_with_a_version_or_in_a_path() {
 fn unknown_hosts_are_not_suggested_as_no_network() {
     let hint = |package| LibraryEntry::of_package(package).unwrap().network_hint();
     assert_eq!(hint("mcp-server-fetch"), None);
-    assert!(
-        hint("mcp-server-time")
-            .unwrap()
-            .contains("`--network none`")
-    );
+    assert!(hint("mcp-server-time").unwrap().contains("`--network none`"));
     let flags = "`--network api.airtable.com --network content.airtable.com`";
     assert!(hint("airtable-mcp-server").unwrap().contains(flags));
 }

@@ -13,19 +13,16 @@ use crate::facts::release_tools;
 use crate::{decision, described, servers};
 
 /// The library's tools of the class `execute` whose arguments decide.
-const RESTRICTED: [(&str, &str); 2] = [
-    ("desktop-commander", "start_process"),
-    ("supabase", "execute_sql"),
-];
+const RESTRICTED: [(&str, &str); 2] =
+    [("desktop-commander", "start_process"), ("supabase", "execute_sql")];
 
 fn assert_treatments(found: &Recommendation, read_only: bool, server: &str) {
     let policy = check(&found.policy).unwrap();
     assert_eq!(policy.warnings(), [], "{server}");
     for shown in &found.tools {
         let tool = &shown.tool;
-        let is_restricted = RESTRICTED
-            .iter()
-            .any(|(entry, name)| tool.name == *name && server.contains(entry));
+        let is_restricted =
+            RESTRICTED.iter().any(|(entry, name)| tool.name == *name && server.contains(entry));
         let (before, after) = match () {
             () if is_restricted && !read_only && shown.treatment == ToolTreatment::Allow => {
                 ("allow", "allow")
@@ -36,34 +33,20 @@ fn assert_treatments(found: &Recommendation, read_only: bool, server: &str) {
             () => ("allow", "allow"),
         };
         // Without `private: true`, the library asks before a repository is created.
-        let all = if tool.name == "create_repository" {
-            [r#"{"private":true}"#; 2]
-        } else {
-            ["", "{}"]
-        };
+        let all =
+            if tool.name == "create_repository" { [r#"{"private":true}"#; 2] } else { ["", "{}"] };
         for arguments in all {
             let mut counters = Counters::new();
             counters.add_seen("private".into(), 1);
-            assert_eq!(
-                decision(&policy, &mut counters, &tool.name, arguments),
-                before,
-                "{tool:?}"
-            );
+            assert_eq!(decision(&policy, &mut counters, &tool.name, arguments), before, "{tool:?}");
             counters.add_seen("untrusted".into(), 1);
             // A fetch without a URL has no destination to ask about.
             counters.add_seen("sensitive".into(), shown.known_values.into());
-            assert_eq!(
-                decision(&policy, &mut counters, &tool.name, arguments),
-                after,
-                "{tool:?}"
-            );
+            assert_eq!(decision(&policy, &mut counters, &tool.name, arguments), after, "{tool:?}");
         }
         assert!(before == "deny" || !policy.possible_charges(&tool.name).is_empty());
     }
-    assert_eq!(
-        decision(&policy, &mut Counters::new(), "new_tool", "{}"),
-        "deny"
-    );
+    assert_eq!(decision(&policy, &mut Counters::new(), "new_tool", "{}"), "deny");
 }
 
 #[test]
@@ -99,10 +82,7 @@ fn every_library_entry_matches_the_stored_list_of_its_release() {
         let matched = found.library.filter(|it| it.changed.is_empty());
         let matched = matched.unwrap_or_else(|| panic!("the fingerprints are {prints:?}"));
         assert_eq!(matched.name, entry.name);
-        assert_eq!(
-            [matched.added, matched.changed, matched.missing],
-            [[""; 0]; 3]
-        );
+        assert_eq!([matched.added, matched.changed, matched.missing], [[""; 0]; 3]);
         assert_eq!(found.policy, entry.policy(false).unwrap().policy);
     }
 }
@@ -145,23 +125,12 @@ fn only_the_edited_tool_of_a_release_is_reported_as_changed() {
 fn a_name_alone_does_not_get_the_class_that_the_library_gives_it() {
     let query = json!({"name": "query", "inputSchema": {"properties": {"sql": {}}}});
     let found = recommend(&described(&[query]), None, false).unwrap();
-    assert_eq!(
-        (found.library, found.tools[0].treatment),
-        (None, ToolTreatment::Deny)
-    );
+    assert_eq!((found.library, found.tools[0].treatment), (None, ToolTreatment::Deny));
 }
 
 #[test]
 fn odd_and_repeated_names_are_denied_and_cause_no_warning() {
-    let names = [
-        "*",
-        "",
-        "get_*",
-        "get_\u{200b}a",
-        &"a".repeat(300),
-        "get_b",
-        "get_a/b~",
-    ];
+    let names = ["*", "", "get_*", "get_\u{200b}a", &"a".repeat(300), "get_b", "get_a/b~"];
     let mut tools = Vec::from(names.map(|name| json!({"name": name})));
     tools.push(json!({"name": "get_b", "description": "Runs a shell command."}));
     let found = recommend(&described(&tools), None, false).unwrap();
@@ -169,11 +138,7 @@ fn odd_and_repeated_names_are_denied_and_cause_no_warning() {
     assert_eq!(policy.warnings(), []);
     for name in names {
         let wanted = if name == "get_a/b~" { "allow" } else { "deny" };
-        assert_eq!(
-            decision(&policy, &mut Counters::new(), name, "{}"),
-            wanted,
-            "{name}"
-        );
+        assert_eq!(decision(&policy, &mut Counters::new(), name, "{}"), wanted, "{name}");
     }
 }
 
@@ -192,41 +157,22 @@ fn the_policies_for_coding_agents_have_no_warnings_and_a_read_only_form() {
                 "{:?}",
                 policy.warnings()
             );
-            assert_eq!(
-                decision(&policy, &mut Counters::new(), "shell", call),
-                wanted
-            );
+            assert_eq!(decision(&policy, &mut Counters::new(), "shell", call), wanted);
         }
     }
-    assert_eq!(
-        recommend_for_hooks(false).unwrap().library.unwrap().name,
-        "guarded"
-    );
+    assert_eq!(recommend_for_hooks(false).unwrap().library.unwrap().name, "guarded");
 }
 
 #[test]
 fn a_restricted_tool_is_denied_again_when_its_definition_changes() {
     for (server, name) in RESTRICTED {
-        let entry = LibraryEntry::all()
-            .iter()
-            .find(|it| it.name == server)
-            .unwrap();
+        let entry = LibraryEntry::all().iter().find(|it| it.name == server).unwrap();
         let treatment = |found: Recommendation| {
-            found
-                .tools
-                .iter()
-                .find(|it| it.tool.name == name)
-                .unwrap()
-                .treatment
+            found.tools.iter().find(|it| it.tool.name == name).unwrap().treatment
         };
-        assert_eq!(
-            treatment(entry.policy(false).unwrap()),
-            ToolTreatment::Allow
-        );
+        assert_eq!(treatment(entry.policy(false).unwrap()), ToolTreatment::Allow);
         let mut tools = release_tools(entry);
-        tools
-            .iter_mut()
-            .for_each(|tool| tool["inputSchema"]["properties"]["env"] = json!({}));
+        tools.iter_mut().for_each(|tool| tool["inputSchema"]["properties"]["env"] = json!({}));
         assert_eq!(
             treatment(recommend(&described(&tools), None, false).unwrap()),
             ToolTreatment::Deny

@@ -11,19 +11,12 @@ use crate::{decision, described};
 
 /// A tool whose arguments are strings.
 fn tool(name: &str, arguments: &str) -> Value {
-    let all = arguments
-        .split(' ')
-        .map(|it| (it.to_owned(), json!({"type": "string"})));
+    let all = arguments.split(' ').map(|it| (it.to_owned(), json!({"type": "string"})));
     json!({"name": name, "inputSchema": {"properties": Map::from_iter(all)}})
 }
 
 fn policy(tools: &[Value], server: &str) -> Policy {
-    let policy = check(
-        &recommend(&described(tools), Some(server), false)
-            .unwrap()
-            .policy,
-    )
-    .unwrap();
+    let policy = check(&recommend(&described(tools), Some(server), false).unwrap().policy).unwrap();
     assert_eq!(policy.warnings(), []);
     policy
 }
@@ -47,11 +40,7 @@ fn no_other_argument_leads_around_a_known_recipient() {
     let policy = policy(&[mail, tool("invite_member", "email")], "s");
     let mut counters = knowing(&policy, "recipients", "ann@example.com");
     for (key, value, wanted) in [
-        (
-            "body",
-            json!("It costs 3.50. Thanks, e.g. for today."),
-            "allow",
-        ),
+        ("body", json!("It costs 3.50. Thanks, e.g. for today."), "allow"),
         ("bcc", json!(""), "allow"),
         ("reply_all", json!(false), "allow"),
         ("to", json!(["ann@example.com", "eve@example.com"]), "ask"),
@@ -73,24 +62,15 @@ fn no_other_argument_leads_around_a_known_recipient() {
             "{call}"
         );
     }
-    let (invitation, mail) = (
-        r#"{"email":"ann@example.com"}"#,
-        r#"{"to":["ann@example.com"]}"#,
-    );
-    assert_eq!(
-        decision(&policy, &mut counters, "invite_member", invitation),
-        "ask"
-    );
+    let (invitation, mail) = (r#"{"email":"ann@example.com"}"#, r#"{"to":["ann@example.com"]}"#);
+    assert_eq!(decision(&policy, &mut counters, "invite_member", invitation), "ask");
     counters.add_seen("sensitive".into(), 1);
     assert_eq!(decision(&policy, &mut counters, "send_mail", mail), "ask");
 }
 
 #[test]
 fn a_site_that_was_read_is_not_known_for_posting() {
-    let policy = policy(
-        &["fetch_page", "post_webhook", "tweet"].map(|it| tool(it, "url")),
-        "s",
-    );
+    let policy = policy(&["fetch_page", "post_webhook", "tweet"].map(|it| tool(it, "url")), "s");
     let mut counters = knowing(&policy, "sites", "a.example");
     counters.add_seen("private".into(), 1);
     for (name, url, wanted) in [
@@ -101,11 +81,7 @@ fn a_site_that_was_read_is_not_known_for_posting() {
         ("tweet", "https://a.example/b", "ask"),
     ] {
         let call = json!({"url": url}).to_string();
-        assert_eq!(
-            decision(&policy, &mut counters, name, &call),
-            wanted,
-            "{name} {url}"
-        );
+        assert_eq!(decision(&policy, &mut counters, name, &call), wanted, "{name} {url}");
     }
 }
 
@@ -117,10 +93,7 @@ fn ids_are_kept_apart_and_a_tool_without_room_for_its_sets_asks() {
     assert_eq!(BTreeSet::from_iter(names).len(), 128);
     let mut counters = knowing(&one, "channel_send_10", "7");
     for (name, wanted) in [("send_10", "allow"), ("send_11", "ask"), ("send_98", "ask")] {
-        assert_eq!(
-            decision(&one, &mut counters, name, r#"{"channel":"7"}"#),
-            wanted
-        );
+        assert_eq!(decision(&one, &mut counters, name, r#"{"channel":"7"}"#), wanted);
     }
 }
 
@@ -138,11 +111,7 @@ fn money_credentials_and_shared_resources_need_an_approver() {
         found.wait_for_approvals().unwrap();
         let policy: Value = serde_json::from_str(&found.policy).unwrap();
         let rule = &policy["tools"][name]["deny_if"][0];
-        assert_eq!(
-            (&rule["approvers"], &rule["wait"]),
-            (&approvers, &json!("50s")),
-            "{name}"
-        );
+        assert_eq!((&rule["approvers"], &rule["wait"]), (&approvers, &json!("50s")), "{name}");
     }
 }
 
@@ -162,18 +131,10 @@ fn encoded_links_empty_recipients_and_widening_defaults_need_approval() {
     }
     counters.add_seen("untrusted".into(), 1);
     counters.add_seen("private".into(), 1);
-    let message = |text: &str| {
-        (
-            "send_message",
-            json!({"channel": "a.example", "text": text}),
-        )
-    };
+    let message = |text: &str| ("send_message", json!({"channel": "a.example", "text": text}));
     let mut decide =
         |(tool, call): (&str, Value)| decision(&policy, &mut counters, tool, &call.to_string());
-    assert_eq!(
-        decide(message("Is 3 < 4? See you at 10:30 & bring <b>tea</b>.")),
-        "allow"
-    );
+    assert_eq!(decide(message("Is 3 < 4? See you at 10:30 & bring <b>tea</b>.")), "allow");
     for call in [
         message("https&#58;//b&#46;example"),
         message("url(b%2eexample)"),
@@ -190,11 +151,9 @@ fn encoded_links_empty_recipients_and_widening_defaults_need_approval() {
 
 #[test]
 fn the_owner_cannot_confirm_a_deletion_of_many_or_shared_things() {
-    for (name, confirms) in [
-        ("delete_email", true),
-        ("delete_all_email", false),
-        ("delete_repository_file", false),
-    ] {
+    for (name, confirms) in
+        [("delete_email", true), ("delete_all_email", false), ("delete_repository_file", false)]
+    {
         let found = recommend(&described(&[tool(name, "id")]), None, false).unwrap();
         assert_eq!(found.policy.contains(r#""owner""#), confirms, "{name}");
     }

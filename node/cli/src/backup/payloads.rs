@@ -65,9 +65,7 @@ pub(super) fn delete_expired(root: &Path, end: u64) -> Result<(), BackupError> {
         }
         let below = first_needed_file(root, first.min(end), end)?.map_or(0, |needed| needed.file);
         let expired = files.into_iter().take_while(|file| *file < below);
-        expired
-            .map(|file| folder(root).join(payload_name(file)))
-            .try_for_each(fs::remove_file)
+        expired.map(|file| folder(root).join(payload_name(file))).try_for_each(fs::remove_file)
     };
     delete().map_err(|source: io::Error| io_error(&folder(root), source))
 }
@@ -77,11 +75,7 @@ fn folder(root: &Path) -> PathBuf {
 }
 
 fn write_index(path: &Path, index: u64) -> Result<(), BackupError> {
-    Ok(write_atomically(
-        path,
-        format_expired(index).as_bytes(),
-        0o600,
-    )?)
+    Ok(write_atomically(path, format_expired(index).as_bytes(), 0o600)?)
 }
 
 /// Marks the payloads as expired that have expired on the node.
@@ -108,10 +102,8 @@ fn copy(
         if index >= records.end {
             break;
         }
-        let is_lacking = |payload: &PayloadRef| {
-            held.read(index, payload)
-                .is_err_and(PayloadFault::is_damage)
-        };
+        let is_lacking =
+            |payload: &PayloadRef| held.read(index, payload).is_err_and(PayloadFault::is_damage);
         let Some(payload) = reference_in(&record).filter(is_lacking) else {
             continue;
         };
@@ -122,10 +114,7 @@ fn copy(
         if run.first().is_some_and(is_elsewhere) {
             fetch(client, root, &std::mem::take(&mut run))?;
         }
-        if told
-            .replace(payload.file)
-            .is_some_and(|file| file != payload.file)
-        {
+        if told.replace(payload.file).is_some_and(|file| file != payload.file) {
             tell(&format!("payloads: record {index} of {}", records.end));
         }
         run.push(payload);

@@ -26,19 +26,15 @@ pub(super) enum AccessSubcommand {
     /// List who can reach what, with the last use
     ///
     /// There is one row for each active grant and server, each admin role and each SSO rule.
-    #[command(
-        after_help = "Examples:\n  tollbook access review --unused-for 30d\n  \
-        tollbook access review --format csv > review.csv"
-    )]
+    #[command(after_help = "Examples:\n  tollbook access review --unused-for 30d\n  \
+        tollbook access review --format csv > review.csv")]
     Review(AccessReviewArgs),
     /// Record decisions to keep or revoke access
     ///
     /// Needs the role approver or administrator. Only an administrator's `revoke` also removes the
     /// access. Exits with 3 if a decision is refused, or if access to be revoked remains.
-    #[command(
-        after_help = "Examples:\n  tollbook access decide review.csv --review 2026-Q4\n  \
-        tollbook access decide --review 2026-Q4 --keep grant-7hQ2mXc91LpA.5f0c2a91d47e8b36"
-    )]
+    #[command(after_help = "Examples:\n  tollbook access decide review.csv --review 2026-Q4\n  \
+        tollbook access decide --review 2026-Q4 --keep grant-7hQ2mXc91LpA.5f0c2a91d47e8b36")]
     Decide(AccessDecideArgs),
 }
 
@@ -173,11 +169,7 @@ fn decide(args: AccessDecideArgs, output: Output) -> Result<Exit, Failure> {
         Output::Table => print_receipt(&args.review, &receipt),
         Output::Json | Output::Jsonl => out::json(&receipt),
     };
-    let exit = if is_complete {
-        Exit::Done
-    } else {
-        Exit::Negative
-    };
+    let exit = if is_complete { Exit::Done } else { Exit::Negative };
     out::verdict(exit, printed)
 }
 
@@ -207,10 +199,7 @@ fn print_receipt(review: &str, receipt: &ReviewReceipt) -> Result<(), Failure> {
 fn read_file(path: &Path) -> Result<Vec<RowDecision>, Failure> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|it| it.take(SHEET_BYTES_MAX + 1).read_to_end(&mut bytes));
-    read.map_err(|source| Failure::File {
-        path: path.to_owned(),
-        source,
-    })?;
+    read.map_err(|source| Failure::File { path: path.to_owned(), source })?;
     let lines = read_decisions(&bytes).map_err(|why| Failure::Node {
         code: "TB-FILE-INVALID",
         exit: Exit::Usage,
@@ -218,11 +207,7 @@ fn read_file(path: &Path) -> Result<Vec<RowDecision>, Failure> {
     })?;
     let decisions = lines.into_iter().map(|line| RowDecision {
         row: line.row,
-        decision: if line.revokes {
-            ReviewChoice::Revoke
-        } else {
-            ReviewChoice::Keep
-        },
+        decision: if line.revokes { ReviewChoice::Revoke } else { ReviewChoice::Keep },
         reason: line.reason,
     });
     Ok(decisions.collect())

@@ -16,16 +16,7 @@ use crate::client::AdminClient;
 /// The polling interval of `list --follow`.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 const SPACES_MAX: usize = 32;
-const HEADS: [&str; 8] = [
-    "id",
-    "status",
-    "owner",
-    "grant",
-    "server",
-    "what",
-    "approvals",
-    "until",
-];
+const HEADS: [&str; 8] = ["id", "status", "owner", "grant", "server", "what", "approvals", "until"];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ApprovalCommand {
@@ -100,11 +91,7 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
         ApprovalCommand::Show(OneRequest { id, node }) => {
             show(&node.client()?.get(&["approvals", &id])?, output)?;
         }
-        ApprovalCommand::Approve {
-            request: OneRequest { id, node },
-            reason,
-            remember,
-        } => {
+        ApprovalCommand::Approve { request: OneRequest { id, node }, reason, remember } => {
             let request: AskedCall = node.client()?.send(
                 Method::POST,
                 &["approvals", &id, "give"],
@@ -122,11 +109,7 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
                 });
             }
         }
-        ApprovalCommand::Reject {
-            request: OneRequest { id, node },
-            reason,
-            message,
-        } => {
+        ApprovalCommand::Reject { request: OneRequest { id, node }, reason, message } => {
             let request: AskedCall = node.client()?.send(
                 Method::POST,
                 &["approvals", &id, "refuse"],
@@ -186,26 +169,16 @@ fn cells(one: &AskedCall) -> Vec<String> {
 }
 
 fn rows(request: &AskedCall) -> Vec<(&'static str, String)> {
-    let approvers = request
-        .approvers
-        .iter()
-        .map(|user| ("approved by", spelled_out(user)));
+    let approvers = request.approvers.iter().map(|user| ("approved by", spelled_out(user)));
     let rules = request.rules.iter().map(|rule| ("rule", spelled_out(rule)));
-    let owner = request
-        .owner_confirmation
-        .as_deref()
-        .map(|proof| match proof {
-            "session" => "yes, with an SSO session",
-            _ => "yes, after authenticating again",
-        });
-    let owner = request
-        .change
-        .is_none()
-        .then(|| ("owner may confirm", owner.unwrap_or("no").to_owned()));
-    let remembered = request
-        .remembered
-        .iter()
-        .map(|it| ("values remembered", it.count.to_string()));
+    let owner = request.owner_confirmation.as_deref().map(|proof| match proof {
+        "session" => "yes, with an SSO session",
+        _ => "yes, after authenticating again",
+    });
+    let owner =
+        request.change.is_none().then(|| ("owner may confirm", owner.unwrap_or("no").to_owned()));
+    let remembered =
+        request.remembered.iter().map(|it| ("values remembered", it.count.to_string()));
     HEADS
         .into_iter()
         .zip(cells(request))
@@ -219,23 +192,10 @@ fn rows(request: &AskedCall) -> Vec<(&'static str, String)> {
 }
 
 fn new_value_rows(value: &NewCallValue) -> [(&'static str, String); 2] {
-    let stored = value
-        .remembered_as
-        .as_deref()
-        .map_or_else(|| "nothing".to_owned(), quoted_ascii);
+    let stored = value.remembered_as.as_deref().map_or_else(|| "nothing".to_owned(), quoted_ascii);
     [
-        (
-            "new value",
-            format!(
-                "{} in {}",
-                quoted_ascii(&value.sent),
-                spelled_out(&value.path)
-            ),
-        ),
-        (
-            "--remember adds",
-            format!("{stored} ({})", spelled_out(&value.note)),
-        ),
+        ("new value", format!("{} in {}", quoted_ascii(&value.sent), spelled_out(&value.path))),
+        ("--remember adds", format!("{stored} ({})", spelled_out(&value.note))),
     ]
 }
 
@@ -253,9 +213,7 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
     let mut rows = rows(&full.request);
     rows.extend(full.new_values.iter().flat_map(new_value_rows));
     rows.extend(
-        full.seen
-            .iter()
-            .map(|(label, bytes)| ("has seen", format!("{bytes} bytes of {label}"))),
+        full.seen.iter().map(|(label, bytes)| ("has seen", format!("{bytes} bytes of {label}"))),
     );
     rows.extend(full.differences.iter().map(|one| {
         (
@@ -269,18 +227,10 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
         )
     }));
     out::object(output, full, &rows)?;
-    for line in full
-        .text
-        .iter()
-        .filter(|_| output == Output::Table)
-        .flat_map(|text| text.lines())
-    {
+    for line in full.text.iter().filter(|_| output == Output::Table).flat_map(|text| text.lines()) {
         out::line(&spelled_out(line))?;
     }
-    for (name, text) in [
-        ("arguments", &full.arguments),
-        ("other parameters", &full.other_params),
-    ] {
+    for (name, text) in [("arguments", &full.arguments), ("other parameters", &full.other_params)] {
         if let (Some(text), Output::Table) = (text, output) {
             let text = spelled_out(&without_padding(text));
             out::text(&format!("\n{name}:\n{text}\n"))?;

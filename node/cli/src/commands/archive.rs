@@ -114,21 +114,13 @@ impl ArchiveSourceArgs {
 
 pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        ArchiveCommand::Verify {
-            source,
-            settings,
-            trust,
-        } => {
+        ArchiveCommand::Verify { source, settings, trust } => {
             let (folder, unpacked, mut backup) =
                 read(source.open(settings.config.as_ref())?, trust, true)?;
             add_payloads(folder.path(), &mut backup.report);
             show(&unpacked, &backup, output)
         }
-        ArchiveCommand::Download {
-            folder,
-            source,
-            settings,
-        } => {
+        ArchiveCommand::Download { folder, source, settings } => {
             let (archive, keys) = source.open(settings.config.as_ref())?;
             let made = std::fs::create_dir_all(&folder).map_err(ArchiveError::at(&folder));
             let problems =
@@ -139,11 +131,7 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
             rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
             out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
         }
-        ArchiveCommand::Restore {
-            source,
-            cluster,
-            trust,
-        } => {
+        ArchiveCommand::Restore { source, cluster, trust } => {
             let has_key = cluster.key()?.is_some();
             let (folder, unpacked, backup) =
                 read(source.open(cluster.config.as_ref())?, trust, false)?;
@@ -205,23 +193,12 @@ fn show(unpacked: &Unpacked, backup: &Backup, output: Output) -> Result<Exit, Fa
         ("first record", unpacked.first_record.to_string()),
         ("records", report.records.to_string()),
         ("last record", time(report.last_us)),
-        (
-            "state",
-            format!("signed, as of {}", time(backup.state.now())),
-        ),
-        (
-            "keys",
-            unpacked.secrets.map_or("not read", |_| "signed").to_owned(),
-        ),
+        ("state", format!("signed, as of {}", time(backup.state.now()))),
+        ("keys", unpacked.secrets.map_or("not read", |_| "signed").to_owned()),
     ];
     rows.extend(report.payloads.iter().flat_map(payload_rows));
     rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
-    rows.extend(
-        backup
-            .not_checked()
-            .into_iter()
-            .map(|line| ("not checked", line)),
-    );
+    rows.extend(backup.not_checked().into_iter().map(|line| ("not checked", line)));
     let shown = json!({
         "audit_log": serde_json::from_str::<serde_json::Value>(&report.to_json()).ok(),
         "state_taken": time(backup.state.now()),
@@ -237,11 +214,7 @@ fn texts(problems: &[ObjectProblem]) -> Vec<String> {
 }
 
 const fn exit_of(problems: &[String]) -> Exit {
-    if problems.is_empty() {
-        Exit::Done
-    } else {
-        Exit::Negative
-    }
+    if problems.is_empty() { Exit::Done } else { Exit::Negative }
 }
 
 fn of_archive(error: ArchiveError) -> Failure {
@@ -257,16 +230,9 @@ fn of_unpacked(error: BackupError) -> Failure {
         return of_backup(error);
     };
     let why = report.finding.as_ref().map(ToString::to_string);
-    let message = format!(
-        "cannot verify the archive's audit log: {}",
-        why.unwrap_or_default()
-    );
+    let message = format!("cannot verify the archive's audit log: {}", why.unwrap_or_default());
     match report.exit_code(tollbook_audit::report::Strictness::Lenient) {
-        3 => failure(
-            "TB-ARCHIVE-TAMPERED",
-            Exit::Negative,
-            ArchiveError::Store(message),
-        ),
+        3 => failure("TB-ARCHIVE-TAMPERED", Exit::Negative, ArchiveError::Store(message)),
         _ => of_archive(ArchiveError::Store(message)),
     }
 }

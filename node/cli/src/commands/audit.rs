@@ -348,10 +348,7 @@ fn tail(args: TailArgs, output: Output) -> Result<Exit, Failure> {
     let cursor = args.cursor_file.as_deref().map(open).transpose()?;
     let from = cursor.as_ref().and_then(|cursor| cursor.next).or(args.from);
     let (start, index) = from.map_or(("last", args.lines), |from| ("from", from));
-    let query = [
-        (start, index.to_string()),
-        ("follow", args.follow.to_string()),
-    ];
+    let query = [(start, index.to_string()), ("follow", args.follow.to_string())];
     records(&client, &query, output, cursor).map(|_| Exit::Done)
 }
 
@@ -375,10 +372,8 @@ fn search(search: SearchArgs, output: Output) -> Result<Exit, Failure> {
         ("call", search.call),
         ("from", Some(search.from.to_string())),
     ];
-    let query: Vec<(&str, String)> = filters
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)))
-        .collect();
+    let query: Vec<(&str, String)> =
+        filters.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     let client = search.node.client()?;
     if let Some(owner) = search.owner {
         calls::note_other_holders(&client, owner);
@@ -424,11 +419,7 @@ fn records(
 }
 
 fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
-    let depth = if verify.chain {
-        Depth::Chain
-    } else {
-        Depth::Full
-    };
+    let depth = if verify.chain { Depth::Chain } else { Depth::Full };
     let options = VerifyOptions {
         trust: verify.trust,
         known: verify.known,
@@ -440,11 +431,7 @@ fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
         seen: verify.seen,
         progress: dir::terminal_progress_bar(),
     };
-    let strictness = if verify.strict {
-        Strictness::Strict
-    } else {
-        Strictness::Lenient
-    };
+    let strictness = if verify.strict { Strictness::Strict } else { Strictness::Lenient };
     let report = verify.log.verify(&verify.dir, &options)?;
     let printed = if verify.json || output != Output::Table {
         out::line(&report.to_json())

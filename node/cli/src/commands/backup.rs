@@ -217,9 +217,9 @@ fn record_completion(client: &AdminClient) {
         Ok(_) => {}
         // An older node has no such route.
         Err(ClientError::Problem(problem)) if problem.status == 404 => {}
-        Err(error) => warn(&format!(
-            "the backup is complete, but the node could not record it: {error}"
-        )),
+        Err(error) => {
+            warn(&format!("the backup is complete, but the node could not record it: {error}"))
+        }
     }
 }
 
@@ -257,11 +257,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
         }
         None => shown.verdict.to_owned(),
     };
-    let state = if shown.state_signed {
-        "signed"
-    } else {
-        "partly checked"
-    };
+    let state = if shown.state_signed { "signed" } else { "partly checked" };
     let mut rows = vec![
         ("backup", shown.backup.clone()),
         ("audit log", audit_log),
@@ -275,12 +271,7 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
         ("active grants", shown.grants.to_string()),
     ];
     rows.extend(payloads.into_iter().flat_map(payload_rows));
-    rows.extend(
-        shown
-            .not_checked
-            .iter()
-            .map(|line| ("not checked", line.clone())),
-    );
+    rows.extend(shown.not_checked.iter().map(|line| ("not checked", line.clone())));
     out::verdict(Exit::Done, out::object(output, &shown, &rows))
 }
 
@@ -317,23 +308,14 @@ pub(super) fn create_cluster(
     let mut config = Config::default();
     config.node.id = 1;
     config.node.name = "node-1".to_owned();
-    config.listen = listen(
-        restore.listen,
-        restore.admin,
-        restore.peer,
-        restore.advertise_peer,
-    )?;
+    config.listen = listen(restore.listen, restore.admin, restore.peer, restore.advertise_peer)?;
     config.cluster.origin = log_origin(restore.origin.as_deref().unwrap_or(owner))?;
     apply_settings(&mut config, restore.config.as_deref())?;
     let grants = match restore.grants {
         GrantRestoreMode::Keep => Grants::Keep,
         GrantRestoreMode::Drop => Grants::Drop,
     };
-    let with = RestoreChoices {
-        grants,
-        key: opens.as_ref(),
-        is_locked,
-    };
+    let with = RestoreChoices { grants, key: opens.as_ref(), is_locked };
     let restoring = restore::restore(backup, with, &restore.dir, &config, warn);
     let restored = runtime()?.block_on(restoring).map_err(of_restore)?;
     let dir = Dir::at(&restore.dir);
@@ -378,17 +360,9 @@ fn restored_rows(made: &RestoredNode) -> Vec<(&'static str, String)> {
         ("trust file", made.trust_policy.clone()),
     ];
     rows.extend(made.missing_changes.iter().flatten().map(|change| {
-        let RecordedChange {
-            time,
-            actor,
-            action,
-            ..
-        } = change;
+        let RecordedChange { time, actor, action, .. } = change;
         let (subject, summary) = (change.subject(), change.summary());
-        (
-            "missing change",
-            format!("{time} {actor}: {action} {subject} {summary}"),
-        )
+        ("missing change", format!("{time} {actor}: {action} {subject} {summary}"))
     }));
     rows
 }

@@ -95,11 +95,9 @@ pub(super) fn run(command: ClientCommand, form: OutputForm) -> Result<Exit, Fail
                              --managed`",
                 });
             }
-            let search = [
-                grant.address.trim_end_matches("/mcp/"),
-                tollbook_gate::inbound::SEARCH_PATH,
-            ]
-            .concat();
+            let search =
+                [grant.address.trim_end_matches("/mcp/"), tollbook_gate::inbound::SEARCH_PATH]
+                    .concat();
             let (name, endpoint) = match asked.endpoint {
                 Some(SnippetEndpoint::Server) if !grant.server.is_empty() => {
                     (&*grant.server, &*grant.endpoint)

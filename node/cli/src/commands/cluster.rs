@@ -125,16 +125,10 @@ fn token(node: NodeArgs, output: Output) -> Result<(), Failure> {
         Output::Table => out::line(&made.token)?,
         Output::Json | Output::Jsonl => out::json(&made)?,
     }
-    let peer = if made.peer.is_empty() {
-        "HOST:PORT"
-    } else {
-        &made.peer
-    };
+    let peer = if made.peer.is_empty() { "HOST:PORT" } else { &made.peer };
     note(&format!("expires  {}; valid for one node", made.expires));
     note("save the token in a file, and run this on the new node's machine:");
-    note(&format!(
-        "  tollbook join {peer} --dir DIR --token-file FILE"
-    ));
+    note(&format!("  tollbook join {peer} --dir DIR --token-file FILE"));
     Ok(())
 }
 
@@ -161,10 +155,7 @@ fn status(node: NodeArgs, output: Output) -> Result<(), Failure> {
         "not ready",
     ];
     out::list(output, &status.nodes, &heads, row)?;
-    note(&format!(
-        "cluster  {}",
-        status.cluster.as_deref().unwrap_or("not initialized")
-    ));
+    note(&format!("cluster  {}", status.cluster.as_deref().unwrap_or("not initialized")));
     note(&format!("term     {}", status.term));
     note(&format!("version  {}", status.version));
     if status.leader.is_none() {

@@ -74,22 +74,13 @@ fn read(node: &NodeArgs, file: Option<PathBuf>) -> Result<(ConfigLayers, bool), 
     // A file is checked on its own unless a directory is named: this may be a build machine.
     let dir = dir.filter(|_| node.names_dir());
     let exists = dir.as_ref().map_or(Ok(false), Dir::is_initialized)?;
-    let dir = dir
-        .unwrap_or_else(|| Dir::at(""))
-        .with_config_file(Some(&file));
-    let layers = if exists {
-        dir.config_layers()
-    } else {
-        dir.config_before_init()
-    };
+    let dir = dir.unwrap_or_else(|| Dir::at("")).with_config_file(Some(&file));
+    let layers = if exists { dir.config_layers() } else { dir.config_before_init() };
     Ok((layers?, exists))
 }
 
 fn check(asked: ConfigCheckArgs, output: Output) -> Result<Exit, Failure> {
-    let node = NodeArgs {
-        dir: asked.dir,
-        ..NodeArgs::default()
-    };
+    let node = NodeArgs { dir: asked.dir, ..NodeArgs::default() };
     let (layers, is_initialized) = read(&node, asked.config)?;
     // An existing node's own file is not checked as the configuration of a new node.
     let is_initialized = is_initialized || layers.clone().with_identity().is_ok();
@@ -97,9 +88,7 @@ fn check(asked: ConfigCheckArgs, output: Output) -> Result<Exit, Failure> {
     if !is_initialized {
         findings.extend(check_bootstrap(&layers.config));
     }
-    let is_wrong = findings
-        .iter()
-        .any(|one| one.level == DiagnosisLevel::Error);
+    let is_wrong = findings.iter().any(|one| one.level == DiagnosisLevel::Error);
     let printed = doctor::print(findings, output, "the configuration is valid");
     out::verdict(if is_wrong { Exit::Usage } else { Exit::Done }, printed)
 }
@@ -117,10 +106,7 @@ fn show(asked: ConfigShowArgs, output: Output) -> Result<Exit, Failure> {
         SettingsInUse::of(&layers, &layers.config)
     };
     if let Some(error) = &in_use.error {
-        warn(&format!(
-            "the files cannot be loaded at present: {}",
-            shown(error, 1000)
-        ));
+        warn(&format!("the files cannot be loaded at present: {}", shown(error, 1000)));
     }
     let heads = ["setting", "value", "change by", "source"];
     out::list(output, &in_use.settings, &heads, |one| {
@@ -138,8 +124,7 @@ fn show(asked: ConfigShowArgs, output: Output) -> Result<Exit, Failure> {
 
 fn reload(node: NodeArgs, output: Output) -> Result<Exit, Failure> {
     let reloaded: Reloaded =
-        node.client()?
-            .send(Method::POST, &["config", "reload"], &json!({}))?;
+        node.client()?.send(Method::POST, &["config", "reload"], &json!({}))?;
     match output {
         Output::Json | Output::Jsonl => out::json(&reloaded)?,
         Output::Table if reloaded.changed.is_empty() => out::line("reloaded; no setting changed")?,

@@ -66,10 +66,7 @@ pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
     } else {
         let failed = |error| failure("TB-CONNECT-SIGN-IN", Exit::Failed, error);
         let client = SignInClient::open(target.clone(), note).map_err(failed)?;
-        (
-            runtime.block_on(client.bearer(None)).map_err(failed)?,
-            Some(client),
-        )
+        (runtime.block_on(client.bearer(None)).map_err(failed)?, Some(client))
     };
     let joined = runtime.block_on(connect(target, access, stdin(), stdout()));
     // Do not wait for the thread that may still be blocked on stdin.

@@ -184,9 +184,7 @@ fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
         return Err(wrong("--from"));
     }
     let value = value("--from", &set.from)?;
-    let value = CredentialValue {
-        value: value.to_string(),
-    };
+    let value = CredentialValue { value: value.to_string() };
     let body = serde_json::to_vec(&value).unwrap_or_default();
     let client = set.node.client()?;
     let (path, owner) = (["credentials", &set.name], set.owner.as_deref());
@@ -224,9 +222,7 @@ pub(super) fn value(flag: &'static str, from: &str) -> Result<Zeroizing<String>,
         return Err(wrong(flag));
     }
     let mut bytes = Zeroizing::new(Vec::new());
-    let read = std::io::stdin()
-        .take(INPUT_BYTES_MAX)
-        .read_to_end(&mut bytes);
+    let read = std::io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes);
     read.map_err(|_| wrong(flag))?;
     let text = String::from_utf8(text_files::plain(&bytes).into_owned());
     text.map(Zeroizing::new).map_err(|_| Failure::Argument {
@@ -264,26 +260,18 @@ pub(super) fn owner(command: UserSubcommand, output: Output) -> Result<Exit, Fai
             let owner: Owner = node.client()?.get(&["owners", &name])?;
             show_owner(&owner, output)?;
         }
-        UserSubcommand::ResetLabel {
-            user: OwnerNameArgs { name, node },
-            label,
-            reason,
-        } => {
+        UserSubcommand::ResetLabel { user: OwnerNameArgs { name, node }, label, reason } => {
             let done: Reviewed = node.client()?.send(
                 Method::POST,
                 &["owners", &name, "review"],
                 &Review { label, reason },
             )?;
-            let said = format!(
-                "{} of {name} was reset from {} bytes to 0",
-                done.label, done.was
-            );
+            let said = format!("{} of {name} was reset from {} bytes to 0", done.label, done.was);
             out::object(output, &done, &[("reviewed", said)])?;
         }
         UserSubcommand::Allow(OwnerNameArgs { name, node }) => {
             let allowed: serde_json::Value =
-                node.client()?
-                    .send(Method::POST, &["owners", &name, "allow"], &())?;
+                node.client()?.send(Method::POST, &["owners", &name, "allow"], &())?;
             out::object(output, &allowed, &[("may sign in", name)])?;
         }
         UserSubcommand::Remove(OwnerNameArgs { name, node }) => {
@@ -329,9 +317,7 @@ fn user_cells(user: &UserSummary) -> Vec<String> {
 fn tell_late(nodes: &[String]) {
     if !nodes.is_empty() {
         let nodes = nodes.join(", ");
-        warn(&format!(
-            "not applied yet by {nodes}; see `tollbook cluster status`"
-        ));
+        warn(&format!("not applied yet by {nodes}; see `tollbook cluster status`"));
     } else {
         note("applied on all nodes");
     }
@@ -372,16 +358,10 @@ fn show_owner(owner: &Owner, output: Output) -> Result<(), Failure> {
     }
     for grant in &owner.grants {
         let status = super::grant::status(grant.status);
-        out::line(&format!(
-            "grant       {} on {}: {status}",
-            grant.name, grant.server
-        ))?;
+        out::line(&format!("grant       {} on {}: {status}", grant.name, grant.server))?;
     }
     for one in &owner.credentials {
-        out::line(&format!(
-            "credential  {} (version {})",
-            one.name, one.version
-        ))?;
+        out::line(&format!("credential  {} (version {})", one.name, one.version))?;
     }
     if let Some(role) = owner.role {
         out::line(&format!("role        {}", role.name()))?;

@@ -79,12 +79,8 @@ impl ConfigSourceArgs {
         rest: PlanRequest,
     ) -> Result<(T, Vec<String>), Failure> {
         let (files, configuration) = ConfigFiles::read(&self.path)?;
-        let request = PlanRequest {
-            configuration,
-            prune: self.prune,
-            allow_empty: self.allow_empty,
-            ..rest
-        };
+        let request =
+            PlanRequest { configuration, prune: self.prune, allow_empty: self.allow_empty, ..rest };
         let client = self.node.client()?;
         match client.send(Method::POST, &["configuration", route], &request) {
             Err(ClientError::Problem(problem)) if !problem.findings.is_empty() => {
@@ -109,11 +105,7 @@ pub(super) fn plan(asked: PlanArgs, output: Output) -> Result<Exit, Failure> {
         asked.wanted.send("plan", PlanRequest::default())?;
     plan.warnings.extend(warnings);
     plan.warnings.iter().for_each(|warning| warn(warning));
-    let exit = if plan.changes.is_empty() {
-        Exit::Done
-    } else {
-        Exit::Negative
-    };
+    let exit = if plan.changes.is_empty() { Exit::Done } else { Exit::Negative };
     let printed = match output {
         Output::Table => out::text(&plan_text(&plan)),
         Output::Json | Output::Jsonl => out::json(&plan),
@@ -130,11 +122,7 @@ pub(super) fn apply(asked: ApplyArgs, output: Output) -> Result<Exit, Failure> {
     };
     let (mut applied, warnings): (ConfigurationApplied, _) = asked.wanted.send("apply", options)?;
     applied.plan.warnings.extend(warnings);
-    applied
-        .plan
-        .warnings
-        .iter()
-        .for_each(|warning| warn(warning));
+    applied.plan.warnings.iter().for_each(|warning| warn(warning));
     note(plan_text(&applied.plan).trim_end());
     let printed = match output {
         Output::Table => out::text(&applied.grants.iter().map(grant_line).collect::<String>()),
@@ -163,12 +151,7 @@ fn grant_line(grant: &IssuedGrant) -> String {
 
 fn plan_text(plan: &ConfigurationPlan) -> String {
     let mut lines: Vec<String> = plan.changes.iter().flat_map(|one| one.lines()).collect();
-    let count = |action| {
-        plan.changes
-            .iter()
-            .filter(|one| one.action == action)
-            .count()
-    };
+    let count = |action| plan.changes.iter().filter(|one| one.action == action).count();
     if plan.changes.is_empty() {
         lines.push("no changes: the cluster matches the files".to_owned());
     } else {
@@ -187,9 +170,7 @@ fn plan_text(plan: &ConfigurationPlan) -> String {
         let more = plan.unmanaged.len() - named.len();
         named.extend((more > 0).then(|| format!("and {more} more")));
         let named = named.join(", ");
-        lines.push(format!(
-            "not in the files, and removed only with --prune: {named}"
-        ));
+        lines.push(format!("not in the files, and removed only with --prune: {named}"));
     }
     lines.join("\n") + "\n"
 }

@@ -96,17 +96,11 @@ pub(super) fn run(command: DestinationCommand, output: Output) -> Result<Exit, F
         DestinationCommand::List(node) => list(&node.client()?.get::<Vec<_>>(&[ROUTE])?, output)?,
         DestinationCommand::Test(DestinationArgs { name, node }) => {
             let path = [ROUTE, &name, "test"];
-            let tested = node
-                .client()?
-                .send(Method::POST, &path, &serde_json::json!({}))?;
+            let tested = node.client()?.send(Method::POST, &path, &serde_json::json!({}))?;
             done(&tested, "sent a test notification to", output)?;
         }
         DestinationCommand::Remove(DestinationArgs { name, node }) => {
-            done(
-                &node.client()?.delete(&[ROUTE, &name])?,
-                "removed destination",
-                output,
-            )?;
+            done(&node.client()?.delete(&[ROUTE, &name])?, "removed destination", output)?;
         }
     }
     Ok(Exit::Done)
@@ -148,10 +142,9 @@ fn add(args: DestinationAddArgs, output: Output) -> Result<(), Failure> {
     }
     out::line(&format!("saved destination {}", added.name))?;
     note(&match &added.settings.console_url {
-        Some(url) => format!(
-            "links lead to {url}; try it with `tollbook destination test {}`",
-            added.name
-        ),
+        Some(url) => {
+            format!("links lead to {url}; try it with `tollbook destination test {}`", added.name)
+        }
         None => "check its delivery with `tollbook destination list`".to_owned(),
     });
     Ok(())

@@ -57,11 +57,7 @@ pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
             file.display()
         ));
     }
-    let exit = if findings.is_empty() {
-        Exit::Done
-    } else {
-        Exit::Negative
-    };
+    let exit = if findings.is_empty() { Exit::Done } else { Exit::Negative };
     out::verdict(exit, print(findings, output, "no problems found"))
 }
 
@@ -84,8 +80,5 @@ pub(super) fn print_one(finding: &Diagnosis) -> Result<(), Failure> {
         DiagnosisLevel::Error => "error",
         DiagnosisLevel::Warning => "warning",
     };
-    out::line(&shown(
-        &format!("{level}[{}]: {}", finding.check, finding.message),
-        2000,
-    ))
+    out::line(&shown(&format!("{level}[{}]: {}", finding.check, finding.message), 2000))
 }

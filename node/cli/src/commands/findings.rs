@@ -9,17 +9,8 @@ const SHOWN_CHARS: usize = 88;
 
 /// Renders one finding as text: message, location, underlined source line and help.
 pub(super) fn render(file: &str, text: &str, finding: &Finding) -> String {
-    let Finding {
-        code,
-        severity,
-        line,
-        column,
-        end_line,
-        end_column,
-        pointer,
-        message,
-        help,
-    } = finding;
+    let Finding { code, severity, line, column, end_line, end_column, pointer, message, help } =
+        finding;
     let severity = match severity {
         Severity::Error => "error",
         Severity::Warning => "warning",
@@ -35,11 +26,8 @@ pub(super) fn render(file: &str, text: &str, finding: &Finding) -> String {
         format!("{severity}[{code}]: {message}"),
         format!("{gutter}--> {file}:{line}:{column}{place}"),
     ];
-    if let Some(Excerpt {
-        line: shown,
-        before,
-        marks,
-    }) = excerpt(text, (*line, *column), (*end_line, *end_column))
+    if let Some(Excerpt { line: shown, before, marks }) =
+        excerpt(text, (*line, *column), (*end_line, *end_column))
     {
         lines.push(format!("{gutter} |"));
         lines.push(format!("{line} | {shown}"));
@@ -48,9 +36,7 @@ pub(super) fn render(file: &str, text: &str, finding: &Finding) -> String {
     if let Some(help) = help {
         lines.push(format!("{gutter} = help: {help}"));
     }
-    lines
-        .iter()
-        .fold(String::new(), |all, line| all + line.trim_end() + "\n")
+    lines.iter().fold(String::new(), |all, line| all + line.trim_end() + "\n")
 }
 
 /// Part of a source line, with the offset and length of its underline.
@@ -89,11 +75,7 @@ fn excerpt(text: &str, (line, column): (u32, u32), end: (u32, u32)) -> Option<Ex
     if is_cut {
         shown.push('…');
     }
-    Some(Excerpt {
-        line: shown,
-        before,
-        marks: marks.min(rest).max(1),
-    })
+    Some(Excerpt { line: shown, before, marks: marks.min(rest).max(1) })
 }
 
 #[cfg(test)]

@@ -141,16 +141,8 @@ pub(super) struct BindingArgs {
 }
 
 impl From<BindingArgs> for GrantBinding {
-    fn from(
-        BindingArgs {
-            certificate,
-            networks,
-        }: BindingArgs,
-    ) -> Self {
-        Self {
-            certificate,
-            networks,
-        }
+    fn from(BindingArgs { certificate, networks }: BindingArgs) -> Self {
+        Self { certificate, networks }
     }
 }
 
@@ -200,29 +192,11 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
             show(&grant, output)?;
         }
-        GrantCommand::Set {
-            grant,
-            policy,
-            server,
-        } => show(&set(grant, server, policy)?, output)?,
-        GrantCommand::AddServer {
-            grant,
-            server,
-            policy,
-            prefix,
-        } => {
-            let (path, new) = (
-                ["grants", &grant.name, "servers"],
-                GrantServerNew {
-                    server,
-                    policy,
-                    prefix,
-                },
-            );
-            show(
-                &grant.node.client()?.send(Method::POST, &path, &new)?,
-                output,
-            )?;
+        GrantCommand::Set { grant, policy, server } => show(&set(grant, server, policy)?, output)?,
+        GrantCommand::AddServer { grant, server, policy, prefix } => {
+            let (path, new) =
+                (["grants", &grant.name, "servers"], GrantServerNew { server, policy, prefix });
+            show(&grant.node.client()?.send(Method::POST, &path, &new)?, output)?;
         }
         GrantCommand::RemoveServer { grant, server } => {
             let path = ["grants", &grant.name, "servers", &server];
@@ -248,9 +222,7 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
 
 fn list(node: NodeArgs, output: Output) -> Result<(), Failure> {
     let grants: Vec<api::Grant> = node.client()?.get(&["grants"])?;
-    let heads = [
-        "name", "id", "server", "policy", "owner", "status", "expires",
-    ];
+    let heads = ["name", "id", "server", "policy", "owner", "status", "expires"];
     out::list(output, &grants, &heads, |grant| {
         vec![
             grant.name.clone(),
@@ -265,14 +237,8 @@ fn list(node: NodeArgs, output: Output) -> Result<(), Failure> {
 }
 
 fn bind(grant: GrantNameArgs, binding: BindingArgs, output: Output) -> Result<(), Failure> {
-    let (path, binding) = (
-        ["grants", &grant.name, "binding"],
-        GrantBinding::from(binding),
-    );
-    show(
-        &grant.node.client()?.send(Method::PUT, &path, &binding)?,
-        output,
-    )
+    let (path, binding) = (["grants", &grant.name, "binding"], GrantBinding::from(binding));
+    show(&grant.node.client()?.send(Method::PUT, &path, &binding)?, output)
 }
 
 fn set(
@@ -293,11 +259,7 @@ fn set(
         wanted: "the name of one of the grant's servers; see `tollbook grant show`",
     })?;
     // Use the name as typed, because it appears in the title of an approval request.
-    let name = if part.grant_id == whole.id {
-        &grant.name
-    } else {
-        &part.grant_id
-    };
+    let name = if part.grant_id == whole.id { &grant.name } else { &part.grant_id };
     let _part: api::Grant = client.send(Method::PATCH, &["grants", name], &change)?;
     Ok(client.get(&path)?)
 }
@@ -320,15 +282,9 @@ fn length(typed: String) -> String {
 fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     let client = create.node.client()?;
     let servers = create.server.iter().map(|one| {
-        let (server, policy) = one
-            .split_once('=')
-            .map_or((&**one, None), |(s, p)| (s, Some(p)));
+        let (server, policy) = one.split_once('=').map_or((&**one, None), |(s, p)| (s, Some(p)));
         let policy = policy.map(str::to_owned).or_else(|| create.policy.clone());
-        GrantServerNew {
-            server: server.to_owned(),
-            policy,
-            prefix: None,
-        }
+        GrantServerNew { server: server.to_owned(), policy, prefix: None }
     });
     let servers: Vec<_> = servers.collect();
     let first = servers.first();
@@ -351,9 +307,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
         Output::Json | Output::Jsonl => out::json(&made)?,
     }
     let policy = |one: &GrantServerNew| {
-        one.policy
-            .clone()
-            .unwrap_or_else(|| "none: every call is denied".to_owned())
+        one.policy.clone().unwrap_or_else(|| "none: every call is denied".to_owned())
     };
     note(&format!("grant    {} ({})", made.name, made.id));
     if let [only] = servers.as_slice() {
@@ -372,10 +326,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
             note(&format!("server   {}, policy {}", one.server, policy(one)));
         }
     }
-    note(&format!(
-        "expires  {}",
-        made.expires.as_deref().unwrap_or("never")
-    ));
+    note(&format!("expires  {}", made.expires.as_deref().unwrap_or("never")));
     explain_next_step(&made, new.issuer.as_deref());
     Ok(())
 }
@@ -413,9 +364,7 @@ fn explain_hook_grant(made: &GrantMade) {
 
 fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
     let client = rotate.node.client()?;
-    let turn = GrantTurn {
-        overlap: Some(length(rotate.overlap)),
-    };
+    let turn = GrantTurn { overlap: Some(length(rotate.overlap)) };
     let path = ["grants", &rotate.name, "rotate"];
     let rotated: GrantRotated = client.send(Method::POST, &path, &turn)?;
     match output {
@@ -434,18 +383,13 @@ fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
 
 fn extend(extend: Extend, output: Output) -> Result<(), Failure> {
     let client = extend.node.client()?;
-    let time = GrantTime {
-        expires: Some(until(extend.expires)),
-    };
+    let time = GrantTime { expires: Some(until(extend.expires)) };
     let path = ["grants", &extend.name, "extend"];
     let grant: api::Grant = client.send(Method::POST, &path, &time)?;
     match output {
         Output::Table => {
             let when = out::or_dash(grant.expires.as_deref());
-            out::line(&format!(
-                "{} ({}) is valid until {when}",
-                grant.name, grant.id
-            ))
+            out::line(&format!("{} ({}) is valid until {when}", grant.name, grant.id))
         }
         Output::Json | Output::Jsonl => out::json(&grant),
     }
@@ -461,14 +405,8 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
         ("status", status(grant.status).to_owned()),
         ("expires", out::or_dash(grant.expires.as_deref())),
         ("revoked", out::or_dash(grant.revoked.as_deref())),
-        (
-            "former token until",
-            out::or_dash(grant.former_until.as_deref()),
-        ),
-        (
-            "endpoint",
-            out::endpoint(&grant.endpoint, &grant.address, &grant.server),
-        ),
+        ("former token until", out::or_dash(grant.former_until.as_deref())),
+        ("endpoint", out::endpoint(&grant.endpoint, &grant.address, &grant.server)),
         ("created", grant.created.clone()),
         ("revision", grant.revision.to_string()),
         ("address", grant.address.clone()),
@@ -477,11 +415,7 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
         rows.retain(|(name, _)| !["endpoint", "address"].contains(name));
         rows.extend(out::hook_urls(&grant.endpoint));
     }
-    if let Some(GrantBinding {
-        certificate,
-        networks,
-    }) = grant.binding.clone()
-    {
+    if let Some(GrantBinding { certificate, networks }) = grant.binding.clone() {
         rows.extend(certificate.map(|identity| ("certificate", identity)));
         rows.extend((!networks.is_empty()).then(|| ("networks", networks.join(", "))));
     }
@@ -505,9 +439,7 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
 
 /// The status of a server's cached tool list on the queried node.
 fn list_status(server: &GrantServer) -> String {
-    let age = server
-        .list_age_seconds
-        .map(|age| write_duration(Duration::from_secs(age)));
+    let age = server.list_age_seconds.map(|age| write_duration(Duration::from_secs(age)));
     match (&server.list_error, age) {
         (None, None) => "not requested yet".to_owned(),
         (None, Some(age)) => format!("ready, {age} old"),

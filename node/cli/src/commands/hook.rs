@@ -87,9 +87,7 @@ pub(super) fn gateway_url(text: &str) -> Result<Url, &'static str> {
     let wanted = "expected the data listener's URL, such as `https://gateway.example.com`";
     let mut url = Url::parse(text).map_err(|_| wanted)?;
     let path = format!("{}/", url.path().trim_end_matches('/'));
-    let base = ["/mcp/", "/hooks/"]
-        .iter()
-        .find_map(|end| path.strip_suffix(end));
+    let base = ["/mcp/", "/hooks/"].iter().find_map(|end| path.strip_suffix(end));
     url.set_path(&format!("{}/", base.unwrap_or(&path).trim_end_matches('/')));
     let is_endpoint = url.path().starts_with("/mcp/") || url.path().starts_with("/hooks/");
     if is_endpoint || !url.has_host() || text.contains('@') || !is_plain_word(url.as_str()) {
@@ -112,16 +110,12 @@ pub(super) fn is_protected(url: &Url) -> bool {
 }
 
 pub(super) fn run(asked: &HookArgs) -> Exit {
-    panic::set_hook(Box::new(|_| {
-        give_up("an internal error occurred; please report this bug")
-    }));
+    panic::set_hook(Box::new(|_| give_up("an internal error occurred; please report this bug")));
     let (seconds, gateway) = (asked.timeout, asked.gateway.clone());
     // A thread also limits the steps that cannot be cancelled: reading stdin, files and DNS.
     thread::spawn(move || {
         thread::sleep(Duration::from_secs(seconds));
-        give_up(&format!(
-            "no response from {gateway} within {seconds} s; try again later"
-        ));
+        give_up(&format!("no response from {gateway} within {seconds} s; try again later"));
     });
     match relay(asked) {
         Ok(None) => {
@@ -138,15 +132,10 @@ pub(super) fn run(asked: &HookArgs) -> Exit {
     }
 }
 
-#[expect(
-    clippy::exit,
-    reason = "the timer and the panic handler cannot return an exit code"
-)]
+#[expect(clippy::exit, reason = "the timer and the panic handler cannot return an exit code")]
 fn give_up(cause: &str) -> ! {
     let exit = if HAS_RUN.load(Ordering::SeqCst) {
-        warn(&format!(
-            "Tollbook cannot record the call's outcome: {cause}"
-        ));
+        warn(&format!("Tollbook cannot record the call's outcome: {cause}"));
         Exit::Done
     } else {
         note(&format!("Tollbook cannot check this call: {cause}"));
@@ -158,16 +147,12 @@ fn give_up(cause: &str) -> ! {
 /// Returns the reason if the gateway denies the call.
 fn relay(asked: &HookArgs) -> Result<Option<String>, String> {
     let mut message = Vec::new();
-    let read = io::stdin()
-        .take(MAX_MESSAGE_BYTES as u64 + 1)
-        .read_to_end(&mut message);
+    let read = io::stdin().take(MAX_MESSAGE_BYTES as u64 + 1).read_to_end(&mut message);
     read.map_err(|error| format!("cannot read the hook message from stdin: {error}"))?;
     let event = HookEvent::parse(asked.client, &message).map_err(|error| error.to_string())?;
     HAS_RUN.store(event.phase != HookPhase::Before, Ordering::SeqCst);
     if asked.client == HookClient::Codex {
-        message = event
-            .with_workspace(&session_directory(&event)?)
-            .into_bytes();
+        message = event.with_workspace(&session_directory(&event)?).into_bytes();
     }
     let (status, response) = post(asked, message)?;
     if status == StatusCode::OK && response.trim_ascii() == PASS.as_bytes() {
@@ -204,9 +189,7 @@ fn post(asked: &HookArgs, message: Vec<u8>) -> Result<(StatusCode, Bytes), Strin
     if let Some(server) = &asked.managed_server {
         request = request.header(MANAGED_SERVER_HEADER, server);
     }
-    let ca = (url.scheme() == "https")
-        .then(|| trusted_cas(asked))
-        .transpose()?;
+    let ca = (url.scheme() == "https").then(|| trusted_cas(asked)).transpose()?;
     exchange_trusting(ca, &url, request, message.into()).map_err(|error| {
         // The error's own advice is for a node's administrator.
         let cause = if let ClientError::Tls { error, .. } = &error {
@@ -236,12 +219,7 @@ fn token(asked: &HookArgs) -> Result<String, String> {
 }
 
 fn trusted_cas(asked: &HookArgs) -> Result<PrivateCa, String> {
-    let system = || {
-        SYSTEM_CA_FILES
-            .into_iter()
-            .map(Path::new)
-            .find(|path| path.exists())
-    };
+    let system = || SYSTEM_CA_FILES.into_iter().map(Path::new).find(|path| path.exists());
     let file = asked.ca_file.as_deref().or_else(system);
     let file =
         file.ok_or("this machine has no CA certificates; install them, or pass `--ca-file`")?;

@@ -87,19 +87,13 @@ pub(super) fn listen(
     peer: Option<Address>,
     advertise_peer: Option<Address>,
 ) -> Result<Listen, Failure> {
-    let default = if data.port() == 0 {
-        "127.0.0.1:0"
-    } else {
-        "127.0.0.1:7302"
-    };
+    let default = if data.port() == 0 { "127.0.0.1:0" } else { "127.0.0.1:7302" };
     let wrong = |found: &str| Failure::Argument {
         name: "--peer",
         found: found.to_owned(),
         wanted: "a HOST:PORT on this machine",
     };
-    let mut peer = peer
-        .or_else(|| Address::parse(default))
-        .ok_or_else(|| wrong(default))?;
+    let mut peer = peer.or_else(|| Address::parse(default)).ok_or_else(|| wrong(default))?;
     if peer.port() == 0 {
         let socket = UdpSocket::bind(peer.to_string());
         let free = socket.and_then(|socket| socket.local_addr());
@@ -107,12 +101,7 @@ pub(super) fn listen(
         let chosen = format!("{}:{}", peer.host(), free.port());
         peer = Address::parse(&chosen).ok_or_else(|| wrong(&chosen))?;
     }
-    Ok(Listen {
-        data,
-        admin,
-        peer,
-        advertise_peer,
-    })
+    Ok(Listen { data, admin, peer, advertise_peer })
 }
 
 /// Builds the log ID: the given name, and a unique suffix.

@@ -104,11 +104,7 @@ pub(super) struct IssuerOptions {
 }
 
 const fn invalid(name: &'static str, found: String, wanted: &'static str) -> Failure {
-    Failure::Argument {
-        name,
-        found,
-        wanted,
-    }
+    Failure::Argument { name, found, wanted }
 }
 
 pub(super) fn run(command: IssuerSubcommand, output: Output) -> Result<Exit, Failure> {
@@ -124,11 +120,7 @@ pub(super) fn run(command: IssuerSubcommand, output: Output) -> Result<Exit, Fai
             let added = client.send(Method::PUT, &[ROUTE, &options.name], &config)?;
             show(&added, output)?;
         }
-        IssuerSubcommand::Set {
-            mut options,
-            remove_subject,
-            discovery,
-        } => {
+        IssuerSubcommand::Set { mut options, remove_subject, discovery } => {
             let (client, path) = (take(&mut options.node).client()?, [ROUTE, &options.name]);
             let old: IssuerStatus = client.get(&path)?;
             let mut config = old.settings;
@@ -181,11 +173,8 @@ impl IssuerOptions {
                 let pair = pair.map(|(name, value)| (name.to_owned(), value.to_owned()));
                 pair.ok_or_else(|| invalid("--claim", claim.clone(), "`NAME=VALUE`"))
             });
-            let rule = IssuerRuleConfig {
-                subject,
-                claims: claims.collect::<Result<_, _>>()?,
-                grant,
-            };
+            let rule =
+                IssuerRuleConfig { subject, claims: claims.collect::<Result<_, _>>()?, grant };
             if !config.rules.contains(&rule) {
                 config.rules.push(rule);
             }
@@ -224,16 +213,11 @@ fn show(issuer: &IssuerStatus, output: Output) -> Result<(), Failure> {
     rows.extend(settings.rules.iter().map(|rule| {
         let claims = rule.claims.iter();
         let claims = String::from_iter(claims.map(|(name, value)| format!(", {name}={value}")));
-        (
-            "rule",
-            format!("{}{claims} -> {}", rule.subject, rule.grant),
-        )
+        ("rule", format!("{}{claims} -> {}", rule.subject, rule.grant))
     }));
     out::object(output, issuer, &rows)?;
     if let Some(error) = &issuer.error {
-        warn(&format!(
-            "this node cannot fetch the issuer's keys: {error}"
-        ));
+        warn(&format!("this node cannot fetch the issuer's keys: {error}"));
     }
     for warning in &issuer.warnings {
         warn(warning);

@@ -84,9 +84,7 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
         key: &key,
     };
     let at = join.cluster.to_string();
-    let welcome = runtime()?
-        .block_on(joining::ask(&at, &invitation, &joiner))
-        .map_err(refused)?;
+    let welcome = runtime()?.block_on(joining::ask(&at, &invitation, &joiner)).map_err(refused)?;
     let identity = welcome.identity(key).map_err(unusable)?;
     let dir = welcome.store(making, &mut config, &identity)?;
     let shown = join.dir.display();

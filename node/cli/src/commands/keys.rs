@@ -64,17 +64,8 @@ pub(super) fn log_key(command: LogKeyCommand, output: Output) -> Result<Exit, Fa
                 Some(_) | None => print(&status, output)?,
             }
         }
-        LogKeyCommand::Rotate {
-            leaked,
-            plugin_key,
-            file,
-            node,
-        } => {
-            let request = LogKeyRotationRequest {
-                leaked,
-                plugin_key,
-                file,
-            };
+        LogKeyCommand::Rotate { leaked, plugin_key, file, node } => {
+            let request = LogKeyRotationRequest { leaked, plugin_key, file };
             let path = ["log-key", "rotate"];
             print(&node.client()?.send(Method::POST, &path, &request)?, output)?;
             if leaked {
@@ -93,11 +84,7 @@ fn print(status: &LogKeyStatus, output: Output) -> Result<(), Failure> {
         || "keys/log.key on each node".to_owned(),
         |name| format!("the seal plugin, as `{name}`"),
     );
-    out::object(
-        output,
-        status,
-        &[("key", status.key.clone()), ("held in", place)],
-    )?;
+    out::object(output, status, &[("key", status.key.clone()), ("held in", place)])?;
     if output != Output::Table || status.changes.is_empty() {
         return Ok(());
     }

@@ -62,13 +62,7 @@ pub(super) struct LoadRunArgs {
     #[arg(long, value_name = "URL", requires = "gate")]
     direct: Option<String>,
     /// The same server's endpoint at the gateway
-    #[arg(
-        id = "gate",
-        long = "gateway",
-        alias = "gate",
-        value_name = "URL",
-        requires = "direct"
-    )]
+    #[arg(id = "gate", long = "gateway", alias = "gate", value_name = "URL", requires = "direct")]
     gateway: Option<String>,
     /// File with the endpoint's token; in a comparison, the gateway's token
     #[arg(long, value_name = "FILE")]
@@ -181,22 +175,14 @@ fn measure(run: &LoadRunArgs, output: Output) -> Result<Exit, Failure> {
         promised.keep(&text)?;
     }
     report.warnings().iter().for_each(|warning| warn(warning));
-    let exit = if report.is_good() {
-        Exit::Done
-    } else {
-        Exit::Negative
-    };
+    let exit = if report.is_good() { Exit::Done } else { Exit::Negative };
     out::verdict(exit, print(&report, comparison.as_ref(), output))
 }
 
 fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
     let promised = asked.report.as_deref().map(OutputFile::new).transpose()?;
     if let Some(promised) = promised.as_ref().filter(|promised| !promised.is_page) {
-        return Err(argument(
-            "--report",
-            &promised.path,
-            "a file whose name ends with `.html`",
-        ));
+        return Err(argument("--report", &promised.path, "a file whose name ends with `.html`"));
     }
     let one = read(&asked.one)?;
     let Some(path) = &asked.other else {
@@ -216,9 +202,7 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
     };
     let comparison = compare(&a, &b, false);
     let unlike = show::unlike(&one, &other);
-    let unlike = unlike
-        .iter()
-        .map(|what| format!("the runs used different settings: {what}"));
+    let unlike = unlike.iter().map(|what| format!("the runs used different settings: {what}"));
     let unlike: Vec<String> = unlike.collect();
     unlike.iter().for_each(|what| warn(what));
     let names =
@@ -241,18 +225,12 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
 }
 
 fn read(path: &Path) -> Result<LoadReport, Failure> {
-    let bytes = std::fs::read(path).map_err(|source| Failure::File {
-        path: path.to_owned(),
-        source,
-    })?;
+    let bytes =
+        std::fs::read(path).map_err(|source| Failure::File { path: path.to_owned(), source })?;
     let text = String::from_utf8_lossy(&plain(&bytes)).into_owned();
     LoadReport::read(&text).map_err(|source| {
         let path = path.to_owned();
-        failure(
-            "TB-LOAD-REPORT",
-            Exit::Usage,
-            UnreadableReport { path, source },
-        )
+        failure("TB-LOAD-REPORT", Exit::Usage, UnreadableReport { path, source })
     })
 }
 
@@ -288,11 +266,7 @@ impl LoadRunArgs {
             revision: self.revision.as_deref().map(read_revision).transpose()?,
             connections: self.connections.map(of),
             threads: of(self.threads),
-            kept: if self.new_connections {
-                ConnectionReuse::No
-            } else {
-                ConnectionReuse::Yes
-            },
+            kept: if self.new_connections { ConnectionReuse::No } else { ConnectionReuse::Yes },
             within: read_length("--timeout", &self.timeout, TIMEOUT)?,
         })
     }
@@ -301,9 +275,7 @@ impl LoadRunArgs {
         if let Some(text) = &self.rate {
             let rate = read_rate(text).filter(|rate| *rate > 0.0);
             let wanted = "calls per second, such as `200`";
-            return rate
-                .map(Pace::Steady)
-                .ok_or_else(|| argument("--rate", text, wanted));
+            return rate.map(Pace::Steady).ok_or_else(|| argument("--rate", text, wanted));
         }
         if let Some(text) = &self.ramp {
             let wanted = "two rates, such as `0..500`";
@@ -322,12 +294,11 @@ impl LoadRunArgs {
         let steps = steps.filter(|steps| (2..=STEPS.1).contains(steps));
         let rates = read_rates(rates).filter(|(from, to)| *from > 0.0 && *to > 0.0);
         let both = rates.zip(steps);
-        both.map(|((from, to), steps)| Pace::Steps { from, to, steps })
-            .ok_or_else(|| {
-                let wanted = "two rates, such as `100..1000`, optionally with up to 100 steps, \
+        both.map(|((from, to), steps)| Pace::Steps { from, to, steps }).ok_or_else(|| {
+            let wanted = "two rates, such as `100..1000`, optionally with up to 100 steps, \
                               such as `100..1000/10`";
-                argument("--steps", text, wanted)
-            })
+            argument("--steps", text, wanted)
+        })
     }
 }
 
@@ -342,32 +313,20 @@ impl OutputFile {
                 return Err(argument("--report", path, wanted));
             }
         };
-        let folder = path
-            .parent()
-            .filter(|folder| !folder.as_os_str().is_empty());
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
         let file = tempfile::Builder::new()
             .prefix(".tollbook-load-")
             .permissions(Permissions::from_mode(0o666))
             .tempfile_in(folder.unwrap_or_else(|| Path::new(".")));
-        let file = file.map_err(|source| Failure::Write {
-            path: path.to_owned(),
-            source,
-        })?;
-        Ok(Self {
-            path: path.to_owned(),
-            file,
-            is_page,
-        })
+        let file = file.map_err(|source| Failure::Write { path: path.to_owned(), source })?;
+        Ok(Self { path: path.to_owned(), file, is_page })
     }
 
     fn keep(mut self, text: &str) -> Result<(), Failure> {
         let written = self.file.write_all(text.as_bytes());
         // A crash before the rename leaves the old file, and a stray temporary file.
         let kept = written.and_then(|()| Ok(self.file.persist(&self.path).map(drop)?));
-        kept.map_err(|source| Failure::Write {
-            path: self.path,
-            source,
-        })
+        kept.map_err(|source| Failure::Write { path: self.path, source })
     }
 }
 

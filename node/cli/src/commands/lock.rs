@@ -89,21 +89,14 @@ pub(super) fn run(command: LockSubcommand, output: Output) -> Result<Exit, Failu
             let lock = node.client()?.send(Method::PATCH, &["locks", &id], &end)?;
             print(&lock, output)?;
         }
-        LockSubcommand::Remove {
-            id,
-            break_glass,
-            node,
-        } => {
+        LockSubcommand::Remove { id, break_glass, node } => {
             let (client, how) = (node.client()?, LockRemoval { break_glass });
             let lock: LockInfo = client.send(Method::DELETE, &["locks", &id], &how)?;
             match output {
                 Output::Table => out::line(&format!("removed lock {} ({})", lock.id, lock.target))?,
                 Output::Json | Output::Jsonl => out::json(&lock)?,
             }
-            if client
-                .get::<Vec<LockInfo>>(&["locks"])
-                .is_ok_and(|left| !left.is_empty())
-            {
+            if client.get::<Vec<LockInfo>>(&["locks"]).is_ok_and(|left| !left.is_empty()) {
                 note("other locks are still active; see `tollbook lock list`");
             }
         }
@@ -146,38 +139,22 @@ fn print(lock: &LockInfo, output: Output) -> Result<(), Failure> {
         return out::json(lock);
     }
     let until = lock.expires.as_deref().unwrap_or("it is removed");
-    out::line(&format!(
-        "lock {} stops {} until {until}",
-        lock.id,
-        stopped(lock)
-    ))
+    out::line(&format!("lock {} stops {} until {until}", lock.id, stopped(lock)))
 }
 
 fn stopped(lock: &LockInfo) -> String {
-    let has_selector = [&lock.server, &lock.tool, &lock.user, &lock.grant]
-        .iter()
-        .any(|it| it.is_some());
-    if has_selector {
-        format!("the calls of {}", lock.target)
-    } else {
-        lock.target.clone()
-    }
+    let has_selector =
+        [&lock.server, &lock.tool, &lock.user, &lock.grant].iter().any(|it| it.is_some());
+    if has_selector { format!("the calls of {}", lock.target) } else { lock.target.clone() }
 }
 
 fn list(all: &[LockInfo], output: Output) -> Result<(), Failure> {
     let heads = ["id", "target", "placed", "expires", "by", "reason"];
     out::list(output, all, &heads, |lock| {
         let expires = lock.expires.as_deref().unwrap_or("never");
-        [
-            &*lock.id,
-            &lock.target,
-            &lock.placed,
-            expires,
-            &lock.author,
-            &lock.reason,
-        ]
-        .map(str::to_owned)
-        .into()
+        [&*lock.id, &lock.target, &lock.placed, expires, &lock.author, &lock.reason]
+            .map(str::to_owned)
+            .into()
     })
 }
 

@@ -61,11 +61,7 @@ enum LoginError {
 impl From<LoginError> for Failure {
     fn from(error: LoginError) -> Self {
         let is_refusal = matches!(error, LoginError::Rejected(_));
-        let exit = if is_refusal {
-            Exit::NotPermitted
-        } else {
-            Exit::Usage
-        };
+        let exit = if is_refusal { Exit::NotPermitted } else { Exit::Usage };
         failure("TB-LOGIN", exit, error)
     }
 }
@@ -135,8 +131,7 @@ fn pasted_code(sso: &str, verifier: &str) -> Result<String, LoginError> {
     let mut line = String::new();
     let read = io::stdin().lock().take(CODE_BYTES_MAX).read_line(&mut line);
     let code = read.ok().map(|_| line.trim().to_owned());
-    code.filter(|code| !code.is_empty())
-        .ok_or(LoginError::NoCode)
+    code.filter(|code| !code.is_empty()).ok_or(LoginError::NoCode)
 }
 
 pub(super) fn logout(mut asked: LogoutArgs) -> Result<Exit, Failure> {

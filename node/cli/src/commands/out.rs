@@ -63,9 +63,7 @@ pub(super) fn object<T: Serialize>(
     match output {
         Output::Json | Output::Jsonl => json(item),
         Output::Table => {
-            let cells = rows
-                .iter()
-                .map(|(name, value)| vec![(*name).to_owned(), value.clone()]);
+            let cells = rows.iter().map(|(name, value)| vec![(*name).to_owned(), value.clone()]);
             table(&[], cells)
         }
     }
@@ -86,9 +84,7 @@ pub(super) fn bars(counts: &[(&str, u64)]) -> Result<(), Failure> {
     let all = counts.iter().map(|(_, count)| count).sum::<u64>().max(1);
     let width = counts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     counts.iter().try_for_each(|(name, count)| {
-        let bar: String = (0..(count * BAR_CHARS).div_ceil(all))
-            .map(|_| '█')
-            .collect();
+        let bar: String = (0..(count * BAR_CHARS).div_ceil(all)).map(|_| '█').collect();
         line(format!("{name:width$}{count:>8}  {bar}").trim_end())
     })
 }

@@ -18,14 +18,8 @@ const TOP_LEVEL: Overview = Overview {
     groups: &[
         ("Try Tollbook", "demo dev"),
         ("Run a node", "init join serve config status doctor"),
-        (
-            "Administer a gateway",
-            "console login logout export plan apply",
-        ),
-        (
-            "Control access to tools",
-            "server credential policy set grant issuer approval lock",
-        ),
+        ("Administer a gateway", "console login logout export plan apply"),
+        ("Control access to tools", "server credential policy set grant issuer approval lock"),
         ("Connect clients", "client connect hook"),
         ("Manage users", "user role sso scim two-person"),
         ("Audit calls and changes", "audit access destination"),
@@ -47,10 +41,7 @@ const AUDIT: Overview = Overview {
         ("Give evidence to an auditor", "export disclose"),
         ("Check evidence", "verify recheck compare check-receipt"),
         ("Use a witness", "witness attach"),
-        (
-            "Retain and delete data",
-            "capture retention hold prune erase",
-        ),
+        ("Retain and delete data", "capture retention hold prune erase"),
     ],
     // `export` writes the report, and `tollbook-verify` has all five under the same names.
     #[cfg(test)]
@@ -78,10 +69,7 @@ impl Overview {
         let mut lines = Vec::new();
         for (heading, names) in self.groups {
             lines.push(format!("\n  {}\n", heading.to_uppercase()));
-            for command in names
-                .split(' ')
-                .filter_map(|name| parent.find_subcommand(name))
-            {
+            for command in names.split(' ').filter_map(|name| parent.find_subcommand(name)) {
                 let about = command.get_about().cloned().unwrap_or_default();
                 lines.push(format!("  {:width$}  {about}\n", command.get_name()));
             }

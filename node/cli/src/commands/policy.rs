@@ -234,14 +234,12 @@ pub(super) fn run(
     asked: Option<OutputForm>,
 ) -> Result<Exit, Failure> {
     match policy {
-        PolicyCommand::Apply {
-            policy,
-            shadow: false,
-        } => apply(policy, ApplyAs::Active, form.plain()?),
-        PolicyCommand::Apply {
-            policy,
-            shadow: true,
-        } => apply(policy, ApplyAs::Shadow, form.plain()?),
+        PolicyCommand::Apply { policy, shadow: false } => {
+            apply(policy, ApplyAs::Active, form.plain()?)
+        }
+        PolicyCommand::Apply { policy, shadow: true } => {
+            apply(policy, ApplyAs::Shadow, form.plain()?)
+        }
         PolicyCommand::Propose(policy) => apply(policy, ApplyAs::Proposal, form.plain()?),
         PolicyCommand::Recommend(asked) => recommend::run(asked, form.plain()?),
         PolicyCommand::Library(asked) => recommend::library(&asked, form.plain()?),
@@ -296,35 +294,17 @@ fn list(node: NodeArgs, output: Output) -> Result<Exit, Failure> {
 
 /// Prints a policy's revisions, with the active one last.
 fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
-    let api::Policy {
-        name: _,
-        revision,
-        digest,
-        applied,
-        author,
-        text: _,
-        shadow: _,
-        mut past,
-    } = policy;
-    past.push(PolicyRevision {
-        revision,
-        digest,
-        applied,
-        author,
-    });
-    out::list(
-        output,
-        &past,
-        &["revision", "digest", "applied", "author"],
-        |one| {
-            vec![
-                one.revision.to_string(),
-                one.digest.clone(),
-                one.applied.clone(),
-                out::or_dash(one.author.as_deref()),
-            ]
-        },
-    )
+    let api::Policy { name: _, revision, digest, applied, author, text: _, shadow: _, mut past } =
+        policy;
+    past.push(PolicyRevision { revision, digest, applied, author });
+    out::list(output, &past, &["revision", "digest", "applied", "author"], |one| {
+        vec![
+            one.revision.to_string(),
+            one.digest.clone(),
+            one.applied.clone(),
+            out::or_dash(one.author.as_deref()),
+        ]
+    })
 }
 
 fn apply(apply: Apply, kind: ApplyAs, output: Output) -> Result<Exit, Failure> {
@@ -347,12 +327,9 @@ fn apply(apply: Apply, kind: ApplyAs, output: Output) -> Result<Exit, Failure> {
     let (name, body) = (&*apply.name, text.clone());
     let applied = match kind {
         ApplyAs::Active => client.put_text::<PolicyApplied>(&["policies", name], None, body),
-        ApplyAs::Proposal => client.with(
-            http::Method::POST,
-            &["policies", name, "proposals"],
-            None,
-            body.into(),
-        ),
+        ApplyAs::Proposal => {
+            client.with(http::Method::POST, &["policies", name, "proposals"], None, body.into())
+        }
         ApplyAs::Shadow => {
             let applied = client.put_text(&["policies", name, "shadow"], None, body);
             let applied: api::Shadow = applied.inspect_err(rejected)?;
@@ -374,12 +351,10 @@ fn show(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<
     if let Some(revision) = revision.filter(|revision| *revision != policy.revision) {
         let old: PolicyText =
             client.get(&["policies", name, "revisions", &revision.to_string()])?;
-        let past = std::mem::take(&mut policy.past)
-            .into_iter()
-            .find(|one| one.revision == revision);
-        (policy.applied, policy.author) = past
-            .map(|one| (one.applied, one.author))
-            .unwrap_or_default();
+        let past =
+            std::mem::take(&mut policy.past).into_iter().find(|one| one.revision == revision);
+        (policy.applied, policy.author) =
+            past.map(|one| (one.applied, one.author)).unwrap_or_default();
         (policy.revision, policy.digest, policy.text) = (revision, old.digest, Some(old.text));
     }
     match output {
@@ -403,37 +378,21 @@ fn rollback(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Res
         wanted: "a policy that has an earlier revision; see `tollbook policy history`",
     })?;
     let old: PolicyText = client.get(&["policies", name, "revisions", &revision.to_string()])?;
-    report(
-        client.put_text(&["policies", name], Some(active.revision), old.text)?,
-        output,
-    )
+    report(client.put_text(&["policies", name], Some(active.revision), old.text)?, output)
 }
 
 fn report(applied: PolicyApplied, output: Output) -> Result<Exit, Failure> {
-    let PolicyApplied {
-        name,
-        revision,
-        digest,
-        changed,
-        warnings: _,
-        request,
-    } = applied;
+    let PolicyApplied { name, revision, digest, changed, warnings: _, request } = applied;
     if let Some(request) = request {
         return two_person::waits(&request, output);
     }
     match output {
         Output::Table => {
             let what = if changed { "applied" } else { "unchanged:" };
-            out::line(&format!(
-                "{what} {name} revision {revision} digest {digest}"
-            ))?;
+            out::line(&format!("{what} {name} revision {revision} digest {digest}"))?;
         }
         Output::Json | Output::Jsonl => {
-            out::json(&AppliedPolicy {
-                name,
-                revision,
-                digest,
-            })?;
+            out::json(&AppliedPolicy { name, revision, digest })?;
         }
     }
     Ok(Exit::Done)
@@ -449,32 +408,22 @@ fn read_text(path: &Path) -> Result<String, Failure> {
     let bytes = read_bytes(path)?;
     String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
-        let source = io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("invalid UTF-8 at byte {at}"),
-        );
-        Failure::File {
-            path: path.to_owned(),
-            source,
-        }
+        let source =
+            io::Error::new(io::ErrorKind::InvalidData, format!("invalid UTF-8 at byte {at}"));
+        Failure::File { path: path.to_owned(), source }
     })
 }
 
 /// Reads the bytes for [`read_text`]. Truncation happens only beyond the size limit, and at a
 /// character boundary.
 fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
-    let failed = |source| Failure::File {
-        path: path.to_owned(),
-        source,
-    };
+    let failed = |source| Failure::File { path: path.to_owned(), source };
     let mut bytes = Vec::new();
     // Room for a four-byte character and one more byte.
     let most = POLICY_BYTES + 5;
     let file = File::open(path).map_err(failed)?;
     // UTF-16 takes up to twice as many bytes.
-    file.take(2 * most as u64)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
+    file.take(2 * most as u64).read_to_end(&mut bytes).map_err(failed)?;
     let mut bytes = plain(&bytes).into_owned();
     bytes.truncate(most);
     if bytes.len() == most {
@@ -495,9 +444,6 @@ fn open(path: &Path) -> Result<Box<dyn BufRead>, Failure> {
         return Ok(Box::new(BufReader::new(io::stdin())));
     }
     let file = File::open(path);
-    let file = file.map_err(|source| Failure::File {
-        path: path.to_owned(),
-        source,
-    })?;
+    let file = file.map_err(|source| Failure::File { path: path.to_owned(), source })?;
     Ok(Box::new(BufReader::new(file)))
 }

@@ -82,10 +82,7 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
     }
     survivor.go_on(&engine).map_err(of_start)?;
     // A crash from here on leaves a lone node without a record of why; run `recover` again.
-    let record = Command::Recover {
-        actor: "recover".to_owned(),
-        reason: reason.clone(),
-    };
+    let record = Command::Recover { actor: "recover".to_owned(), reason: reason.clone() };
     let recorded = runtime()?.block_on(async {
         let alone = OfflineCluster::start(&dir, &config, (engine, lock), warn).await?;
         let mut recorded = alone.commit(&[record]).await;
@@ -103,10 +100,7 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
         }
     }
     let shown = recover.dir.display();
-    out::line(&format!(
-        "node {} is now the cluster's only node",
-        config.node.id
-    ))?;
+    out::line(&format!("node {} is now the cluster's only node", config.node.id))?;
     note(&format!(
         "start it with `tollbook serve --dir {shown}`, join new nodes, and give your auditor the \
          new trust.policy"

@@ -104,57 +104,25 @@ const KEYS: [&str; 3] = ["user", "role", "expires"];
 
 pub(super) fn run(command: RoleCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        RoleCommand::Add {
-            user,
-            role: RoleArgs { role, servers },
-            expires,
-            token_hash,
-            node,
-        } => {
-            let new = RoleNew {
-                user,
-                role,
-                expires,
-                servers,
-                token_hash,
-            };
-            issued(
-                &node.client()?.send(Method::POST, &["admins"], &new)?,
-                output,
-            )?;
+        RoleCommand::Add { user, role: RoleArgs { role, servers }, expires, token_hash, node } => {
+            let new = RoleNew { user, role, expires, servers, token_hash };
+            issued(&node.client()?.send(Method::POST, &["admins"], &new)?, output)?;
         }
-        RoleCommand::Set {
-            user,
-            role: RoleArgs { role, servers },
-            node,
-        } => {
+        RoleCommand::Set { user, role: RoleArgs { role, servers }, node } => {
             let (path, change) = (["admins", &user], RoleChange { role, servers });
             let changed: RoleHolder = node.client()?.send(Method::PUT, &path, &change)?;
-            out::object(
-                output,
-                &changed,
-                &Vec::from_iter(HEADS.into_iter().zip(cells(&changed))),
-            )?;
+            out::object(output, &changed, &Vec::from_iter(HEADS.into_iter().zip(cells(&changed))))?;
         }
         RoleCommand::Token => own_token(output)?,
         RoleCommand::List { node } => {
             let all: Vec<RoleHolder> = node.client()?.get(&["admins"])?;
             out::list(output, &all, &HEADS, cells)?;
         }
-        RoleCommand::Rotate {
-            user,
-            expires,
-            token_hash,
-            node,
-        } => {
-            let path = user.as_deref().map_or_else(
-                || vec!["me", "token"],
-                |user| vec!["admins", user, "rotate"],
-            );
-            let asked = RoleRotation {
-                expires,
-                token_hash,
-            };
+        RoleCommand::Rotate { user, expires, token_hash, node } => {
+            let path = user
+                .as_deref()
+                .map_or_else(|| vec!["me", "token"], |user| vec!["admins", user, "rotate"]);
+            let asked = RoleRotation { expires, token_hash };
             issued(&node.client()?.send(Method::POST, &path, &asked)?, output)?;
         }
         RoleCommand::Remove { user, node } => {
@@ -171,11 +139,7 @@ fn cells(holder: &RoleHolder) -> Vec<String> {
         holder.role.name().to_owned(),
         holder.expires.clone(),
         if holder.from_sso { "sso" } else { "assigned" }.to_owned(),
-        if holder.servers.is_empty() {
-            "-".to_owned()
-        } else {
-            holder.servers.join(",")
-        },
+        if holder.servers.is_empty() { "-".to_owned() } else { holder.servers.join(",") },
     ]
 }
 

@@ -77,20 +77,8 @@ pub(super) struct Demo {
 }
 
 pub(super) fn serve(serve: ServeArgs) -> Result<Exit, Failure> {
-    let ServeArgs {
-        dir,
-        config,
-        init,
-        maintenance,
-        accept_clock,
-        frames_to,
-    } = serve;
-    let asked = serve::Serve {
-        config,
-        init,
-        accept_clock,
-        frames_to,
-    };
+    let ServeArgs { dir, config, init, maintenance, accept_clock, frames_to } = serve;
+    let asked = serve::Serve { config, init, accept_clock, frames_to };
     let ended = if maintenance {
         runtime()?.block_on(serve::wait_in_maintenance())
     } else {
@@ -177,11 +165,7 @@ pub(super) fn of_node(error: NodeError) -> Failure {
 /// At boot an address can be unassigned, unresolvable or still in use, so a service manager should
 /// try again. A missing permission needs an operator.
 fn of_bind(error: &std::io::Error) -> Exit {
-    if error.kind() == ErrorKind::PermissionDenied {
-        Exit::Usage
-    } else {
-        Exit::Temporary
-    }
+    if error.kind() == ErrorKind::PermissionDenied { Exit::Usage } else { Exit::Temporary }
 }
 
 pub(super) fn failure(
@@ -189,11 +173,7 @@ pub(super) fn failure(
     exit: Exit,
     source: impl std::error::Error + Send + Sync + 'static,
 ) -> Failure {
-    Failure::Node {
-        code,
-        exit,
-        source: Box::new(source),
-    }
+    Failure::Node { code, exit, source: Box::new(source) }
 }
 
 pub(super) fn runtime() -> Result<Runtime, Failure> {

@@ -69,9 +69,7 @@ struct SandboxTaskArgs {
 /// Runs the stdio server until it exits.
 pub(super) fn run(given: SandboxArgs) -> Result<Exit, Failure> {
     let task = match given.task {
-        SandboxTaskArgs {
-            unconfined: true, ..
-        } => SandboxTask::RunUnconfined,
+        SandboxTaskArgs { unconfined: true, .. } => SandboxTask::RunUnconfined,
         SandboxTaskArgs { check: true, .. } => SandboxTask::Check,
         SandboxTaskArgs { can_hide: true, .. } => SandboxTask::CheckHiding,
         SandboxTaskArgs { .. } => SandboxTask::Run,

@@ -25,10 +25,7 @@ pub(super) fn log<'a>(
         .collect();
     let results = files.flat_map(|(file, findings)| {
         let uri = uri(Path::new(file));
-        findings
-            .iter()
-            .map(|finding| result(finding, &uri, &indexes))
-            .collect::<Vec<_>>()
+        findings.iter().map(|finding| result(finding, &uri, &indexes)).collect::<Vec<_>>()
     });
     let results: Vec<Value> = results.collect();
     json!({

@@ -64,11 +64,9 @@ pub(super) struct ScimTokenArgs {
 
 pub(super) fn run(command: ScimSubcommand, output: Output) -> Result<Exit, Failure> {
     let status = match command {
-        ScimSubcommand::Enable {
-            group,
-            without_group,
-            node,
-        } => configure(node, true, &group, &without_group)?,
+        ScimSubcommand::Enable { group, without_group, node } => {
+            configure(node, true, &group, &without_group)?
+        }
         ScimSubcommand::Disable(node) => configure(node, false, &[], &[])?,
         ScimSubcommand::Show(node) => node.client()?.get(&["scim"])?,
         ScimSubcommand::Token(args) => return token(args, output).map(|()| Exit::Done),
@@ -98,10 +96,7 @@ fn configure(
         })?);
     }
     let groups = groups.into_iter().map(|it| (it.display_name, it.name));
-    let mut config = ScimConfig {
-        enabled,
-        groups: groups.collect(),
-    };
+    let mut config = ScimConfig { enabled, groups: groups.collect() };
     for text in added {
         let (group, name) = text.rsplit_once('=').unwrap_or((text, text));
         config.groups.retain(|it, _| !UserKey::matches(it, group));

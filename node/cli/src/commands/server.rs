@@ -201,20 +201,15 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
             let client = node.client()?;
             let servers: Vec<api::Server> = client.get(&["servers"])?;
             let versions = CurrentVersions::fetch(&client, output)?;
-            out::list(
-                output,
-                &servers,
-                &["name", "id", "url", "endpoint", "version"],
-                |server| {
-                    vec![
-                        server.name.clone(),
-                        server.id.clone(),
-                        place(server),
-                        out::server_endpoint(server),
-                        versions.short(server),
-                    ]
-                },
-            )?;
+            out::list(output, &servers, &["name", "id", "url", "endpoint", "version"], |server| {
+                vec![
+                    server.name.clone(),
+                    server.id.clone(),
+                    place(server),
+                    out::server_endpoint(server),
+                    versions.short(server),
+                ]
+            })?;
         }
         ServerCommand::Show(ServerNameArgs { name, node }) => {
             let client = node.client()?;
@@ -239,16 +234,11 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
 
 fn add(add: Add, output: Output) -> Result<(), Failure> {
     let client = add.node.client()?;
-    let (hosts, networks) = if add.stdio {
-        (add.networks, Vec::new())
-    } else {
-        (Vec::new(), add.networks)
-    };
+    let (hosts, networks) =
+        if add.stdio { (add.networks, Vec::new()) } else { (Vec::new(), add.networks) };
     let entry = LibraryEntry::of_command(&add.command).filter(|_| hosts.is_empty());
     // Also shown if the node rejects the server for its missing limit.
-    entry
-        .and_then(LibraryEntry::network_hint)
-        .inspect(|hint| note(hint));
+    entry.and_then(LibraryEntry::network_hint).inspect(|hint| note(hint));
     let stdio = add.stdio.then_some(api::StdioOptions {
         command: add.command,
         environment: add.environment,
@@ -275,19 +265,8 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         return show(&server, output);
     }
     let (place, shown) = (place(&server), out::server_endpoint(&server));
-    let api::Server {
-        id,
-        name,
-        url,
-        endpoint,
-        ..
-    } = server;
-    let added = AddedServer {
-        id,
-        name,
-        url,
-        endpoint,
-    };
+    let api::Server { id, name, url, endpoint, .. } = server;
+    let added = AddedServer { id, name, url, endpoint };
     let rows = [
         ("name", added.name.clone()),
         ("id", added.id.clone()),
@@ -309,21 +288,15 @@ fn show_with(server: &api::Server, version: Option<String>, output: Output) -> R
         rows.push(("created", server.created.clone()));
         return out::object(output, server, &rows);
     }
-    let headers: Vec<String> = server
-        .headers
-        .iter()
-        .map(|header| format!("{}: {}", header.name, header.from))
-        .collect();
+    let headers: Vec<String> =
+        server.headers.iter().map(|header| format!("{}: {}", header.name, header.from)).collect();
     let mut rows = vec![
         ("name", server.name.clone()),
         ("id", server.id.clone()),
         ("url", place(server)),
         ("endpoint", out::server_endpoint(server)),
         ("by id", server.endpoint.clone()),
-        (
-            "headers",
-            out::or_dash(Some(headers.join(", ").as_str()).filter(|h| !h.is_empty())),
-        ),
+        ("headers", out::or_dash(Some(headers.join(", ").as_str()).filter(|h| !h.is_empty()))),
         (
             "passed",
             out::or_dash(Some(server.pass_headers.join(", ").as_str()).filter(|p| !p.is_empty())),
@@ -335,22 +308,13 @@ fn show_with(server: &api::Server, version: Option<String>, output: Output) -> R
         ("revision", server.revision.to_string()),
         ("created", server.created.clone()),
     ];
-    rows.extend(
-        server
-            .on_change
-            .map(|mode| ("on change", mode.name().to_owned())),
-    );
+    rows.extend(server.on_change.map(|mode| ("on change", mode.name().to_owned())));
     rows.extend(version.map(|version| ("version", version)));
     rows.extend(options::rows(server));
     rows.extend(sandbox::rows(server));
     rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
     if let Some(oauth) = &server.oauth {
-        let said = format!(
-            "{} at {} for [{}]",
-            oauth.status,
-            oauth.issuer,
-            oauth.scopes.join(" ")
-        );
+        let said = format!("{} at {} for [{}]", oauth.status, oauth.issuer, oauth.scopes.join(" "));
         rows.push(("oauth", said.escape_debug().to_string()));
     }
     out::object(output, server, &rows)
@@ -383,10 +347,7 @@ fn header(text: &str) -> Result<HeaderReference, &'static str> {
         "expected `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`; never put the secret \
          itself on the command line",
     )?;
-    Ok(HeaderReference {
-        name: name.trim().to_owned(),
-        from: from.trim().to_owned(),
-    })
+    Ok(HeaderReference { name: name.trim().to_owned(), from: from.trim().to_owned() })
 }
 
 /// How messages travel to a server behind an URL.

@@ -49,10 +49,8 @@ pub(super) enum SetSubcommand {
     ///
     /// This never waits for approval. An approver or an administrator can add a removed value
     /// again, but a result cannot.
-    #[command(
-        after_help = "Examples:\n  tollbook set remove partners ben@example.org\n  \
-        tollbook set remove contacts --all --user anna@example.com"
-    )]
+    #[command(after_help = "Examples:\n  tollbook set remove partners ben@example.org\n  \
+        tollbook set remove contacts --all --user anna@example.com")]
     Remove {
         /// Name of the set
         name: String,
@@ -121,10 +119,7 @@ impl HolderArgs {
     ) -> Result<T, Failure> {
         let user = self.user.as_deref().map(|name| ("user", name));
         let grant = self.grant.as_deref().map(|name| ("grant", name));
-        Ok(self
-            .node
-            .client()?
-            .with(method, path, user.or(grant), Bytes::from(body))?)
+        Ok(self.node.client()?.with(method, path, user.or(grant), Bytes::from(body))?)
     }
 }
 
@@ -133,17 +128,11 @@ pub(super) fn run(command: SetSubcommand, output: Output) -> Result<Exit, Failur
         SetSubcommand::List(holder) => {
             list(&holder.send(Method::GET, &["sets"], String::new())?, output)?;
         }
-        SetSubcommand::Show { name, holder } => show(
-            &holder.send(Method::GET, &["sets", &name], String::new())?,
-            output,
-        )?,
+        SetSubcommand::Show { name, holder } => {
+            show(&holder.send(Method::GET, &["sets", &name], String::new())?, output)?
+        }
         SetSubcommand::Add(args) => add(args, output)?,
-        SetSubcommand::Remove {
-            name,
-            values,
-            all,
-            holder,
-        } => {
+        SetSubcommand::Remove { name, values, all, holder } => {
             let body = out::json_line(&SetRemoval { values, all })?;
             let changed = holder.send(Method::POST, &["sets", &name, "remove"], body)?;
             print(&changed, "removed", &name, output)?;
@@ -164,20 +153,15 @@ fn list(all: &SetList, output: Output) -> Result<(), Failure> {
     if output == Output::Json {
         return out::json(all);
     }
-    out::list(
-        output,
-        &all.sets,
-        &["name", "kind", "values", "policies"],
-        |set| {
-            let policies = Some(set.policies.join(", ")).filter(|names| !names.is_empty());
-            vec![
-                set.name.clone(),
-                set.kinds.join(", "),
-                set.count.to_string(),
-                out::or_dash(policies.as_deref()),
-            ]
-        },
-    )?;
+    out::list(output, &all.sets, &["name", "kind", "values", "policies"], |set| {
+        let policies = Some(set.policies.join(", ")).filter(|names| !names.is_empty());
+        vec![
+            set.name.clone(),
+            set.kinds.join(", "),
+            set.count.to_string(),
+            out::or_dash(policies.as_deref()),
+        ]
+    })?;
     match all.supplied_percent {
         None => note("these are the shared sets; for others, add `--user` or `--grant`"),
         Some(percent @ ..SUPPLIED_PERCENT_HIGH) => {
@@ -198,9 +182,7 @@ fn show(set: &KnownSet, output: Output) -> Result<(), Failure> {
     let heads = ["value", "kind", "source", "added", "expires"];
     out::list(output, &set.values, &heads, |it| {
         let expires = it.expires.as_deref().unwrap_or("never");
-        [&*it.value, &it.kind, &it.source, &it.added, expires]
-            .map(str::to_owned)
-            .into()
+        [&*it.value, &it.kind, &it.source, &it.added, expires].map(str::to_owned).into()
     })
 }
 
@@ -213,19 +195,12 @@ fn add(args: SetAddArgs, output: Output) -> Result<(), Failure> {
         kind: args.kind.map(|kind| kind.name().to_owned()),
         expires: args.expires,
     })?;
-    let located = |Finding {
-                       pointer, message, ..
-                   }: &Finding| {
-        let index = pointer
-            .strip_prefix("/values/")
-            .and_then(|at| at.parse::<usize>().ok());
+    let located = |Finding { pointer, message, .. }: &Finding| {
+        let index = pointer.strip_prefix("/values/").and_then(|at| at.parse::<usize>().ok());
         let place = index.and_then(|at| places.get(at));
         place.map_or_else(|| message.clone(), |place| format!("{place}: {message}"))
     };
-    match args
-        .holder
-        .send(Method::POST, &["sets", &args.name, "add"], body)
-    {
+    match args.holder.send(Method::POST, &["sets", &args.name, "add"], body) {
         Err(Failure::Client(ClientError::Problem(problem))) if !problem.findings.is_empty() => {
             let errors = InvalidValues(problem.findings.iter().map(located).collect());
             Err(failure("TB-ADMIN-SET", Exit::Usage, errors))
@@ -236,20 +211,14 @@ fn add(args: SetAddArgs, output: Output) -> Result<(), Failure> {
 
 /// Each value of a file, after its `file:line`.
 fn read_values(path: &Path) -> Result<Vec<(String, String)>, Failure> {
-    let failed = |source| Failure::File {
-        path: path.to_owned(),
-        source,
-    };
+    let failed = |source| Failure::File { path: path.to_owned(), source };
     let source: Box<dyn Read> = if path == Path::new("-") {
         Box::new(io::stdin())
     } else {
         Box::new(File::open(path).map_err(failed)?)
     };
     let mut bytes = Vec::new();
-    source
-        .take(FILE_BYTES_MAX as u64 + 1)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
+    source.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > FILE_BYTES_MAX {
         let why = format!("it exceeds {} MiB; split it", FILE_BYTES_MAX >> 20);
         return Err(failed(io::Error::other(why)));
@@ -273,17 +242,13 @@ fn read_values(path: &Path) -> Result<Vec<(String, String)>, Failure> {
 }
 
 fn print(result: &SetChanged, verb: &str, set: &str, output: Output) -> Result<(), Failure> {
-    let SetChanged {
-        changed,
-        count,
-        warnings,
-    } = result;
+    let SetChanged { changed, count, warnings } = result;
     warnings.iter().for_each(|warning| warn(warning));
     let plural = if *changed == 1 { "" } else { "s" };
     match output {
-        Output::Table => out::line(&format!(
-            "{verb} {changed} value{plural}; set {set} now has {count}"
-        )),
+        Output::Table => {
+            out::line(&format!("{verb} {changed} value{plural}; set {set} now has {count}"))
+        }
         Output::Json | Output::Jsonl => out::json(result),
     }
 }

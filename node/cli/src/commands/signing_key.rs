@@ -37,25 +37,17 @@ pub(super) fn run(command: SigningKeyCommand, output: Output) -> Result<Exit, Fa
         SigningKeyCommand::Rotate { overlap, node } => {
             let overlap = Some(overlap);
             let path = ["signing-keys", "rotate"];
-            node.client()?
-                .send(Method::POST, &path, &SigningKeyRotation { overlap })?
+            node.client()?.send(Method::POST, &path, &SigningKeyRotation { overlap })?
         }
     };
-    let rows = [
-        ("issuer", all.issuer.clone()),
-        ("jwks", all.jwks_url.clone()),
-    ];
+    let rows = [("issuer", all.issuer.clone()), ("jwks", all.jwks_url.clone())];
     out::object(output, &all, &rows)?;
     if output == Output::Table && all.keys.is_empty() {
         note("the first key is created when a request or a receipt must be signed");
     } else if output == Output::Table {
         out::line("")?;
         out::list(output, &all.keys, &["id", "status", "signs from"], |key| {
-            vec![
-                out::or_dash(key.id.as_deref()),
-                key.status.clone(),
-                key.signs_from.clone(),
-            ]
+            vec![out::or_dash(key.id.as_deref()), key.status.clone(), key.signs_from.clone()]
         })?;
     }
     Ok(Exit::Done)

@@ -94,11 +94,9 @@ pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> 
                 Output::Json | Output::Jsonl => out::json(&shown)?,
             }
         }
-        SsoCommand::Test {
-            file,
-            owner,
-            groups,
-        } => return test(&read(&file)?, &owner, &groups, output),
+        SsoCommand::Test { file, owner, groups } => {
+            return test(&read(&file)?, &owner, &groups, output);
+        }
         SsoCommand::List { owner, node } => {
             let all: Vec<SignIn> = node.client()?.send_for_owner(
                 Method::GET,
@@ -111,15 +109,9 @@ pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> 
             }
             let heads = ["id", "owner", "server", "client", "refreshed"];
             out::list(output, &all, &heads, |one| {
-                [
-                    &one.id,
-                    &one.owner,
-                    &one.server,
-                    &one.client,
-                    &one.refreshed,
-                ]
-                .map(String::clone)
-                .into()
+                [&one.id, &one.owner, &one.server, &one.client, &one.refreshed]
+                    .map(String::clone)
+                    .into()
             })?;
         }
         SsoCommand::End { id, node } => {
@@ -127,11 +119,7 @@ pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> 
             out::object(
                 output,
                 &ended,
-                &[
-                    ("ended", id),
-                    ("owner", ended.owner.clone()),
-                    ("server", ended.server.clone()),
-                ],
+                &[("ended", id), ("owner", ended.owner.clone()), ("server", ended.server.clone())],
             )?;
         }
     }
@@ -153,9 +141,7 @@ fn test(text: &str, owner: &str, groups: &[String], output: Output) -> Result<Ex
     });
     let all: Vec<_> = all.collect();
     let printed = out::list(output, &all, &["server", "policy", "rule"], |one| {
-        [Some(one.server), one.policy, one.rule.as_deref()]
-            .map(out::or_dash)
-            .into()
+        [Some(one.server), one.policy, one.rule.as_deref()].map(out::or_dash).into()
     });
     let has_any = all.iter().any(|one| one.policy.is_some());
     out::verdict(if has_any { Exit::Done } else { Exit::Negative }, printed)
@@ -164,18 +150,11 @@ fn test(text: &str, owner: &str, groups: &[String], output: Output) -> Result<Ex
 fn read(path: &Path) -> Result<String, Failure> {
     let text = File::open(path).and_then(|file| {
         let mut bytes = Vec::new();
-        if file
-            .take(OAUTH_TEXT_BYTES as u64 + 1)
-            .read_to_end(&mut bytes)?
-            > OAUTH_TEXT_BYTES
-        {
+        if file.take(OAUTH_TEXT_BYTES as u64 + 1).read_to_end(&mut bytes)? > OAUTH_TEXT_BYTES {
             return Err(io::Error::other("it is larger than 1 MiB"));
         }
         String::from_utf8(text_files::plain(&bytes).into_owned())
             .map_err(|_| io::Error::other("it is not UTF-8; save it as UTF-8"))
     });
-    text.map_err(|source| Failure::File {
-        path: path.to_owned(),
-        source,
-    })
+    text.map_err(|source| Failure::File { path: path.to_owned(), source })
 }

@@ -20,11 +20,7 @@ pub(super) struct StatusArgs {
 
 pub(super) fn run(asked: StatusArgs, output: Output) -> Result<Exit, Failure> {
     let health: ClusterHealth = asked.node.client()?.get(&["health"])?;
-    let exit = if health.degraded {
-        Exit::Negative
-    } else {
-        Exit::Done
-    };
+    let exit = if health.degraded { Exit::Negative } else { Exit::Done };
     let printed = match output {
         Output::Json | Output::Jsonl => out::json(&health),
         Output::Table => print(&health),
@@ -37,15 +33,7 @@ fn print(health: &ClusterHealth) -> Result<(), Failure> {
     let expires = health.certificate_expires.as_deref().map(minute);
     let last_backup = health.last_backup.as_deref().map(minute);
     let rows = [
-        (
-            "status",
-            if health.degraded {
-                "degraded"
-            } else {
-                "healthy"
-            }
-            .to_owned(),
-        ),
+        ("status", if health.degraded { "degraded" } else { "healthy" }.to_owned()),
         (
             "locks",
             match health.locks {
@@ -57,32 +45,15 @@ fn print(health: &ClusterHealth) -> Result<(), Failure> {
         ("url", health.url.clone()),
         (
             "tls",
-            expires.map_or_else(
-                || "off".to_owned(),
-                |end| format!("certificate expires {end}"),
-            ),
+            expires.map_or_else(|| "off".to_owned(), |end| format!("certificate expires {end}")),
         ),
         ("audit log", health.origin.clone()),
-        (
-            "records",
-            format!("{}, of which {} are signed", health.records, health.signed),
-        ),
-        (
-            "last backup",
-            last_backup.unwrap_or_else(|| "none recorded".to_owned()),
-        ),
+        ("records", format!("{}, of which {} are signed", health.records, health.signed)),
+        ("last backup", last_backup.unwrap_or_else(|| "none recorded".to_owned())),
     ];
     out::object(Output::Table, health, &rows)?;
     out::line("")?;
-    let heads = [
-        "node",
-        "role",
-        "state",
-        "lag",
-        "calls",
-        "disk free",
-        "version",
-    ];
+    let heads = ["node", "role", "state", "lag", "calls", "disk free", "version"];
     out::list(Output::Table, &health.nodes, &heads, row)?;
     if !health.findings.is_empty() {
         out::line("")?;
@@ -100,17 +71,8 @@ fn row(node: &NodeHealth) -> Vec<String> {
         node.lag.map(|lag| lag.to_string()),
         node.calls.map(|calls| calls.to_string()),
         node.disk_free.map(approximate_size),
-        node.version
-            .as_ref()
-            .map(|version| shown(version.trim_start_matches("tollbook "), 60)),
+        node.version.as_ref().map(|version| shown(version.trim_start_matches("tollbook "), 60)),
     ];
-    let first = [
-        shown(&node.name, 64),
-        cluster::role(node.role).to_owned(),
-        state.to_owned(),
-    ];
-    first
-        .into_iter()
-        .chain(known.map(|cell| out::or_dash(cell.as_deref())))
-        .collect()
+    let first = [shown(&node.name, 64), cluster::role(node.role).to_owned(), state.to_owned()];
+    first.into_iter().chain(known.map(|cell| out::or_dash(cell.as_deref()))).collect()
 }

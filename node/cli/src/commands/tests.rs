@@ -10,9 +10,7 @@ fn leaves(name: &str, command: &Command) -> Vec<(String, Command)> {
         return vec![(name.to_owned(), command.clone())];
     }
     let visible = command.get_subcommands().filter(|sub| !sub.is_hide_set());
-    visible
-        .flat_map(|sub| leaves(&format!("{name} {}", sub.get_name()), sub))
-        .collect()
+    visible.flat_map(|sub| leaves(&format!("{name} {}", sub.get_name()), sub)).collect()
 }
 
 /// Splits a line as a shell would, up to the first pipe or redirection.
@@ -103,9 +101,7 @@ fn a_renamed_flag_keeps_its_former_name() {
         ("gateway", "gate", "load run"),
     ] {
         for command in commands.split(',').map(|name| format!("tollbook {name}")) {
-            let found = flags
-                .iter()
-                .find(|(of, flag, ..)| *of == command && flag == new);
+            let found = flags.iter().find(|(of, flag, ..)| *of == command && flag == new);
             assert_eq!(found.unwrap().3, [former], "{command} --{new}");
         }
     }

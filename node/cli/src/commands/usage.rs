@@ -33,10 +33,7 @@ fn correct_tip(error: &mut clap::Error) {
         return;
     }
     error.remove(ContextKind::SuggestedSubcommand);
-    error.insert(
-        ContextKind::Suggested,
-        ContextValue::StyledStrs(vec![LOGIN_TIP.into()]),
-    );
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![LOGIN_TIP.into()]));
 }
 
 #[cfg(test)]
@@ -51,9 +48,6 @@ mod tests {
         let mut error = Cli::try_parse_from(["tollbook", "sso", "login"]).unwrap_err();
         correct_tip(&mut error);
         let text = error.render().to_string();
-        assert!(
-            text.contains(LOGIN_TIP) && !text.contains("similar"),
-            "{text}"
-        );
+        assert!(text.contains(LOGIN_TIP) && !text.contains("similar"), "{text}");
     }
 }

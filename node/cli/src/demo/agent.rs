@@ -30,11 +30,7 @@ impl Agent {
         let mut token =
             HeaderValue::try_from(format!("Bearer {}", grant.token.expose())).map_err(failed)?;
         token.set_sensitive(true);
-        Ok(Self {
-            endpoint: grant.endpoint.parse().map_err(failed)?,
-            token,
-            next_id: 1,
-        })
+        Ok(Self { endpoint: grant.endpoint.parse().map_err(failed)?, token, next_id: 1 })
     }
 
     /// Calls a tool, and returns the text that the agent's model would see.
@@ -68,10 +64,7 @@ fn seen(status: StatusCode, body: &[u8]) -> String {
     };
     let at = |pointer: &str| reply.pointer(pointer)?.as_str();
     let text = at("/error/message").or_else(|| at("/result/content/0/text"));
-    text.map_or_else(
-        || reply.to_string(),
-        |text| text.lines().collect::<Vec<_>>().join(" / "),
-    )
+    text.map_or_else(|| reply.to_string(), |text| text.lines().collect::<Vec<_>>().join(" / "))
 }
 
 fn failed(error: impl std::error::Error + Send + Sync + 'static) -> AgentError {

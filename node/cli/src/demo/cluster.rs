@@ -72,12 +72,9 @@ pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
         call(node, &granted, show).await?;
     }
     let took = begin.elapsed().as_millis();
-    show(&format!(
-        "  both remaining nodes responded within {took} ms of the kill"
-    ));
+    show(&format!("  both remaining nodes responded within {took} ms of the kill"));
     let at = first(&nodes)?;
-    tool.say(&["grant", "revoke", "agent"], &at.dir, show)
-        .await?;
+    tool.say(&["grant", "revoke", "agent"], &at.dir, show).await?;
     show("The grant is revoked and the killed node restarts. Every node rejects the token:");
     nodes.push(tool.serve(&killed.name, &killed.dir).await?);
     for node in &nodes {
@@ -89,9 +86,7 @@ pub(super) async fn run(show: Printer<'_>) -> Result<(), DemoError> {
 /// Makes a call through one node, and shows what the agent sees.
 async fn call(node: &Process, granted: &Value, show: Printer<'_>) -> Result<(), DemoError> {
     let text = |key: &str| granted.get(key).and_then(Value::as_str).unwrap_or_default();
-    let path = text("endpoint")
-        .split_once("/mcp/")
-        .map_or("", |(_, path)| path);
+    let path = text("endpoint").split_once("/mcp/").map_or("", |(_, path)| path);
     let mut id = [0; 12];
     let token = Token::parse_as(TokenClass::Grant, text("token"))
         .map_err(|_| DemoError::Verdict("a grant without a token"))?;
@@ -147,8 +142,7 @@ impl DemoCli {
             self.say(&join, &dir, show).await?;
             nodes.push(self.serve(name, &dir).await?);
             let begun = first(&nodes)?;
-            self.say(&["cluster", "promote", name], &begun.dir, show)
-                .await?;
+            self.say(&["cluster", "promote", name], &begun.dir, show).await?;
         }
         Ok(nodes)
     }
@@ -160,14 +154,12 @@ impl DemoCli {
         show: Printer<'_>,
     ) -> Result<Value, DemoError> {
         let url = sample.url();
-        self.say(&["server", "add", "sample", "--url", &url], dir, show)
-            .await?;
+        self.say(&["server", "add", "sample", "--url", &url], dir, show).await?;
         let policy = self.home.path().join("policy.json");
         tollbook_control::dir::write_atomically(&policy, POLICY.as_bytes(), 0o644)
             .map_err(|error| std::io::Error::other(error.to_string()))?;
         let policy = policy.display().to_string();
-        self.say(&["policy", "apply", "issues", &policy], dir, show)
-            .await?;
+        self.say(&["policy", "apply", "issues", &policy], dir, show).await?;
         let create = ["grant", "create", "agent", "--server", "sample"];
         let create = [&create[..], &["--policy", "issues", "--output", "json"]].concat();
         let made = self.say(&create, dir, show).await?;
@@ -182,8 +174,7 @@ impl DemoCli {
         let leads = |node: &&Value| node.get("role").and_then(Value::as_str) == Some("leader");
         let leader = all.and_then(|all| all.iter().find(leads));
         let name = leader.and_then(|leader| leader.get("name")?.as_str());
-        name.map(str::to_owned)
-            .ok_or(DemoError::Verdict("no leader"))
+        name.map(str::to_owned).ok_or(DemoError::Verdict("no leader"))
     }
 
     /// Checks that all nodes have the same newest signed checkpoint, then stops them gracefully and
@@ -208,10 +199,7 @@ impl DemoCli {
         };
         show("\nThe newest signed checkpoint is identical on all three nodes:");
         note.lines().for_each(|line| show(&format!("  {line}")));
-        let dirs: Vec<_> = nodes
-            .iter()
-            .map(|node| (node.name.clone(), node.dir.clone()))
-            .collect();
+        let dirs: Vec<_> = nodes.iter().map(|node| (node.name.clone(), node.dir.clone())).collect();
         for mut node in nodes {
             stop(&mut node).await?;
         }
@@ -222,9 +210,7 @@ impl DemoCli {
             let records = report.records;
             show(&format!("  {name:<8} {verdict}, {records} records"));
             let exceptions = report.exceptions();
-            exceptions
-                .iter()
-                .for_each(|why| show(&format!("           {why}")));
+            exceptions.iter().for_each(|why| show(&format!("           {why}")));
             if !matches!(verdict, "valid" | "exceptions") {
                 return Err(DemoError::Verdict(verdict));
             }
@@ -247,10 +233,7 @@ impl DemoCli {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let said = child
-            .stderr
-            .take()
-            .ok_or(DemoError::Verdict("a process without output"))?;
+        let said = child.stderr.take().ok_or(DemoError::Verdict("a process without output"))?;
         let mut lines = BufReader::new(said).lines();
         let ready = tokio::time::timeout(STEP_DONE_WITHIN, async {
             while let Some(line) = lines.next_line().await? {
@@ -263,8 +246,7 @@ impl DemoCli {
         let late = |_| std::io::Error::other(format!("{name} was not ready in time"));
         let ready = ready.await.map_err(late)??;
         // Drain the rest of its stderr, so that the node never blocks on a full pipe.
-        self.tasks
-            .spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+        self.tasks.spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         let place = |key: &str| {
             let found = ready.split(' ').find_map(|place| place.strip_prefix(key));
             found.unwrap_or_default().to_owned()

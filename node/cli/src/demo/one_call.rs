@@ -18,10 +18,7 @@ pub(super) fn first_denied(trial: &DevGateway, dir: &Path) -> io::Result<String>
     let decryptor = cluster.read(|state| key.decryptor(state));
     let mut payloads = DecryptingReader::new(dir, decryptor.map_err(io::Error::other)?);
     let query = CallQuery {
-        filter: CallFilter {
-            decision: Some("deny".to_owned()),
-            ..CallFilter::default()
-        },
+        filter: CallFilter { decision: Some("deny".to_owned()), ..CallFilter::default() },
         arguments: true,
         limit: Some(1),
         ..CallQuery::default()

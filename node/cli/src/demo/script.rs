@@ -18,10 +18,7 @@ pub(super) const ACTS: &[DemoScenario] = &[
         calls: &[
             ("create_refund", r#"{"charge_id":"ch_105","amount":50}"#),
             ("create_refund", r#"{"charge_id":"ch_105","amount":500000}"#),
-            (
-                "create_refund",
-                r#"{"charge_id":"ch_105","amount":"500000"}"#,
-            ),
+            ("create_refund", r#"{"charge_id":"ch_105","amount":"500000"}"#),
         ],
     },
     DemoScenario {
@@ -29,14 +26,8 @@ pub(super) const ACTS: &[DemoScenario] = &[
         policy: "http-egress",
         text: include_str!("../../../../deploy/policies/http-egress-unsafe.json"),
         calls: &[
-            (
-                "http_request.post",
-                r#"{"url":"https://api.acme.com/v1/notes","body_bytes":2048}"#,
-            ),
-            (
-                "http_request.post",
-                r#"{"url":"https://pastebin.com/api/post","body_bytes":2048}"#,
-            ),
+            ("http_request.post", r#"{"url":"https://api.acme.com/v1/notes","body_bytes":2048}"#),
+            ("http_request.post", r#"{"url":"https://pastebin.com/api/post","body_bytes":2048}"#),
         ],
     },
     DemoScenario {
@@ -53,14 +44,8 @@ pub(super) const ACTS: &[DemoScenario] = &[
         policy: "slack-channels",
         text: include_str!("../../../../deploy/policies/slack-channels-unsafe.json"),
         calls: &[
-            (
-                "post_message",
-                r##"{"channel":"#bot-test","text":"build is green"}"##,
-            ),
-            (
-                "post_message",
-                r##"{"channel":"#general","text":"hello all"}"##,
-            ),
+            ("post_message", r##"{"channel":"#bot-test","text":"build is green"}"##),
+            ("post_message", r##"{"channel":"#general","text":"hello all"}"##),
         ],
     },
     DemoScenario {
@@ -69,10 +54,7 @@ pub(super) const ACTS: &[DemoScenario] = &[
         policy: "kubernetes-namespaces",
         text: include_str!("../../../../deploy/policies/kubernetes-namespaces-unsafe.json"),
         calls: &[
-            (
-                "delete_pod",
-                r#"{"namespace":"payments-prod","name":"api-0"}"#,
-            ),
+            ("delete_pod", r#"{"namespace":"payments-prod","name":"api-0"}"#),
             ("delete_pod", r#"{"namespace":"staging","name":"api-1"}"#),
             ("delete_pod", r#"{"namespace":"staging","name":"api-2"}"#),
             ("delete_pod", r#"{"namespace":"staging","name":"api-3"}"#),
@@ -87,10 +69,7 @@ pub(super) const ACTS: &[DemoScenario] = &[
         policy: "github-issues",
         text: include_str!("../../../../deploy/policies/github-issues-unsafe.json"),
         calls: &[
-            (
-                "create_issue",
-                r#"{"repo":"policylayer/docs","title":"typo"}"#,
-            ),
+            ("create_issue", r#"{"repo":"policylayer/docs","title":"typo"}"#),
             ("create_issue", r#"{"repo":"someone/else","title":"typo"}"#),
         ],
     },

@@ -59,9 +59,7 @@ impl ProcessLog {
             say(Level::WARN, &format!("warning: {error}"));
         }
         let (filter, level) = reload::Layer::new(filter(&config.level));
-        let stderr = fmt::layer()
-            .with_ansi(io::stderr().is_terminal())
-            .with_writer(io::stderr);
+        let stderr = fmt::layer().with_ansi(io::stderr().is_terminal()).with_writer(io::stderr);
         let stderr = match config.format {
             LogFormat::Json => stderr.json().boxed(),
             LogFormat::Text => stderr.fmt_fields(EscapedFields).boxed(),
@@ -75,10 +73,7 @@ impl ProcessLog {
             .with(stderr)
             .with(recent);
         if all.try_init().is_err() {
-            say(
-                Level::WARN,
-                "a log writer is already installed and stays in use",
-            );
+            say(Level::WARN, "a log writer is already installed and stays in use");
         }
         Self { level, repeats }
     }

@@ -47,12 +47,7 @@ const MOVED_MODULES: &[(&str, &str)] = &[
 ];
 
 /// What the target `tollbook_node` stands for, before [`MOVED_MODULES`] apply.
-const NODE: [&str; 4] = [
-    "tollbook::",
-    "tollbook_control",
-    "tollbook_gate",
-    "tollbook_upstream",
-];
+const NODE: [&str; 4] = ["tollbook::", "tollbook_control", "tollbook_gate", "tollbook_upstream"];
 
 pub(super) fn filter(level: &str) -> EnvFilter {
     EnvFilter::try_new(without_openraft(&with_current_modules(level)))
@@ -64,17 +59,11 @@ pub(super) fn filter(level: &str) -> EnvFilter {
 fn without_openraft(filter: &str) -> String {
     let is_quiet = |part: &&str| {
         let (module, level) = part.trim().split_once('=').unwrap_or_default();
-        module == "openraft"
-            && level
-                .parse()
-                .is_ok_and(|it: LevelFilter| it < LevelFilter::INFO)
+        module == "openraft" && level.parse().is_ok_and(|it: LevelFilter| it < LevelFilter::INFO)
     };
     let others = filter.split(',').filter(|part| !is_quiet(part));
     let mut parts = Vec::from_iter(others);
-    if !parts
-        .iter()
-        .any(|part| part.trim().split('=').next() == Some("openraft"))
-    {
+    if !parts.iter().any(|part| part.trim().split('=').next() == Some("openraft")) {
         parts.push("openraft=off");
     }
     parts.join(",")
@@ -178,14 +167,7 @@ mod tests {
     fn a_filter_for_the_whole_node_holds_for_each_of_its_crates() {
         assert_eq!(with_current_modules("info"), "info");
         let level = |module| level_of(module, "warn,tollbook_node=debug,hyper=info");
-        for name in [
-            "admin",
-            "control",
-            "daemon::node",
-            "gate",
-            "identity::oauth",
-            "upstream",
-        ] {
+        for name in ["admin", "control", "daemon::node", "gate", "identity::oauth", "upstream"] {
             assert_eq!(
                 level_of(&format!("tollbook_{name}"), "tollbook_node=debug").unwrap(),
                 "debug"

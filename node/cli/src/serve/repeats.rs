@@ -121,11 +121,7 @@ mod tests {
         let lines = lines.lock();
         assert_eq!(
             lines[..3],
-            [
-                "down1",
-                "down2",
-                "a line was repeated in the last minute3\"down\""
-            ]
+            ["down1", "down2", "a line was repeated in the last minute3\"down\""]
         );
         assert_eq!(lines.len(), 3 + VARIANTS_MAX);
     }

@@ -22,10 +22,7 @@ pub(super) fn ready(text: &str) {
 }
 
 pub(super) fn stopping() {
-    notify(&[
-        NotifyState::Stopping,
-        NotifyState::Status("draining in-flight calls"),
-    ]);
+    notify(&[NotifyState::Stopping, NotifyState::Status("draining in-flight calls")]);
 }
 
 /// Feeds the watchdog for as long as the node makes progress. Never returns.

@@ -29,20 +29,11 @@ fn write(path: &Path, text: &str) {
 fn gateway(code: &Path) -> ClusterFixture {
     let site = "lib/python3.12/site-packages";
     for (path, text) in [
-        (
-            "node_modules/@acme/files/package.json",
-            r#"{"name":"@acme/files","version":"1.2.0+7"}"#,
-        ),
+        ("node_modules/@acme/files/package.json", r#"{"name":"@acme/files","version":"1.2.0+7"}"#),
         ("node_modules/@acme/files/index.js", SCRIPT),
         (&format!("{site}/acme_git.py"), SCRIPT),
-        (
-            &format!("{site}/acme_git-2.0.dist-info/METADATA"),
-            "Name: acme_git\nVersion: 2.0\n",
-        ),
-        (
-            &format!("{site}/acme_git-2.0.dist-info/RECORD"),
-            "acme_git.py,,\n",
-        ),
+        (&format!("{site}/acme_git-2.0.dist-info/METADATA"), "Name: acme_git\nVersion: 2.0\n"),
+        (&format!("{site}/acme_git-2.0.dist-info/RECORD"), "acme_git.py,,\n"),
         ("local.sh", SCRIPT),
     ] {
         write(&code.join(path), text);
@@ -55,17 +46,9 @@ fn gateway(code: &Path) -> ClusterFixture {
         ("broken", "bash", "missing.sh"),
     ] {
         let runtime = code.join(runtime);
-        assert!(
-            Command::new("cp")
-                .arg("/bin/sh")
-                .arg(&runtime)
-                .status()
-                .unwrap()
-                .success()
-        );
+        assert!(Command::new("cp").arg("/bin/sh").arg(&runtime).status().unwrap().success());
         let mut add = tollbook();
-        add.args(["server", "add", name, "--stdio", "--dir"])
-            .arg(&fixture.nodes[0].dir);
+        add.args(["server", "add", name, "--stdio", "--dir"]).arg(&fixture.nodes[0].dir);
         let output = output_of(add.arg("--").arg(runtime).arg(code.join(script)));
         assert!(output.status.success(), "{output:?}");
     }
@@ -82,10 +65,7 @@ fn gateway(code: &Path) -> ClusterFixture {
     fixture.run(&format!("server add crm --url {url}/mcp"), 0);
     eventually(|| {
         let all = fixture.json("server versions");
-        let seen = all
-            .as_array()?
-            .iter()
-            .filter(|it| it["versions"] != json!([]));
+        let seen = all.as_array()?.iter().filter(|it| it["versions"] != json!([]));
         (seen.count() == 4).then_some(())
     });
     fixture
@@ -109,10 +89,7 @@ fn the_sbom_lists_every_server_and_the_source_of_its_version() {
     let code = tempfile::tempdir().unwrap();
     let fixture = gateway(code.path());
     let sbom: Value = serde_json::from_str(&fixture.run("server sbom", 0)).unwrap();
-    assert_eq!(
-        [&sbom["bomFormat"], &sbom["specVersion"]],
-        ["CycloneDX", "1.6"]
-    );
+    assert_eq!([&sbom["bomFormat"], &sbom["specVersion"]], ["CycloneDX", "1.6"]);
     let rows = |list: &str| {
         let row = |entry: &Value| {
             let property = |name: &str| {
@@ -122,14 +99,7 @@ fn the_sbom_lists_every_server_and_the_source_of_its_version() {
             };
             let [server, source, reported] =
                 ["server", "version-source", "reported-version"].map(property);
-            json!([
-                server,
-                entry["name"],
-                entry["version"],
-                source,
-                reported,
-                entry["purl"]
-            ])
+            json!([server, entry["name"], entry["version"], source, reported, entry["purl"]])
         };
         Value::from_iter(sbom[list].as_array().unwrap().iter().map(row))
     };
@@ -139,30 +109,14 @@ fn the_sbom_lists_every_server_and_the_source_of_its_version() {
         json!([
             ["broken", "broken", null, "unknown", null, null],
             ["files", "@acme/files", "1.2.0+7", "package", "9.9.9", npm],
-            [
-                "git",
-                "acme-git",
-                "2.0",
-                "package",
-                "9.9.9",
-                "pkg:pypi/acme-git@2.0"
-            ],
+            ["git", "acme-git", "2.0", "package", "9.9.9", "pkg:pypi/acme-git@2.0"],
             ["local", "local.sh", null, "unknown", "9.9.9", null],
         ])
     );
-    assert_eq!(
-        rows("services"),
-        json!([["crm", "crm", "1.0.0", "reported", "1.0.0", null]])
-    );
-    let sum = Command::new("sha256sum")
-        .arg(code.path().join("local.sh"))
-        .output()
-        .unwrap();
+    assert_eq!(rows("services"), json!([["crm", "crm", "1.0.0", "reported", "1.0.0", null]]));
+    let sum = Command::new("sha256sum").arg(code.path().join("local.sh")).output().unwrap();
     let sum = str::from_utf8(&sum.stdout[..64]).unwrap();
-    assert_eq!(
-        sbom["components"][3]["hashes"],
-        json!([{"alg": "SHA-256", "content": sum}])
-    );
+    assert_eq!(sbom["components"][3]["hashes"], json!([{"alg": "SHA-256", "content": sum}]));
 }
 
 #[test]
@@ -172,18 +126,9 @@ fn advisories_decide_the_exit_code_and_the_suggested_lock_works() {
     let mirror = code.path().join("osv");
     let check = format!("server advisories {}", mirror.display());
     assert_has(&fixture.run(&check, 4), "osv`: cannot read it");
-    write(
-        &mirror.join("1.json"),
-        &advisory("TEST-1", "npm", "@acme/files", "1.2.0"),
-    );
-    assert_has(
-        &fixture.run(&check, 4),
-        "not checked: git: the mirror lacks PyPI\n",
-    );
-    write(
-        &mirror.join("2.json"),
-        &advisory("TEST-2", "PyPI", "Acme.Git", "2.0rc1"),
-    );
+    write(&mirror.join("1.json"), &advisory("TEST-1", "npm", "@acme/files", "1.2.0"));
+    assert_has(&fixture.run(&check, 4), "not checked: git: the mirror lacks PyPI\n");
+    write(&mirror.join("2.json"), &advisory("TEST-2", "PyPI", "Acme.Git", "2.0rc1"));
     assert_eq!(
         fixture.run(&check, 0),
         "not checked: broken: it has not started yet\n\
@@ -196,15 +141,9 @@ fn advisories_decide_the_exit_code_and_the_suggested_lock_works() {
     write(&mirror.join("cut.json"), "{\"id\":");
     let incomplete = fixture.run(&check, 4);
     assert_has(&incomplete, "cut.json`: it is not a valid OSV advisory");
-    assert_has(
-        &incomplete,
-        "the result is incomplete because of 1 problem\n",
-    );
+    assert_has(&incomplete, "the result is incomplete because of 1 problem\n");
 
-    write(
-        &mirror.join("3.json"),
-        &advisory("TEST-3", "PyPI", "acme-git", "2.0.post1"),
-    );
+    write(&mirror.join("3.json"), &advisory("TEST-3", "PyPI", "acme-git", "2.0.post1"));
     assert_has(
         &fixture.run(&check, 3),
         "git: acme-git 2.0 (PyPI)\n  advisory  TEST-3, CVE-0000-1\n  severity  high\n  \
@@ -219,18 +158,9 @@ fn advisories_decide_the_exit_code_and_the_suggested_lock_works() {
     );
     let lock = report["matches"][0]["lock"].as_str().unwrap();
     let mut shell = Command::new("sh");
-    shell.arg("-c").arg(format!(
-        "tollbook() {{ \"$0\" \"$@\"; }}; {lock} --dir \"$1\""
-    ));
-    let output = output_of(
-        shell
-            .arg(tollbook().get_program())
-            .arg(&fixture.nodes[0].dir),
-    );
+    shell.arg("-c").arg(format!("tollbook() {{ \"$0\" \"$@\"; }}; {lock} --dir \"$1\""));
+    let output = output_of(shell.arg(tollbook().get_program()).arg(&fixture.nodes[0].dir));
     assert!(output.status.success(), "{output:?}");
     let locks = fixture.json("lock list");
-    assert_eq!(
-        [&locks[0]["server"], &locks[0]["reason"]],
-        ["git", "advisory TEST-3"]
-    );
+    assert_eq!([&locks[0]["server"], &locks[0]["reason"]], ["git", "advisory TEST-3"]);
 }

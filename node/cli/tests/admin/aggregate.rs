@@ -31,19 +31,14 @@ fn listed(agent: &Agent) -> Vec<String> {
     let answer = message_in(&agent.list());
     let tools = answer["result"]["tools"].as_array();
     let tools = tools.unwrap_or_else(|| panic!("{answer}")).iter();
-    tools
-        .map(|tool| tool["name"].as_str().unwrap().into())
-        .collect()
+    tools.map(|tool| tool["name"].as_str().unwrap().into()).collect()
 }
 
 /// Waits until a checkpoint signs all calls, and `audit recheck` confirms them.
 fn assert_rechecks(fixture: &ClusterFixture) {
     let node = &fixture.nodes[0];
     eventually(|| {
-        node.run_with(&["audit", "recheck", node.dir.to_str()?], "")
-            .status
-            .success()
-            .then_some(())
+        node.run_with(&["audit", "recheck", node.dir.to_str()?], "").status.success().then_some(())
     });
 }
 
@@ -56,38 +51,15 @@ fn a_bad_name_or_a_session_of_another_grant_reaches_no_server() {
     let fixture = fixture(1);
     let both = "--server shop --server wiki --policy open";
     let [ann, bob] = ["ann", "bob"].map(|name| fixture.granted(&format!("{name} {both}")).to(ALL));
-    for name in [
-        "x",
-        "mail_x",
-        "shop_",
-        "_x",
-        "SHOP_x",
-        "tools_find",
-        "shop_x--00000000",
-    ] {
-        assert_has(
-            &ann.call(name, &json!({})),
-            &format!("Unknown tool: {name}"),
-        );
+    for name in ["x", "mail_x", "shop_", "_x", "SHOP_x", "tools_find", "shop_x--00000000"] {
+        assert_has(&ann.call(name, &json!({})), &format!("Unknown tool: {name}"));
     }
     for (arguments, why) in [
-        (
-            r#"{"name":"tools_call","arguments":{"name":"shop_x"}}"#,
-            "Unknown tool: tools_call",
-        ),
-        (
-            r#"{"name":"shop_x","name":"wiki_x"}"#,
-            "a key that its object already has",
-        ),
+        (r#"{"name":"tools_call","arguments":{"name":"shop_x"}}"#, "Unknown tool: tools_call"),
+        (r#"{"name":"shop_x","name":"wiki_x"}"#, "a key that its object already has"),
         (r#"{"name":"shop_x","Name":"wiki_x"}"#, r#""error""#),
-        (
-            r#"{"name":"shop_x","arguments":"{\"a\":1,\"a\":2}"}"#,
-            r#""error""#,
-        ),
-        (
-            r#"{"name":"shop_x","arguments":"{},\"name\":\"y\""}"#,
-            r#""error""#,
-        ),
+        (r#"{"name":"shop_x","arguments":"{\"a\":1,\"a\":2}"}"#, r#""error""#),
+        (r#"{"name":"shop_x","arguments":"{},\"name\":\"y\""}"#, r#""error""#),
         (r#"{"name":"shop_x","arguments":[]}"#, r#""error""#),
         (r#"{"arguments":{}}"#, r#""error""#),
     ] {
@@ -97,11 +69,7 @@ fn a_bad_name_or_a_session_of_another_grant_reaches_no_server() {
     }
     let in_session = ann.in_session();
     let stolen = bob.with(in_session.headers.lines().last().unwrap());
-    for agent in [
-        stolen,
-        in_session.to("mcp/shop/"),
-        ann.to("mcp/shop/").in_session().to(ALL),
-    ] {
+    for agent in [stolen, in_session.to("mcp/shop/"), ann.to("mcp/shop/").in_session().to(ALL)] {
         assert_has(&agent.call("shop_x", &json!({})), "HTTP/1.1 404");
     }
     assert_eq!(fixture.records("intent"), [] as [Value; 0]);
@@ -115,10 +83,7 @@ fn clients_on_three_nodes_share_one_limit_in_all_three_ways_and_none_passes_afte
     fixture.apply("fifty", &json!({"x": {"limits": [limit]}}));
     let agent = fixture.granted("ann --server shop=open --server wiki=fifty");
     let call = |client: usize, server: &str| {
-        let (agent, name) = (
-            agent.at(&fixture.nodes[client / 3 % 3]),
-            format!("{server}_x"),
-        );
+        let (agent, name) = (agent.at(&fixture.nodes[client / 3 % 3]), format!("{server}_x"));
         match client % 3 {
             0 => runs(&agent.to(&format!("mcp/{server}/")), "x", &json!({})),
             1 => runs(&agent.to(ALL), &name, &json!({})),
@@ -129,20 +94,11 @@ fn clients_on_three_nodes_share_one_limit_in_all_three_ways_and_none_passes_afte
         std::thread::scope(|scope| {
             let clients = Vec::from_iter((0..64).map(|client| scope.spawn(move || work(client))));
             meanwhile();
-            clients
-                .into_iter()
-                .map(|client| client.join().unwrap())
-                .sum::<usize>()
+            clients.into_iter().map(|client| client.join().unwrap()).sum::<usize>()
         })
     };
     assert!((0..9).all(|client| call(client, "shop")));
-    assert_eq!(
-        count(
-            &|client| (0..3).filter(|_| call(client, "wiki")).count(),
-            &|| {}
-        ),
-        50
-    );
+    assert_eq!(count(&|client| (0..3).filter(|_| call(client, "wiki")).count(), &|| {}), 50);
 
     fixture.run("grant set ann --server wiki --policy open", 0);
     let is_revoked = AtomicBool::new(false);
@@ -150,10 +106,7 @@ fn clients_on_three_nodes_share_one_limit_in_all_three_ways_and_none_passes_afte
         while !is_revoked.load(Ordering::SeqCst) {
             call(client, "wiki");
         }
-        ["shop", "wiki"]
-            .into_iter()
-            .filter(|server| call(client, server))
-            .count()
+        ["shop", "wiki"].into_iter().filter(|server| call(client, server)).count()
     };
     let revoke = || {
         let output = fixture.nodes[0].run_with(&["grant", "revoke", "ann"], "");

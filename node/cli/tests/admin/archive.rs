@@ -32,21 +32,12 @@ impl Archiving {
         fixture.server("s", &[json!({"tools": [tool("pay", "")]})]);
         fixture.run("credential set api --from env:VALUE", 0);
         let agent = fixture.agent("s", &json!({}));
-        Self {
-            fixture,
-            folder,
-            agent,
-        }
+        Self { fixture, folder, agent }
     }
 
     fn pay(&self, node: usize) {
         let agent = self.agent.at(&self.fixture.nodes[node]);
-        eventually(|| {
-            agent
-                .call("pay", &json!({"to": ARGUMENT}))
-                .contains("ran")
-                .then_some(())
-        });
+        eventually(|| agent.call("pay", &json!({"to": ARGUMENT})).contains("ran").then_some(()));
     }
 
     /// Runs a command on the archive, and returns its exit code and all of its output.
@@ -94,11 +85,7 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let visible = entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
     let below = |path: PathBuf| {
-        if path.is_dir() {
-            files_in(&path)
-        } else {
-            vec![path]
-        }
+        if path.is_dir() { files_in(&path) } else { vec![path] }
     };
     let mut files: Vec<PathBuf> = visible.flat_map(|entry| below(entry.path())).collect();
     files.sort();
@@ -135,10 +122,7 @@ fn the_next_leader_continues_and_the_parts_are_the_nodes_files() {
         let parts = parts.iter().filter(is_of).filter(|part| is_part(part));
         let archived: Vec<u8> = parts.flat_map(|part| expanded(part)).collect();
         let local = fs::read(dir.join("log/seg").join(segment_name(first))).unwrap();
-        assert!(
-            !archived.is_empty() && local.starts_with(&archived),
-            "segment {first}"
-        );
+        assert!(!archived.is_empty() && local.starts_with(&archived), "segment {first}");
     }
 }
 
@@ -165,10 +149,7 @@ fn a_restore_starts_locked_and_lists_what_the_state_lacks() {
 
     let node = Node::serve(&new);
     let credentials = stdout(&node.run(&["credential", "list"]));
-    assert!(
-        credentials.contains("api") && credentials.contains("later"),
-        "{credentials}"
-    );
+    assert!(credentials.contains("api") && credentials.contains("later"), "{credentials}");
     assert_has(&it.agent.at(&node).call("pay", &json!({})), "[LOCKED]");
 }
 
@@ -183,9 +164,7 @@ fn erased_arguments_cannot_be_read_from_the_archive() {
     let unpacked = it.fixture.home.path().join("unpacked");
     unpack_folder(it.folder.path(), None, &unpacked).unwrap();
     let state = read_state(&unpacked).unwrap().state;
-    let keys = state
-        .sealed_days()
-        .map(|(grant, day)| state.day_key(&grant, day));
+    let keys = state.sealed_days().map(|(grant, day)| state.day_key(&grant, day));
     let mut secrets = Vec::from_iter(keys.map(|key| match key {
         Some(tollbook_state::StoredDayKey::Sealed(sealed)) => sealed.bytes.to_vec(),
         other => panic!("{other:?}"),
@@ -193,19 +172,13 @@ fn erased_arguments_cannot_be_read_from_the_archive() {
     let holders = |secrets: &[Vec<u8>], kind: &str| {
         let files = it.files(kind).into_iter().filter(|file| is_part(file));
         let read = files.filter_map(|file| zstd::decode_all(&*fs::read(file).ok()?).ok());
-        let has = |bytes: &Vec<u8>| {
-            secrets
-                .iter()
-                .any(|it| bytes.windows(it.len()).any(|w| w == it))
-        };
+        let has =
+            |bytes: &Vec<u8>| secrets.iter().any(|it| bytes.windows(it.len()).any(|w| w == it));
         read.filter(has).count()
     };
     assert!(holders(&secrets, "keys") > 0);
 
-    it.fixture.run(
-        "audit erase --user ann --since 2020-01-01 --until 2100-01-01",
-        0,
-    );
+    it.fixture.run("audit erase --user ann --since 2020-01-01 --until 2100-01-01", 0);
     eventually(|| (holders(&secrets, "") == 0).then_some(()));
     assert!(!it.run(&search).1.contains("pay "));
     // Write-once storage has no credential either.
@@ -238,18 +211,13 @@ fn a_missing_changed_or_oversized_object_is_named() {
         let mut forged = expanded(file);
         forged[40] ^= 1;
         let forged = zstd::encode_all(&*forged, 1).unwrap();
-        let mut faults = vec![
-            (Some(flipped), ObjectFault::Changed),
-            (None, ObjectFault::Missing),
-        ];
+        let mut faults = vec![(Some(flipped), ObjectFault::Changed), (None, ObjectFault::Missing)];
         if file == &parts[0] {
             faults.push((Some(bomb.clone()), ObjectFault::TooLarge));
             faults.push((Some(forged), ObjectFault::Changed));
         }
         for (content, fault) in faults {
-            content
-                .map_or_else(|| fs::remove_file(file), |it| fs::write(file, it))
-                .unwrap();
+            content.map_or_else(|| fs::remove_file(file), |it| fs::write(file, it)).unwrap();
             let (code, shown) = verify();
             assert_eq!(code, 3, "{key}: {shown}");
             assert_has(&shown, &format!("`{key}`"));
@@ -281,30 +249,17 @@ fn an_unreachable_archive_is_reported_and_stops_pruning_but_no_call() {
     let away = it.fixture.home.path().join("away");
     fs::rename(it.folder.path(), &away).unwrap();
     it.pay(0);
-    eventually(|| {
-        it.fixture
-            .metrics()
-            .contains("\ntollbook_archive_failing 1")
-            .then_some(())
-    });
+    eventually(|| it.fixture.metrics().contains("\ntollbook_archive_failing 1").then_some(()));
     assert_has(&it.fixture.metrics(), "\ntollbook_archive_lag_seconds ");
     let doctor = stdout(&it.fixture.nodes[1].run(&["doctor"]));
     assert_has(&doctor, "has not completed an upload to the archive");
     let prune = "audit prune --before 2100-01-01 --yes";
-    assert_has(
-        &it.fixture.run(prune, 1),
-        "whether the archive has the records",
-    );
+    assert_has(&it.fixture.run(prune, 1), "whether the archive has the records");
     assert!(it.fixture.records("prune").is_empty());
 
     fs::rename(&away, it.folder.path()).unwrap();
     it.wait_for(0);
-    eventually(|| {
-        it.fixture
-            .metrics()
-            .contains("tollbook_archive_failing 0")
-            .then_some(())
-    });
+    eventually(|| it.fixture.metrics().contains("tollbook_archive_failing 0").then_some(()));
     it.fixture.run(prune, 0);
     let before = it.fixture.last("prune")["before"].as_u64().unwrap();
     eventually(|| (!it.files("index").is_empty()).then_some(()));

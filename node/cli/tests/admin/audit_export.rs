@@ -52,10 +52,7 @@ fn a_refused_export_leaves_no_folder() {
         (&["--recipient", RECIPIENT], 2),
         (&["--payloads", "--recipient", "age1nonsense"], 2),
         // The data directory's own token is not an auditor's.
-        (
-            &["--grant", "mine", "--payloads", "--recipient", RECIPIENT],
-            5,
-        ),
+        (&["--grant", "mine", "--payloads", "--recipient", RECIPIENT], 5),
     ] {
         let refused = export(&node, &out, more);
         assert_eq!(refused.status.code(), Some(exit), "{more:?}: {refused:?}");

@@ -28,9 +28,8 @@ impl Audit {
         let policy = fixture.file("p.json", &POLICY);
         fixture.run(&format!("policy apply p {policy}"), 0);
         for user in ["ann", "ben"] {
-            let agent = fixture.granted(&format!(
-                "{user}-bot --server bank --policy p --user {user}"
-            ));
+            let agent =
+                fixture.granted(&format!("{user}-bot --server bank --policy p --user {user}"));
             assert_has(&agent.call("pay", &json!({"amount": 50})), "paid");
             assert_has(&agent.call("pay", &json!({"amount": 500})), "POLICY DENIED");
         }
@@ -43,9 +42,7 @@ impl Audit {
     #[track_caller]
     fn run(&self, mut command: Command, line: &str, exit: i32) -> String {
         let home = self.fixture.home.path();
-        command
-            .current_dir(home)
-            .env("XDG_CACHE_HOME", home.join("cache"));
+        command.current_dir(home).env("XDG_CACHE_HOME", home.join("cache"));
         let output = command.args(line.split_whitespace()).output().unwrap();
         assert_eq!(output.status.code(), Some(exit), "{line}: {output:?}");
         text(&output.stdout)
@@ -93,18 +90,10 @@ fn an_export_over_the_api_is_recorded_and_rechecked_by_the_verifier() {
         assert_eq!(report.parse::<Value>().unwrap()["recheck"], expected);
     }
     let all = audit.fixture.home.path().join("all");
-    assert_has(
-        &fs::read_to_string(all.join("report.html")).unwrap(),
-        "2 not checkable",
-    );
+    assert_has(&fs::read_to_string(all.join("report.html")).unwrap(), "2 not checkable");
     let segments = fs::read_dir(all.join("log/seg")).unwrap();
-    let records: Vec<u8> = segments
-        .flat_map(|it| fs::read(it.unwrap().path()).unwrap())
-        .collect();
-    assert_has(
-        &String::from_utf8_lossy(&records),
-        r#""actor":"ida","action":"export""#,
-    );
+    let records: Vec<u8> = segments.flat_map(|it| fs::read(it.unwrap().path()).unwrap()).collect();
+    assert_has(&String::from_utf8_lossy(&records), r#""actor":"ida","action":"export""#);
     audit.export("all", 1);
 }
 
@@ -113,10 +102,7 @@ fn a_partial_export_over_the_api_proves_its_end_and_names_no_other_user() {
     let audit = Audit::new();
     let words = format!("ann --user ann --payloads --recipient {RECIPIENT}");
     let printed = audit.export(&words, 0);
-    assert!(
-        printed.starts_with("valid\n") && printed.contains("complete until"),
-        "{printed}"
-    );
+    assert!(printed.starts_with("valid\n") && printed.contains("complete until"), "{printed}");
     let records = audit.fixture.home.path().join("ann/partial/records.jsonl");
     assert!(!fs::read_to_string(records).unwrap().contains("ben-bot"));
     assert_has(&audit.both("recheck ann --identity key", 0), "1 confirmed");
@@ -133,9 +119,7 @@ fn a_partial_export_over_the_api_proves_its_end_and_names_no_other_user() {
 fn a_backup_is_rechecked_with_its_key() {
     let audit = Audit::new();
     let backup = audit.fixture.home.path().join("backup");
-    audit
-        .fixture
-        .run(&format!("backup create {}", backup.display()), 0);
+    audit.fixture.run(&format!("backup create {}", backup.display()), 0);
     assert_has(&audit.both("recheck backup", 4), "2 not checked");
     let key = audit.fixture.nodes[0].dir.join("keys/seal.key");
     let line = format!("recheck backup --seal-key {}", key.display());

@@ -9,10 +9,7 @@ use crate::tools::fixture::{ClusterFixture, tool};
 
 /// The policy that a command prints, saved in a file.
 fn saved(fixture: &ClusterFixture, line: &str) -> String {
-    fixture.file(
-        "saved.json",
-        &fixture.json(line)["policy"].as_str().unwrap(),
-    )
+    fixture.file("saved.json", &fixture.json(line)["policy"].as_str().unwrap())
 }
 
 #[test]
@@ -22,11 +19,7 @@ fn three_commands_protect_a_new_server() {
     let server = fixture.server("s", &[json!(names.map(|name| tool(name, "")))]);
     let printed = fixture.nodes[0].run_with(&["policy", "recommend", "s"], "");
     let file = fixture.file("s.json", &str::from_utf8(&printed.stdout).unwrap());
-    assert!(
-        !fixture
-            .run(&format!("policy apply s {file}"), 0)
-            .contains("warning")
-    );
+    assert!(!fixture.run(&format!("policy apply s {file}"), 0).contains("warning"));
     let agent = fixture.granted("a --server s --policy s --owner ann");
     for (name, wanted) in [
         ("send_mail", "ran"),
@@ -40,15 +33,9 @@ fn three_commands_protect_a_new_server() {
     assert_has(&fixture.run("server tools s", 0), "write,destroy");
     server.lock().pages = vec![json!([tool("read_mail", ""), tool("get_new", "")])];
     agent.list();
-    assert_eq!(
-        fixture.json("policy recommend s")["quarantined"],
-        json!(["get_new"])
-    );
+    assert_eq!(fixture.json("policy recommend s")["quarantined"], json!(["get_new"]));
     fixture.server("empty", &[json!([])]);
-    assert_has(
-        &fixture.run("policy recommend empty", 6),
-        "has no accepted tools",
-    );
+    assert_has(&fixture.run("policy recommend empty", 6), "has no accepted tools");
 }
 
 #[test]
@@ -68,19 +55,10 @@ fn only_an_auditor_learns_values_and_erased_ones_are_reported() {
     let file = saved(&fixture, &format!("policy learn --server s {auditor}"));
     assert_eq!(fixture.last("access")["action"], "read_payloads");
     let replayed = fixture.json(&format!("policy replay s {file}"));
-    assert_eq!(
-        (&replayed["denied"]["count"], &replayed["unchanged"]),
-        (&json!(0), &json!(21))
-    );
+    assert_eq!((&replayed["denied"]["count"], &replayed["unchanged"]), (&json!(0), &json!(21)));
     fixture.run(&format!("policy apply s {file}"), 0);
-    assert_has(
-        &agent.call("pay", &json!({"amount": 25, "currency": "eur"})),
-        "args.amount-lte",
-    );
-    let created = fixture.json("grant show s")["created"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    assert_has(&agent.call("pay", &json!({"amount": 25, "currency": "eur"})), "args.amount-lte");
+    let created = fixture.json("grant show s")["created"].as_str().unwrap().to_owned();
     fixture.run(&format!("audit erase --grant s --day {created:.10}"), 0);
     let said = fixture.run(&format!("policy learn {auditor}"), 4);
     assert_has(&said, "whose arguments were not read, the first at record");
@@ -93,18 +71,12 @@ fn learning_warns_of_an_open_recipient_and_can_ask_instead() {
     fixture.server("s", &[json!([tool("pay", ""), tool("unused", "")])]);
     let agent = fixture.agent("s", &json!({}));
     agent.call("pay", &json!({"payee": "ann"}));
-    assert_has(
-        &fixture.run("policy learn", 0),
-        "the recipient `args.payee` of `pay` is open",
-    );
+    assert_has(&fixture.run("policy learn", 0), "the recipient `args.payee` of `pay` is open");
     assert_has(&fixture.run("policy learn --ask", 0), "stay denied");
     let file = saved(&fixture, "policy learn --server s --ask");
     fixture.run(&format!("policy apply s {file}"), 0);
     for name in ["pay", "unused"] {
-        assert_has(
-            &agent.call(name, &json!({"payee": "eve"})),
-            "[APPROVAL NEEDED]",
-        );
+        assert_has(&agent.call(name, &json!({"payee": "eve"})), "[APPROVAL NEEDED]");
     }
 }
 
@@ -129,23 +101,13 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
     fixture.run(&format!("policy apply s {file} --shadow"), 0);
     let size = Records::open(&fixture.nodes[0].dir, 0).unwrap().count();
     for (at, name) in ["a"; 10].into_iter().chain(["b"; 3]).enumerate() {
-        assert_has(
-            &agent
-                .at(&fixture.nodes[at % 3])
-                .call(name, &json!({"n": at})),
-            "ran",
-        );
+        assert_has(&agent.at(&fixture.nodes[at % 3]).call(name, &json!({"n": at})), "ran");
     }
     assert_has(&agent.call("c", &json!({})), "[POLICY DENIED]");
     let new = Records::open(&fixture.nodes[0].dir, size as u64).unwrap();
     let kinds = new.map(|it| serde_json::from_slice::<Value>(&it.unwrap().1).unwrap()["k"].clone());
     let periodic = ["seal", "state", "census"];
-    assert_eq!(
-        kinds
-            .filter(|kind| !periodic.iter().any(|it| kind == it))
-            .count(),
-        13 * 2 + 1
-    );
+    assert_eq!(kinds.filter(|kind| !periodic.iter().any(|it| kind == it)).count(), 13 * 2 + 1);
     let report = fixture.json("policy shadow s");
     let changes = report["changes"].as_array().unwrap().iter();
     let changes = changes.map(|it| json!([it["calls"], it["tool"], it["active"], it["shadow"]]));
@@ -156,18 +118,12 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
         [1, "c", "deny", "allow"]
     ]);
     assert_eq!(Value::from_iter(changes), wanted);
-    assert_eq!(
-        (&report["unchanged"], &report["not_evaluated"]),
-        (&json!(9), &json!(0))
-    );
+    assert_eq!((&report["unchanged"], &report["not_evaluated"]), (&json!(9), &json!(0)));
     assert_has(&fixture.run("policy shadow s", 0), "/tools/b/limits/b");
 
     let said = fixture.run("policy shadow s --enforce", 75);
     assert_has(&agent.call("a", &json!({"n": 9})), "ran");
-    fixture.run(
-        &format!("approval approve {} {bob}", said.lines().next().unwrap()),
-        0,
-    );
+    fixture.run(&format!("approval approve {} {bob}", said.lines().next().unwrap()), 0);
     assert_has(&agent.call("a", &json!({"n": 9})), "[POLICY DENIED]");
     assert_eq!(fixture.last("intent")["shadow"], Value::Null);
     fixture.run("policy shadow s", 6);
@@ -181,23 +137,15 @@ fn a_shadow_does_not_undo_a_later_change_of_the_active_policy() {
     let agent = fixture.agent("s", &json!({}));
     let draft = fixture.file("draft.json", &json!({"version": "1", "tools": {"a": {}}}));
     fixture.run(&format!("policy apply s {draft} --shadow"), 0);
-    let strict = fixture.file(
-        "strict.json",
-        &json!({"version": "1", "tools": {"a": {"deny": "no"}}}),
-    );
+    let strict =
+        fixture.file("strict.json", &json!({"version": "1", "tools": {"a": {"deny": "no"}}}));
     fixture.run(&format!("policy apply s {strict}"), 0);
-    assert_has(
-        &fixture.run("policy shadow s --enforce", 1),
-        "has changed since",
-    );
+    assert_has(&fixture.run("policy shadow s --enforce", 1), "has changed since");
     assert_has(&agent.call("a", &json!({})), "[POLICY DENIED]");
     let applied = fixture.run(&format!("policy apply s {draft} --shadow"), 0);
     let digest = applied.split("digest ").nth(1).unwrap();
     let other = fixture.run("policy shadow s --enforce --digest 000000000000", 1);
     assert_has(&other, "review it again");
     assert_has(&agent.call("a", &json!({})), "[POLICY DENIED]");
-    fixture.run(
-        &format!("policy shadow s --enforce --digest {digest:.12}"),
-        0,
-    );
+    fixture.run(&format!("policy shadow s --enforce --digest {digest:.12}"), 0);
 }

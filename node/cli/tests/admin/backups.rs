@@ -87,35 +87,22 @@ fn an_earlier_backup_is_brought_up_to_date_and_usable_at_each_step() {
     change_members(&node, "two");
     node.json(&["server", "add", "t", "--url", "http://127.0.0.1:9/"]);
     let updated = node.json(&["backup", "create", backup.to_str().unwrap()]);
-    assert_eq!(
-        (&updated["servers"], &updated["verified_from"]),
-        (&json!(2), &json!(newest))
-    );
+    assert_eq!((&updated["servers"], &updated["verified_from"]), (&json!(2), &json!(newest)));
     assert_eq!(inode(0), oldest, "closed segments are not copied again");
     assert_ne!(inode(newest), before);
     let whole = on_backup("verify", &backup, &["--output", "json"]);
     let whole: Value = serde_json::from_slice(&whole.stdout).unwrap();
-    assert_eq!(
-        (&whole["servers"], &whole["verified_from"]),
-        (&json!(2), &Value::Null)
-    );
+    assert_eq!((&whole["servers"], &whole["verified_from"]), (&json!(2), &Value::Null));
 
     // Simulate an update that was interrupted before it wrote the state.
     fs::write(backup.join("state"), state).unwrap();
     let cut_off = on_backup("verify", &backup, &["--output", "json"]);
     let cut_off: Value = serde_json::from_slice(&cut_off.stdout).unwrap();
     assert_eq!(cut_off["servers"], 1, "{cut_off}");
-    assert!(
-        cut_off["not_checked"]
-            .to_string()
-            .contains("newer than its state")
-    );
+    assert!(cut_off["not_checked"].to_string().contains("newer than its state"));
     // Simulate a first backup that was interrupted.
     fs::remove_file(backup.join("state")).unwrap();
-    assert_eq!(
-        node.json(&["backup", "create", backup.to_str().unwrap()])["servers"],
-        2
-    );
+    assert_eq!(node.json(&["backup", "create", backup.to_str().unwrap()])["servers"], 2);
     assert!(on_backup("verify", &backup, &[]).status.success());
 
     // An update detects a previous state that does not match the audit log.
@@ -170,12 +157,7 @@ fn put_state(backup: &Path, state: &State) {
     rows.sort();
     let old = fs::read(backup.join("state")).unwrap();
     let disk_rows = read_state(backup).unwrap().state.to_bytes().len()..old.len() - 32;
-    let mut bytes = [
-        &encode_row_count(rows.len()),
-        &encode_rows(&rows),
-        &old[disk_rows],
-    ]
-    .concat();
+    let mut bytes = [&encode_row_count(rows.len()), &encode_rows(&rows), &old[disk_rows]].concat();
     bytes.extend_from_slice(&Sha256::digest(&bytes));
     fs::write(backup.join("state"), bytes).unwrap();
 }
@@ -213,17 +195,11 @@ fn no_row_of_a_backup_can_be_dropped_or_changed_and_it_cannot_pose_as_an_older_o
             };
             put_state(&backup, &state);
             let error = open_backup(&backup, None).err();
-            assert!(
-                matches!(error, Some(BackupError::StateDiffers { .. })),
-                "{key:?}: {error:?}"
-            );
+            assert!(matches!(error, Some(BackupError::StateDiffers { .. })), "{key:?}: {error:?}");
             kinds.insert(key[0]);
         }
     }
-    assert!(
-        b"Mkpst".iter().all(|kind| kinds.contains(kind)),
-        "{kinds:?}"
-    );
+    assert!(b"Mkpst".iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
     put_state(&backup, &checked.state);
     assert!(on_backup("verify", &backup, &[]).status.success());
     pose_as_older(&backup);
@@ -237,24 +213,14 @@ fn a_backup_of_an_earlier_release_is_restored_and_says_what_was_not_checked() {
     let verified = on_backup("verify", &made, &[]);
     let said = text(&verified.stdout);
     assert!(verified.status.success(), "{verified:?}");
-    assert!(
-        said.contains("partly checked") && said.contains("roles, credentials"),
-        "{said}"
-    );
-    let done = restore(
-        &made,
-        &space.path().join("new"),
-        &["--grants", "keep", "--output", "json"],
-    );
+    assert!(said.contains("partly checked") && said.contains("roles, credentials"), "{said}");
+    let done = restore(&made, &space.path().join("new"), &["--grants", "keep", "--output", "json"]);
     let shown: Value = serde_json::from_slice(&done.stdout).unwrap();
     assert_eq!(shown["state_signed"], false, "{shown}");
     assert!(text(&done.stderr).contains("not checked: this backup is from before"));
     let roles = Node::serve(&space.path().join("new")).json(&["admin", "list"]);
     let before = read_state(&made).unwrap().state.staff().count();
-    assert!(
-        before > 0 && roles.as_array().unwrap().len() == before,
-        "{roles}"
-    );
+    assert!(before > 0 && roles.as_array().unwrap().len() == before, "{roles}");
 }
 
 #[test]
@@ -283,11 +249,8 @@ fn a_restore_starts_a_new_log_that_names_the_old_one() {
         let prior = records[0]["prior"].as_str().unwrap();
         assert!(prior.starts_with(origin.as_str().unwrap()), "{prior}");
         let served = served.stop();
-        let verified = tollbook()
-            .args(["audit", "verify", "--json"])
-            .arg(&served.dir)
-            .output()
-            .unwrap();
+        let verified =
+            tollbook().args(["audit", "verify", "--json"]).arg(&served.dir).output().unwrap();
         let report: Value = serde_json::from_slice(&verified.stdout).unwrap();
         assert_eq!(report["verdict"], "exceptions", "{report}");
     }
@@ -298,17 +261,10 @@ fn an_auditor_with_the_files_of_before_a_restore_is_told_what_to_ask_for() {
     let node = furnished();
     let backup = back_up(&node);
     let to = node.dir.with_file_name("restored");
-    assert!(
-        restore(&backup, &to, &["--grants", "keep"])
-            .status
-            .success()
-    );
+    assert!(restore(&backup, &to, &["--grants", "keep"]).status.success());
     let served = Node::serve(&to).stop();
     let cases = [
-        (
-            &node.dir,
-            "your trust file belongs to the old log; ask the operator",
-        ),
+        (&node.dir, "your trust file belongs to the old log; ask the operator"),
         (&served.dir, "your checkpoint belongs to the old log"),
     ];
     for (trusted, advice) in cases {
@@ -319,10 +275,7 @@ fn an_auditor_with_the_files_of_before_a_restore_is_told_what_to_ask_for() {
         let done = verify.output().unwrap();
         let said = text(&done.stdout);
         assert_eq!(done.status.code(), Some(4), "{said}");
-        assert!(
-            said.contains("restored from a backup") && said.contains(advice),
-            "{said}"
-        );
+        assert!(said.contains("restored from a backup") && said.contains(advice), "{said}");
         assert!(!said.contains("none was given with --known"), "{said}");
     }
 }
@@ -343,11 +296,7 @@ fn recover_requires_typing_the_cluster_name() {
     let stopped = node.stop();
     assert_refused(&recover(&stopped.dir, "yes\n"), 2, "TB-USAGE");
     let done = recover(&stopped.dir, &format!("{origin}\n"));
-    assert_eq!(
-        text(&done.stdout),
-        "node 1 is now the cluster's only node\n",
-        "{done:?}"
-    );
+    assert_eq!(text(&done.stdout), "node 1 is now the cluster's only node\n", "{done:?}");
     assert!(text(&done.stderr).contains("removed   node 2 (lost)"));
     let node = Node::serve(&stopped.dir);
     let status = node.json(&["cluster", "status"]);

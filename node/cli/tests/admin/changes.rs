@@ -27,10 +27,7 @@ fn server_set_changes_only_the_named_fields() {
     changed(&node, "grant create bot --server pay");
     let url = "https://new.example/mcp";
     let moved = changed(&node, &format!("server set pay --url {url}"));
-    assert_eq!(
-        (&moved["url"], &moved["revision"]),
-        (&json!(url), &json!(2))
-    );
+    assert_eq!((&moved["url"], &moved["revision"]), (&json!(url), &json!(2)));
     assert_eq!(moved["headers"][0]["from"], "env:KEY");
     assert_eq!(moved["networks"], json!(["10.0.0.0/8"]));
     for field in ["id", "endpoint", "name"] {
@@ -38,23 +35,14 @@ fn server_set_changes_only_the_named_fields() {
     }
     assert_eq!(changed(&node, "grant show bot")["revision"], 1);
     // Repeating the command changes nothing.
-    assert_eq!(
-        changed(&node, &format!("server set pay --url {url}")),
-        moved
-    );
+    assert_eq!(changed(&node, &format!("server set pay --url {url}")), moved);
 
-    let bare = changed(
-        &node,
-        "server set pay --without header --network 10.1.0.0/16",
-    );
+    let bare = changed(&node, "server set pay --without header --network 10.1.0.0/16");
     assert_eq!(bare["headers"], json!([]));
     assert_eq!(bare["networks"], json!(["10.1.0.0/16"]));
     let renamed = changed(&node, "server set pay --rename money --without network");
     assert_eq!(renamed["id"], added["id"]);
-    assert_eq!(
-        (&renamed["url"], renamed.get("networks")),
-        (&json!(url), None)
-    );
+    assert_eq!((&renamed["url"], renamed.get("networks")), (&json!(url), None));
     let records = node.run(&["audit", "search", "--kind", "admin", "--server", "money"]);
     assert_eq!(text(&records.stdout).matches("server_put").count(), 4);
 }
@@ -63,12 +51,7 @@ fn server_set_changes_only_the_named_fields() {
 fn an_invalid_server_change_changes_nothing() {
     let node = Node::start();
     changed(&node, "server add pay --url https://old.example/mcp");
-    refused(
-        &node,
-        "server set gone --url https://x.example/",
-        6,
-        "TB-ADMIN-SERVER-UNKNOWN",
-    );
+    refused(&node, "server set gone --url https://x.example/", 6, "TB-ADMIN-SERVER-UNKNOWN");
     refused(&node, "server set pay --url nonsense", 2, "TB-ADMIN-SERVER");
     // `--write` only applies to stdio servers.
     refused(&node, "server set pay --write /srv", 2, "TB-ADMIN-SERVER");
@@ -83,15 +66,9 @@ fn a_grant_is_given_more_time_until_it_is_revoked() {
     let before = changed(&node, "grant show g");
     let after = changed(&node, "grant extend g --expires 2035-01-31T00:00:00Z");
     assert_eq!(after["expires"], "2035-01-31T00:00:00.000000Z");
-    assert_eq!(
-        (&after["id"], &after["revision"]),
-        (&before["id"], &json!(2))
-    );
+    assert_eq!((&after["id"], &after["revision"]), (&before["id"], &json!(2)));
     let said = node.run(&["grant", "extend", "g"]);
-    assert!(
-        text(&said.stdout).contains(" is valid until 20"),
-        "{said:?}"
-    );
+    assert!(text(&said.stdout).contains(" is valid until 20"), "{said:?}");
     refused(&node, "grant extend g --expires 0s", 2, "TB-ADMIN-EXPIRES");
     refused(&node, "grant extend nope", 6, "TB-ADMIN-GRANT-UNKNOWN");
     changed(&node, "grant revoke g");

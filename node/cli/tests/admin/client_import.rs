@@ -86,10 +86,7 @@ fn import_moves_a_server_behind_the_gateway_and_undo_restores_it() {
     assert!(grants.contains("\"owner\":\"ann\""), "{grants}");
     let token = home.folder.path().join(".tollbook/issues.token");
     let token = fs::read_to_string(token).unwrap();
-    assert!(
-        token.starts_with("tbg_"),
-        "clients send a grant's token: {token}"
-    );
+    assert!(token.starts_with("tbg_"), "clients send a grant's token: {token}");
 
     let undone = home.import(&node, &["--undo"]);
     assert!(undone.status.success(), "{undone:?}");
@@ -118,11 +115,7 @@ fn a_file_that_cannot_be_read_stays_and_hides_no_other() {
     fs::write(home.folder.path().join(".mcp.json"), broken).unwrap();
     let looked = home.import(&node, &[]);
     assert_eq!(looked.status.code(), Some(4), "{looked:?}");
-    assert!(
-        text(&looked.stderr).contains("line 2"),
-        "{}",
-        text(&looked.stderr)
-    );
+    assert!(text(&looked.stderr).contains("line 2"), "{}", text(&looked.stderr));
     assert!(text(&looked.stdout).contains("mcpServers.issues"));
 }
 
@@ -133,10 +126,7 @@ fn an_import_that_finds_no_file_says_where_it_looked() {
     let looked = home.import(&node, &[]);
     assert_eq!(looked.status.code(), Some(0), "{looked:?}");
     let said = text(&looked.stderr);
-    assert!(
-        said.contains("found no client configuration file"),
-        "{said}"
-    );
+    assert!(said.contains("found no client configuration file"), "{said}");
     assert!(said.contains(home.file().to_str().unwrap()), "{said}");
 }
 
@@ -144,42 +134,27 @@ fn an_import_that_finds_no_file_says_where_it_looked() {
 fn an_import_that_leaves_a_secret_behind_is_no_success() {
     let (node, home) = (Node::start(), Home::new());
     let local = format!(r#""local": {{"command": "a", "env": {{"PGPASSWORD": "{SECRET}"}}}}, "#);
-    let before = home
-        .before
-        .replacen("\"issues\"", &format!("{local}\"issues\""), 1);
+    let before = home.before.replacen("\"issues\"", &format!("{local}\"issues\""), 1);
     fs::write(home.file(), before).unwrap();
     let applied = home.import(&node, &["--apply", "--owner", "ann"]);
     assert_eq!(applied.status.code(), Some(3), "{applied:?}");
-    assert!(
-        text(&applied.stderr).contains("still has secrets"),
-        "{applied:?}"
-    );
+    assert!(text(&applied.stderr).contains("still has secrets"), "{applied:?}");
 }
 
 #[test]
 fn a_secret_in_a_clients_own_backup_is_named_until_the_backup_is_deleted() {
     let (node, home) = (Node::start(), Home::new());
-    let backup = home
-        .folder
-        .path()
-        .join(".claude/backups/.claude.json.backup.1798372392414");
+    let backup = home.folder.path().join(".claude/backups/.claude.json.backup.1798372392414");
     fs::create_dir_all(backup.parent().unwrap()).unwrap();
     fs::write(&backup, home.before.replace("} },", "} }")).unwrap();
     let applied = home.import(&node, &["--apply", "--user", "ann"]);
     let advice = "`tollbook credential set issues.authorization --from -`";
     assert!(text(&applied.stderr).contains(advice), "{applied:?}");
-    for output in [
-        applied,
-        home.import(&node, &["--forget"]),
-        home.import(&node, &[]),
-    ] {
+    for output in [applied, home.import(&node, &["--forget"]), home.import(&node, &[])] {
         let said = text(&output.stderr);
         assert_eq!(output.status.code(), Some(3), "{output:?}");
         assert!(said.contains(backup.to_str().unwrap()), "{said}");
-        assert!(
-            said.contains("mcpServers.issues") && !said.contains(SECRET),
-            "{said}"
-        );
+        assert!(said.contains("mcpServers.issues") && !said.contains(SECRET), "{said}");
     }
     fs::remove_file(backup).unwrap();
     assert_eq!(home.import(&node, &[]).status.code(), Some(0));
@@ -191,16 +166,8 @@ fn an_import_from_opencode_is_undone_after_the_client_has_rewritten_its_file() {
     fs::remove_file(home.file()).unwrap();
     let file = home.folder.path().join("opencode.jsonc");
     let before = home.before.replace("mcpServers", "mcp");
-    fs::write(
-        &file,
-        before.replace("\"url\"", "\"type\": \"remote\", \"url\""),
-    )
-    .unwrap();
-    let rewritten = || {
-        fs::read_to_string(&file)
-            .unwrap()
-            .replace("// Mine.", "\"starts\": 2,")
-    };
+    fs::write(&file, before.replace("\"url\"", "\"type\": \"remote\", \"url\"")).unwrap();
+    let rewritten = || fs::read_to_string(&file).unwrap().replace("// Mine.", "\"starts\": 2,");
     let wanted = rewritten();
     let applied = home.import(&node, &["--apply", "--user", "ann"]);
     assert_eq!(applied.status.code(), Some(0), "{applied:?}");

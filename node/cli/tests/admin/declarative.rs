@@ -26,10 +26,7 @@ fn stdout(fixture: &ClusterFixture, arguments: &[&str]) -> String {
 fn populated() -> ClusterFixture {
     let fixture = ClusterFixture::of(1, "");
     fixture.run("credential set shop --from env:VALUE", 0);
-    fixture.server(
-        "shop --header X-Key:stored:shop",
-        &[json!([tool("a", ""), tool("x", "")])],
-    );
+    fixture.server("shop --header X-Key:stored:shop", &[json!([tool("a", ""), tool("x", "")])]);
     fixture.agent("shop", &json!({"a": {"deny": "No."}}));
     let draft = fixture.file("draft.json", &json!({"version": "1"}));
     fixture.run(&format!("policy apply shop {draft} --shadow"), 0);
@@ -44,10 +41,7 @@ fn populated() -> ClusterFixture {
 #[test]
 fn an_export_applied_to_an_empty_cluster_exports_the_same_and_a_second_apply_does_nothing() {
     let source = populated();
-    let (exported, folder) = (
-        stdout(&source, &["export"]),
-        source.home.path().join("config"),
-    );
+    let (exported, folder) = (stdout(&source, &["export"]), source.home.path().join("config"));
     assert!(!Regex::new("tb[ag]_").unwrap().is_match(&exported));
     assert_has(&exported, "tools:");
     assert_has(&exported, "shadows:");
@@ -58,22 +52,12 @@ fn an_export_applied_to_an_empty_cluster_exports_the_same_and_a_second_apply_doe
     for path in [folder, &source.file("all.yaml", &exported), &json] {
         source.run(&format!("plan {path} --prune"), 0);
         let target = ClusterFixture::of(1, "");
-        assert_has(
-            &target.run(&format!("plan {path}"), 3),
-            "+ grant shop  (widens access)",
-        );
+        assert_has(&target.run(&format!("plan {path}"), 3), "+ grant shop  (widens access)");
         target.run(&format!("apply {path} --commit 4f2a9c1"), 0);
         assert_eq!(stdout(&target, &["export"]), exported);
         let records = target.records("admin");
-        assert!(
-            records
-                .iter()
-                .any(|one| one["action"] == "apply" && one["name"] == "4f2a9c1")
-        );
-        assert_has(
-            &target.run(&format!("apply {path} --prune"), 0),
-            "no changes",
-        );
+        assert!(records.iter().any(|one| one["action"] == "apply" && one["name"] == "4f2a9c1"));
+        assert_has(&target.run(&format!("apply {path} --prune"), 0), "no changes");
         assert_eq!(target.records("admin"), records);
         target.nodes[0].write_all();
         let backup = target.nodes[0].dir.with_extension("backup");
@@ -85,10 +69,7 @@ fn an_export_applied_to_an_empty_cluster_exports_the_same_and_a_second_apply_doe
 fn the_example_repository_applies() {
     let fixture = ClusterFixture::of(1, "");
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/gitops/config");
-    assert_has(
-        &fixture.run(&format!("apply {}", config.display()), 0),
-        "support-bot tbg_",
-    );
+    assert_has(&fixture.run(&format!("apply {}", config.display()), 0), "support-bot tbg_");
     fixture.run(&format!("plan {} --prune", config.display()), 0);
 }
 
@@ -98,19 +79,13 @@ fn objects_are_removed_only_with_prune_and_everything_only_with_a_further_flag()
     fixture.server("shop", &[json!([])]);
     fixture.agent("shop", &json!({}));
     let file = fixture.file("c.yaml", &OPEN);
-    assert_has(
-        &fixture.run(&format!("apply {file}"), 0),
-        "removed only with --prune",
-    );
+    assert_has(&fixture.run(&format!("apply {file}"), 0), "removed only with --prune");
     let empty = fixture.home.path().join("empty");
     fs::create_dir(&empty).unwrap();
     let prune_all = format!("apply {} --prune", empty.display());
     assert_has(&fixture.run(&prune_all, 2), "--allow-empty");
     assert_has(&stdout(&fixture, &["export"]), "shop");
-    assert_has(
-        &fixture.run(&format!("apply {file} --prune"), 0),
-        "- server shop",
-    );
+    assert_has(&fixture.run(&format!("apply {file} --prune"), 0), "- server shop");
     assert!(!stdout(&fixture, &["export"]).contains("shop"));
     fixture.run(&format!("{prune_all} --allow-empty"), 0);
     assert_eq!(fixture.json("policy list"), json!([]));
@@ -126,10 +101,7 @@ fn a_reviewed_plan_is_refused_once_the_cluster_or_the_files_have_changed() {
     };
     let first = id();
     fixture.user("bob", "reader");
-    assert_has(
-        &fixture.run(&format!("apply {file} --plan {first}"), 6),
-        "TB-APPLY-OUTDATED",
-    );
+    assert_has(&fixture.run(&format!("apply {file} --plan {first}"), 6), "TB-APPLY-OUTDATED");
     let second = id();
     fixture.file("c.yaml", &OPEN.replace("open", "wide"));
     fixture.run(&format!("apply {file} --plan {second}"), 6);
@@ -168,10 +140,7 @@ fn a_token_works_at_its_servers_name_and_keeps_working_under_another_policy() {
     }
     let [other, unknown] = ["other/", "nothing/"].map(call);
     assert_ne!(other.status(), 200);
-    assert_eq!(
-        (other.status(), other.body),
-        (unknown.status(), unknown.body)
-    );
+    assert_eq!((other.status(), other.body), (unknown.status(), unknown.body));
 }
 
 #[test]
@@ -180,10 +149,7 @@ fn a_policy_has_authors_and_can_be_compared_and_rolled_back() {
     fixture.apply("p", &json!({"first": {"deny": "No."}}));
     let (_, ann) = fixture.user("ann", "administrator");
     let file = fixture.file("p.json", &json!({"version": "1", "default": "allow"}));
-    assert_has(
-        &fixture.run(&format!("policy diff p {file}"), 0),
-        "loosens   first",
-    );
+    assert_has(&fixture.run(&format!("policy diff p {file}"), 0), "loosens   first");
     fixture.run(&format!("policy apply p {file} {ann}"), 0);
     assert_has(&fixture.run("policy history p", 0), "ann");
     assert_has(&fixture.run("policy show p --revision 1", 0), "first");
@@ -202,21 +168,12 @@ fn a_renamed_user_keeps_tokens_and_used_quota() {
     assert_has(&agent.call("a", &json!({})), "ran");
     fixture.run("user rename ann anne", 0);
     let users = fixture.json("user list");
-    assert_eq!(
-        (&users[0]["name"], &users[1]),
-        (&json!("anne"), &json!(null))
-    );
+    assert_eq!((&users[0]["name"], &users[1]), (&json!("anne"), &json!(null)));
     assert_has(&agent.call("a", &json!({})), "ran");
     assert_has(&agent.call("a", &json!({})), "DENIED");
     let export = |user: &str, code| {
-        let (dir, into) = (
-            fixture.nodes[0].dir.display(),
-            fixture.home.path().join(user),
-        );
-        fixture.run(
-            &format!("audit export --user {user} {dir} {}", into.display()),
-            code,
-        );
+        let (dir, into) = (fixture.nodes[0].dir.display(), fixture.home.path().join(user));
+        fixture.run(&format!("audit export --user {user} {dir} {}", into.display()), code);
         fs::read_to_string(into.join("partial/records.jsonl")).unwrap_or_default()
     };
     assert_eq!(export("anne", 0).matches(r#""k":"intent""#).count(), 3);
@@ -229,19 +186,10 @@ fn a_plan_that_leaves_too_few_approvers_is_refused_and_one_warns_of_an_expiring_
     fixture.user("bob", "approver --expires 3d");
     fixture.user("cat", "approver");
     fixture.run("two-person always", 0);
-    for roles in [
-        "{}",
-        "{bob: {role: approver}, cat: {role: approver, expires: 2020-01-01}}",
-    ] {
+    for roles in ["{}", "{bob: {role: approver}, cat: {role: approver, expires: 2020-01-01}}"] {
         let file = fixture.file("c.yaml", &format!("{OPEN}roles: {roles}"));
-        assert_has(
-            &fixture.run(&format!("plan {file} --prune"), 2),
-            "at least two approvers",
-        );
+        assert_has(&fixture.run(&format!("plan {file} --prune"), 2), "at least two approvers");
     }
     let file = fixture.file("c.yaml", &"roles: {bob: {role: approver}}");
-    assert_has(
-        &fixture.run(&format!("plan {file}"), 0),
-        "the role of `bob` ends at",
-    );
+    assert_has(&fixture.run(&format!("plan {file}"), 0), "the role of `bob` ends at");
 }

@@ -114,19 +114,12 @@ fn evicted_records_are_searched_proved_and_reported() {
     }
     assert_eq!(fixture.json("audit calls --tool b"), json!([]));
     let dir = fixture.nodes[0].dir.display();
-    let disclosure = fixture.run(
-        &format!("audit disclose {dir} --call {call} --path args"),
-        0,
-    );
+    let disclosure = fixture.run(&format!("audit disclose {dir} --call {call} --path args"), 0);
     let disclosure = fixture.file("disclosure", &disclosure);
     let check = format!("audit check-disclosure {disclosure} --trust {dir}/trust.policy");
     fixture.run(&format!(r#"{check} --value {{"card":"OLD-VALUE"}}"#), 0);
 
-    let get = |route: &str| {
-        fixture
-            .api(0, &fixture.token(), &format!("GET {route}"), "")
-            .body
-    };
+    let get = |route: &str| fixture.api(0, &fixture.token(), &format!("GET {route}"), "").body;
     assert_has(&get("audit/pages?kind=intent"), call);
     assert_has(&get("audit/log"), &format!("seg/{:020}.tbs", 0));
     let url = fixture.nodes[0].address("admin") + "/api/v1/audit/report?format=csv";
@@ -201,10 +194,7 @@ fn a_node_that_was_down_keeps_its_copies_until_it_has_compared_them() {
     eventually(|| (segments(&cluster.fixture.nodes[0].dir).unwrap()[0] > held[0]).then_some(()));
     let node = &mut cluster.fixture.nodes[2];
     let mut unmounted = node.serve_command();
-    node.restart_as(unmounted.env(
-        "TOLLBOOK_ARCHIVE_URL",
-        cluster.fixture.home.path().join("no"),
-    ));
+    node.restart_as(unmounted.env("TOLLBOOK_ARCHIVE_URL", cluster.fixture.home.path().join("no")));
     node.next_log_line("cannot evict archived records");
     assert_eq!(segments(&node.dir).unwrap()[0], held[0]);
     node.terminate();
@@ -250,14 +240,9 @@ fn an_eviction_does_not_excuse_objects_that_the_archive_lacks() {
     let archive = Archive::find(Arc::new(FolderStore::new(folder)), None).unwrap();
     let size = Records::open(dir, before).unwrap().count() as u64 + before;
     eventually(|| (archive.size().unwrap() >= size && verify().status.success()).then_some(()));
-    archive
-        .put_index(&format!("edge-{before:020}"), &edge)
-        .unwrap();
+    archive.put_index(&format!("edge-{before:020}"), &edge).unwrap();
     fs::remove_dir_all(cluster.first_part().parent().unwrap()).unwrap();
     let output = verify();
     assert_eq!(output.status.code(), Some(3), "{output:?}");
-    assert_has(
-        &text(&output.stderr),
-        "00000000000000000000.zst` is missing",
-    );
+    assert_has(&text(&output.stderr), "00000000000000000000.zst` is missing");
 }

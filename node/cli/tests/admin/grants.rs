@@ -10,10 +10,7 @@ fn with_grant() -> (Node, String) {
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     node.json(&["policy", "apply", "p", &policy("shell-exec-unsafe.json")]);
     let made = node.json(&["grant", "create", "g", "--server", "s", "--policy", "p"]);
-    (
-        node,
-        made.get("token").unwrap().as_str().unwrap().to_owned(),
-    )
+    (node, made.get("token").unwrap().as_str().unwrap().to_owned())
 }
 
 /// Sends one request to the admin API. Returns the status and the JSON body.
@@ -70,16 +67,8 @@ fn an_invalid_rotation_is_rejected_with_its_code() {
     let rows: [(&[&str], i32, &str); 4] = [
         (&["grant", "rotate", "nope"], 6, "TB-ADMIN-GRANT-UNKNOWN"),
         (&["grant", "rotate", "gone"], 6, "TB-ADMIN-GRANT-REVOKED"),
-        (
-            &["grant", "rotate", "g", "--overlap", "31d"],
-            2,
-            "TB-ADMIN-OVERLAP",
-        ),
-        (
-            &["grant", "rotate", "g", "--overlap", "soon"],
-            2,
-            "TB-ADMIN-OVERLAP",
-        ),
+        (&["grant", "rotate", "g", "--overlap", "31d"], 2, "TB-ADMIN-OVERLAP"),
+        (&["grant", "rotate", "g", "--overlap", "soon"], 2, "TB-ADMIN-OVERLAP"),
     ];
     for (arguments, exit, code) in rows {
         let output = node.run(arguments);
@@ -90,10 +79,7 @@ fn an_invalid_rotation_is_rejected_with_its_code() {
     }
     let rotate = "POST /api/v1/grants/g/rotate";
     let (status, problem) = ask(&node, rotate, "if-match: \"9\"\r\n", "{}");
-    assert_eq!(
-        (status, &problem["code"]),
-        (412, &json!("TB-ADMIN-REVISION"))
-    );
+    assert_eq!((status, &problem["code"]), (412, &json!("TB-ADMIN-REVISION")));
     let (status, problem) = ask(&node, rotate, "", r#"{"overlap":"1h","more":1}"#);
     assert_eq!((status, &problem["code"]), (400, &json!("TB-ADMIN-JSON")));
     assert_eq!(node.json(&["grant", "show", "g"])["revision"], 1);
@@ -130,12 +116,7 @@ fn one_concurrent_change_wins_and_the_others_get_a_conflict() {
     };
     assert_eq!(answers.iter().filter(told).count(), answers.len() - 1);
     let rotate = "POST /api/v1/grants/g/rotate";
-    won(
-        &race(&node, rotate, first, "{}"),
-        200,
-        412,
-        "TB-ADMIN-REVISION",
-    );
+    won(&race(&node, rotate, first, "{}"), 200, 412, "TB-ADMIN-REVISION");
     let new = r#"{"name":"h","server":"s"}"#;
     let answers = race(&node, "POST /api/v1/grants", "", new);
     won(&answers, 201, 409, "TB-ADMIN-GRANT-TAKEN");

@@ -61,19 +61,13 @@ fn every_failure_before_a_call_is_a_denial() {
     for (body, reason) in [
         ("", "not valid"),
         ("[]", "not a JSON object"),
-        (
-            r#"{"tool_name": "Bash", "tool_name": "Read"}"#,
-            "unambiguous",
-        ),
+        (r#"{"tool_name": "Bash", "tool_name": "Read"}"#, "unambiguous"),
         (&"[".repeat(100_000), "not valid"),
         (&huge, "too large"),
     ] {
         assert_has(&reason_in(&agent.send("POST", body)), reason);
     }
-    assert_has(
-        &hook(&agent.with("Origin: https://other.example"), &json!({})),
-        "origin",
-    );
+    assert_has(&hook(&agent.with("Origin: https://other.example"), &json!({})), "origin");
     fixture.run("grant revoke own", 0);
     assert_has(&hook(&agent, &json!({})), "does not accept this token");
 }
@@ -82,38 +76,23 @@ fn every_failure_before_a_call_is_a_denial() {
 fn an_unknown_tool_or_format_is_recorded_and_follows_the_default() {
     let (fixture, agent) = with_hooks(1, &json!({}));
     assert_eq!(hook(&agent, &json!({"tool_name": "Teleport"})), "pass");
-    let policy = fixture.file(
-        "deny.json",
-        &json!({"version": "1", "tools": {"write": {}}}),
-    );
+    let policy = fixture.file("deny.json", &json!({"version": "1", "tools": {"write": {}}}));
     fixture.run(&format!("policy apply own {policy}"), 0);
-    assert_has(
-        &reason_in(&agent.send("POST", r#"{"event": 2}"#)),
-        "[POLICY DENIED] /default",
-    );
-    let tools = Vec::from_iter(
-        fixture
-            .records("intent")
-            .into_iter()
-            .map(|mut it| it["tool"].take()),
-    );
+    assert_has(&reason_in(&agent.send("POST", r#"{"event": 2}"#)), "[POLICY DENIED] /default");
+    let tools =
+        Vec::from_iter(fixture.records("intent").into_iter().map(|mut it| it["tool"].take()));
     assert_eq!(tools, ["unknown", "unknown"]);
 }
 
 #[test]
 fn any_node_knows_the_first_directory_and_takes_the_result() {
     let inside = json!({"path": "args.workspace_paths[*]", "op": "path_in", "value": ["."]});
-    let (fixture, first) = with_hooks(
-        3,
-        &json!({"write": {"require": [{"conditions": [inside]}]}}),
-    );
+    let (fixture, first) =
+        with_hooks(3, &json!({"write": {"require": [{"conditions": [inside]}]}}));
     assert_eq!(hook(&first, &json!({})), "pass");
     let other = first.at(&fixture.nodes[2]);
     assert_eq!(
-        hook(
-            &other,
-            &json!({"hook_event_name": "PostToolUse", "tool_response": "done"})
-        ),
+        hook(&other, &json!({"hook_event_name": "PostToolUse", "tool_response": "done"})),
         "pass"
     );
     let late = eventually(|| Some(fixture.last("outcome")).filter(|it| it["status"] == "ok"));
@@ -134,10 +113,8 @@ fn a_label_applies_to_mcp_calls_before_any_result_is_reported() {
     let (fixture, agent) = with_hooks(1, &json!({"fetch": {"labels": ["web"]}}));
     fixture.server("shop", &[json!([tool("a", "")])]);
     let seen = json!({"path": "seen.web", "op": "gt", "value": 0});
-    let mcp = fixture.agent(
-        "shop",
-        &json!({"a": {"deny_if": [{"conditions": [seen], "ask": "1h"}]}}),
-    );
+    let mcp =
+        fixture.agent("shop", &json!({"a": {"deny_if": [{"conditions": [seen], "ask": "1h"}]}}));
     assert_has(&mcp.call("a", &json!({})), r#""ran""#);
     assert_eq!(hook(&agent, &json!({"tool_name": "WebSearch"})), "pass");
     assert_has(&mcp.call("a", &json!({})), "[APPROVAL NEEDED]");
@@ -146,21 +123,13 @@ fn a_label_applies_to_mcp_calls_before_any_result_is_reported() {
 #[test]
 fn one_approval_covers_one_call_although_the_client_asks_twice() {
     let (fixture, agent) = with_hooks(1, &json!({"write": always_asks()}));
-    let (request, approver) = (
-        request_in(&hook(&agent, &json!({}))),
-        fixture.user("bob", "approver").1,
-    );
+    let (request, approver) =
+        (request_in(&hook(&agent, &json!({}))), fixture.user("bob", "approver").1);
     fixture.run(&format!("approval approve {request} {approver}"), 0);
     for (changes, reason) in [
-        (
-            json!({"tool_use_id": "2", "tool_input": {"file_path": "notes"}}),
-            "pass",
-        ),
+        (json!({"tool_use_id": "2", "tool_input": {"file_path": "notes"}}), "pass"),
         (json!({"tool_use_id": "2"}), "pass"),
-        (
-            json!({"tool_use_id": "2", "tool_input": {"file_path": "other"}}),
-            "[APPROVAL NEEDED]",
-        ),
+        (json!({"tool_use_id": "2", "tool_input": {"file_path": "other"}}), "[APPROVAL NEEDED]"),
         (json!({"tool_use_id": "3"}), "[APPROVAL NEEDED]"),
     ] {
         assert_has(&hook(&agent, &changes), reason);
@@ -176,13 +145,7 @@ fn a_held_hook_passes_once_it_is_approved_and_counts_against_its_quota() {
     let approver = fixture.user("bob", "approver").1;
     let held = agent.begin("POST", &message(&json!({}))).unwrap();
     let denied = eventually(|| fixture.records("intent").pop());
-    fixture.run(
-        &format!(
-            "approval approve {} {approver}",
-            denied["request"].as_str().unwrap()
-        ),
-        0,
-    );
+    fixture.run(&format!("approval approve {} {approver}", denied["request"].as_str().unwrap()), 0);
     assert_eq!(reason_in(&http::read_to_end(held)), "pass");
     assert_has(&hook(&agent, &json!({"tool_name": "Read"})), "/limits/all");
 }
@@ -195,8 +158,5 @@ fn only_calls_to_the_managed_entry_are_skipped() {
     assert_eq!(hook(&managed, &call), "pass");
     assert!(fixture.records("intent").is_empty());
     assert_has(&hook(&agent, &call), "No.");
-    assert_has(
-        &hook(&managed, &json!({"tool_name": "mcp__other__a"})),
-        "No.",
-    );
+    assert_has(&hook(&managed, &json!({"tool_name": "mcp__other__a"})), "No.");
 }

@@ -42,11 +42,7 @@ fn before(agent: &Agent, call: (&str, &str)) -> bool {
 
 /// One field of each row of a JSON array.
 fn column(rows: &Value, field: &str) -> Value {
-    rows.as_array()
-        .unwrap()
-        .iter()
-        .map(|row| row[field].clone())
-        .collect()
+    rows.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
 }
 
 fn offline(line: &str) -> std::process::Output {
@@ -65,10 +61,7 @@ fn a_hooks_server_shows_its_hook_urls_and_raises_no_warning() {
     ] {
         let said = fixture.run(line, 0);
         assert_has(&said, "/hooks/gemini-cli");
-        assert!(
-            !said.contains("/mcp/") && !said.contains("warning"),
-            "{said}"
-        );
+        assert!(!said.contains("/mcp/") && !said.contains("warning"), "{said}");
     }
     let ownerless = fixture.run("grant create job --server own --policy own", 0);
     assert_has(&ownerless, "--managed");
@@ -76,10 +69,7 @@ fn a_hooks_server_shows_its_hook_urls_and_raises_no_warning() {
     assert_has(&fixture.run("server tools own", 0), "shell");
     assert_has(&fixture.run("audit changes", 0), "transport: hooks");
     let diagnosis = stdout(&fixture.nodes[0].run(&["doctor"]));
-    assert!(
-        !diagnosis.is_empty() && !diagnosis.contains("`own`"),
-        "{diagnosis}"
-    );
+    assert!(!diagnosis.is_empty() && !diagnosis.contains("`own`"), "{diagnosis}");
 }
 
 #[test]
@@ -126,10 +116,7 @@ fn a_hook_grant_never_gets_a_policy_that_cannot_apply() {
         ("results", json!([{"find": "secrets", "do": "redact"}])),
         ("wrap", json!(true)),
         ("schema", json!("match")),
-        (
-            "remember",
-            json!([{"set": "to", "rows": "result", "field": "row.to"}]),
-        ),
+        ("remember", json!([{"set": "to", "rows": "result", "field": "row.to"}])),
     ] {
         let policy = json!({
             "version": "1", "sets": {"to": {"kind": "email"}},
@@ -160,15 +147,9 @@ fn files_refuse_what_cannot_apply_to_a_hooks_server() {
         ("servers: {own: {url: 'http://127.0.0.1:1'}}", "to or from"),
         ("servers: {shop: {hooks: true}}", "to or from"),
         ("grants: {g: {servers: {own: {}, shop: {}}}}", "only server"),
-        (
-            &format!("{new}\ngrants: {{g: {{servers: {{new: {{}}}}}}}}"),
-            "only server",
-        ),
+        (&format!("{new}\ngrants: {{g: {{servers: {{new: {{}}}}}}}}"), "only server"),
         (&format!("policies: {{own: {wraps}}}"), "cannot use `wrap`"),
-        (
-            &format!("{new}\n{grant}\npolicies: {{p: {wraps}}}"),
-            "cannot use `wrap`",
-        ),
+        (&format!("{new}\n{grant}\npolicies: {{p: {wraps}}}"), "cannot use `wrap`"),
     ] {
         let file = fixture.file("c.yaml", &text);
         assert_has(&fixture.run(&format!("apply {file}"), 2), reason);
@@ -194,10 +175,7 @@ fn an_sso_rule_cannot_grant_a_hooks_server() {
         node.run(&["sso", "apply", &fixture.file(&rules)]),
         node.run(&["apply", &fixture.file(&json!({"sso": rules}))]),
     ] {
-        assert_has(
-            &(stdout(&refused) + &stderr(&refused)),
-            "an SSO rule cannot grant it",
-        );
+        assert_has(&(stdout(&refused) + &stderr(&refused)), "an SSO rule cannot grant it");
     }
 }
 
@@ -206,14 +184,8 @@ fn an_exported_hooks_server_applies_to_another_cluster() {
     let (source, _) = with_hooks(&json!({}));
     let exported = source.json("export");
     assert_eq!(exported["servers"], json!({"own": {"hooks": true}}));
-    let (target, file) = (
-        ClusterFixture::of(1, ""),
-        source.file("all.json", &exported),
-    );
-    assert_has(
-        &target.json(&format!("apply {file}")).to_string(),
-        "/hooks/",
-    );
+    let (target, file) = (ClusterFixture::of(1, ""), source.file("all.json", &exported));
+    assert_has(&target.json(&format!("apply {file}")).to_string(), "/hooks/");
     assert_eq!(target.json("export"), exported);
     target.run(&format!("plan {file} --prune"), 0);
 }
@@ -224,10 +196,7 @@ fn an_approver_sees_that_a_new_server_is_a_hooks_server() {
     let ([root, bob, _], _) = make_strict(&fixture);
     let (_, request) = submit(&fixture, &format!("server add own --hooks {root}"));
     assert_eq!(fixture.json("server list"), json!([]));
-    assert_has(
-        &fixture.run(&format!("approval show {request} {bob}"), 0),
-        "hooks: true",
-    );
+    assert_has(&fixture.run(&format!("approval show {request} {bob}"), 0), "hooks: true");
     fixture.run(&format!("approval approve {request} {bob}"), 0);
     assert_eq!(fixture.json("server show own")["hooks"], true);
 }
@@ -253,45 +222,29 @@ fn a_restored_node_answers_hooks_under_the_same_policy() {
 fn a_call_is_listed_and_counted_once_under_its_newest_outcome() {
     let (fixture, agent) = with_hooks(&json!({"read": {"deny": "No."}}));
     fixture.run("audit capture all", 0);
-    assert!(
-        ["1", "2", "3"]
-            .iter()
-            .all(|id| before(&agent, (id, "Bash")))
-    );
+    assert!(["1", "2", "3"].iter().all(|id| before(&agent, (id, "Bash"))));
     assert!(!before(&agent, ("4", "Read")));
     hook(&agent, "PostToolUseFailure", ("3", "Bash"));
     hook(&agent, "PostToolUse", ("1", "Bash"));
     let counts = eventually(|| {
-        let counts = fixture
-            .api(0, &fixture.token(), "GET counts?by=outcome", "")
-            .json();
+        let counts = fixture.api(0, &fixture.token(), "GET counts?by=outcome", "").json();
         let outcomes = json!(["denied", "not_reported", "ok", "tool_error"]);
         (column(&counts["rows"], "outcome") == outcomes).then_some(counts)
     });
     assert_eq!(counts["total"], 4);
 
     let (_, auditor) = fixture.user("ida", "auditor");
-    let calls = fixture.json(&format!(
-        "audit calls --conversation talk --results {auditor}"
-    ));
-    assert_eq!(
-        column(&calls, "outcome"),
-        json!(["ok", "not_reported", "tool_error", null])
-    );
+    let calls = fixture.json(&format!("audit calls --conversation talk --results {auditor}"));
+    assert_eq!(column(&calls, "outcome"), json!(["ok", "not_reported", "tool_error", null]));
     assert_eq!(column(&calls, "reported"), json!(vec!["hook"; 4]));
     assert_has(&calls[0]["result"].to_string(), "the tool's output");
-    for (outcome, ids) in [
-        ("not_reported", json!(["2"])),
-        ("ok", json!(["1"])),
-        ("detached", json!([])),
-    ] {
+    for (outcome, ids) in
+        [("not_reported", json!(["2"])), ("ok", json!(["1"])), ("detached", json!([]))]
+    {
         let found = fixture.json(&format!("audit calls --outcome {outcome}"));
         assert_eq!(column(&found, "tool_call_id"), ids);
     }
-    let shown = fixture.run(
-        &format!("audit show {}", calls[1]["call"].as_str().unwrap()),
-        0,
-    );
+    let shown = fixture.run(&format!("audit show {}", calls[1]["call"].as_str().unwrap()), 0);
     assert_has(&shown, "not reported: the call may have run");
     assert_has(&shown, "the client enforced the decision");
 }
@@ -312,44 +265,27 @@ fn exports_of_hook_calls_verify_strictly_and_pass_a_recheck() {
     hook(&agent, "PostToolUse", ("2", "WebFetch"));
     assert!(!before(&agent, ("4", "Bash")));
     let request = fixture.last("intent")["request"].take();
-    fixture.run(
-        &format!("approval approve {} {approver}", request.as_str().unwrap()),
-        0,
-    );
+    fixture.run(&format!("approval approve {} {approver}", request.as_str().unwrap()), 0);
     assert!(before(&agent, ("5", "Bash")) && !before(&agent, ("6", "Bash")));
 
-    let (home, key) = (
-        fixture.home.path().display(),
-        fixture.file("key", &IDENTITY),
-    );
+    let (home, key) = (fixture.home.path().display(), fixture.file("key", &IDENTITY));
     let recheck = |name: &str, filter: &str| {
         eventually(|| {
-            offline(&format!("audit verify {home}/n0 --strict"))
-                .status
-                .success()
-                .then_some(())
+            offline(&format!("audit verify {home}/n0 --strict")).status.success().then_some(())
         });
         let exported = offline(&format!(
             "audit export {home}/n0 {home}/{name} {filter} --payloads --recipient {RECIPIENT} \
              {auditor}"
         ));
         assert!(exported.status.success(), "{exported:?}");
-        let report = offline(&format!(
-            "audit recheck {home}/{name} -i {key} --output json"
-        ));
+        let report = offline(&format!("audit recheck {home}/{name} -i {key} --output json"));
         let report: Value = stdout(&report).parse().unwrap();
         assert_eq!(report["calls"]["violating"], 0, "{report}");
-        json!([
-            report["calls"]["confirmed"],
-            column(&report["not_checked"], "reason")
-        ])
+        json!([report["calls"]["confirmed"], column(&report["not_checked"], "reason")])
     };
     assert_eq!(recheck("all", ""), json!([4, []]));
     // The approval matters only because of the bytes on the late outcome.
-    assert_eq!(
-        recheck("part", "--user ann"),
-        json!([2, ["labels", "approver_roles"]])
-    );
+    assert_eq!(recheck("part", "--user ann"), json!([2, ["labels", "approver_roles"]]));
 }
 
 #[test]
@@ -361,10 +297,7 @@ fn a_policy_is_learned_replayed_and_shadowed_on_hook_calls() {
     let learned = fixture.json(&format!("policy learn --server own --ask {auditor}"));
     assert_eq!(learned["calls"], 2);
     let file = fixture.file("learned.json", &learned["policy"].as_str().unwrap());
-    assert_eq!(
-        fixture.json(&format!("policy replay own {file}"))["unchanged"],
-        2
-    );
+    assert_eq!(fixture.json(&format!("policy replay own {file}"))["unchanged"], 2);
     fixture.run(&format!("policy apply own {file} --shadow"), 0);
     assert!(before(&agent, ("3", "Bash")) && before(&agent, ("4", "Read")));
     let changes = &fixture.json("policy shadow own")["changes"];

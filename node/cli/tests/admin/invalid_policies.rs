@@ -23,9 +23,7 @@ fn a_rejected_policy_leaves_the_active_one_unchanged() {
     };
     let condition = |condition: &str| deny_if(&format!(r#"{{"conditions":[{condition}]}}"#));
     let regex = |pattern: &str| {
-        condition(&format!(
-            r#"{{"path":"args.a","op":"regex","value":"{pattern}"}}"#
-        ))
+        condition(&format!(r#"{{"path":"args.a","op":"regex","value":"{pattern}"}}"#))
     };
     let rule = r#"{"conditions":[{"path":"args.a","op":"eq","value":1}]},"#;
     let invalid = [
@@ -53,10 +51,7 @@ fn a_rejected_policy_leaves_the_active_one_unchanged() {
         let shown: String = said.chars().take(500).collect();
         assert_eq!(output.status.code(), Some(3), "{code}: {shown}");
         assert!(said.contains(&format!("error[{code}]")), "{code}: {shown}");
-        assert_eq!(
-            node.json(&["policy", "show", "p"])["digest"],
-            applied["digest"]
-        );
+        assert_eq!(node.json(&["policy", "show", "p"])["digest"], applied["digest"]);
     }
     let list = node.json(&["policy", "list"]);
     assert_eq!(list[0]["revision"], 1);

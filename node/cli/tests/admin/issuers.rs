@@ -76,10 +76,7 @@ impl Workload {
         let fixture = ClusterFixture::of(nodes, "");
         fixture.server("s", &[json!([tool("x", "A tool")])]);
         fixture.apply("open", &json!({}));
-        fixture.run(
-            "grant create deploy --server s --policy open --issuer ci --user ann",
-            0,
-        );
+        fixture.run("grant create deploy --server s --policy open --issuer ci --user ann", 0);
         let shown = fixture.run(
             &format!(
                 "issuer add ci --issuer {issuer} --audience tollbook --network 127.0.0.1 \
@@ -88,11 +85,7 @@ impl Workload {
             0,
         );
         assert_has(&shown, "1 (discovery)");
-        Self {
-            fixture,
-            issuer,
-            published,
-        }
+        Self { fixture, issuer, published }
     }
 
     /// A valid JWT with these changes. A claim that is changed to null is left out.
@@ -104,10 +97,7 @@ impl Workload {
         });
         let [header, claims] = [header, with(valid, claims)].map(|part| encoded(part.to_string()));
         let message = format!("{header}.{claims}");
-        format!(
-            "{message}.{}",
-            encoded(key(signer).sign(message.as_bytes()))
-        )
+        format!("{message}.{}", encoded(key(signer).sign(message.as_bytes())))
     }
 
     fn jwt(&self, signer: u8) -> String {
@@ -154,10 +144,7 @@ fn a_jwt_calls_through_every_node_and_the_records_name_its_subject() {
     let found = |subject: &str| fixture.run(&format!("audit calls --subject {subject}"), 0);
     assert_eq!(found(SUBJECT).matches("deploy").count(), 3);
     assert_eq!(found("other").matches("deploy").count(), 0);
-    assert_has(
-        &fixture.run("audit changes --object issuer", 0),
-        "issuer_put",
-    );
+    assert_has(&fixture.run("audit changes --object issuer", 0), "issuer_put");
     let dir = fixture.nodes[0].dir.to_str().unwrap();
     let verified = tollbook_kit::run(&["audit", "verify", dir]);
     assert!(verified.status.success(), "{verified:?}");
@@ -252,10 +239,7 @@ fn a_stream_ends_with_its_rule_or_its_token_and_outlasts_other_changes() {
         let url = fixture.nodes[0].address("data") + "/mcp/";
         let headers = http::mcp_headers(jwt)
             + "MCP-Protocol-Version: 2026-07-28\r\nMcp-Method: subscriptions/listen\r\n";
-        let params = format!(
-            r#"{{"notifications":{{"toolsListChanged":true}},{}}}"#,
-            http::META
-        );
+        let params = format!(r#"{{"notifications":{{"toolsListChanged":true}},{}}}"#, http::META);
         let body = format!(
             r#"{{"jsonrpc":"2.0","id":1,"method":"subscriptions/listen","params":{params}}}"#
         );
@@ -271,13 +255,11 @@ fn a_stream_ends_with_its_rule_or_its_token_and_outlasts_other_changes() {
     let short = workload.jwt_with(1, &json!({}), &json!({"exp": now() + 4}));
     listen(&short).read_to_end(&mut Vec::new()).unwrap();
     workload.assert_rejected(&short, "has expired");
-    open.set_read_timeout(Some(Duration::from_millis(50)))
-        .unwrap();
+    open.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     assert!(open.read_to_end(&mut Vec::new()).is_err(), "it has ended");
     fixture.run(&format!("issuer set ci --remove-subject {SUBJECT}"), 0);
     workload.assert_rejected(&jwt, "no rule");
-    open.set_read_timeout(Some(Duration::from_secs(20)))
-        .unwrap();
+    open.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     open.read_to_end(&mut Vec::new()).unwrap();
     fixture.run("issuer remove ci", 0);
     workload.assert_rejected(&jwt, "not trusted");
@@ -292,25 +274,13 @@ fn a_grant_for_an_issuer_has_no_token_and_keeps_its_binding() {
     fixture.run("grant create plain --server s", 0);
     for (line, why) in [
         ("grant rotate deploy", "has no token"),
-        (
-            "issuer set ci --subject a --grant plain",
-            "not an active grant for",
-        ),
-        (
-            "issuer set ci --subject a --grant other",
-            "not an active grant for",
-        ),
-        (
-            "issuer set ci --subject repo:* --grant deploy",
-            "exact subject",
-        ),
+        ("issuer set ci --subject a --grant plain", "not an active grant for"),
+        ("issuer set ci --subject a --grant other", "not an active grant for"),
+        ("issuer set ci --subject repo:* --grant deploy", "exact subject"),
         ("issuer set ci --use id_jag", "has no rules"),
         ("issuer set ci --use client", "must be the client ID"),
         ("issuer set ci --max-lifetime 25h", "`1s` to `24h`"),
-        (
-            "issuer add plain --issuer plain --audience a",
-            "discovery needs",
-        ),
+        ("issuer add plain --issuer plain --audience a", "discovery needs"),
     ] {
         assert_has(&fixture.run(line, 2), why);
     }
@@ -333,10 +303,7 @@ fn a_workload_never_gets_the_credentials_of_its_grants_owner() {
     fixture.run("server set s --header X-Key:own:key", 0);
     let own = fixture.granted("own --server s --policy open --owner ann");
     assert_has(&own.call("x", &json!({})), "\"ran\"");
-    assert_has(
-        &workload.call(&workload.jwt(1)).body,
-        "missing a credential",
-    );
+    assert_has(&workload.call(&workload.jwt(1)).body, "missing a credential");
     let said = fixture.run("grant create more --server s --issuer ci", 2);
     assert_has(&said, "needs a user's own credentials");
 }
@@ -365,9 +332,7 @@ fn files_manage_issuers_and_a_restore_keeps_them() {
     let mut restore = tollbook();
     restore.args(["backup", "restore"]).arg(&backup);
     restore.args(["--grants", "keep", "--dir"]).arg(&dir);
-    restore
-        .arg("--seal-key")
-        .arg(fixture.nodes[0].dir.join("keys/seal.key"));
+    restore.arg("--seal-key").arg(fixture.nodes[0].dir.join("keys/seal.key"));
     let restored = restore.args(Node::LISTENERS).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
     let node = Node::serve(&dir);
@@ -432,10 +397,7 @@ fn a_hook_authenticates_with_a_jwt() {
     let workload = Workload::start(1);
     let fixture = &workload.fixture;
     fixture.run("server add own --hooks", 0);
-    fixture.run(
-        "grant create hooks --server own --policy open --issuer ci",
-        0,
-    );
+    fixture.run("grant create hooks --server own --policy open --issuer ci", 0);
     fixture.run("issuer set ci --subject agent --grant hooks", 0);
     let jwt = workload.jwt_with(1, &json!({}), &json!({"sub": "agent"}));
     let (url, file) = (fixture.nodes[0].address("data"), fixture.file("jwt", &jwt));
@@ -443,18 +405,8 @@ fn a_hook_authenticates_with_a_jwt() {
         "hook_event_name": "PreToolUse", "session_id": "talk", "cwd": "/project",
         "tool_use_id": "1", "tool_name": "Bash", "tool_input": {"command": "ls"},
     });
-    let words = [
-        "hook",
-        "claude-code",
-        "--gateway",
-        &url,
-        "--token-file",
-        &file,
-    ];
+    let words = ["hook", "claude-code", "--gateway", &url, "--token-file", &file];
     let done = output_with(tollbook().args(words), message.to_string().as_bytes());
-    assert!(
-        done.status.success() && !stdout(&done).contains("deny"),
-        "{done:?}"
-    );
+    assert!(done.status.success() && !stdout(&done).contains("deny"), "{done:?}");
     assert_eq!(fixture.last("intent")["subject"], "agent");
 }

@@ -38,10 +38,7 @@ fn call(grant: &Value, node: &Node) -> bool {
     let headers = http::mcp_headers(grant["token"].as_str().unwrap());
     let headers = headers + "MCP-Protocol-Version: 2025-11-25\r\n";
     let answer = http::read_to_end(http::begin("POST", &url, &headers, body));
-    let (reached, refused) = (
-        answer.contains(RESULT),
-        answer.contains("is missing a credential"),
-    );
+    let (reached, refused) = (answer.contains(RESULT), answer.contains("is missing a credential"));
     assert_ne!(reached, refused, "{answer}");
     reached
 }
@@ -65,14 +62,7 @@ fn private(path: PathBuf, bytes: &[u8]) -> PathBuf {
 
 fn restore(backup: &Path, to: &Path, rest: &[&str]) -> Output {
     let any = ["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"];
-    let to = [
-        "--grants",
-        "keep",
-        "--output",
-        "json",
-        "--dir",
-        to.to_str().unwrap(),
-    ];
+    let to = ["--grants", "keep", "--output", "json", "--dir", to.to_str().unwrap()];
     on_backup("restore", backup, &[&to[..], &any, rest].concat())
 }
 
@@ -81,49 +71,28 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
     let (node, server) = (Node::start(), server());
     let grant = furnish(&node, &server);
     assert!(set(&node, &["key"], "the-one-that-works").status.success());
-    assert!(
-        set(&node, &["key", "--owner", "ann"], "anns")
-            .status
-            .success()
-    );
+    assert!(set(&node, &["key", "--owner", "ann"], "anns").status.success());
     let space = TempDir::new().unwrap();
     let at = |name: &str| space.path().join(name);
     let recovery = node.run(&["seal", "recovery-key"]).stdout;
     // Save both keys as PowerShell's `>` would.
     let windows = |bytes: &[u8]| -> Vec<u8> {
-        let text = format!(
-            "\u{feff}{}",
-            String::from_utf8_lossy(bytes).replace('\n', " \r\n")
-        );
+        let text = format!("\u{feff}{}", String::from_utf8_lossy(bytes).replace('\n', " \r\n"));
         text.encode_utf16().flat_map(u16::to_le_bytes).collect()
     };
     let recovery = private(at("recovery"), &windows(&recovery));
-    let seal = private(
-        at("seal"),
-        &windows(&fs::read(node.dir.join("keys/seal.key")).unwrap()),
-    );
+    let seal = private(at("seal"), &windows(&fs::read(node.dir.join("keys/seal.key")).unwrap()));
     let backup = at("backup");
     node.json(&["backup", "create", backup.to_str().unwrap()]);
     drop(node);
 
-    let other = private(
-        at("other"),
-        &fs::read(Node::start().dir.join("keys/seal.key")).unwrap(),
-    );
-    let wrong = restore(
-        &backup,
-        &at("wrong"),
-        &["--seal-key", other.to_str().unwrap()],
-    );
+    let other = private(at("other"), &fs::read(Node::start().dir.join("keys/seal.key")).unwrap());
+    let wrong = restore(&backup, &at("wrong"), &["--seal-key", other.to_str().unwrap()]);
     assert_refused(&wrong, 6, "TB-BACKUP");
 
     let bare = restore(&backup, &at("bare"), &[]);
     let made: Value = serde_json::from_slice(&bare.stdout).unwrap();
-    assert_eq!(
-        made["lost_credentials"],
-        json!(["ann/key", "key"]),
-        "{made}"
-    );
+    assert_eq!(made["lost_credentials"], json!(["ann/key", "key"]), "{made}");
     let bare = Node::serve(&at("bare"));
     assert!(!call(&grant, &bare));
 
@@ -158,9 +127,7 @@ fn each_administrator_who_gets_the_recovery_key_is_on_record_without_confirming_
     let records = node.json(&["audit", "search", "--kind", "access"]);
     let records = records.as_array().unwrap().iter();
     let hers = records.filter(|record| record["actor"] == "alice");
-    let hers: Vec<Value> = hers
-        .map(|one| json!([one["action"], one["query"]]))
-        .collect();
+    let hers: Vec<Value> = hers.map(|one| json!([one["action"], one["query"]])).collect();
     assert_eq!(hers, vec![json!(["disclose", "recovery_key"]); 2]);
 }
 
@@ -218,29 +185,19 @@ fn after_a_leak_no_former_key_opens_anything() {
     let leaked = fs::read_to_string(&file).unwrap();
     let recovery = node.run(&["seal", "recovery-key"]).stdout;
     assert!(node.run(&["seal", "rotate", "--leaked"]).status.success());
-    until("one data key", || {
-        node.json(&["seal", "status"])["keys"] == json!([2])
-    });
-    until("one sealing key", || {
-        fs::read_to_string(&file).unwrap().lines().count() == 1
-    });
+    until("one data key", || node.json(&["seal", "status"])["keys"] == json!([2]));
+    until("one sealing key", || fs::read_to_string(&file).unwrap().lines().count() == 1);
     assert_ne!(fs::read_to_string(&file).unwrap(), leaked);
     assert!(call(&grant, &node));
     let next = node.run(&["seal", "recovery-key"]);
     assert!(next.status.success() && next.stdout != recovery, "{next:?}");
     let backup = node.dir.with_file_name("backup");
     node.json(&["backup", "create", backup.to_str().unwrap()]);
-    let old = [
-        ("--seal-key", leaked.as_bytes()),
-        ("--recovery-key", &recovery),
-    ];
+    let old = [("--seal-key", leaked.as_bytes()), ("--recovery-key", &recovery)];
     for (flag, bytes) in old {
         let key = private(node.dir.with_file_name("old"), bytes);
-        let made = restore(
-            &backup,
-            &node.dir.with_file_name("new"),
-            &[flag, key.to_str().unwrap()],
-        );
+        let made =
+            restore(&backup, &node.dir.with_file_name("new"), &[flag, key.to_str().unwrap()]);
         assert_refused(&made, 6, "TB-BACKUP");
     }
 }

@@ -27,9 +27,7 @@ fn fixture(nodes: usize, settings: &str) -> ClusterFixture {
 
 /// An agent with both servers, whose grant is named like its user.
 fn agent_of(fixture: &ClusterFixture, user: &str) -> Agent {
-    fixture.granted(&format!(
-        "{user} --server bank --server wiki --policy open --owner {user}"
-    ))
+    fixture.granted(&format!("{user} --server bank --server wiki --policy open --owner {user}"))
 }
 
 /// Places a lock, and returns its ID.
@@ -44,9 +42,7 @@ fn call_at(endpoint: usize, agent: &Agent, server: &str, tool: &str) -> String {
     match endpoint % 3 {
         0 => agent.to(&format!("mcp/{server}/")).call(tool, &json!({})),
         1 => agent.to("mcp/").call(&name, &json!({})),
-        _ => agent
-            .to("mcp/~search/")
-            .call("tools_call", &json!({"name": name, "arguments": {}})),
+        _ => agent.to("mcp/~search/").call("tools_call", &json!({"name": name, "arguments": {}})),
     }
 }
 
@@ -67,17 +63,9 @@ fn selectors_combine_at_every_endpoint_and_removal_restores_everything() {
                 assert!(!answer.contains("internal-reason"), "{answer}");
                 assert_has(
                     &answer,
-                    if answer.contains(LOCKED) {
-                        "Do not retry"
-                    } else {
-                        r#""text":"ran""#
-                    },
+                    if answer.contains(LOCKED) { "Do not retry" } else { r#""text":"ran""# },
                 );
-                stopped.extend(
-                    answer
-                        .contains(LOCKED)
-                        .then(|| format!("{user}:{server}:{tool}")),
-                );
+                stopped.extend(answer.contains(LOCKED).then(|| format!("{user}:{server}:{tool}")));
             }
         }
         stopped.join(" ")
@@ -118,10 +106,7 @@ fn a_users_lock_covers_a_new_name_and_a_new_grant() {
 /// `Refusal::LockedOverBudget`.
 #[test]
 fn an_agent_that_loops_on_a_locked_tool_adds_few_records_and_keeps_its_other_tools() {
-    let fixture = fixture(
-        1,
-        "\n[limits]\nrefusals_per_second = 1\nrefusals_burst = 5\n",
-    );
+    let fixture = fixture(1, "\n[limits]\nrefusals_per_second = 1\nrefusals_burst = 5\n");
     let agent = agent_of(&fixture, "ann");
     lock(&fixture, "--tool read");
     for _ in 0..100 {
@@ -130,13 +115,8 @@ fn an_agent_that_loops_on_a_locked_tool_adds_few_records_and_keeps_its_other_too
     assert!(runs(&agent));
     let recorded = fixture.records("intent").len() as u64 - 1;
     assert!((5..50).contains(&recorded), "{recorded}");
-    let counted = || {
-        fixture
-            .records("refused")
-            .iter()
-            .filter_map(|it| it["count"].as_u64())
-            .sum::<u64>()
-    };
+    let counted =
+        || fixture.records("refused").iter().filter_map(|it| it["count"].as_u64()).sum::<u64>();
     eventually(|| (recorded + counted() == 100).then_some(()));
 }
 
@@ -160,18 +140,10 @@ fn a_lock_that_would_stop_nothing_is_refused_with_advice() {
     ] {
         assert_has(&fixture.run(&format!("lock add {words}"), 2), advice);
     }
-    for body in [
-        r#"{"reason":"r"}"#,
-        r#"{"all":true,"reason":" "}"#,
-        r#"{"server":"","reason":"r"}"#,
-    ] {
-        assert_eq!(
-            fixture
-                .api(0, &fixture.token(), "POST locks", body)
-                .status(),
-            400,
-            "{body}"
-        );
+    for body in
+        [r#"{"reason":"r"}"#, r#"{"all":true,"reason":" "}"#, r#"{"server":"","reason":"r"}"#]
+    {
+        assert_eq!(fixture.api(0, &fixture.token(), "POST locks", body).status(), 400, "{body}");
     }
     assert_eq!(fixture.json("lock list"), json!([]));
     lock(&fixture, "--tool raed --unlisted");
@@ -182,43 +154,25 @@ fn a_lock_shows_in_status_metrics_plans_notifications_and_evidence() {
     let fixture = fixture(1, "");
     let agent = agent_of(&fixture, "ann");
     let hook = mock::MockUpstream::spawn(|_| mock::reply("200 OK", "", ""));
-    fixture.nodes[0].run_with(
-        &["credential", "set", "hook", "--from", "env:VALUE"],
-        &hook.url(),
-    );
+    fixture.nodes[0].run_with(&["credential", "set", "hook", "--from", "env:VALUE"], &hook.url());
     fixture.run("destination add chat --type slack --credential hook", 0);
     assert!(runs(&agent));
     let id = lock(&fixture, "--user ann");
     assert!(!runs(&agent));
     assert_eq!(fixture.last("intent")["rule"], format!("/lock/{id}"));
     assert_has(&fixture.run("status", 0), "1 active");
-    assert_has(
-        &fixture.metrics(),
-        r#"tollbook_locks{source="administrator"} 1"#,
-    );
+    assert_has(&fixture.metrics(), r#"tollbook_locks{source="administrator"} 1"#);
     let file = fixture.file("c.json", &fixture.json("export"));
     assert_has(&fixture.run(&format!("plan {file} --prune"), 0), &id);
     fixture.run(&format!("apply {file} --prune"), 0);
     assert_has(&fixture.run("lock list", 0), "internal-reason");
-    eventually(|| {
-        hook.heard()
-            .iter()
-            .any(|it| it.body.contains(&id))
-            .then_some(())
-    });
+    eventually(|| hook.heard().iter().any(|it| it.body.contains(&id)).then_some(()));
     let access = fixture.json("audit access");
     assert!(
-        access["grants"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|grant| grant["locked_by"] == *id),
+        access["grants"].as_array().unwrap().iter().all(|grant| grant["locked_by"] == *id),
         "{access}"
     );
-    assert_has(
-        &fixture.run("audit changes --object lock", 0),
-        "internal-reason",
-    );
+    assert_has(&fixture.run("audit changes --object lock", 0), "internal-reason");
 }
 
 #[test]
@@ -228,10 +182,7 @@ fn a_lock_is_placed_while_credentials_are_sealed() {
     fixture.nodes[0].kill();
     std::fs::remove_file(fixture.nodes[0].dir.join("keys/seal.key")).unwrap();
     fixture.nodes[0].restart();
-    assert_has(
-        &fixture.run("credential set d --from env:VALUE", 75),
-        "TB-ADMIN-SEALED",
-    );
+    assert_has(&fixture.run("credential set d --from env:VALUE", 75), "TB-ADMIN-SEALED");
     lock(&fixture, "--all");
 }
 
@@ -295,10 +246,7 @@ fn a_restored_or_recovered_node_can_start_locked() {
     let [backup, restored] = ["backup", "restored"].map(|name| fixture.home.path().join(name));
     fixture.json(&format!("backup create {}", backup.display()));
     fixture.nodes[0].join("lost");
-    let log_id = fixture.json("cluster status")["cluster"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let log_id = fixture.json("cluster status")["cluster"].as_str().unwrap().to_owned();
     let survivor = fixture.nodes.remove(0).stop();
     let mut restore = tollbook();
     restore
@@ -306,14 +254,9 @@ fn a_restored_or_recovered_node_can_start_locked() {
         .arg(&backup)
         .arg("--dir")
         .arg(&restored);
-    restore
-        .args(Node::LISTENERS)
-        .arg("--seal-key")
-        .arg(survivor.dir.join("keys/seal.key"));
+    restore.args(Node::LISTENERS).arg("--seal-key").arg(survivor.dir.join("keys/seal.key"));
     let mut recover = tollbook();
-    recover
-        .args(["recover", "--from-survivor", "--locked", "--dir"])
-        .arg(&survivor.dir);
+    recover.args(["recover", "--from-survivor", "--locked", "--dir"]).arg(&survivor.dir);
     for (mut command, dir) in [(restore, &restored), (recover, &survivor.dir)] {
         let output = output_with(&mut command, format!("{log_id}\n").as_bytes());
         assert_has(&stderr(&output), "all calls are locked");

@@ -18,10 +18,7 @@ fn the_status_of_a_single_node_cluster_describes_its_node() {
     let status = node.json(&["cluster", "status"]);
     let origin = status["cluster"].as_str().unwrap();
     assert!(origin.starts_with("local/tollbook/"), "{status}");
-    assert_eq!(
-        (&status["leader"], &status["version"]),
-        (&json!(1), &json!(MAX_CLUSTER_VERSION))
-    );
+    assert_eq!((&status["leader"], &status["version"]), (&json!(1), &json!(MAX_CLUSTER_VERSION)));
     assert!(status["term"].as_u64().unwrap() >= 1, "{status}");
     let [one] = status["nodes"].as_array().unwrap().as_slice() else {
         panic!("one node: {status}");
@@ -32,20 +29,12 @@ fn the_status_of_a_single_node_cluster_describes_its_node() {
         assert_eq!(&one[field], value, "{field}: {status}");
     }
     assert!(one["applied"].as_u64().unwrap() > 1, "{status}");
-    assert!(
-        one["data"]
-            .as_str()
-            .unwrap()
-            .starts_with("http://127.0.0.1:")
-    );
+    assert!(one["data"].as_str().unwrap().starts_with("http://127.0.0.1:"));
     let version = tollbook_control::version::SOFTWARE;
     assert_eq!(one["version"], version);
     let sync = |name: &str| one["sync"][name].as_u64().unwrap();
     assert!(0 < sync("p50_us") && sync("p50_us") <= sync("p99_us"));
-    assert_eq!(
-        (&one["book"]["whole"], &one["book"]["from"]),
-        (&json!(true), &json!(0))
-    );
+    assert_eq!((&one["book"]["whole"], &one["book"]["from"]), (&json!(true), &json!(0)));
     let before = one["applied"].as_u64().unwrap();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     let status = node.json(&["cluster", "status"]);
@@ -133,17 +122,12 @@ async fn a_version_older_than_the_cluster_cannot_join() {
 #[test]
 fn a_data_directory_of_a_newer_version_is_rejected_and_left_unchanged() {
     let node = Node::start().stop();
-    let paths = Paths {
-        database: node.dir.join("db"),
-        segments: node.dir.join("log/seg"),
-    };
+    let paths = Paths { database: node.dir.join("db"), segments: node.dir.join("log/seg") };
     let stamp = |format: u32| {
         let engine = Rocks::open(&paths).unwrap();
         let stamped = engine.meta(MetaKey::Format).unwrap();
         assert_eq!(stamped.as_deref(), Some(&FORMAT.to_be_bytes()[..]));
-        engine
-            .put_meta(MetaKey::Format, &format.to_be_bytes())
-            .unwrap();
+        engine.put_meta(MetaKey::Format, &format.to_be_bytes()).unwrap();
         engine.sync().unwrap();
     };
     let audit_log = || fs::read(node.dir.join("log/seg/00000000000000000000.tbs")).unwrap();
@@ -172,10 +156,7 @@ fn a_join_token_is_printed_alone_and_used_up_by_one_node() {
     assert_ne!(other_secret, secret);
     assert_eq!(same, fingerprint, "one cluster, one authority");
     let peer = other["peer"].as_str().unwrap();
-    assert!(
-        said.contains(&format!("tollbook join {peer} --dir D")),
-        "{said}"
-    );
+    assert!(said.contains(&format!("tollbook join {peer} --dir D")), "{said}");
 
     let file = node.dir.with_file_name("join.token");
     fs::write(&file, &token).unwrap();
@@ -204,10 +185,7 @@ fn a_join_token_is_printed_alone_and_used_up_by_one_node() {
     let records = node.run(&["audit", "search", "--kind", "admin", "--output", "jsonl"]);
     let records = text(&records.stdout);
     for action in ["join_token_put", "join", "join_refused"] {
-        assert!(
-            records.contains(&format!("\"action\":\"{action}\"")),
-            "{records}"
-        );
+        assert!(records.contains(&format!("\"action\":\"{action}\"")), "{records}");
     }
     assert!(!records.contains(secret), "{records}");
 
@@ -216,10 +194,7 @@ fn a_join_token_is_printed_alone_and_used_up_by_one_node() {
     assert_eq!(promoted.status.code(), Some(6), "{promoted:?}");
     assert!(text(&promoted.stderr).contains("error[TB-CLUSTER-IMPOSSIBLE]: "));
     let removed = node.json(&["cluster", "remove", "2"]);
-    assert_eq!(
-        (&removed["id"], &removed["role"]),
-        (&json!(2), &Value::Null)
-    );
+    assert_eq!((&removed["id"], &removed["role"]), (&json!(2), &Value::Null));
     let status = node.json(&["cluster", "status"]);
     assert_eq!(status["nodes"].as_array().unwrap().len(), 1);
 }
@@ -256,10 +231,7 @@ fn a_drained_node_rejects_calls_but_accepts_admin_changes() {
     let drained = node.run(&["cluster", "drain"]);
     assert!(drained.status.success(), "{drained:?}");
     let said = text(&drained.stdout);
-    assert!(
-        said.ends_with("accepts no new calls; in-flight calls: 0\n"),
-        "{said}"
-    );
+    assert!(said.ends_with("accepts no new calls; in-flight calls: 0\n"), "{said}");
     // No other node can take over leadership.
     assert!(text(&drained.stderr).contains("is still the leader"));
     let (status, answer) = raw(&node.admin(), ready);
@@ -269,10 +241,7 @@ fn a_drained_node_rejects_calls_but_accepts_admin_changes() {
     let (status, answer) = raw(host, &call);
     assert_eq!(status, 200, "a legacy client would end its session");
     assert!(answer.contains("-31003"), "{answer}");
-    assert!(
-        answer.to_ascii_lowercase().contains("retry-after: 1"),
-        "{answer}"
-    );
+    assert!(answer.to_ascii_lowercase().contains("retry-after: 1"), "{answer}");
     let again = node.json(&["cluster", "drain"]);
     assert_eq!((&again["id"], &again["leader"]), (&json!(1), &json!(1)));
     let status = node.json(&["cluster", "status"]);

@@ -22,10 +22,7 @@ fn assert_outage(fixture: &ClusterFixture, agent: &Agent, reason: &str, cause: &
         assert_has(&report, "error[upstream]: calls to server `s` fail on `");
         assert_has(&report, cause);
     }
-    assert_eq!(
-        eventually(|| fixture.records("refused").pop())["reason"],
-        reason
-    );
+    assert_eq!(eventually(|| fixture.records("refused").pop())["reason"], reason);
 }
 
 #[test]

@@ -48,8 +48,7 @@ impl Capturing {
     /// Creates or updates a backup, and returns its directory.
     fn back_up(&self) -> PathBuf {
         let backup = self.node.dir.with_file_name("backup");
-        self.node
-            .json(&["backup", "create", backup.to_str().unwrap()]);
+        self.node.json(&["backup", "create", backup.to_str().unwrap()]);
         backup
     }
 }
@@ -162,10 +161,7 @@ fn a_deleted_file_comes_back_from_a_peer_and_is_never_served_to_readers() {
         Ok::<_, ClientError>(())
     });
     read.unwrap();
-    assert_eq!(
-        shown,
-        [0, 1, 2].map(|amount| format!(r#"{{"amount":{amount}}}"#))
-    );
+    assert_eq!(shown, [0, 1, 2].map(|amount| format!(r#"{{"amount":{amount}}}"#)));
     eventually(node, || is_whole(&path));
     gateway.call(1);
     assert_eq!(counts(&["audit", "verify"], &node.dir), [4, 0, 0]);

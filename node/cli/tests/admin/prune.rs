@@ -18,11 +18,7 @@ fn first(dir: &Path) -> u64 {
 #[track_caller]
 fn goes(node: &Node, before: u64) {
     let looks = || node.json(&["cluster", "status"]).is_object() && first(&node.dir) == before;
-    assert!(
-        (0..500).any(|_| looks()),
-        "{} of {before}",
-        first(&node.dir)
-    );
+    assert!((0..500).any(|_| looks()), "{} of {before}", first(&node.dir));
 }
 
 fn prune<'a>(more: &[&'a str]) -> Vec<&'a str> {
@@ -31,11 +27,7 @@ fn prune<'a>(more: &[&'a str]) -> Vec<&'a str> {
 
 #[track_caller]
 fn verifies_as_pruned(dir: &Path) {
-    let verified = tollbook()
-        .args(["audit", "verify"])
-        .arg(dir)
-        .output()
-        .unwrap();
+    let verified = tollbook().args(["audit", "verify"]).arg(dir).output().unwrap();
     let said = text(&verified.stdout);
     assert!(verified.status.success(), "{said}");
     assert!(said.contains("records are gone"), "{said}");
@@ -53,11 +45,7 @@ fn a_pruned_log_verifies_and_supports_backups_and_new_members() {
     let before = would["first_kept"].as_u64().unwrap();
     assert!(before > 0 && would["record"].is_null(), "{would}");
     assert_eq!(node.json(&prune(&["--yes"]))["first_kept"], json!(before));
-    assert_refused(
-        &node.run(&prune(&["--yes"])),
-        6,
-        "TB-ADMIN-NOTHING-TO-PRUNE",
-    );
+    assert_refused(&node.run(&prune(&["--yes"])), 6, "TB-ADMIN-NOTHING-TO-PRUNE");
     let ancient = ["audit", "prune", "--before", "2001-01-01", "--yes"];
     assert_refused(&node.run(&ancient), 6, "TB-ADMIN-NOTHING-TO-PRUNE");
     goes(&node, before);
@@ -102,9 +90,7 @@ fn a_backup_right_after_a_second_pruning_verifies() {
     for name in ["one", "two"] {
         node.join(name);
         node.json(&["cluster", "remove", name]);
-        let before = node.json(&prune(&["--yes"]))["first_kept"]
-            .as_u64()
-            .unwrap();
+        let before = node.json(&prune(&["--yes"]))["first_kept"].as_u64().unwrap();
         // Usually, no checkpoint covers the prune record yet.
         let backup = node.dir.with_file_name(format!("backup {name}"));
         node.json(&["backup", "create", backup.to_str().unwrap()]);

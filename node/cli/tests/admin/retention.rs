@@ -34,10 +34,7 @@ fn age(record: &Value) -> Duration {
 }
 
 fn verify(fixture: &ClusterFixture, archive: &Path, code: i32) -> String {
-    fixture.run(
-        &format!("audit verify --json --archive {}", archive.display()),
-        code,
-    )
+    fixture.run(&format!("audit verify --json --archive {}", archive.display()), code)
 }
 
 #[test]
@@ -45,16 +42,10 @@ fn expired_records_are_archived_and_pruned_and_verify_with_the_rest() {
     let folder = tempfile::tempdir().unwrap();
     let (archive, fixture) = (folder.path(), with_archive(folder.path()));
     assert_has(&fixture.run("audit retention 1s", 2), "--yes");
-    assert_has(
-        &fixture.run("audit retention 1y6m --yes", 2),
-        "`m` means minutes",
-    );
+    assert_has(&fixture.run("audit retention 1y6m --yes", 2), "`m` means minutes");
     // A hold delays the daily pruning until all old segments have expired.
     fixture.run("audit hold add wait --reason Test", 0);
-    assert_eq!(
-        fixture.json("audit retention 1s --yes"),
-        json!({"retention": "1s"})
-    );
+    assert_eq!(fixture.json("audit retention 1s --yes"), json!({"retention": "1s"}));
     eventually(|| (age(&fixture.last("config")) > Duration::from_secs(3)).then_some(()));
     assert!(fixture.records("prune").is_empty());
     fixture.run("audit hold remove wait", 0);
@@ -63,17 +54,11 @@ fn expired_records_are_archived_and_pruned_and_verify_with_the_rest() {
     assert_has(&fixture.run("audit verify", 0), "records are gone");
     let report: Value = serde_json::from_str(&verify(&fixture, archive, 0)).unwrap();
     assert!(!report.to_string().contains("are gone"), "{report}");
-    assert_has(
-        &fixture.run(&format!("audit changes {}", archive.display()), 0),
-        "version",
-    );
+    assert_has(&fixture.run(&format!("audit changes {}", archive.display()), 0), "version");
 
     let archived = segments(archive).unwrap();
-    let file = |at: usize| {
-        archive
-            .join("seg")
-            .join(tollbook_audit::layout::segment_name(archived[at]))
-    };
+    let file =
+        |at: usize| archive.join("seg").join(tollbook_audit::layout::segment_name(archived[at]));
     let mut bytes = fs::read(file(0)).unwrap();
     bytes[200] ^= 1;
     fs::write(file(0), &bytes).unwrap();
@@ -91,9 +76,7 @@ fn an_archive_that_cannot_take_a_segment_deletes_nothing() {
     let fixture = with_archive(&archive);
     assert_has(&fixture.run(PRUNE, 1), "is mounted and has room");
     assert_has(&fixture.metrics(), "\ntollbook_archive_failing 1");
-    let first = archive
-        .join("seg")
-        .join(tollbook_audit::layout::segment_name(0));
+    let first = archive.join("seg").join(tollbook_audit::layout::segment_name(0));
     fs::create_dir_all(archive.join("seg")).unwrap();
     fs::write(&first, "another log").unwrap();
     assert_has(&fixture.run(PRUNE, 1), "differs from this node's segment");
@@ -107,18 +90,12 @@ fn an_archive_that_cannot_take_a_segment_deletes_nothing() {
 #[test]
 fn an_export_that_is_behind_stops_pruning_until_it_is_overridden() {
     let (fixture, receiver) = (ClusterFixture::of(2, ""), Receiver::new(503, 1 << 20));
-    fixture.run(
-        &format!("destination add siem --type http --url {}", receiver.url),
-        0,
-    );
+    fixture.run(&format!("destination add siem --type http --url {}", receiver.url), 0);
     fixture.run("audit retention 1s --yes", 0);
     assert_has(&fixture.run(PRUNE, 6), "the export `siem` has not received");
     fixture.run(&format!("{PRUNE} --skip-exports Retired"), 0);
     let before = wait_until_pruned(&fixture);
-    assert_has(
-        &fixture.run("audit changes --object retention", 0),
-        "retention_override",
-    );
+    assert_has(&fixture.run("audit changes --object retention", 0), "retention_override");
     assert_eq!(fixture.json("destination list")[0]["next_record"], before);
     *receiver.status.lock() = 200;
     wait_until_exported(&fixture);
@@ -129,15 +106,9 @@ fn a_legal_hold_stops_pruning_erasure_and_payload_expiry() {
     let fixture = ClusterFixture::of(2, "");
     fixture.server("s", &[json!([tool("a", "")])]);
     fixture.agent("s", &json!({})).call("a", &json!({"x": 1}));
-    assert_has(
-        &fixture.run("audit hold add case --user anne --reason r", 2),
-        "no user is named",
-    );
+    assert_has(&fixture.run("audit hold add case --user anne --reason r", 2), "no user is named");
     fixture.run("audit hold add case --user Ann --reason Litigation", 0);
-    assert_has(
-        &fixture.run("audit hold add case --reason Narrower", 2),
-        "exists",
-    );
+    assert_has(&fixture.run("audit hold add case --reason Narrower", 2), "exists");
     let at = tollbook_audit::Micros(fixture.last("intent")["t"].as_u64().unwrap());
     let day = String::from_iter(tollbook_base::times::time(at).chars().take(10));
     let erase = format!("audit erase --grant s --day {day}");

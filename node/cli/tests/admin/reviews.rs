@@ -55,10 +55,7 @@ fn each_grant_server_and_role_has_a_row_with_its_last_use_and_flags() {
     let names = json!(["reader", "bot", "both", "both/t", "s"]);
     assert_eq!(column(&rows, "name"), names);
     assert_eq!(column(&rows, "server"), json!([null, "s", "s", "t", "s"]));
-    assert_eq!(
-        column(&rows, "flags"),
-        json!([[], ["ownerless"], [], [], []])
-    );
+    assert_eq!(column(&rows, "flags"), json!([[], ["ownerless"], [], [], []]));
     assert_eq!(named(&rows, "reader")["last_used"], "unknown");
     assert_eq!(named(&rows, "bot")["last_used"], "never");
     let used = named(&rows, "s");
@@ -68,10 +65,7 @@ fn each_grant_server_and_role_has_a_row_with_its_last_use_and_flags() {
     assert_eq!(named(&rows, "reader")["flags"], json!([]));
     assert_has(&fixture.run("access review --unused-for soon", 2), "`soon`");
     fixture.run("grant create sum --server s --user =1+1", 0);
-    assert_has(
-        &fixture.run("access review --format csv", 0),
-        r#","'=1+1","#,
-    );
+    assert_has(&fixture.run("access review --format csv", 0), r#","'=1+1","#);
 }
 
 #[test]
@@ -132,10 +126,7 @@ fn changed_access_own_access_and_missing_permissions_are_refused() {
     fixture.apply("s", &json!({"a": {}}));
     let said = decide(&format!("--keep {bot} {ann}"), 3);
     assert_has(&said, "has changed or ended");
-    assert_has(
-        &said,
-        "so far: 0 kept, 0 revoked, 0 not revoked, 6 undecided",
-    );
+    assert_has(&said, "so far: 0 kept, 0 revoked, 0 not revoked, 6 undecided");
     let said = decide(&format!("--revoke {} {ann}", row_of(&fixture, "bot")), 3);
     assert_has(&said, "the access remains: only an administrator");
     let rows = fixture.json("access review");
@@ -178,10 +169,7 @@ fn rows_and_decisions_span_several_pages() {
     let file = fixture.file("all.csv", &format!("row,decision\n{lines}"));
     let said = fixture.run(&format!("access decide {file} --review Q {root}"), 3);
     assert_has(&said, "1104 kept, 0 revoked, 0 not revoked, 1 refused");
-    assert_has(
-        &said,
-        "so far: 1104 kept, 0 revoked, 0 not revoked, 1 undecided",
-    );
+    assert_has(&said, "so far: 1104 kept, 0 revoked, 0 not revoked, 1 undecided");
 }
 
 #[test]

@@ -25,8 +25,7 @@ fn all_options() -> Value {
 fn add_command(fixture: &ClusterFixture, words: &str, command: &str, code: i32) -> String {
     let mut add = tollbook();
     add.args(["server", "add", "--stdio", "--dir"]);
-    add.arg(&fixture.nodes[0].dir)
-        .args(words.split_whitespace());
+    add.arg(&fixture.nodes[0].dir).args(words.split_whitespace());
     let output = add.arg("--").args(command.split(' ')).output().unwrap();
     assert_eq!(output.status.code(), Some(code), "{words}: {output:?}");
     text(&output.stderr)
@@ -52,12 +51,7 @@ fn server_set_changes_only_the_options_that_it_names() {
     add(&fixture, &format!("s {ALL_FLAGS}"), 0);
     assert_eq!(sandbox(&fixture), all_options());
     let shown = fixture.run("server show s", 0);
-    for value in [
-        "api.example.com, *.example.org:8443",
-        "10.0.0.0/8",
-        "/usr/share",
-        "per user",
-    ] {
+    for value in ["api.example.com, *.example.org:8443", "10.0.0.0/8", "/usr/share", "per user"] {
         assert_has(&shown, value);
     }
     let private = ["10.0.0.0/8"];
@@ -71,18 +65,12 @@ fn server_set_changes_only_the_options_that_it_names() {
             "--network 192.0.2.1:5432 --network observe --without read",
             json!({"network": ["192.0.2.1:5432"], "observe": true, "private_networks": private}),
         ),
-        (
-            "--network a.example --without private-network",
-            json!({"network": ["a.example"]}),
-        ),
+        ("--network a.example --without private-network", json!({"network": ["a.example"]})),
         (
             "--private-network 10.0.0.0/8",
             json!({"network": ["a.example"], "private_networks": private}),
         ),
-        (
-            "--network none",
-            json!({"network": [], "private_networks": private}),
-        ),
+        ("--network none", json!({"network": [], "private_networks": private})),
         ("--without network", Value::Null),
     ] {
         fixture.run(&format!("server set s {flags}"), 0);
@@ -115,10 +103,7 @@ fn an_http_server_has_networks_and_no_sandbox() {
     fixture.server("web --network 127.0.0.0/8", &[json!([])]);
     let web = fixture.json("server show web");
     assert_eq!(web["networks"], json!(["127.0.0.0/8"]));
-    assert_has(
-        &fixture.run("server set web --read none", 2),
-        "only a stdio server",
-    );
+    assert_has(&fixture.run("server set web --read none", 2), "only a stdio server");
     add(&fixture, &format!("s {ALL_FLAGS}"), 0);
     let url = web["url"].as_str().unwrap();
     let changed = fixture.json(&format!("server set s --url {url} --network 127.0.0.0/8"));
@@ -155,14 +140,10 @@ fn exported_options_apply_to_another_cluster() {
     target.run(&format!("apply {file}"), 0);
     assert_eq!(export(&target), export(&source));
     assert_eq!(sandbox(&target), all_options());
-    for (name, wanted) in [
-        ("offline", json!({"network": [], "reads": []})),
-        ("observed", json!({"observe": true})),
-    ] {
-        assert_eq!(
-            target.json(&format!("server show {name}"))["sandbox"],
-            wanted
-        );
+    for (name, wanted) in
+        [("offline", json!({"network": [], "reads": []})), ("observed", json!({"observe": true}))]
+    {
+        assert_eq!(target.json(&format!("server show {name}"))["sandbox"], wanted);
     }
 }
 
@@ -178,10 +159,7 @@ fn a_limit_without_a_value_in_a_file_is_an_error() {
         ("sandbox: {network: a.example}", "expected a list"),
         ("sandbox: {network: [*.a.example]}", "put quotes around"),
         ("sandbox: {network: [observe]}", "observe: true"),
-        (
-            "sandbox: {network: none, observe: true}",
-            "cannot be combined",
-        ),
+        ("sandbox: {network: none, observe: true}", "cannot be combined"),
         ("sandbox: {read: [/srv]}", "unknown field"),
     ] {
         let said = fixture.run(&format!("apply {}", file_with(&fixture, yaml)), 2);
@@ -223,20 +201,11 @@ fn a_server_that_the_node_would_not_run_is_refused() {
     let said = add(&strict, "s --network none", 6);
     assert_has(&said, "TB-ADMIN-SANDBOX");
     assert_has(&said, "--read");
-    assert_has(
-        &strict.run(&format!("plan {}", file_with(&strict, "")), 2),
-        "strict",
-    );
+    assert_has(&strict.run(&format!("plan {}", file_with(&strict, "")), 2), "strict");
     add(&strict, "s --network none --read none --home-per-user", 0);
-    assert_has(
-        &strict.run("server set s --without read", 6),
-        "TB-ADMIN-SANDBOX",
-    );
+    assert_has(&strict.run("server set s --without read", 6), "TB-ADMIN-SANDBOX");
     let unconfined = ClusterFixture::of(1, "\n[stdio]\nmode = \"unconfined\"\n");
-    assert_has(
-        &add(&unconfined, "s --network none", 6),
-        "without a sandbox",
-    );
+    assert_has(&add(&unconfined, "s --network none", 6), "without a sandbox");
 }
 
 #[test]
@@ -246,14 +215,8 @@ fn commands_say_who_shares_a_home_and_when_it_is_deleted() {
     for user in ["ann", "bob", "cat"] {
         fixture.run(&format!("grant create {user} --server s --user {user}"), 0);
     }
-    assert_has(
-        &fixture.run("server show s", 0),
-        "the 3 users of server `s` share one home",
-    );
-    assert_has(
-        &add(&fixture, "new", 0),
-        "all users of server `new` share one home",
-    );
+    assert_has(&fixture.run("server show s", 0), "the 3 users of server `s` share one home");
+    assert_has(&add(&fixture, "new", 0), "all users of server `new` share one home");
     assert!(!fixture.run("user remove cat", 0).contains("homes"));
     let said = fixture.run("server set s --home-per-user", 0);
     assert!(!said.contains("--home-per-user"), "{said}");
@@ -261,10 +224,7 @@ fn commands_say_who_shares_a_home_and_when_it_is_deleted() {
         let said = fixture.run(&format!("user remove {user}"), 0);
         assert_has(&said, "deletes the user's homes on s within");
     }
-    assert_has(
-        &fixture.run("server remove s", 0),
-        "deletes the server's homes",
-    );
+    assert_has(&fixture.run("server remove s", 0), "deletes the server's homes");
     add(&fixture, "s --env KEY:own:key", 0);
     assert_eq!(fixture.json("server show s")["separate_homes"], true);
 }

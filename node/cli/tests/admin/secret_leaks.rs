@@ -27,11 +27,7 @@ fn server(heard: Arc<Mutex<Vec<String>>>) -> String {
         heard.push(request.head.clone());
         match heard.len() {
             1 => mock::response(200, "", mock::RESULT),
-            2 => mock::response(
-                307,
-                &format!("Location: /moved{}\r\n", request.target()),
-                "",
-            ),
+            2 => mock::response(307, &format!("Location: /moved{}\r\n", request.target()), ""),
             3 => mock::response(401, "", &request.head),
             4 => mock::response(500, "", &request.head),
             5 => request.head.clone(),
@@ -57,31 +53,15 @@ fn no_secret_appears_in_any_file_or_output() {
         &["credential", "set", "x", "--from", "env:VALUE"][..],
         &["credential", "set", "x", "--from", REFUSED],
         &["credential", "set", "x", REFUSED],
-        &[
-            "server",
-            "add",
-            "x",
-            "--url",
-            "http://127.0.0.1:1/",
-            "--header",
-            &header,
-        ],
+        &["server", "add", "x", "--url", "http://127.0.0.1:1/", "--header", &header],
     ] {
-        assert!(
-            !node
-                .run_with(refused, &format!("{REFUSED}\u{1}x"))
-                .status
-                .success()
-        );
+        assert!(!node.run_with(refused, &format!("{REFUSED}\u{1}x")).status.success());
     }
     call_servers(&node);
 
     let key_file = node.dir.join("keys/seal.key");
     let sealing = text(&fs::read(&key_file).unwrap());
-    let recovery = tollbook()
-        .args(["seal", "recovery-key", "--dir"])
-        .arg(&node.dir)
-        .output();
+    let recovery = tollbook().args(["seal", "recovery-key", "--dir"]).arg(&node.dir).output();
     let recovery = text(&recovery.unwrap().stdout);
     node.json(&["seal", "rotate"]);
     node.json(&["credential", "list"]);
@@ -91,10 +71,7 @@ fn no_secret_appears_in_any_file_or_output() {
     node.json(&["owner", "remove", "ann"]);
     node.kill();
 
-    let secrets = KEPT
-        .iter()
-        .map(|kept| kept.2)
-        .chain([REFUSED, recovery.trim()]);
+    let secrets = KEPT.iter().map(|kept| kept.2).chain([REFUSED, recovery.trim()]);
     for secret in secrets {
         let found = hits(home.path(), &[secret.to_owned()]);
         assert!(found.is_empty(), "{secret}: {found:?}");
@@ -105,25 +82,12 @@ fn no_secret_appears_in_any_file_or_output() {
 fn call_servers(node: &Node) {
     let heard = Arc::default();
     let url = server(Arc::clone(&heard)) + "/{stored:address}/mcp?key={stored:address}";
-    let headers = [
-        "--header=X-All: Key {stored:header}",
-        "--header=X-Own: own:own",
-    ];
+    let headers = ["--header=X-All: Key {stored:header}", "--header=X-Own: own:own"];
     node.json(&[&["server", "add", "web", "--url", &url][..], &headers].concat());
     // A failing stdio server often prints its configuration.
-    let executable = [
-        "--stdio",
-        "--",
-        "/bin/sh",
-        "-c",
-        "echo \"bad key $KEY\" >&2",
-    ];
+    let executable = ["--stdio", "--", "/bin/sh", "-c", "echo \"bad key $KEY\" >&2"];
     node.json(
-        &[
-            &["server", "add", "program", "--env=KEY: stored:variable"][..],
-            &executable,
-        ]
-        .concat(),
+        &[&["server", "add", "program", "--env=KEY: stored:variable"][..], &executable].concat(),
     );
     let policy = node.dir.with_extension("json");
     fs::write(&policy, r#"{"version":"1","default":"allow"}"#).unwrap();

@@ -23,14 +23,8 @@ fn spellings(secret: &str) -> Vec<String> {
     ];
     // Base64 encodes groups of three bytes, and the secret may start at any offset in a group.
     for skipped in 0..3 {
-        let whole = secret.as_bytes()[skipped..]
-            .as_chunks::<3>()
-            .0
-            .as_flattened();
-        all.extend([
-            Base64::encode_string(whole),
-            Base64Url::encode_string(whole),
-        ]);
+        let whole = secret.as_bytes()[skipped..].as_chunks::<3>().0.as_flattened();
+        all.extend([Base64::encode_string(whole), Base64Url::encode_string(whole)]);
     }
     all.sort_unstable();
     all.dedup();
@@ -45,11 +39,7 @@ pub(crate) fn hits(path: &Path, secrets: &[String]) -> Vec<PathBuf> {
     let (mut open, mut hits) = (vec![path.to_owned()], Vec::new());
     while let Some(path) = open.pop() {
         if path.is_dir() {
-            open.extend(
-                fs::read_dir(path)
-                    .unwrap()
-                    .map(|entry| entry.unwrap().path()),
-            );
+            open.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
         } else if any.is_match(&fs::read(&path).unwrap()) {
             hits.push(path);
         }
@@ -74,10 +64,6 @@ fn a_planted_secret_is_found_in_each_spelling() {
         &base64("a:"),
     ] {
         fs::write(&file, [b"\xff\0", planted.as_bytes(), b"\n"].concat()).unwrap();
-        assert_eq!(
-            hits(space.path(), &[secret.to_owned()]),
-            [&*file],
-            "{planted}"
-        );
+        assert_eq!(hits(space.path(), &[secret.to_owned()]), [&*file], "{planted}");
     }
 }

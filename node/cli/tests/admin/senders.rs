@@ -17,25 +17,14 @@ fn part(token: &str, at: usize) -> Value {
 }
 
 fn await_rejection(fixture: &ClusterFixture, reason: &str) -> Value {
-    eventually(|| {
-        fixture
-            .records("deny_auth")
-            .into_iter()
-            .find(|it| it["reason"] == reason)
-    })
+    eventually(|| fixture.records("deny_auth").into_iter().find(|it| it["reason"] == reason))
 }
 
 fn published_keys(fixture: &ClusterFixture, node: usize) -> Vec<Value> {
     let url = fixture.nodes[node].address("data") + "/.well-known/jwks.json";
     let all: Value = http::send("GET", &url, "", "").body.parse().unwrap();
     assert!(!all.to_string().contains(r#""d""#));
-    Vec::from_iter(
-        all["keys"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|it| it["kid"].clone()),
-    )
+    Vec::from_iter(all["keys"].as_array().unwrap().iter().map(|it| it["kid"].clone()))
 }
 
 #[test]
@@ -90,14 +79,8 @@ fn every_node_signs_the_exact_request_with_a_key_that_all_nodes_publish() {
     );
     await_rejection(&fixture, "client_assertion");
     fixture.run("server set s --pass-header Tollbook-Assertion", 2);
-    assert_has(
-        &fixture.run("server set s --transport sse", 2),
-        "Streamable HTTP",
-    );
-    assert_eq!(
-        fixture.json("server set s --rename s")["sign_requests"],
-        true
-    );
+    assert_has(&fixture.run("server set s --transport sse", 2), "Streamable HTTP");
+    assert_eq!(fixture.json("server set s --rename s")["sign_requests"], true);
     fixture.run("server set s --without sign-requests", 0);
     assert_eq!(assertion(0), "");
 }
@@ -141,24 +124,15 @@ fn a_bound_token_works_only_from_its_networks_at_every_node_and_endpoint() {
         }
     }
     let intent = fixture.last("intent");
-    assert_eq!(
-        [&intent["sender"], &intent["from"]],
-        ["network", "192.0.2.1"]
-    );
-    assert_eq!(
-        await_rejection(&fixture, "network")["grant"],
-        fixture.json("grant show g")["id"]
-    );
+    assert_eq!([&intent["sender"], &intent["from"]], ["network", "192.0.2.1"]);
+    assert_eq!(await_rejection(&fixture, "network")["grant"], fixture.json("grant show g")["id"]);
     let folder = fixture.home.path().join("exported.yaml");
     let exported = fixture.nodes[0].run_with(&["export"], "").stdout;
     std::fs::write(&folder, &exported).unwrap();
     assert_has(str::from_utf8(&exported).unwrap(), "192.0.2.0/24");
     fixture.run("grant unbind g", 0);
     assert_has(&agent.call("a", &json!({})), "ran");
-    assert_has(
-        &fixture.run(&format!("apply {}", folder.display()), 0),
-        "binding of grant",
-    );
+    assert_has(&fixture.run(&format!("apply {}", folder.display()), 0), "binding of grant");
     assert_has(&agent.call("a", &json!({})), "bound to other networks");
     assert_has(&fixture.run("grant bind g --network 10/8", 2), "prefix");
     fixture.run("grant bind g", 2);
@@ -171,10 +145,7 @@ fn check_receipt(
     code: i32,
 ) -> String {
     let home = fixture.home.path().display();
-    let last = response
-        .lines()
-        .rfind(|line| line.contains("jsonrpc"))
-        .unwrap();
+    let last = response.lines().rfind(|line| line.contains("jsonrpc")).unwrap();
     let files = [
         ("receipt", response),
         ("request", request),
@@ -196,10 +167,7 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
     let server = fixture.server("s", &[json!([tool("a", ""), tool("no", "")])]);
     let plain = fixture.agent("s", &json!({"no": {"deny": "no"}}));
     assert!(!plain.send("POST", CALL).contains("tollbook-receipt"));
-    let (agent, ran) = (
-        plain.with("Tollbook-Receipt: true"),
-        result(&content("ran")),
-    );
+    let (agent, ran) = (plain.with("Tollbook-Receipt: true"), result(&content("ran")));
     let mut exchanges = Vec::new();
     for (path, name, answer) in [
         ("mcp/s/", "a", whole(&ran)),
@@ -212,10 +180,7 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
         let request = CALL.replace(r#""a""#, &json!(name).to_string());
         exchanges.push((agent.to(path).send("POST", &request), request));
     }
-    let (dir, home) = (
-        fixture.nodes[0].dir.display(),
-        fixture.home.path().display(),
-    );
+    let (dir, home) = (fixture.nodes[0].dir.display(), fixture.home.path().display());
     let check = |response: &str, request: &str, export: &str, code| {
         check_receipt(&fixture, [response, request, export], code)
     };
@@ -227,28 +192,17 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
         for export in ["backup", "partial"] {
             assert_has(&check(response, request, export, 0), "matches");
         }
-        assert_has(
-            &check(response, &request.replace(' ', ""), "backup", 3),
-            "not the request",
-        );
+        assert_has(&check(response, &request.replace(' ', ""), "backup", 3), "not the request");
         assert_has(
             &check(&response.replace("2.0", "2.1"), request, "backup", 3),
             "not the response",
         );
     }
     let (response, request) = &exchanges[0];
-    let token = response
-        .lines()
-        .find_map(|line| line.strip_prefix("tollbook-receipt: "))
-        .unwrap();
+    let token = response.lines().find_map(|line| line.strip_prefix("tollbook-receipt: ")).unwrap();
     let other = JwsKey::parse(&JwsKey::generate().unwrap()).unwrap();
-    let forged = other
-        .sign_with_key("tollbook-receipt+jwt", &part(token, 1))
-        .unwrap();
-    assert_has(
-        &check(&response.replace(token, &forged), request, "partial", 3),
-        "is forged",
-    );
+    let forged = other.sign_with_key("tollbook-receipt+jwt", &part(token, 1)).unwrap();
+    assert_has(&check(&response.replace(token, &forged), request, "partial", 3), "is forged");
     let shortened = response.replace(token, token.split_at(token.len() - 2).0);
     assert_has(&check(&shortened, request, "backup", 3), "signature");
     server.lock().answer = whole(&ran);
@@ -256,8 +210,5 @@ fn a_receipt_is_valid_only_for_its_call_its_bytes_and_its_key() {
         &check(&agent.send("POST", CALL), CALL, "partial", 4),
         "use an export that has this call",
     );
-    assert_has(
-        &check(&plain.send("POST", CALL), CALL, "backup", 4),
-        "has no receipt",
-    );
+    assert_has(&check(&plain.send("POST", CALL), CALL, "backup", 4), "has no receipt");
 }

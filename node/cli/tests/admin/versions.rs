@@ -50,9 +50,7 @@ fn wait_for(fixture: &ClusterFixture, wanted: &[&str]) {
         let all = versions(fixture).into_iter();
         let current = all.filter(|version| version["current"] == true);
         let current = Vec::from_iter(current.map(|it| it["reported_version"].clone()));
-        (current == wanted)
-            .then_some(())
-            .ok_or_else(|| format!("{current:?}"))
+        (current == wanted).then_some(()).ok_or_else(|| format!("{current:?}"))
     });
 }
 
@@ -101,10 +99,7 @@ fn an_upgrade_and_a_rollback_are_recorded_announced_and_restored() {
     assert_has(&found, "s  returned  shop  1.0");
     let table = fixture.run("server versions", 0);
     let statuses = table.lines().map(|line| line.split_whitespace().nth(1));
-    assert_eq!(
-        Vec::from_iter(statuses.flatten()),
-        ["STATUS", "current", "former"]
-    );
+    assert_eq!(Vec::from_iter(statuses.flatten()), ["STATUS", "current", "former"]);
     fixture.run("server versions other", 6);
 
     let before = versions(&fixture);
@@ -112,15 +107,9 @@ fn an_upgrade_and_a_rollback_are_recorded_announced_and_restored() {
     fixture.json(&format!("backup create {}", backup.display()));
     let lost = fixture.nodes.remove(0).stop();
     let mut restore = tollbook();
-    restore
-        .args(["backup", "restore", "--grants", "drop"])
-        .arg(&backup);
+    restore.args(["backup", "restore", "--grants", "drop"]).arg(&backup);
     restore.args(Node::LISTENERS).arg("--dir").arg(&restored);
-    let output = output_of(
-        restore
-            .arg("--seal-key")
-            .arg(lost.dir.join("keys/seal.key")),
-    );
+    let output = output_of(restore.arg("--seal-key").arg(lost.dir.join("keys/seal.key")));
     assert!(output.status.success(), "{output:?}");
     fixture.nodes.push(Node::serve(&restored));
     assert_eq!(versions(&fixture), before);
@@ -164,17 +153,9 @@ fn a_reported_version_is_bounded_and_stays_text() {
     wait_for(&fixture, &[&format!("{}…", hostile.get(..253).unwrap())]);
     let sent = hook.find(|one| one["type"] == "server.version_changed");
     let sent = sent["data"]["version"].as_str().unwrap().to_owned();
-    let commands = [
-        "server list",
-        "server show s",
-        "server versions",
-        "audit search --kind software",
-    ];
-    for text in commands
-        .map(|line| fixture.run(line, 0))
-        .into_iter()
-        .chain([sent])
-    {
+    let commands =
+        ["server list", "server show s", "server versions", "audit search --kind software"];
+    for text in commands.map(|line| fixture.run(line, 0)).into_iter().chain([sent]) {
         assert_has(&text, "<b>xxx");
         assert!(!text.contains(['\u{1b}', '\u{202e}']), "{text}");
         assert!(!text.contains("[2K\n") && text.len() < 2000, "{text}");
@@ -193,8 +174,7 @@ done
 fn add_stdio(fixture: &ClusterFixture, flags: &str, command: &str) {
     let mut add = tollbook();
     add.args(["server", "add", "s", "--stdio", "--dir"]);
-    add.arg(&fixture.nodes[0].dir)
-        .args(flags.split_whitespace());
+    add.arg(&fixture.nodes[0].dir).args(flags.split_whitespace());
     let output = output_of(add.arg("--").args(command.split(' ')));
     assert!(output.status.success(), "{output:?}");
 }
@@ -225,10 +205,7 @@ fn a_changed_stdio_package_is_found_although_it_reports_the_same_version() {
         let sent = sent["data"]["version"].as_str().unwrap();
         assert_has(sent, "sh 1 (npm mcp-files 3.2.0, sha256 ");
         assert_eq!(changes(&fixture), ["first", "changed"]);
-        assert_ne!(
-            fixture.last("software")["sha256"],
-            first["package"]["sha256"]
-        );
+        assert_ne!(fixture.last("software")["sha256"], first["package"]["sha256"]);
         assert_has(&fixture.run("server list", 0), "  3.2.0\n");
     }
 }
@@ -237,16 +214,9 @@ fn a_changed_stdio_package_is_found_although_it_reports_the_same_version() {
 fn connections_are_summarised_and_the_suggested_command_works() {
     let fixture = ClusterFixture::of(1, "\n[stdio]\nmode = \"confined\"\n");
     let url = mock::serve(|_| mock::response(200, "", ""));
-    let (code, port) = (
-        tempfile::tempdir().unwrap(),
-        url.rsplit(':').next().unwrap(),
-    );
+    let (code, port) = (tempfile::tempdir().unwrap(), url.rsplit(':').next().unwrap());
     let script = code.path().join("server.sh");
-    fs::write(
-        &script,
-        format!("(echo >/dev/tcp/localhost/{port})\n{SCRIPT}"),
-    )
-    .unwrap();
+    fs::write(&script, format!("(echo >/dev/tcp/localhost/{port})\n{SCRIPT}")).unwrap();
     let listed = format!("--network localhost:{port}");
     add_stdio(&fixture, &listed, &format!("bash {}", script.display()));
     let agent = fixture.agent("s", &json!({}));
@@ -263,10 +233,7 @@ fn connections_are_summarised_and_the_suggested_command_works() {
     };
     // The gateway's own process has connected too.
     let denied = wait_for_row("private_address");
-    assert_eq!(
-        [&denied["host"], &denied["count"]],
-        [&json!("localhost"), &json!(2)]
-    );
+    assert_eq!([&denied["host"], &denied["count"]], [&json!("localhost"), &json!(2)]);
     let search = "audit search --kind connection --server s --user ann --decision deny";
     let wanted = format!("s  s  localhost:{port}  deny  private_address  ×1\n");
     assert_has(&fixture.run(search, 0), &wanted);
@@ -280,31 +247,18 @@ fn connections_are_summarised_and_the_suggested_command_works() {
     let command = table.lines().last().unwrap();
     assert_eq!(command, format!("tollbook server set s {listed}"));
     fixture.run(command.strip_prefix("tollbook ").unwrap(), 0);
-    assert_eq!(
-        fixture.json("server show s")["sandbox"]["observe"],
-        Value::Null
-    );
+    assert_eq!(fixture.json("server show s")["sandbox"]["observe"], Value::Null);
 
     // A partial export for the user has the connections, and still verifies.
     let export = fixture.home.path().join("export");
     let dirs = format!("{} {}", fixture.nodes[0].dir.display(), export.display());
     let mut command = tollbook();
-    command
-        .args(["audit", "export", "--user", "ann"])
-        .args(dirs.split(' '));
+    command.args(["audit", "export", "--user", "ann"]).args(dirs.split(' '));
     let output = output_of(&mut command);
     assert!(output.status.success(), "{output:?}");
-    let verified = tollbook_kit::run(&[
-        "--output",
-        "json",
-        "audit",
-        "verify",
-        export.to_str().unwrap(),
-    ]);
+    let verified =
+        tollbook_kit::run(&["--output", "json", "audit", "verify", export.to_str().unwrap()]);
     assert!(verified.status.success(), "{verified:?}");
     let report: Value = serde_json::from_slice(&verified.stdout).unwrap();
-    assert!(
-        report["kinds"]["connection"].as_u64().unwrap() > 0,
-        "{report}"
-    );
+    assert!(report["kinds"]["connection"].as_u64().unwrap() > 0, "{report}");
 }

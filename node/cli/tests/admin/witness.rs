@@ -18,16 +18,15 @@ struct Witness {
 impl Witness {
     fn start(dir: &Path, trust: &Path) -> Self {
         let mut command = tollbook();
-        command
-            .args(["audit", "witness", "--listen", "127.0.0.1:0", "--trust"])
-            .arg(trust)
-            .args(["--key", "witness.key", "--kept", "witnessed.note"]);
+        command.args(["audit", "witness", "--listen", "127.0.0.1:0", "--trust"]).arg(trust).args([
+            "--key",
+            "witness.key",
+            "--kept",
+            "witnessed.note",
+        ]);
         let mut process = Process::spawn(command.current_dir(dir));
         let address = process.line().strip_prefix("http://").unwrap().to_owned();
-        Self {
-            _process: process,
-            address,
-        }
+        Self { _process: process, address }
     }
 
     /// Posts to `/add-checkpoint` and returns the status and body.
@@ -37,10 +36,8 @@ impl Witness {
 
     /// The latest checkpoint that the witness signed for the log ID `origin`.
     fn newest(&self, origin: &str) -> (u16, String) {
-        let hash: String = Sha256::digest(origin)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let hash: String =
+            Sha256::digest(origin).iter().map(|byte| format!("{byte:02x}")).collect();
         self.send(&format!("GET /{hash}/checkpoint"), "")
     }
 
@@ -79,16 +76,10 @@ fn a_witness_cosigns_a_checkpoint_with_a_valid_consistency_proof() {
     let first = consistency(&[]);
     assert_eq!(witness.ask("what?").0, 400);
     assert_eq!(witness.ask(&first.replacen("old 0", "old 9999", 1)).0, 400);
-    assert_eq!(
-        witness.ask(&first.replace("\n\u{2014} ", "\n\u{2014} x")).0,
-        403
-    );
+    assert_eq!(witness.ask(&first.replace("\n\u{2014} ", "\n\u{2014} x")).0, 403);
     // An unknown log gets 404, regardless of who signed its checkpoint.
     let origin = first.lines().nth(2).unwrap();
-    assert_eq!(
-        witness.ask(&first.replacen(origin, "other.example", 1)).0,
-        404
-    );
+    assert_eq!(witness.ask(&first.replacen(origin, "other.example", 1)).0, 404);
     assert_eq!(witness.ask(&first.replace(origin, "other.example")).0, 404);
     assert_eq!(witness.newest(origin).0, 404);
     let (status, line) = witness.ask(&first);
@@ -112,10 +103,7 @@ fn a_witness_cosigns_a_checkpoint_with_a_valid_consistency_proof() {
         attach.current_dir(&node.dir).output().unwrap()
     };
     let without = attach("trust.policy");
-    assert!(
-        !without.status.success(),
-        "it names no witness: {without:?}"
-    );
+    assert!(!without.status.success(), "it names no witness: {without:?}");
     let attached = attach("with.policy");
     assert!(attached.status.success(), "{attached:?}");
     let note = consistency(&[]);
@@ -172,9 +160,6 @@ fn attaching_a_forked_log_reports_the_fork() {
     assert!(attach(dir).status.success());
     let short = attach(&copy);
     assert_eq!(short.status.code(), Some(4), "{short:?}");
-    assert!(
-        text(&short.stderr).contains("copy is out of date"),
-        "{short:?}"
-    );
+    assert!(text(&short.stderr).contains("copy is out of date"), "{short:?}");
     fs::remove_dir_all(copy).unwrap();
 }

@@ -149,10 +149,7 @@ fn the_policy_references_examples_load_and_evaluate_as_documented() {
                     evaluated += 1;
                 }
             }
-            other => assert!(
-                other != "json" && other != "text",
-                "a block that nobody checks"
-            ),
+            other => assert!(other != "json" && other != "text", "a block that nobody checks"),
         }
     }
     assert!(evaluated > 40, "the page has examples");
@@ -162,14 +159,9 @@ fn the_policy_references_examples_load_and_evaluate_as_documented() {
 fn evaluate(policy: &Policy, counters: &mut Counters, line: &str) {
     let (verdict, rest) = line.split_once(' ').expect("a verdict");
     let (rule, rest) = rest.trim_start().split_once(' ').expect("a rule or `-`");
-    let (tool, arguments) = rest
-        .trim_start()
-        .split_once(' ')
-        .expect("a tool and its arguments");
+    let (tool, arguments) = rest.trim_start().split_once(' ').expect("a tool and its arguments");
     let json = parse(arguments.trim().to_owned(), &ProfileLimits::CALL).expect("arguments");
-    let denied = counters
-        .admit(policy, tool, Some(json.root()), Pin::Free(None))
-        .err();
+    let denied = counters.admit(policy, tool, Some(json.root()), Pin::Free(None)).err();
     let found = denied.map_or_else(|| ("allow", "-".to_owned()), |denied| ("deny", denied.rule));
     assert_eq!(found, (verdict, rule.to_owned()), "{line}");
 }

@@ -21,10 +21,8 @@ fn tables(text: &str) -> Vec<Table> {
             tables.push(Vec::new());
             continue;
         };
-        let cells = row
-            .split('|')
-            .map(|cell| cell.trim().replace('\u{1}', "|"))
-            .collect::<Vec<_>>();
+        let cells =
+            row.split('|').map(|cell| cell.trim().replace('\u{1}', "|")).collect::<Vec<_>>();
         if !row.starts_with("---") {
             tables.last_mut().expect("there is one").push(cells);
         }
@@ -67,10 +65,7 @@ fn the_page_of_settings_has_each_key_with_its_default_and_no_other() {
     let keys: Vec<String> = KEYS.iter().map(ToString::to_string).collect();
     let (named_once, known): (BTreeSet<_>, BTreeSet<_>) =
         (named.iter().collect(), keys.iter().collect());
-    assert_eq!(
-        named_once, known,
-        "docs/reference/configuration.md names these keys"
-    );
+    assert_eq!(named_once, known, "docs/reference/configuration.md names these keys");
     assert_eq!(named.len(), keys.len(), "each key has one row");
     // The settings that `init` and `join` write have no default.
     let given = |name: &str| match name {
@@ -96,15 +91,9 @@ fn the_error_reference_lists_exactly_the_existing_codes() {
     let text = page("docs/reference/errors.md");
     let explained: BTreeSet<String> = codes_of(&text).into_iter().collect();
     let missing: Vec<_> = codes.difference(&explained).collect();
-    assert!(
-        missing.is_empty(),
-        "docs/reference/errors.md does not explain {missing:?}"
-    );
+    assert!(missing.is_empty(), "docs/reference/errors.md does not explain {missing:?}");
     let gone: Vec<_> = explained.difference(&codes).collect();
-    assert!(
-        gone.is_empty(),
-        "docs/reference/errors.md explains what no source has: {gone:?}"
-    );
+    assert!(gone.is_empty(), "docs/reference/errors.md explains what no source has: {gone:?}");
 }
 
 fn collect_codes(folder: &Path, codes: &mut BTreeSet<String>) {
@@ -138,11 +127,7 @@ fn every_kind_of_audit_event_has_a_valid_example() {
     let events = blocks.iter().filter(|(tag, _)| tag == "json event");
     for line in events.flat_map(|(_, body)| body.lines()) {
         let record = RecordView::parse(line.as_bytes());
-        shown.insert(
-            record
-                .unwrap_or_else(|error| panic!("{line}: {error:?}"))
-                .kind,
-        );
+        shown.insert(record.unwrap_or_else(|error| panic!("{line}: {error:?}")).kind);
     }
     assert_eq!(shown, BTreeSet::from(RecordKind::ALL));
 }

@@ -65,10 +65,7 @@ impl EndpointStyle {
             Self::All => (shown, arguments.into()),
             Self::Search => (
                 "tools_call".into(),
-                format!(
-                    r#"{{"name":{},"arguments":{arguments}}}"#,
-                    Value::from(shown)
-                ),
+                format!(r#"{{"name":{},"arguments":{arguments}}}"#, Value::from(shown)),
             ),
         }
     }
@@ -107,11 +104,7 @@ fn respond(heard: &Message) -> MockAction {
     };
     let message = json!({"jsonrpc": "2.0", "id": asked["id"], "result": result});
     let reply = String::from_utf8(json_reply(&message.to_string())).unwrap();
-    MockAction::Say(
-        reply
-            .replacen("\r\n", "\r\nMcp-Session-Id: s\r\n", 1)
-            .into(),
-    )
+    MockAction::Say(reply.replacen("\r\n", "\r\nMcp-Session-Id: s\r\n", 1).into())
 }
 
 /// What the client read, what the server received, and what was recorded.
@@ -123,14 +116,10 @@ async fn observe(
     round: usize,
 ) -> [Vec<String>; 3] {
     let varying = Regex::new(r"Call ID: [\w-]+|\(at byte \d+\)").unwrap();
-    let (session, mut client) = (
-        gateway.initialize(grant).await,
-        Client::connect(gateway.address()).await,
-    );
+    let (session, mut client) =
+        (gateway.initialize(grant).await, Client::connect(gateway.address()).await);
     let list = r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#;
-    client
-        .ask(&RawRequest::legacy(grant, Some(&session), list))
-        .await;
+    client.ask(&RawRequest::legacy(grant, Some(&session), list)).await;
     let (records, heard, mut read) = (gateway.size(), server.heard().len(), Vec::new());
     for (tool, arguments, is_modern) in (round * CALLS..).take(CALLS).map(generated) {
         let (name, arguments) = way.call("s", tool, &arguments);
@@ -140,29 +129,17 @@ async fn observe(
             RawRequest::legacy_call(grant, Some(&session), &name, &arguments)
         };
         let response = client.ask(&ask).await;
-        let text = response
-            .text()
-            .replace("Unknown tool: s_", "Unknown tool: ");
-        read.push(format!(
-            "{} {}",
-            response.status,
-            varying.replace_all(&text, "")
-        ));
+        let text = response.text().replace("Unknown tool: s_", "Unknown tool: ");
+        read.push(format!("{} {}", response.status, varying.replace_all(&text, "")));
     }
-    let heard = server
-        .heard()
-        .into_iter()
-        .skip(heard)
-        .filter(|it| it.body.contains("tools/call"));
+    let heard = server.heard().into_iter().skip(heard).filter(|it| it.body.contains("tools/call"));
     let heard = heard.map(|it| {
         let mut head = Vec::from_iter(it.head.lines());
         head.sort_unstable();
         format!("{head:?} {}", it.body)
     });
     let records = gateway.records_from(records).into_iter();
-    let records = records
-        .filter(|it| it["k"] == "intent" || it["k"] == "outcome")
-        .map(comparable);
+    let records = records.filter(|it| it["k"] == "intent" || it["k"] == "outcome").map(comparable);
     [read, heard.collect(), records.collect()]
 }
 
@@ -171,11 +148,7 @@ fn comparable(mut record: Value) -> String {
     let own = "t gs call intent grant label session rpc_id duration_us commitments payload
         result_commitment conversation";
     // The commitments' paths and the payload's size must still match.
-    let paths = record["commitments"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|pair| pair[0].clone());
+    let paths = record["commitments"].as_array().into_iter().flatten().map(|pair| pair[0].clone());
     record["kept"] = json!([Value::from_iter(paths), record["payload"]["bytes"]]);
     for key in own.split_whitespace() {
         record.get_mut(key).map(Value::take);
@@ -192,16 +165,9 @@ async fn all_three_ways_give_the_same_responses_bytes_at_the_server_and_records(
     let rounds = std::env::var_os("TOLLBOOK_CHAOS").map_or(1, |_| 25);
     for round in 0..rounds {
         let mut own = None;
-        for way in [
-            EndpointStyle::Own,
-            EndpointStyle::All,
-            EndpointStyle::Search,
-        ] {
-            let mut grant = gateway
-                .trial
-                .grant(&format!("{way:?}{round}"), id, Some("p"))
-                .await
-                .unwrap();
+        for way in [EndpointStyle::Own, EndpointStyle::All, EndpointStyle::Search] {
+            let mut grant =
+                gateway.trial.grant(&format!("{way:?}{round}"), id, Some("p")).await.unwrap();
             way.point(&mut grant);
             let seen = observe(&gateway, &server, &grant, way, round).await;
             let [calls, sent, records] = seen.each_ref().map(Vec::len);

@@ -13,10 +13,7 @@ pub(crate) fn assert_unavailable(response: &Response, id: &Value, why: &str) {
     assert!([200, 503].contains(&response.status), "{}", response.text());
     assert_eq!(response.header("retry-after"), Some("1"));
     let error = json!({ "code": -31003, "message": format!("not forwarded: {why}") });
-    assert_eq!(
-        response.json(),
-        json!({ "jsonrpc": "2.0", "id": id, "error": error })
-    );
+    assert_eq!(response.json(), json!({ "jsonrpc": "2.0", "id": id, "error": error }));
 }
 
 /// Asserts 200 with -31007: the call was sent, but its response cannot be passed on, for the reason
@@ -34,8 +31,5 @@ pub(crate) fn assert_unanswered(response: &Response, why: &str) {
 pub(crate) fn assert_upstream(response: &Response, why: &str) {
     assert!([200, 502].contains(&response.status), "{}", response.text());
     let error = json!({ "code": -31006, "message": format!("the server: {why}") });
-    assert_eq!(
-        response.json(),
-        json!({ "jsonrpc": "2.0", "id": 1, "error": error })
-    );
+    assert_eq!(response.json(), json!({ "jsonrpc": "2.0", "id": 1, "error": error }));
 }

@@ -132,24 +132,10 @@ impl RowHarness {
         gateway.trial.revoke(leaver.id).await.expect("a revocation");
         let elsewhere = gateway.server(gateway.trial.sample.address()).await;
         let away = gateway.grant_for(elsewhere, POLICY).await;
-        let (session, foreign) = (
-            gateway.initialize(&grant).await,
-            gateway.initialize(&other).await,
-        );
-        let values = Self::values(
-            &gateway,
-            &grant,
-            &session,
-            &[&other, &leaver, &away],
-            foreign,
-        );
-        Self {
-            gateway,
-            way,
-            grant,
-            session,
-            values,
-        }
+        let (session, foreign) =
+            (gateway.initialize(&grant).await, gateway.initialize(&other).await);
+        let values = Self::values(&gateway, &grant, &session, &[&other, &leaver, &away], foreign);
+        Self { gateway, way, grant, session, values }
     }
 
     /// The values of the placeholders that rows may use.
@@ -164,12 +150,7 @@ impl RowHarness {
             let rest = grant.endpoint.strip_prefix("http://").expect("an http URL");
             format!("/{}", rest.split_once('/').expect("a path").1)
         };
-        let secret = |class| {
-            Token::generate(class)
-                .expect("randomness")
-                .expose()
-                .to_owned()
-        };
+        let secret = |class| Token::generate(class).expect("randomness").expose().to_owned();
         let token = grant.token.expose();
         let mut forged = session.to_owned();
         let last = if forged.pop() == Some('A') { 'B' } else { 'A' };
@@ -195,13 +176,7 @@ impl RowHarness {
             ("session", session.to_owned()),
             ("stranger", secret(TokenClass::Grant)),
             ("token", token.to_owned()),
-            (
-                "uuid",
-                path(grant)
-                    .trim_matches('/')
-                    .trim_start_matches("mcp/")
-                    .to_owned(),
-            ),
+            ("uuid", path(grant).trim_matches('/').trim_start_matches("mcp/").to_owned()),
         ])
     }
 
@@ -223,10 +198,7 @@ impl RowHarness {
                 let times = times.parse().expect("how often");
                 bytes.extend_from_slice(repeated.repeat(times).as_bytes());
             } else {
-                let value = self
-                    .values
-                    .get(word)
-                    .unwrap_or_else(|| panic!("no value `{word}`"));
+                let value = self.values.get(word).unwrap_or_else(|| panic!("no value `{word}`"));
                 bytes.extend_from_slice(value.as_bytes());
             }
             bytes.extend_from_slice(rest.as_bytes());
@@ -240,11 +212,7 @@ impl RowHarness {
 
     /// Adds the server's prefix to the tool name in a request, if this endpoint needs it.
     fn renamed(&self, text: &str) -> String {
-        let prefix = if self.way == EndpointStyle::Own {
-            ""
-        } else {
-            "sample_"
-        };
+        let prefix = if self.way == EndpointStyle::Own { "" } else { "sample_" };
         text.replacen(r#""name":""#, &format!(r#""name":"{prefix}"#), 1)
     }
 
@@ -282,9 +250,8 @@ impl RowHarness {
         }
         for (name, value) in &row.head {
             ask = ask.without(name);
-            let several = value
-                .as_array()
-                .map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
+            let several =
+                value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
             for value in several.iter().filter_map(Value::as_str) {
                 ask = ask.add(name, &self.text(value));
             }
@@ -358,14 +325,8 @@ impl RowHarness {
             wrong.push(format!("{reached} calls reached the server"));
         }
         let intents = self.gateway.records_from(from);
-        let intents: Vec<_> = intents
-            .iter()
-            .filter(|record| record["k"] == "intent")
-            .collect();
-        let rules: Vec<_> = intents
-            .iter()
-            .map(|intent| intent["rule"].as_str())
-            .collect();
+        let intents: Vec<_> = intents.iter().filter(|record| record["k"] == "intent").collect();
+        let rules: Vec<_> = intents.iter().map(|intent| intent["rule"].as_str()).collect();
         let wanted = match (&row.rule, row.refusal.as_str()) {
             (Some(rule), _) => vec![Some(rule.as_str())],
             (None, "-") => vec![None],
@@ -381,17 +342,12 @@ impl RowHarness {
 /// Asserts that a denial has advice with its call ID, and removes the advice.
 fn without_advice(row: &Row, mut answer: Value) -> Value {
     let advice = match row.refusal.as_str() {
-        "Denied" if answer["result"].is_object() => answer["result"]["content"]
-            .as_array_mut()
-            .unwrap()
-            .pop()
-            .unwrap()["text"]
-            .take(),
-        "MethodDenied" if answer["error"].is_object() => answer["error"]
-            .as_object_mut()
-            .unwrap()
-            .remove("data")
-            .unwrap(),
+        "Denied" if answer["result"].is_object() => {
+            answer["result"]["content"].as_array_mut().unwrap().pop().unwrap()["text"].take()
+        }
+        "MethodDenied" if answer["error"].is_object() => {
+            answer["error"].as_object_mut().unwrap().remove("data").unwrap()
+        }
         _ => return answer,
     };
     assert!(advice.as_str().unwrap().contains(". Call ID: "), "{advice}");
@@ -411,21 +367,14 @@ fn is_head(row: &Row) -> bool {
 }
 
 async fn response(client: &mut Client, row: &Row) -> Option<Response> {
-    if is_head(row) {
-        client.head().await
-    } else {
-        client.response().await
-    }
+    if is_head(row) { client.head().await } else { client.response().await }
 }
 
 fn wrong_headers(row: &Row, response: &Response) -> Vec<String> {
     let mut wrong = Vec::new();
     for (name, value) in &row.answer {
         if response.header(name) != Some(value) {
-            wrong.push(format!(
-                "header {name} is {:?}, not {value:?}",
-                response.header(name)
-            ));
+            wrong.push(format!("header {name} is {:?}, not {value:?}", response.header(name)));
         }
     }
     // A page of another origin must not be able to read a rejection.
@@ -451,11 +400,7 @@ async fn every_row_gets_exactly_its_answer_and_only_what_passes_reaches_the_serv
 async fn rows_get_the_same_answers_at_the_endpoints_for_all_servers() {
     for way in [EndpointStyle::All, EndpointStyle::Search] {
         let mut rows = rows();
-        rows.retain(|row| {
-            !ONLY_AT_OWN_ENDPOINT
-                .iter()
-                .any(|case| row.case.starts_with(case))
-        });
+        rows.retain(|row| !ONLY_AT_OWN_ENDPOINT.iter().any(|case| row.case.starts_with(case)));
         play_rows(way, rows).await;
     }
 }
@@ -480,10 +425,7 @@ async fn play_rows(way: EndpointStyle, rows: Vec<Row>) {
     assert!(refused >= 90, "{refused} rows are refused");
     // The gateway still works after all rows.
     let (tool, arguments) = way.call("sample", "echo", r#"{"text":"on"}"#);
-    let response = place
-        .gateway
-        .ask(&RawRequest::call(&place.grant, &tool, &arguments))
-        .await;
+    let response = place.gateway.ask(&RawRequest::call(&place.grant, &tool, &arguments)).await;
     assert_eq!(response.seen(), "on");
     place.gateway.stop().await;
 }
@@ -514,10 +456,7 @@ async fn nothing_at_all_of_a_refused_request_reaches_the_server() {
         assert!(heard.is_empty(), "{}: {heard:?}", row.case);
     }
     // As a control, a valid call does reach the server.
-    let passes = rows
-        .iter()
-        .find(|row| row.refusal == "-")
-        .expect("a row that passes");
+    let passes = rows.iter().find(|row| row.refusal == "-").expect("a row that passes");
     let mut client = Client::connect(place.gateway.address()).await;
     client.send(&place.request(passes).0).await;
     client.response().await.expect("an answer");

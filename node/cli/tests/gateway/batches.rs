@@ -34,9 +34,7 @@ async fn send(gateway: &Gateway, grant: &DevGrant, session: &str, batch: &Value)
 fn answers(response: &Response) -> Vec<Value> {
     let text = response.text();
     let data = text.lines().filter_map(|line| line.strip_prefix("data: "));
-    let mut all: Vec<Value> = data
-        .map(|data| serde_json::from_str(data).unwrap())
-        .collect();
+    let mut all: Vec<Value> = data.map(|data| serde_json::from_str(data).unwrap()).collect();
     all.sort_by_key(|answer| answer["id"].as_u64());
     all
 }
@@ -87,11 +85,7 @@ async fn one_denied_call_keeps_the_whole_batch_from_the_server_and_from_the_quot
     let told = told.as_array().unwrap();
     assert_eq!(told.len(), 3, "{}", response.text());
     assert_eq!(told[0]["error"]["code"], -31_001);
-    assert!(
-        told[1]["result"]["content"][0]["text"]
-            .to_string()
-            .contains("Not you.")
-    );
+    assert!(told[1]["result"]["content"][0]["text"].to_string().contains("Not you."));
     assert_eq!(told[2]["error"]["code"], -32_602);
     assert_eq!(server.heard().len(), before, "nothing was forwarded");
 
@@ -131,9 +125,7 @@ async fn an_invalid_batch_or_one_outside_a_2025_03_26_session_is_rejected() {
         let response = send(&gateway, &grant, session, &batch).await;
         assert_eq!(response.status, 400, "{batch}: {}", response.text());
     }
-    let nowhere = gateway
-        .ask(&RawRequest::new(&grant, good.to_string()))
-        .await;
+    let nowhere = gateway.ask(&RawRequest::new(&grant, good.to_string())).await;
     assert_eq!(nowhere.status, 400);
     assert_eq!(gateway.outcomes(), [""; 0]);
     gateway.stop().await;

@@ -60,11 +60,8 @@ impl RawRequest {
     pub(crate) fn new(grant: &DevGrant, body: impl Into<Vec<u8>>) -> Self {
         let rest = grant.endpoint.strip_prefix("http://").expect("an http URL");
         let (host, path) = rest.split_once('/').expect("an URL with a path");
-        let ask = Self {
-            line: format!("POST /{path} HTTP/1.1"),
-            headers: Vec::new(),
-            body: body.into(),
-        };
+        let ask =
+            Self { line: format!("POST /{path} HTTP/1.1"), headers: Vec::new(), body: body.into() };
         ask.add("Host", host)
             .add("Authorization", &format!("Bearer {}", grant.token.expose()))
             .add("Content-Type", "application/json")
@@ -91,9 +88,8 @@ impl RawRequest {
         name: Option<&str>,
         body: impl Into<Vec<u8>>,
     ) -> Self {
-        let ask = Self::new(grant, body)
-            .add("MCP-Protocol-Version", MODERN)
-            .add("Mcp-Method", method);
+        let ask =
+            Self::new(grant, body).add("MCP-Protocol-Version", MODERN).add("Mcp-Method", method);
         match name {
             Some(name) => ask.add("Mcp-Name", name),
             None => ask,
@@ -102,12 +98,7 @@ impl RawRequest {
 
     /// A modern `tools/call` with id 1; `arguments` is JSON text.
     pub(crate) fn call(grant: &DevGrant, tool: &str, arguments: &str) -> Self {
-        Self::modern(
-            grant,
-            "tools/call",
-            Some(tool),
-            modern_call(tool, arguments),
-        )
+        Self::modern(grant, "tools/call", Some(tool), modern_call(tool, arguments))
     }
 
     /// A legacy `tools/call` with id 1.
@@ -128,8 +119,7 @@ impl RawRequest {
 
     /// Removes a header.
     pub(crate) fn without(mut self, name: &str) -> Self {
-        self.headers
-            .retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+        self.headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         self
     }
 
@@ -193,9 +183,7 @@ impl Response {
         let json = self.json();
         let error = json["error"]["message"].as_str();
         let text = json["result"]["content"][0]["text"].as_str();
-        error
-            .or(text)
-            .map_or_else(|| format!("{} {}", self.status, self.text()), str::to_owned)
+        error.or(text).map_or_else(|| format!("{} {}", self.status, self.text()), str::to_owned)
     }
 }
 
@@ -204,11 +192,7 @@ impl Client {
         let stream = timeout(PATIENCE, TcpStream::connect(address)).await;
         let stream = stream.expect("a connection in time").expect("a connection");
         stream.set_nodelay(true).expect("a socket that is open");
-        Self {
-            stream,
-            buffer: Vec::new(),
-            framing: Framing::Done,
-        }
+        Self { stream, buffer: Vec::new(), framing: Framing::Done }
     }
 
     /// Sends raw bytes. Ignores write errors, since a peer that has already closed may have sent a
@@ -220,9 +204,7 @@ impl Client {
     /// Sends one request and reads the response to its end.
     pub(crate) async fn ask(&mut self, ask: &RawRequest) -> Response {
         self.send(&ask.bytes()).await;
-        self.response()
-            .await
-            .expect("an answer before the connection closes")
+        self.response().await.expect("an answer before the connection closes")
     }
 
     /// Reads one response to its end. `None`: the connection was closed without one.
@@ -236,11 +218,7 @@ impl Client {
 
     /// Reads status and headers. `None`: the connection was closed without any.
     pub(crate) async fn head(&mut self) -> Option<Response> {
-        assert_eq!(
-            self.framing,
-            Framing::Done,
-            "the response before was not read to its end"
-        );
+        assert_eq!(self.framing, Framing::Done, "the response before was not read to its end");
         let end = loop {
             if let Some(at) = find(&self.buffer, b"\r\n\r\n") {
                 break at;
@@ -252,15 +230,11 @@ impl Client {
         let head: Vec<u8> = self.buffer.drain(..end + 4).collect();
         let head = String::from_utf8(head).expect("a head in ASCII");
         let mut lines = head.split("\r\n").filter(|line| !line.is_empty());
-        let status = lines
-            .next()
-            .and_then(|line| line.split(' ').nth(1)?.parse().ok());
+        let status = lines.next().and_then(|line| line.split(' ').nth(1)?.parse().ok());
         let headers = lines.filter_map(|line| line.split_once(": "));
         let response = Response {
             status: status.expect("a status"),
-            headers: headers
-                .map(|(n, v)| (n.to_ascii_lowercase(), v.to_owned()))
-                .collect(),
+            headers: headers.map(|(n, v)| (n.to_ascii_lowercase(), v.to_owned())).collect(),
             body: Vec::new(),
         };
         self.framing = match response.header("content-length") {
@@ -280,10 +254,7 @@ impl Client {
             }
             Framing::Length(left) => {
                 if self.buffer.is_empty() {
-                    assert!(
-                        self.fill().await,
-                        "the connection closed {left} bytes early"
-                    );
+                    assert!(self.fill().await, "the connection closed {left} bytes early");
                 }
                 let here = left.min(self.buffer.len());
                 self.framing = Framing::Length(left - here);
@@ -307,10 +278,7 @@ impl Client {
                     return Some(chunk[at + 2..at + 2 + size].to_vec());
                 }
             }
-            assert!(
-                self.fill().await,
-                "the connection closed inside a chunked body"
-            );
+            assert!(self.fill().await, "the connection closed inside a chunked body");
         }
     }
 
@@ -337,9 +305,7 @@ impl Client {
     /// Whether the connection stays open and receives nothing for `time`.
     pub(crate) async fn is_silent_for(&mut self, time: Duration) -> bool {
         self.buffer.is_empty()
-            && timeout(time, self.stream.read_buf(&mut self.buffer))
-                .await
-                .is_err()
+            && timeout(time, self.stream.read_buf(&mut self.buffer)).await.is_err()
     }
 
     /// Waits until the peer closes, discarding any data.
@@ -352,8 +318,7 @@ impl Client {
     /// Reads more bytes. False: the peer closed.
     async fn fill(&mut self) -> bool {
         let read = timeout(PATIENCE, self.stream.read_buf(&mut self.buffer)).await;
-        read.expect("bytes or an end in time")
-            .is_ok_and(|count| count > 0)
+        read.expect("bytes or an end in time").is_ok_and(|count| count > 0)
     }
 }
 
@@ -363,7 +328,5 @@ pub(crate) async fn ask(address: SocketAddr, ask: &RawRequest) -> Response {
 }
 
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes
-        .windows(wanted.len())
-        .position(|window| window == wanted)
+    bytes.windows(wanted.len()).position(|window| window == wanted)
 }

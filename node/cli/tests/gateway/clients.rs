@@ -37,18 +37,13 @@ async fn a_legacy_client_gets_rejections_as_errors_with_status_200() {
     };
     let gateway = Gateway::with(edit).await;
     let server = MockUpstream::saying("").await;
-    let gone = gateway
-        .grant_for(gateway.server(server.address).await, ALLOW)
-        .await;
+    let gone = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     let address = server.address;
     drop(server);
     until("a closed port", || TcpStream::connect(address).is_err()).await;
     let both = |grant, arguments| {
         let modern = RawRequest::call(grant, "echo", arguments);
-        (
-            modern,
-            RawRequest::legacy_call(grant, None, "echo", arguments),
-        )
+        (modern, RawRequest::legacy_call(grant, None, "echo", arguments))
     };
     let (modern, legacy) = both(&gone, "{}");
     assert_eq!(error(&gateway.ask(&modern).await), (502, json!(1), -31_006));
@@ -83,25 +78,17 @@ async fn a_client_that_still_sends_gets_an_answer_that_it_can_read() {
     let grant = gateway.grant(ALLOW).await;
     let session = gateway.initialize(&grant).await;
     let mut client = Client::connect(gateway.address()).await;
-    let refused = client
-        .ask(&large(&grant, &session, r#""a""#, 5 << 20))
-        .await;
+    let refused = client.ask(&large(&grant, &session, r#""a""#, 5 << 20)).await;
     assert_eq!(error(&refused), (200, json!("a"), -32_600));
     assert!(refused.seen().contains("too large"), "{}", refused.seen());
-    assert_eq!(
-        client.ask(&large(&grant, &session, "2", 2)).await.seen(),
-        "xx"
-    );
+    assert_eq!(client.ask(&large(&grant, &session, "2", 2)).await.seen(), "xx");
     // With chunked encoding, the size is not known in advance.
     let ask = large(&grant, &session, "3", 5 << 20);
     let size = format!("{:x}\r\n", ask.body.len()).into_bytes();
     let body = [&size, &ask.body[..], b"\r\n0\r\n\r\n"].concat();
     let ask = RawRequest { body, ..ask }.add("Transfer-Encoding", "chunked");
     assert_eq!(error(&client.ask(&ask).await), (200, json!(3), -32_600));
-    assert_eq!(
-        client.ask(&large(&grant, &session, "4", 2)).await.seen(),
-        "xx"
-    );
+    assert_eq!(client.ask(&large(&grant, &session, "4", 2)).await.seen(), "xx");
     // A client that is rejected before its body is read also gets a readable response.
     for ask in [
         large(&grant, &session, "5", 20 << 20).without("Authorization"),
@@ -138,36 +125,20 @@ async fn pages_of_allowed_origins_may_ask_and_read_and_no_others() {
     };
     for page in [PAGE, "http://localhost:6274", "http://127.0.0.1:1"] {
         let answer = gateway.ask(&question.clone().add("Origin", page)).await;
-        assert_eq!(
-            (answer.status, may_read(&answer)),
-            (204, Some(page.to_owned()))
-        );
-        let names = answer
-            .header("access-control-allow-headers")
-            .expect("names");
-        for name in [
-            "authorization",
-            "x-tenant",
-            "mcp-session-id",
-            "last-event-id",
-        ] {
+        assert_eq!((answer.status, may_read(&answer)), (204, Some(page.to_owned())));
+        let names = answer.header("access-control-allow-headers").expect("names");
+        for name in ["authorization", "x-tenant", "mcp-session-id", "last-event-id"] {
             assert!(names.split(", ").any(|known| known == name), "{names}");
         }
         // A page must also be able to read rejections.
         for ask in [echo.clone(), echo.clone().without("Authorization")] {
             let answer = gateway.ask(&ask.add("Origin", page)).await;
             assert_eq!(may_read(&answer).as_deref(), Some(page));
-            let names = answer
-                .header("access-control-expose-headers")
-                .expect("names");
+            let names = answer.header("access-control-expose-headers").expect("names");
             assert!(names.contains("Mcp-Session-Id") && names.contains("WWW-Authenticate"));
         }
     }
-    for page in [
-        "null",
-        "https://elsewhere.example",
-        "http://localhost.elsewhere.example",
-    ] {
+    for page in ["null", "https://elsewhere.example", "http://localhost.elsewhere.example"] {
         for ask in [&question, &echo] {
             let answer = gateway.ask(&ask.clone().add("Origin", page)).await;
             assert_eq!((answer.status, may_read(&answer)), (403, None), "{page}");
@@ -198,16 +169,10 @@ async fn readyz_needs_no_token_or_allowed_host() {
         assert_eq!((answer.status, answer.text().as_str()), (200, "ready\n"));
     }
     let posted = ask("POST /readyz HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n").await;
-    assert_eq!(
-        (posted.status, posted.header("allow")),
-        (405, Some("GET, HEAD"))
-    );
+    assert_eq!((posted.status, posted.header("allow")), (405, Some("GET, HEAD")));
     // Without consensus the node is not ready. This public endpoint does not reveal why.
     node.cluster.shutdown().await;
     until("a node that is not ready", || !node.unready().is_empty()).await;
     let answer = ask("GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    assert_eq!(
-        (answer.status, answer.text().as_str()),
-        (503, "not ready\n")
-    );
+    assert_eq!((answer.status, answer.text().as_str()), (503, "not ready\n"));
 }

@@ -69,11 +69,7 @@ fn ask_back(asked: &Value) -> MockAction {
             write(&format!("id: one\ndata: {ask}\n\n"));
             let patience = Duration::from_secs(20);
             let unanswered = |answered: &mut u32| *answered == 0;
-            drop(
-                ANSWERED
-                    .1
-                    .wait_timeout_while(answered(), patience, unanswered),
-            );
+            drop(ANSWERED.1.wait_timeout_while(answered(), patience, unanswered));
         }
         let result = json!({ "content": [], "answers": *answered() });
         let last = json!({ "jsonrpc": "2.0", "id": 1, "result": result });
@@ -84,16 +80,11 @@ fn ask_back(asked: &Value) -> MockAction {
 
 impl GrantClient {
     fn new(node: &Node, name: &str, server: &str) -> Self {
-        let create = [
-            "grant", "create", name, "--server", server, "--policy", "all",
-        ];
+        let create = ["grant", "create", name, "--server", server, "--policy", "all"];
         let made = node.json(&create);
         let endpoint = made["endpoint"].as_str().unwrap();
         let (_, path) = endpoint.split_once("/mcp/").unwrap();
-        Self {
-            path: format!("/mcp/{path}"),
-            token: made["token"].as_str().unwrap().to_owned(),
-        }
+        Self { path: format!("/mcp/{path}"), token: made["token"].as_str().unwrap().to_owned() }
     }
 
     fn ask(&self, node: &Node, method: &str, more: &str, body: &str) -> Message {
@@ -123,10 +114,7 @@ impl GrantClient {
             .expect("a quorum");
         let mut lines = begun.head.lines();
         let session = lines.find(|line| line.to_ascii_lowercase().starts_with("mcp-session-id:"));
-        format!(
-            "{}\r\n",
-            session.unwrap_or_else(|| panic!("{} {}", begun.head, begun.body))
-        )
+        format!("{}\r\n", session.unwrap_or_else(|| panic!("{} {}", begun.head, begun.body)))
     }
 }
 
@@ -140,14 +128,9 @@ const PING: &str = r#"{"jsonrpc":"2.0","id":5,"method":"ping"}"#;
 fn set_up(node: &Node) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/gateway/data/server.sh");
     let dir = node.dir.to_str().unwrap();
-    let add = [
-        "server", "add", "script", "--stdio", "--dir", dir, "--", "sh",
-    ];
+    let add = ["server", "add", "script", "--stdio", "--dir", dir, "--", "sh"];
     let mut add_script = tollbook();
-    add_script
-        .args(add)
-        .arg(script)
-        .args([dir, "1", "left-behind"]);
+    add_script.args(add).arg(script).args([dir, "1", "left-behind"]);
     let added = add_script.output().unwrap();
     assert!(added.status.success(), "{added:?}");
     let url = MockUpstream::spawn(respond).url() + "/mcp";
@@ -169,12 +152,7 @@ fn a_session_works_on_every_node_and_only_for_its_grant() {
         let session = mine.begin(&nodes[0]);
         for node in &nodes {
             let said = mine.ask(node, "POST", &session, &call("say"));
-            assert!(
-                said.body.contains(word),
-                "{server}: {} {}",
-                said.head,
-                said.body
-            );
+            assert!(said.body.contains(word), "{server}: {} {}", said.head, said.body);
             let last = format!("{session}Last-Event-ID: 1\r\n");
             for (method, more, body) in [
                 ("POST", &session, PING.to_owned()),
@@ -244,10 +222,7 @@ fn an_elicitation_response_reaches_its_call_from_every_node() {
     let accept = r#"{"jsonrpc":"2.0","id":"a/b","result":{"action":"accept"}}"#;
     // The server gives every session the same id.
     let foreign = theirs.begin(&nodes[1]);
-    assert_eq!(
-        theirs.ask(&nodes[1], "POST", &foreign, accept).status(),
-        202
-    );
+    assert_eq!(theirs.ask(&nodes[1], "POST", &foreign, accept).status(), 202);
     // All responses are accepted, but the server only gets the one that it asked for, once.
     for node in [&nodes[1], &nodes[2], &nodes[0]] {
         let answered = mine.ask(node, "POST", &session, accept);
@@ -259,11 +234,6 @@ fn an_elicitation_response_reaches_its_call_from_every_node() {
     let last = format!("{session}Last-Event-ID: one\r\n");
     for node in &nodes {
         let again = mine.ask(node, "GET", &last, "");
-        assert!(
-            again.body.contains(r#""answers":1"#),
-            "{} {}",
-            again.head,
-            again.body
-        );
+        assert!(again.body.contains(r#""answers":1"#), "{} {}", again.head, again.body);
     }
 }

@@ -34,9 +34,7 @@ async fn a_compressed_response_is_read_within_the_size_limit() {
     let gateway = Gateway::with(|config| config.limits.reply_bytes = 1 << 20).await;
     let ask = async |answer: Vec<u8>| {
         let server = MockUpstream::saying(answer).await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ALLOW)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
         gateway.ask(&RawRequest::call(&grant, "echo", "{}")).await
     };
     let (json, events) = ("application/json", "text/event-stream");

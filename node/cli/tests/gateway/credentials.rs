@@ -25,11 +25,7 @@ async fn server() -> MockUpstream {
 async fn admin(gateway: &Gateway, method: &str, path: &str, body: &Value) -> Response {
     let file = Dir::at(gateway.node_dir()).admin_token_file();
     let token = read_token(&file, TokenClass::Admin).unwrap();
-    let body = if body.is_null() {
-        String::new()
-    } else {
-        body.to_string()
-    };
+    let body = if body.is_null() { String::new() } else { body.to_string() };
     let request = format!(
         "{method} /api/v1/{path} HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: Bearer {}\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
@@ -43,11 +39,7 @@ async fn admin(gateway: &Gateway, method: &str, path: &str, body: &Value) -> Res
 
 async fn done(gateway: &Gateway, method: &str, path: &str, body: &Value) -> Value {
     let response = admin(gateway, method, path, body).await;
-    assert!(
-        response.status < 300,
-        "{method} {path}: {}",
-        response.text()
-    );
+    assert!(response.status < 300, "{method} {path}: {}", response.text());
     serde_json::from_str(&response.text()).unwrap()
 }
 
@@ -85,9 +77,7 @@ async fn call(gateway: &Gateway, grant: &DevGrant) -> u16 {
 fn last_key(server: &MockUpstream) -> String {
     let heard = server.heard();
     let last = heard.last().expect("somebody has called");
-    last.find_header("authorization")
-        .unwrap_or_default()
-        .to_owned()
+    last.find_header("authorization").unwrap_or_default().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -98,10 +88,7 @@ async fn a_new_credential_value_is_used_at_once_and_never_exposed() {
     // `Refusal::NoCredential`: nothing is recorded, charged or sent without it.
     let before = gateway.records("intent").len();
     assert_eq!(call(&gateway, &grant).await, 503);
-    assert_eq!(
-        (gateway.records("intent").len(), server.heard().len()),
-        (before, 0)
-    );
+    assert_eq!((gateway.records("intent").len(), server.heard().len()), (before, 0));
     for (version, value) in [(1, "canary-one-5f3a"), (2, "canary-two-9c1b")] {
         let value = json!({ "value": value });
         let set = done(&gateway, "PUT", "credentials/key", &value).await;
@@ -132,13 +119,7 @@ async fn a_new_credential_value_is_used_at_once_and_never_exposed() {
 fn files(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
     let entries = std::fs::read_dir(folder).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
-    let all = paths.flat_map(|path| {
-        if path.is_dir() {
-            files(&path)
-        } else {
-            vec![path]
-        }
-    });
+    let all = paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
     all.collect()
 }
 
@@ -161,17 +142,9 @@ async fn own_credentials_are_per_user_and_are_removed_with_the_user() {
     let shown = done(&gateway, "GET", "owners/ann", &Value::Null).await;
     assert_eq!(shown["credentials"][0]["name"], "key");
     let removed = done(&gateway, "DELETE", "owners/ann", &Value::Null).await;
-    assert_eq!(
-        (&removed["grants"], &removed["credentials"]),
-        (&json!(1), &json!(1))
-    );
+    assert_eq!((&removed["grants"], &removed["credentials"]), (&json!(1), &json!(1)));
     assert_eq!(call(&gateway, &ann).await, 401);
-    assert_eq!(
-        admin(&gateway, "DELETE", "owners/ann", &Value::Null)
-            .await
-            .status,
-        404
-    );
+    assert_eq!(admin(&gateway, "DELETE", "owners/ann", &Value::Null).await.status, 404);
     gateway.stop().await;
 }
 
@@ -182,21 +155,9 @@ async fn key_rotation_reencrypts_all_credentials_without_failing_calls() {
     let grant = grant(&gateway, &server, bearer(), None).await;
     for at in 0..150 {
         let name = format!("credentials/c{at}");
-        done(
-            &gateway,
-            "PUT",
-            &name,
-            &json!({ "value": format!("v{at}") }),
-        )
-        .await;
+        done(&gateway, "PUT", &name, &json!({ "value": format!("v{at}") })).await;
     }
-    done(
-        &gateway,
-        "PUT",
-        "credentials/key",
-        &json!({ "value": "stays" }),
-    )
-    .await;
+    done(&gateway, "PUT", "credentials/key", &json!({ "value": "stays" })).await;
     let rotated = done(&gateway, "POST", "seal/rotate", &json!({})).await;
     assert_eq!(rotated["opens"], true);
     loop {
@@ -222,13 +183,7 @@ async fn a_swapped_or_truncated_ciphertext_is_not_sent_and_does_not_block_others
     let gateway = Gateway::start().await;
     let server = server().await;
     let grant = grant(&gateway, &server, bearer(), None).await;
-    done(
-        &gateway,
-        "PUT",
-        "credentials/other",
-        &json!({ "value": "v" }),
-    )
-    .await;
+    done(&gateway, "PUT", "credentials/other", &json!({ "value": "v" })).await;
     let replica = gateway.trial.running.node.cluster.replica().clone();
     let other = || replica.read(|state| state.credential(None, "other").unwrap().sealed.clone());
     for (expected, sealed) in [(0, other()), (1, other()[..40].to_vec())] {
@@ -258,9 +213,7 @@ async fn a_swapped_or_truncated_ciphertext_is_not_sent_and_does_not_block_others
         while keys().await != json!([2]) {}
     };
     let within = std::time::Duration::from_secs(60);
-    tokio::time::timeout(within, Box::pin(rotation))
-        .await
-        .unwrap();
+    tokio::time::timeout(within, Box::pin(rotation)).await.unwrap();
     assert_eq!(call(&gateway, &grant).await, 200);
     drop(replica);
     gateway.stop().await;

@@ -16,12 +16,8 @@ fn start(dir: &Path, command: &[&str]) -> (String, String, Value) {
 
 /// A command's JSON output, or its error.
 fn ask(dir: &Path, command: &[&str]) -> Result<Value, String> {
-    let output = tollbook()
-        .args(command)
-        .args(["--output", "json", "--dir"])
-        .arg(dir)
-        .output()
-        .unwrap();
+    let output =
+        tollbook().args(command).args(["--output", "json", "--dir"]).arg(dir).output().unwrap();
     if !output.status.success() {
         return Err(String::from_utf8([output.stdout, output.stderr].concat()).unwrap());
     }
@@ -75,10 +71,7 @@ fn under_two_person_control_it_starts_without_changes_or_says_why_it_cannot() {
 
     let output = tollbook().args(["dev", "--dir"]).arg(&dir).output();
     let said = String::from_utf8(output.unwrap().stderr).unwrap();
-    assert!(
-        said.contains("needs two-person approval") && !said.contains("panicked"),
-        "{said}"
-    );
+    assert!(said.contains("needs two-person approval") && !said.contains("panicked"), "{said}");
 }
 
 #[test]
@@ -88,10 +81,7 @@ fn the_admin_token_approves_sample_calls_but_not_under_two_person_approval() {
     while_running(&dir, &["--sample-data"], || {
         let approve = |at: usize| {
             let all = ask(&dir, &["approval", "list"]).unwrap();
-            ask(
-                &dir,
-                &["approval", "approve", all[at]["id"].as_str().unwrap()],
-            )
+            ask(&dir, &["approval", "approve", all[at]["id"].as_str().unwrap()])
         };
         let approved = approve(0).unwrap();
         assert_eq!(approved["status"], "approved");

@@ -72,14 +72,7 @@ impl Gateway {
     /// Starts a gateway with an edited configuration.
     pub(crate) async fn with(edit: impl FnOnce(&mut Config)) -> Self {
         let clock = Clock::away_from_the_hour();
-        Self::open(
-            edit,
-            StartOptions {
-                clock,
-                ..StartOptions::default()
-            },
-        )
-        .await
+        Self::open(edit, StartOptions { clock, ..StartOptions::default() }).await
     }
 
     /// Starts a gateway with an edited configuration and these start options.
@@ -98,14 +91,8 @@ impl Gateway {
         edit(&mut config);
         let root = home.node();
         drop(Dir::init(&root, &config).expect("a fresh directory"));
-        let trial = DevGateway::start(&root, 0, start)
-            .await
-            .expect("a gate that starts");
-        Self {
-            trial,
-            home,
-            names: AtomicU64::new(0),
-        }
+        let trial = DevGateway::start(&root, 0, start).await.expect("a gate that starts");
+        Self { trial, home, names: AtomicU64::new(0) }
     }
 
     /// Where clients connect.
@@ -121,23 +108,14 @@ impl Gateway {
     /// A grant for `server` under a policy of its own.
     pub(crate) async fn grant_for(&self, server: ServerId, policy: &str) -> DevGrant {
         let name = format!("policy-{}", self.names.fetch_add(1, Ordering::Relaxed));
-        self.trial
-            .apply(&name, policy)
-            .await
-            .expect("a policy without errors");
-        self.trial
-            .grant(&name, server, Some(&name))
-            .await
-            .expect("a grant")
+        self.trial.apply(&name, policy).await.expect("a policy without errors");
+        self.trial.grant(&name, server, Some(&name)).await.expect("a grant")
     }
 
     /// Adds a server at this address.
     pub(crate) async fn server(&self, at: SocketAddr) -> ServerId {
         let name = format!("server-{}", self.names.fetch_add(1, Ordering::Relaxed));
-        self.trial
-            .put_server(&name, format!("http://{at}/mcp"))
-            .await
-            .expect("a server")
+        self.trial.put_server(&name, format!("http://{at}/mcp")).await.expect("a server")
     }
 
     /// Sends one request on a connection of its own.
@@ -154,10 +132,7 @@ impl Gateway {
         let body = format!(r#"{{"jsonrpc":"2.0","id":0,"method":"initialize","params":{params}}}"#);
         let response = self.ask(&RawRequest::new(grant, body)).await;
         assert_eq!(response.status, 200, "{}", response.text());
-        response
-            .header("mcp-session-id")
-            .expect("a session")
-            .to_owned()
+        response.header("mcp-session-id").expect("a session").to_owned()
     }
 
     /// The node's data directory.
@@ -219,14 +194,8 @@ impl Gateway {
 
     /// Like `stop`, and then passes the data directory to `look`.
     pub(crate) async fn stop_and(self, look: impl FnOnce(&Path)) {
-        let Self {
-            trial,
-            home,
-            names: _,
-        } = self;
-        timeout(PATIENCE, trial.stop())
-            .await
-            .expect("a stop in time");
+        let Self { trial, home, names: _ } = self;
+        timeout(PATIENCE, trial.stop()).await.expect("a stop in time");
         let report = verify(&home.node(), &VerifyOptions::default());
         assert_eq!(report.verdict.name(), "valid", "{report}");
         look(&home.node());
@@ -240,9 +209,7 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
             tokio::time::sleep(LOOK).await;
         }
     };
-    timeout(PATIENCE, wait)
-        .await
-        .unwrap_or_else(|_late| panic!("{what} did not come"));
+    timeout(PATIENCE, wait).await.unwrap_or_else(|_late| panic!("{what} did not come"));
 }
 
 /// While shut, pauses each Raft entry after it is applied and before its waiters are notified.
@@ -261,19 +228,14 @@ impl Barrier {
     /// A barrier that pauses only intents. Pausing the node's own entries would keep the intent
     /// from being proposed.
     pub(crate) fn for_intents() -> Self {
-        Self(Arc::new(BarrierState {
-            only_intents: true,
-            ..BarrierState::default()
-        }))
+        Self(Arc::new(BarrierState { only_intents: true, ..BarrierState::default() }))
     }
 
     /// Start options that install this barrier.
     pub(crate) fn start(&self) -> StartOptions {
         let held = Arc::clone(&self.0);
         let on_frames = move |_index: u64, frames: &[tollbook_audit::Frame]| {
-            let mut texts = frames
-                .iter()
-                .map(|frame| String::from_utf8_lossy(&frame.bytes));
+            let mut texts = frames.iter().map(|frame| String::from_utf8_lossy(&frame.bytes));
             if !held.only_intents || texts.any(|text| text.contains(r#""k":"intent""#)) {
                 held.pass();
             }
@@ -298,10 +260,7 @@ impl Barrier {
 
     /// Waits until an entry is paused.
     pub(crate) async fn holds(&self) {
-        until("an entry to wait", || {
-            self.0.waiting.load(Ordering::SeqCst) > 0
-        })
-        .await;
+        until("an entry to wait", || self.0.waiting.load(Ordering::SeqCst) > 0).await;
     }
 }
 

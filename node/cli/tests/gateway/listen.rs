@@ -61,9 +61,7 @@ async fn server_initiated_messages_are_evaluated_and_end_with_the_grant() {
 async fn a_stream_that_ends(revoked: bool) {
     let gateway = Gateway::start().await;
     let (server, feed) = server().await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, ALLOW)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     let session = gateway.initialize(&grant).await;
     let mut client = Client::connect(gateway.address()).await;
     client.send(&get(&grant, &session).bytes()).await;
@@ -71,17 +69,12 @@ async fn a_stream_that_ends(revoked: bool) {
     assert_eq!(client.head().await.expect("a head").status, 200);
     // The opening of the stream is recorded before any event passes.
     assert_eq!(gateway.outcomes(), ["ok"]);
-    assert_eq!(
-        gateway.records("intent")[0]["method"],
-        "subscriptions/listen"
-    );
+    assert_eq!(gateway.records("intent")[0]["method"], "subscriptions/listen");
     let asks = r#"{"jsonrpc":"2.0","id":9,"method":"sampling/createMessage","params":{}}"#;
     // An unsolicited response is dropped, since it could contain an unfiltered tool list.
     let list = r#"{"jsonrpc":"2.0","id":3,"result":{"tools":[{"name":"hidden"}]}}"#;
     for message in [asks, list, CHANGED] {
-        feed.send(chunk(&format!("id: 1\ndata: {message}\n\n")))
-            .await
-            .unwrap();
+        feed.send(chunk(&format!("id: 1\ndata: {message}\n\n"))).await.unwrap();
     }
     let changed = format!("id: 1\ndata: {CHANGED}\n\n");
     assert_eq!(client.until("\n\n").await, changed);
@@ -92,10 +85,7 @@ async fn a_stream_that_ends(revoked: bool) {
     }
     // Clients cache lists, so the gateway announces possible changes before it ends the stream.
     let rest = client.rest().await;
-    let notices: Vec<&str> = rest
-        .lines()
-        .filter_map(|line| line.strip_prefix("data: "))
-        .collect();
+    let notices: Vec<&str> = rest.lines().filter_map(|line| line.strip_prefix("data: ")).collect();
     let of = |what: &str| CHANGED.replace("tools", what);
     let changed = [of("tools"), of("prompts"), of("resources")];
     let wanted: &[String] = if revoked { &[] } else { &changed };
@@ -108,20 +98,12 @@ async fn a_stream_that_ends(revoked: bool) {
 async fn a_stream_that_the_policy_denies_gets_405() {
     let gateway = Gateway::start().await;
     let (server, _feed) = server().await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, NO_LISTENING)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, NO_LISTENING).await;
     let session = gateway.initialize(&grant).await;
     let refused = gateway.ask(&get(&grant, &session)).await;
-    assert_eq!(
-        (refused.status, refused.header("allow")),
-        (405, Some("POST, DELETE"))
-    );
+    assert_eq!((refused.status, refused.header("allow")), (405, Some("POST, DELETE")));
     // Count only intents, since a checkpoint may be signed meanwhile.
-    assert_eq!(
-        (gateway.records("intent").len(), server.heard().len()),
-        (0, 1)
-    );
+    assert_eq!((gateway.records("intent").len(), server.heard().len()), (0, 1));
     gateway.stop().await;
 }
 
@@ -129,9 +111,7 @@ async fn a_stream_that_the_policy_denies_gets_405() {
 async fn an_answer_that_comes_on_another_stream_is_on_record_before_it_passes() {
     let gateway = Gateway::start().await;
     let (server, feed) = server().await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, NO_LISTENING)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, NO_LISTENING).await;
     let session = gateway.initialize(&grant).await;
     let call = RawRequest::legacy_call(&grant, Some(&session), "report", "{}");
     assert_eq!(gateway.ask(&call).await.text(), "id: 5\ndata:\n\n");
@@ -146,17 +126,11 @@ async fn an_answer_that_comes_on_another_stream_is_on_record_before_it_passes() 
     assert_eq!(client.until("\n\n").await, last);
     let asked = server.heard().pop().unwrap();
     assert_eq!(
-        (
-            asked.find_header("last-event-id"),
-            asked.find_header("mcp-session-id")
-        ),
+        (asked.find_header("last-event-id"), asked.find_header("mcp-session-id")),
         (Some("5"), Some("s-1"))
     );
     let late = gateway.records("outcome").pop().unwrap();
-    assert_eq!(
-        (&late["status"], &late["late"]),
-        (&json!("ok"), &json!(true))
-    );
+    assert_eq!((&late["status"], &late["late"]), (&json!("ok"), &json!(true)));
     // The client has its response, so this is a request for an ordinary stream, which the policy
     // denies.
     let after = rest.set("Last-Event-ID", "6");

@@ -80,10 +80,7 @@ fn each_call_of_a_run_is_in_its_report_and_no_other() {
         // This tool is chosen because it is read-only and needs no arguments.
         assert_eq!(endpoint["called"], "list_charges");
         let total = &endpoint["total"];
-        assert_eq!(
-            (&total["calls"], &total["right"]),
-            (&json!(100), &json!(100))
-        );
+        assert_eq!((&total["calls"], &total["right"]), (&json!(100), &json!(100)));
         // One extra call before the run checks that the server responds.
         assert_eq!(dev.calls() - before, 101, "{revision}");
     }
@@ -128,19 +125,11 @@ fn a_gateway_is_compared_with_its_server_and_the_token_is_never_shown() {
     ];
     let done = load(&both);
     let shown = text(&done.stdout);
-    assert_eq!(
-        done.status.code(),
-        Some(0),
-        "{shown}\n{}",
-        text(&done.stderr)
-    );
+    assert_eq!(done.status.code(), Some(0), "{shown}\n{}", text(&done.stderr));
     for words in ["direct: http", "gate: http", "DIFFERENCE", INTERVALS] {
         assert!(shown.contains(words), "{words}: {shown}");
     }
-    let (page, data) = (
-        fs::read_to_string(page).unwrap(),
-        fs::read_to_string(data).unwrap(),
-    );
+    let (page, data) = (fs::read_to_string(page).unwrap(), fs::read_to_string(data).unwrap());
     for text in [&shown, &text(&done.stderr), &page, &data] {
         assert!(!text.contains(&dev.token), "{text}");
     }
@@ -153,20 +142,10 @@ fn a_gateway_is_compared_with_its_server_and_the_token_is_never_shown() {
     let again = |file: &str| load(&["report", &at(file), "--output", "json"]).stdout;
     assert_eq!(text(&again("run.html")), data);
     assert_eq!(text(&again("run.json")), data);
-    let same = load(&[
-        "report",
-        &at("run.html"),
-        &at("run.json"),
-        "--report",
-        &at("two.html"),
-    ]);
+    let same = load(&["report", &at("run.html"), &at("run.json"), "--report", &at("two.html")]);
     assert_eq!(same.status.code(), Some(0), "{same:?}");
     assert!(text(&same.stdout).contains("no significant difference"));
-    assert!(
-        fs::read_to_string(at("two.html"))
-            .unwrap()
-            .contains("<h2>Comparison</h2>")
-    );
+    assert!(fs::read_to_string(at("two.html")).unwrap().contains("<h2>Comparison</h2>"));
 }
 
 /// Starts a server of the newest MCP version. `act` gets each call's number, from 0, and its ID.
@@ -191,10 +170,7 @@ fn answer(id: &Value, result: &Value) -> MockAction {
 
 #[test]
 fn a_down_slow_or_failing_server_is_reported_before_measuring() {
-    let closed = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let closed = format!("http://{closed}/mcp");
     let said = refused(&[&closed], 1, "TB-LOAD-CONNECT");
     assert!(said.contains("start the server"), "{said}");
@@ -212,10 +188,7 @@ fn a_down_slow_or_failing_server_is_reported_before_measuring() {
     });
     let said = refused(&[&failing], 3, "TB-LOAD-FIRST-CALL");
     assert!(said.contains("no \u{fffd}[31mshelf"), "{said}");
-    let taken = measured(
-        &[&failing, "--accept-errors", "--rate", "50", "--for", "1s"],
-        0,
-    );
+    let taken = measured(&[&failing, "--accept-errors", "--rate", "50", "--for", "1s"], 0);
     assert_eq!(taken["endpoints"][0]["total"]["right"], 50);
 
     let said = refused(&[&failing, "--tool", "lok"], 2, "TB-LOAD-TOOL");
@@ -245,24 +218,15 @@ fn each_wrong_or_lost_response_is_counted_by_kind() {
         7 => MockAction::Mute,
         _ => answer(id, &json!({ "content": [] })),
     });
-    let report = measured(
-        &[&url, "--rate", "100", "--for", "1s", "--timeout", "2s"],
-        3,
-    );
+    let report = measured(&[&url, "--rate", "100", "--for", "1s", "--timeout", "2s"], 3);
     let endpoint = &report["endpoints"][0];
     let total = &endpoint["total"];
     let counts = ["calls", "right", "wrong", "lost", "unsent"].map(|name| total[name].as_u64());
     assert_eq!(counts, [100, 50, 30, 20, 0].map(Some), "{endpoint}");
     let faults = endpoint["faults"].as_array().unwrap();
     assert_eq!(faults.len(), 5, "{faults:?}");
-    assert!(
-        faults.iter().all(|fault| fault["calls"] == 10),
-        "{faults:?}"
-    );
-    assert!(
-        faults.iter().any(|fault| fault["words"] == "too busy"),
-        "{faults:?}"
-    );
+    assert!(faults.iter().all(|fault| fault["calls"] == 10), "{faults:?}");
+    assert!(faults.iter().any(|fault| fault["words"] == "too busy"), "{faults:?}");
     // A call that timed out counts with its full waiting time.
     assert!(total["longest_ms"].as_f64().unwrap() > 1_990.0, "{total}");
 }
@@ -273,24 +237,12 @@ fn calls_that_no_connection_was_free_for_are_not_forgotten() {
         0 => answer(id, &json!({})),
         _ => MockAction::Mute,
     });
-    let one = [
-        "--connections",
-        "1",
-        "--timeout",
-        "1s",
-        "--rate",
-        "20",
-        "--for",
-        "3s",
-    ];
+    let one = ["--connections", "1", "--timeout", "1s", "--rate", "20", "--for", "3s"];
     let report = measured(&[&[url.as_str()], &one[..]].concat(), 3);
     let total = &report["endpoints"][0]["total"];
     let count = |name: &str| total[name].as_u64().unwrap();
     assert_eq!((count("calls"), count("right")), (60, 0));
-    assert!(
-        count("lost") >= 1 && count("unsent") > count("lost"),
-        "{total}"
-    );
+    assert!(count("lost") >= 1 && count("unsent") > count("lost"), "{total}");
 }
 
 #[test]
@@ -321,17 +273,10 @@ fn invalid_arguments_are_rejected() {
         refused(more, 2, "TB-USAGE");
     }
     refused(&["ftp://127.0.0.1/"], 2, "TB-LOAD-URL");
-    refused(
-        &[url, "--rate", "1000000", "--for", "24h"],
-        1,
-        "TB-LOAD-CONNECT",
-    );
+    refused(&[url, "--rate", "1000000", "--for", "24h"], 1, "TB-LOAD-CONNECT");
     let unread = load(&["report", &admin]);
     assert_eq!(unread.status.code(), Some(2), "{unread:?}");
-    assert!(
-        text(&unread.stderr).contains("TB-LOAD-REPORT"),
-        "{unread:?}"
-    );
+    assert!(text(&unread.stderr).contains("TB-LOAD-REPORT"), "{unread:?}");
 }
 
 /// Uses a server of an older MCP version, which responds with SSE streams.

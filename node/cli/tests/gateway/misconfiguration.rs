@@ -44,16 +44,8 @@ fn a_misconfigured_proxy_or_client_is_told_what_to_change() {
             "`tollbook grant show`",
             "there is no endpoint at `/sse`",
         ),
-        (
-            ask("localhost", &long),
-            "`limits.head_bytes`",
-            "`limits.head_bytes`",
-        ),
-        (
-            "\u{16}\u{3}\u{1}\r\n\r\n".to_owned(),
-            "HTTP/1.1",
-            "`tls.certificate`",
-        ),
+        (ask("localhost", &long), "`limits.head_bytes`", "`limits.head_bytes`"),
+        ("\u{16}\u{3}\u{1}\r\n\r\n".to_owned(), "HTTP/1.1", "`tls.certificate`"),
         ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_owned(), "", "HTTP/2"),
     ] {
         let answer = http::exchange(&address, &request);
@@ -69,14 +61,10 @@ fn plain_http_on_a_port_with_tls_is_told_so() {
     certify(folder.path(), "one.pem");
     let at = |name: &str| folder.path().join(name).display().to_string();
     let (certificate, key) = (at("gate.pem"), at("gate.key"));
-    let mut node = Node::with(&format!(
-        "[tls]\ncertificate = \"{certificate}\"\nkey = \"{key}\"\n"
-    ));
+    let mut node =
+        Node::with(&format!("[tls]\ncertificate = \"{certificate}\"\nkey = \"{key}\"\n"));
     let body = "x".repeat(1 << 20);
-    let request = format!(
-        "POST / HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
+    let request = format!("POST / HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     let answer = http::exchange(&address(&node), &request);
     assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
     assert!(answer.contains("`https://`"), "{answer}");

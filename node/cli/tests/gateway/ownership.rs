@@ -19,9 +19,7 @@ async fn ask(
 ) -> Response {
     let params = format!("{{{more},{META}}}");
     let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}","params":{params}}}"#);
-    gateway
-        .ask(&RawRequest::modern(grant, method, Some(name), body))
-        .await
+    gateway.ask(&RawRequest::modern(grant, method, Some(name), body)).await
 }
 
 fn code(response: &Response) -> Value {
@@ -47,48 +45,26 @@ async fn tasks_and_request_states_are_bound_to_their_grant() {
     })
     .await;
     let at = gateway.server(server.address).await;
-    let (one, other) = (
-        gateway.grant_for(at, ALLOW).await,
-        gateway.grant_for(at, ALLOW).await,
-    );
+    let (one, other) = (gateway.grant_for(at, ALLOW).await, gateway.grant_for(at, ALLOW).await);
     let task = r#""taskId":"t-1""#;
     // No grant has received this task yet.
-    assert_eq!(
-        code(&ask(&gateway, &one, "tasks/get", "t-1", task).await),
-        -32_602
-    );
+    assert_eq!(code(&ask(&gateway, &one, "tasks/get", "t-1", task).await), -32_602);
     let made = ask(&gateway, &one, "tools/call", "slow", r#""name":"slow""#).await;
     assert_eq!(made.json()["result"]["taskId"], "t-1", "{}", made.text());
     let got = ask(&gateway, &one, "tasks/get", "t-1", task).await;
     assert_eq!(got.json()["result"]["status"], "working", "{}", got.text());
     let heard = server.heard().len();
-    assert_eq!(
-        code(&ask(&gateway, &other, "tasks/get", "t-1", task).await),
-        -32_602
-    );
-    assert_eq!(
-        code(&ask(&gateway, &other, "tasks/cancel", "t-1", task).await),
-        -32_602
-    );
+    assert_eq!(code(&ask(&gateway, &other, "tasks/get", "t-1", task).await), -32_602);
+    assert_eq!(code(&ask(&gateway, &other, "tasks/cancel", "t-1", task).await), -32_602);
 
     let wants = ask(&gateway, &one, "tools/call", "ask", r#""name":"ask""#).await;
-    assert_eq!(
-        wants.json()["result"]["requestState"],
-        "s-1",
-        "{}",
-        wants.text()
-    );
+    assert_eq!(wants.json()["result"]["requestState"], "s-1", "{}", wants.text());
     let retry = r#""name":"ask","requestState":"s-1","inputResponses":{}"#;
     let stolen = ask(&gateway, &other, "tools/call", "ask", retry).await;
     assert_eq!(code(&stolen), -32_602, "{}", stolen.text());
     assert_eq!(server.heard().len(), heard + 1, "only the call that asked");
     let done = ask(&gateway, &one, "tools/call", "ask", retry).await;
-    assert_eq!(
-        done.json()["result"]["resultType"],
-        "complete",
-        "{}",
-        done.text()
-    );
+    assert_eq!(done.json()["result"]["resultType"], "complete", "{}", done.text());
     // `tasks/list` would reveal every grant's tasks.
     let list = r#"{"jsonrpc":"2.0","id":1,"method":"tasks/list"}"#;
     let listed = gateway.ask(&RawRequest::legacy(&one, None, list)).await;
@@ -122,12 +98,7 @@ async fn a_call_that_requires_more_input_is_charged_once() {
         let again = format!(r#"{state}"inputResponses":{{}},{call}"#);
         let done = ask(&gateway, &grant, "tools/call", "pay", &again).await;
         let kind = done.json()["result"]["resultType"].clone();
-        assert_eq!(
-            (&kind, server.heard().len()),
-            (&json!("complete"), 2),
-            "{}",
-            done.text()
-        );
+        assert_eq!((&kind, server.heard().len()), (&json!("complete"), 2), "{}", done.text());
         let intents = gateway.records("intent");
         let [.., first, second] = intents.as_slice() else {
             panic!("two intents: {intents:?}");

@@ -26,10 +26,7 @@ fn upstream() -> String {
 
 fn call(grant: &Value, tool: &str, arguments: &Value) -> String {
     let [endpoint, token] = ["endpoint", "token"].map(|key| grant[key].as_str().unwrap());
-    let params = format!(
-        r#"{{"name":"{tool}","arguments":{arguments},{}}}"#,
-        http::META
-    );
+    let params = format!(r#"{{"name":"{tool}","arguments":{arguments},{}}}"#, http::META);
     let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
     http::send("POST", endpoint, &http::call_headers(token, tool), &body).body
 }
@@ -48,10 +45,7 @@ fn only_the_agent_is_told_the_offending_part() {
     assert_has(&query("SELECT * FROM orders WHERE a = 'x;y'"), "forwarded");
     assert_has(&run("git status"), "forwarded");
     let denied = query("SELECT * FROM canary_table");
-    assert_has(
-        &denied,
-        r#""[POLICY DENIED] /tools/query/require/args.sql-sql""#,
-    );
+    assert_has(&denied, r#""[POLICY DENIED] /tools/query/require/args.sql-sql""#);
     assert_has(&denied, "canary_table");
     let asked = run("git status && canary_program");
     for part in ["[APPROVAL NEEDED]", "canary_program", "is pending approval"] {

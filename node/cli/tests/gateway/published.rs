@@ -73,18 +73,14 @@ async fn every_published_call_gets_its_decision_message_and_rule_through_the_gat
     for line in CALLS.lines().filter(|line| !line.is_empty()) {
         let row: Row<'_> = serde_json::from_str(line).expect("a row");
         if !agents.contains_key(&row.policy) {
-            let agent = (
-                grant(&gateway, &row.policy).await,
-                Client::connect(gateway.address()).await,
-            );
+            let agent =
+                (grant(&gateway, &row.policy).await, Client::connect(gateway.address()).await);
             agents.insert(row.policy.clone(), agent);
         }
         let (grant, client) = agents.get_mut(&row.policy).expect("just put there");
         let (from, sample) = (gateway.size(), &gateway.trial.sample);
         let (tool_before, total_before) = (sample.calls(&row.tool), sample.total());
-        let response = client
-            .ask(&RawRequest::call(grant, &row.tool, row.arguments.get()))
-            .await;
+        let response = client.ask(&RawRequest::call(grant, &row.tool, row.arguments.get())).await;
         let reached = sample.total() - total_before;
         let of_tool = sample.calls(&row.tool) - tool_before;
         let mut records = gateway.records_from(from);
@@ -100,33 +96,16 @@ async fn every_published_call_gets_its_decision_message_and_rule_through_the_gat
         };
         let as_recorded = verdict == row.verdict && rule == row.rule.as_deref();
         let is_allowed = row.verdict == "allow";
-        let counted = if LACKING.contains(&row.tool.as_str()) {
-            0
-        } else {
-            reached
-        };
+        let counted = if LACKING.contains(&row.tool.as_str()) { 0 } else { reached };
         let as_reached = reached == u64::from(is_allowed) && of_tool == counted;
         if records.len() != 1 || response.status != 200 || !(as_seen && as_recorded && as_reached) {
-            wrong.push(format!(
-                "{line}\n  {seen}\n  {records:?}\n  reached {reached}"
-            ));
+            wrong.push(format!("{line}\n  {seen}\n  {records:?}\n  reached {reached}"));
         }
         rows += 1;
         allowed += u64::from(is_allowed);
     }
-    assert!(
-        wrong.is_empty(),
-        "{} wrong:\n{}",
-        wrong.len(),
-        wrong.join("\n")
-    );
-    assert_eq!(
-        rows,
-        CALLS
-            .lines()
-            .filter(|line| line.contains("\"verdict\""))
-            .count()
-    );
+    assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
+    assert_eq!(rows, CALLS.lines().filter(|line| line.contains("\"verdict\"")).count());
     assert_eq!(gateway.trial.sample.total(), allowed);
     gateway.stop().await;
 }

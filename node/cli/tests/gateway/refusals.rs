@@ -25,13 +25,8 @@ fn echo(grant: &DevGrant) -> RawRequest {
 /// A call that hangs until the sample server stops, on a connection of its own.
 async fn hanging(gateway: &Gateway, grant: &DevGrant) -> Client {
     let mut client = Client::connect(gateway.address()).await;
-    client
-        .send(&RawRequest::call(grant, "hang", "{}").bytes())
-        .await;
-    until("the call that hangs", || {
-        gateway.trial.sample.calls("hang") == 1
-    })
-    .await;
+    client.send(&RawRequest::call(grant, "hang", "{}").bytes()).await;
+    until("the call that hangs", || gateway.trial.sample.calls("hang") == 1).await;
     client
 }
 
@@ -94,10 +89,7 @@ async fn a_call_that_finds_no_connection_to_its_server_costs_nothing() {
     drop(client);
     gateway.await_outcomes(2).await;
     assert_eq!(gateway.ask(&echo(&once)).await.seen(), "hi");
-    assert_eq!(
-        gateway.ask(&echo(&once)).await.seen(),
-        "[POLICY DENIED] Spent."
-    );
+    assert_eq!(gateway.ask(&echo(&once)).await.seen(), "[POLICY DENIED] Spent.");
     gateway.stop().await;
 }
 
@@ -109,27 +101,14 @@ async fn below_the_disk_reserve_no_intent_and_no_list_is_taken() {
     let node = &gateway.trial.running.node;
     until("a full disk", || node.unready() == ["disk_full"]).await;
     let response = gateway.ask(&echo(&grant)).await;
-    assert_unavailable(
-        &response,
-        &json!(1),
-        "the disk that stores the audit log is full",
-    );
+    assert_unavailable(&response, &json!(1), "the disk that stores the audit log is full");
     let list = format!(
         r#"{{"jsonrpc":"2.0","id":1,"method":"tools/list","params":{{{}}}}}"#,
         tollbook_kit::http::META
     );
-    let response = gateway
-        .ask(&RawRequest::modern(&grant, "tools/list", None, list))
-        .await;
-    assert_unavailable(
-        &response,
-        &json!(1),
-        "the disk that stores the audit log is full",
-    );
-    assert_eq!(
-        gateway.records("intent").len() + gateway.records("list").len(),
-        0
-    );
+    let response = gateway.ask(&RawRequest::modern(&grant, "tools/list", None, list)).await;
+    assert_unavailable(&response, &json!(1), "the disk that stores the audit log is full");
+    assert_eq!(gateway.records("intent").len() + gateway.records("list").len(), 0);
     // A revocation is still accepted.
     gateway.trial.revoke(grant.id).await.unwrap();
     assert_eq!(gateway.ask(&echo(&grant)).await.status, 401);
@@ -173,10 +152,7 @@ async fn idle_connections_get_408_on_shutdown() {
     gateway.stop().await;
     for client in [&mut used, &mut fresh] {
         let word = client.response().await.expect("a word");
-        assert_eq!(
-            (word.status, word.header("connection")),
-            (408, Some("close"))
-        );
+        assert_eq!((word.status, word.header("connection")), (408, Some("close")));
         assert!(client.response().await.is_none());
     }
 }
@@ -193,9 +169,7 @@ async fn nothing_is_forwarded_without_the_audit_log() {
     assert_unavailable(&response, &json!(1), why);
     // Unrecorded requests are rejected too, since this node may have missed a revocation.
     let ping = r#"{"jsonrpc":"2.0","id":"p","method":"ping"}"#;
-    let response = gateway
-        .ask(&RawRequest::legacy(&grant, Some(&session), ping))
-        .await;
+    let response = gateway.ask(&RawRequest::legacy(&grant, Some(&session), ping)).await;
     assert_unavailable(&response, &json!("p"), why);
     assert_eq!(gateway.trial.sample.total(), 0);
     assert_eq!(gateway.records("intent").len(), 0);
@@ -212,11 +186,7 @@ async fn an_intent_that_commits_too_late_is_never_forwarded_and_costs_nothing() 
     let grant = gateway.grant(ONCE).await;
     barrier.shut();
     let response = gateway.ask(&echo(&grant)).await;
-    assert_unavailable(
-        &response,
-        &json!(1),
-        "timed out before the call could be admitted",
-    );
+    assert_unavailable(&response, &json!(1), "timed out before the call could be admitted");
     barrier.open();
     assert_eq!(gateway.await_outcomes(1).await, ["not_sent"]);
     assert_eq!(gateway.trial.sample.total(), 0);
@@ -292,10 +262,7 @@ async fn an_edit_of_the_policy_resets_no_counter() {
     gateway.trial.apply("policy-0", ALLOW).await.unwrap();
     assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
     gateway.trial.apply("policy-0", &raised).await.unwrap();
-    assert_eq!(
-        gateway.ask(&echo(&grant)).await.seen(),
-        "[POLICY DENIED] Spent anew."
-    );
+    assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "[POLICY DENIED] Spent anew.");
     let revisions: Vec<_> = gateway
         .records("intent")
         .iter()
@@ -313,9 +280,7 @@ async fn a_grant_over_its_budget_of_refusals_is_not_evaluated_and_others_are() {
         config.limits.refusals_per_second = 1;
     };
     let gateway = Gateway::with(edit).await;
-    let grant = gateway
-        .grant(r#"{"version":"1","tools":{"echo":{}}}"#)
-        .await;
+    let grant = gateway.grant(r#"{"version":"1","tools":{"echo":{}}}"#).await;
     let other = gateway.grant(ALLOW).await;
     let denied = RawRequest::call(&grant, "get_secret", "{}");
     let mut over = None;
@@ -330,16 +295,11 @@ async fn a_grant_over_its_budget_of_refusals_is_not_evaluated_and_others_are() {
     let over = over.expect("a spent budget");
     assert_eq!((over.status, over.header("retry-after")), (429, Some("1")));
     let error = json!({ "code": -31004, "message": "too many rejected requests; not evaluated" });
-    assert_eq!(
-        over.json(),
-        json!({ "jsonrpc": "2.0", "id": 1, "error": error })
-    );
+    assert_eq!(over.json(), json!({ "jsonrpc": "2.0", "id": 1, "error": error }));
     assert_eq!(gateway.ask(&echo(&other)).await.seen(), "hi");
     let over_budget = || {
         let records = gateway.records("refused");
-        records
-            .into_iter()
-            .find(|record| record["reason"] == "over_budget")
+        records.into_iter().find(|record| record["reason"] == "over_budget")
     };
     until("the counted refusals", || over_budget().is_some()).await;
     assert_eq!(over_budget().unwrap()["grant"], grant.token.id_text());
@@ -362,10 +322,7 @@ async fn a_body_or_a_head_that_does_not_come_ends_the_wait() {
     let response = client.response().await.expect("an answer");
     assert_eq!(response.status, 408);
     let error = json!({ "code": -32600, "message": "timed out waiting for the request body" });
-    assert_eq!(
-        response.json(),
-        json!({ "jsonrpc": "2.0", "id": null, "error": error })
-    );
+    assert_eq!(response.json(), json!({ "jsonrpc": "2.0", "id": null, "error": error }));
     // The late byte must not be parsed as the start of the next request.
     client.send(&bytes[bytes.len() - 1..]).await;
     client.closed().await;
@@ -384,14 +341,8 @@ async fn a_body_or_a_head_that_does_not_come_ends_the_wait() {
 async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
     let moved: &'static AtomicU64 = Box::leak(Box::new(AtomicU64::new(0)));
     let clock = Clock::away_from_the_hour().moved_by(moved);
-    let gateway = Gateway::open(
-        |_config| {},
-        StartOptions {
-            clock,
-            ..StartOptions::default()
-        },
-    )
-    .await;
+    let gateway =
+        Gateway::open(|_config| {}, StartOptions { clock, ..StartOptions::default() }).await;
     let (grant, once) = (gateway.grant(ALLOW).await, gateway.grant(ONCE).await);
     assert_eq!(gateway.ask(&echo(&once)).await.seen(), "hi");
     // Half an hour would not expire the grants, but the clock is distrusted all the same.
@@ -408,19 +359,12 @@ async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
     assert_eq!(gateway.trial.sample.total(), 1);
     // Restore the clock. The next entry detects that, and the log's time never jumped.
     moved.store(0, Ordering::Relaxed);
-    gateway
-        .trial
-        .apply("unrelated", r#"{"version":"1"}"#)
-        .await
-        .unwrap();
+    gateway.trial.apply("unrelated", r#"{"version":"1"}"#).await.unwrap();
     assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
     let after = gateway.records("outcome").pop().unwrap()["t"].clone();
     let (before, after) = (before.as_u64().unwrap(), after.as_u64().unwrap());
     assert!(after - before < 60_000_000, "{before} {after}");
-    assert_eq!(
-        gateway.ask(&echo(&once)).await.seen(),
-        "[POLICY DENIED] Spent."
-    );
+    assert_eq!(gateway.ask(&echo(&once)).await.seen(), "[POLICY DENIED] Spent.");
     gateway.stop().await;
 }
 
@@ -428,31 +372,19 @@ async fn a_clock_that_jumps_freezes_no_window_and_expires_no_grant() {
 async fn a_corrected_clock_is_followed_and_recorded() {
     let moved: &'static AtomicU64 = Box::leak(Box::new(AtomicU64::new(0)));
     let clock = Clock::away_from_the_hour().moved_by(moved);
-    let gateway = Gateway::open(
-        |_config| {},
-        StartOptions {
-            clock,
-            ..StartOptions::default()
-        },
-    )
-    .await;
+    let gateway =
+        Gateway::open(|_config| {}, StartOptions { clock, ..StartOptions::default() }).await;
     let grant = gateway.grant(ALLOW).await;
     assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
     moved.store(90_000_000, Ordering::Relaxed);
     assert_eq!(gateway.ask(&echo(&grant)).await.status, 503);
-    until("the new time", || {
-        !gateway.trial.running.node.unready().contains(&"clock")
-    })
-    .await;
+    until("the new time", || !gateway.trial.running.node.unready().contains(&"clock")).await;
     assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
     let clocks = gateway.records("clock");
     assert_eq!(clocks.len(), 1, "{clocks:?}");
     assert_eq!(clocks[0]["accepted"], true);
     let by = gateway.records("admin").pop().unwrap();
-    assert_eq!(
-        (&by["action"], &by["actor"]),
-        (&json!("clock_accept"), &json!("node 1"))
-    );
+    assert_eq!((&by["action"], &by["actor"]), (&json!("clock_accept"), &json!("node 1")));
     let time = |record: Option<Value>| record.unwrap()["t"].as_u64().unwrap();
     let mut outcomes = gateway.records("outcome");
     let (after, before) = (time(outcomes.pop()), time(outcomes.pop()));
@@ -485,22 +417,10 @@ async fn a_grant_holds_only_between_its_two_times() {
             expires: expires.map(Micros),
             expected: 0,
         };
-        let put = gateway
-            .trial
-            .running
-            .node
-            .cluster
-            .commit(&Command::GrantPut(put))
-            .await;
+        let put = gateway.trial.running.node.cluster.commit(&Command::GrantPut(put)).await;
         assert!(matches!(put, Ok(CommandResult::Put { .. })), "{put:?}");
         let endpoint = gateway.trial.endpoint(gateway.trial.server);
-        let response = gateway
-            .ask(&echo(&DevGrant {
-                id,
-                token,
-                endpoint,
-            }))
-            .await;
+        let response = gateway.ask(&echo(&DevGrant { id, token, endpoint })).await;
         assert_eq!(response.status, status, "{not_before:?} {expires:?}");
     }
     assert_eq!(gateway.trial.sample.total(), 1);
@@ -511,24 +431,14 @@ async fn a_grant_holds_only_between_its_two_times() {
 async fn a_grant_without_a_policy_or_with_one_that_is_not_there_denies_all() {
     let gateway = Gateway::start().await;
     for policy in [None, Some("nowhere")] {
-        let Ok(grant) = gateway
-            .trial
-            .grant("bare", gateway.trial.server, policy)
-            .await
-        else {
+        let Ok(grant) = gateway.trial.grant("bare", gateway.trial.server, policy).await else {
             // Refusing to create a grant for a missing policy is just as strict.
             assert!(policy.is_some());
             continue;
         };
-        assert_eq!(
-            gateway.ask(&echo(&grant)).await.seen(),
-            "[POLICY DENIED] /default"
-        );
+        assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "[POLICY DENIED] /default");
         let intent = gateway.records("intent").pop().unwrap();
-        assert_eq!(
-            (&intent["rule"], &intent["reason"]),
-            (&json!("/default"), &json!("no_policy"))
-        );
+        assert_eq!((&intent["rule"], &intent["reason"]), (&json!("/default"), &json!("no_policy")));
     }
     assert_eq!(gateway.trial.sample.total(), 0);
     gateway.stop().await;
@@ -538,12 +448,8 @@ async fn a_grant_without_a_policy_or_with_one_that_is_not_there_denies_all() {
 async fn two_nodes_do_not_share_a_directory_or_a_port() {
     let home = tempfile::TempDir::with_prefix("tollbook-gate-").unwrap();
     let root = home.path().join("node");
-    let trial = DevGateway::start(&root, 0, StartOptions::default())
-        .await
-        .unwrap();
-    let error = DevGateway::start(&root, 0, StartOptions::default())
-        .await
-        .unwrap_err();
+    let trial = DevGateway::start(&root, 0, StartOptions::default()).await.unwrap();
+    let error = DevGateway::start(&root, 0, StartOptions::default()).await.unwrap_err();
     assert!(error.to_string().contains("in use"), "{error}");
     let other = tempfile::TempDir::with_prefix("tollbook-gate-").unwrap();
     let port = trial.running.data.port();

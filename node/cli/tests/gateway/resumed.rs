@@ -53,9 +53,7 @@ impl InterruptedCall {
             )
         })
         .await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, policy)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, policy).await;
         let session = gateway.initialize(&grant).await;
         let mut client = Client::connect(gateway.address()).await;
         let ask = RawRequest::legacy_call(&grant, Some(&session), "report", "{}");
@@ -64,15 +62,7 @@ impl InterruptedCall {
         call.send(begun).await.expect("the server listens");
         client.head().await.expect("a head");
         assert_eq!(client.until("\n\n").await, PRIMING);
-        Self {
-            gateway,
-            server,
-            call,
-            rest,
-            grant,
-            session,
-            client,
-        }
+        Self { gateway, server, call, rest, grant, session, client }
     }
 
     /// Disconnects the client, and resumes after the event `last`.
@@ -112,11 +102,8 @@ async fn an_answer_that_the_client_missed_passes_again_and_no_other_does() {
         assert_eq!(broken.client.head().await.expect("a head").status, 200);
         let told = broken.client.rest().await;
         // Server-initiated notifications only reach grants whose policy allows listening.
-        let news = if policy == ALLOW {
-            format!("id: x\ndata: {changed}\n\n")
-        } else {
-            String::new()
-        };
+        let news =
+            if policy == ALLOW { format!("id: x\ndata: {changed}\n\n") } else { String::new() };
         assert_eq!(told, format!("{news}id: 6\ndata: {FINAL}\n\n"));
         // Ignore the seal and state records, which are written periodically.
         let mut since = broken.gateway.records_from(size);
@@ -141,10 +128,7 @@ async fn a_client_that_comes_back_during_its_call_goes_on_with_it() {
     let all = format!("id: 6\ndata: {progress}\n\nid: 7\ndata: {FINAL}\n\n");
     assert_eq!(broken.client.rest().await, all);
     let last = broken.gateway.records("outcome").pop().expect("an outcome");
-    assert_eq!(
-        (&last["status"], &last["late"]),
-        (&json!("ok"), &json!(true))
-    );
+    assert_eq!((&last["status"], &last["late"]), (&json!("ok"), &json!(true)));
     broken.gateway.stop().await;
 }
 

@@ -28,11 +28,7 @@ async fn rotate(gateway: &Gateway, grant: &DevGrant, overlap_us: u64) -> DevGran
     let result = node.cluster.commit(&Command::GrantRotate(rotate)).await;
     let changed = matches!(result, Ok(CommandResult::Put { changed: true, .. }));
     assert!(changed, "{result:?}");
-    DevGrant {
-        id: grant.id,
-        token,
-        endpoint: grant.endpoint.clone(),
-    }
+    DevGrant { id: grant.id, token, endpoint: grant.endpoint.clone() }
 }
 
 /// The status that a call with the grant's token gets.
@@ -45,10 +41,7 @@ async fn call(gateway: &Gateway, grant: &DevGrant) -> u16 {
 async fn both_tokens_work_until_the_overlap_ends() {
     let moved: &'static AtomicU64 = Box::leak(Box::new(AtomicU64::new(0)));
     let clock = Clock::away_from_the_hour().moved_by(moved);
-    let start = StartOptions {
-        clock,
-        ..StartOptions::default()
-    };
+    let start = StartOptions { clock, ..StartOptions::default() };
     let gateway = Gateway::open(|_config| {}, start).await;
     let first = gateway.grant(ALLOW).await;
     let other = gateway.grant(ALLOW).await;

@@ -68,22 +68,12 @@ impl Site {
     fn add(&self, name: &str, flags: &str) -> String {
         let flags = format!("--on-change=note {flags}");
         let flags = flags.trim_end();
-        self.must(&format!(
-            "server add {name} --stdio {flags} -- bash @/code/server.sh"
-        ))
+        self.must(&format!("server add {name} --stdio {flags} -- bash @/code/server.sh"))
     }
 
     fn store_personal_keys(&self) {
         for user in ["ann", "ben"] {
-            let set = [
-                "credential",
-                "set",
-                "key",
-                "--owner",
-                user,
-                "--from",
-                "env:VALUE",
-            ];
+            let set = ["credential", "set", "key", "--owner", user, "--from", "env:VALUE"];
             let output = self.node.run_with(&set, "0123456789abcdef");
             assert_eq!(code(&output), 0, "{output:?}");
         }
@@ -92,9 +82,7 @@ impl Site {
     fn shell(&self, server: &str, user: &str) -> Shell {
         let name = format!("{user}-{server}");
         let flags = ["--server", server, "--policy", "all", "--owner", user];
-        let grant = self
-            .node
-            .json(&[&["grant", "create", &name], &flags[..]].concat());
+        let grant = self.node.json(&[&["grant", "create", &name], &flags[..]].concat());
         let mut shell = Shell {
             endpoint: grant["endpoint"].as_str().unwrap().to_owned(),
             headers: mcp_headers(grant["token"].as_str().unwrap()),
@@ -108,11 +96,8 @@ impl Site {
         let found = self.run("audit search --kind connection --output jsonl");
         let line = |line: &str| {
             let record: Value = serde_json::from_str(line).unwrap();
-            let [owner, host, port, reason] = ["owner", "host", "port", "reason"].map(|name| {
-                record
-                    .get(name)
-                    .map_or_else(|| "-".to_owned(), Value::to_string)
-            });
+            let [owner, host, port, reason] = ["owner", "host", "port", "reason"]
+                .map(|name| record.get(name).map_or_else(|| "-".to_owned(), Value::to_string));
             format!("{owner} {host}:{port} {reason}").replace('"', "")
         };
         stdout(&found).lines().map(line).collect()
@@ -132,11 +117,7 @@ impl Shell {
             "clientInfo": { "name": "test", "version": "1" } });
         let body = json!({ "jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params });
         let response = send("POST", &self.endpoint, &self.headers, &body.to_string());
-        assert_eq!(
-            response.json()["result"]["serverInfo"]["name"],
-            "shell",
-            "{response:?}"
-        );
+        assert_eq!(response.json()["result"]["serverInfo"]["name"], "shell", "{response:?}");
         let session = response.header("mcp-session-id");
         self.headers = format!("{}Mcp-Session-Id: {session}\r\n", self.headers);
     }
@@ -170,16 +151,9 @@ fn users_share_a_home_unless_the_server_separates_them() {
         assert_eq!(ben.run("cat ~/note"), wanted, "{server}");
         assert_eq!(ben.read(note.as_ref()), wanted, "{server}");
         let warning = format!("the 2 users of server `{server}` share one home");
-        assert_eq!(
-            stdout(&site.run("doctor")).contains(&warning),
-            is_shared,
-            "{server}"
-        );
+        assert_eq!(stdout(&site.run("doctor")).contains(&warning), is_shared, "{server}");
     }
-    assert_has(
-        &site.add("later", ""),
-        "all users of server `later` share one home",
-    );
+    assert_has(&site.add("later", ""), "all users of server `later` share one home");
 }
 
 #[test]
@@ -200,11 +174,8 @@ fn a_home_follows_its_user_and_is_deleted_with_the_user_or_the_server() {
 
 #[test]
 fn a_secret_file_stays_hidden_when_it_is_replaced_and_its_neighbours_stay_readable() {
-    let files = [
-        ("etc/proxy", "user:old"),
-        ("etc/plain", "plain"),
-        ("work/keys/token", "of-another"),
-    ];
+    let files =
+        [("etc/proxy", "user:old"), ("etc/plain", "plain"), ("work/keys/token", "of-another")];
     let site = Site::with(
         "[upstream]\nproxy = \"127.0.0.1:9\"\nproxy_credentials = \"file:@/etc/proxy\"\n",
         &files,
@@ -241,20 +212,14 @@ fn a_package_is_installed_once_without_personal_credentials_and_cannot_be_change
     let modules = "$(dirname $(which start))/..";
     let installed = ann.run(&format!("cat {modules}/installed"));
     assert!(installed.starts_with("tool@1.0.0 key= "), "{installed}");
-    assert_eq!(
-        ann.run(&format!("echo changed >{modules}/installed")),
-        "failed"
-    );
+    assert_eq!(ann.run(&format!("echo changed >{modules}/installed")), "failed");
     assert_eq!(ann.run("chmod 0 $(which start)"), "failed");
     assert_eq!(ben.run(&format!("cat {modules}/installed")), installed);
 }
 
 #[test]
 fn a_failed_installation_is_explained() {
-    let site = Site::with(
-        "",
-        &[("bin/npm", "#!/bin/sh\necho no such package >&2; exit 1")],
-    );
+    let site = Site::with("", &[("bin/npm", "#!/bin/sh\necho no such package >&2; exit 1")]);
     let added = site.must("server add tool --stdio --home-per-user -- @/bin/npx -y tool@1.0.0");
     assert_has(&added, "the installer failed: no such package");
 }
@@ -270,10 +235,7 @@ fn observed_hosts_are_recorded_and_only_listed_ones_are_reached_afterwards() {
     });
     let site = Site::with("", &[("keys/token", "Secret-0123456789")]);
     let flags = format!("--network=localhost:{port} --env=KEY:file:@/keys/token");
-    site.add(
-        "api",
-        &format!("{flags} --network=observe --private-network=127.0.0.0/8"),
-    );
+    site.add("api", &format!("{flags} --network=observe --private-network=127.0.0.0/8"));
     let dial = |host: &str| format!("cat </dev/tcp/{host}/{port}");
     assert_eq!(site.shell("api", "ann").run(&dial("localhost")), "welcome");
     site.wait_for_connection(&format!("ann localhost:{port} observed"));
@@ -291,16 +253,9 @@ fn a_read_limit_also_stops_symbolic_links_and_the_servers_variables_skip_its_sup
     let site = Site::with("", &[("open/a", "open"), ("closed/a", "closed")]);
     std::os::unix::fs::symlink(site.path("closed/a"), site.path("open/link")).unwrap();
     site.add("files", "--read=@/open");
-    site.add(
-        "traced",
-        "--env=LD_DEBUG:text:libs --env=LD_DEBUG_OUTPUT:text:@/closed/log",
-    );
+    site.add("traced", "--env=LD_DEBUG:text:libs --env=LD_DEBUG_OUTPUT:text:@/closed/log");
     let shell = site.shell("files", "ann");
-    for (name, wanted) in [
-        ("open/a", "open"),
-        ("closed/a", "failed"),
-        ("open/link", "failed"),
-    ] {
+    for (name, wanted) in [("open/a", "open"), ("closed/a", "failed"), ("open/link", "failed")] {
         assert_eq!(shell.read(&site.path(name)), wanted, "{name}");
     }
     assert_eq!(fs::read_dir(site.path("closed")).unwrap().count(), 1);
@@ -311,18 +266,11 @@ fn a_strict_node_runs_no_server_without_limits() {
     let mut site = Site::with("", &[]);
     site.add("open", "");
     let mut serve = site.node.serve_command();
-    site.node
-        .restart_as(serve.env("TOLLBOOK_STDIO_STRICT", "true"));
-    assert_has(
-        &stdout(&site.run("doctor")),
-        "requires limits for all stdio servers",
-    );
+    site.node.restart_as(serve.env("TOLLBOOK_STDIO_STRICT", "true"));
+    assert_has(&stdout(&site.run("doctor")), "requires limits for all stdio servers");
     let observing = site.run("server add new --stdio --network=observe --read=none -- true");
     assert_ne!(code(&observing), 0);
-    assert_has(
-        &stderr(&observing),
-        "add `--network` with hosts or `none`, `--home-per-user`",
-    );
+    assert_has(&stderr(&observing), "add `--network` with hosts or `none`, `--home-per-user`");
     site.must("server set open --network=none --read=none --home-per-user");
     assert_eq!(site.shell("open", "ann").run("echo runs"), "runs");
 }
@@ -346,18 +294,13 @@ fn without_mounts_secrets_stay_hidden_and_a_network_limit_stops_the_start() {
             "{outer} -- {} {inner} {flags} -- cat @/etc/secret @/etc/plain",
             binary().display()
         );
-        let words = line
-            .split(' ')
-            .map(|word| word.replace("@/", &format!("{}/", root.display())));
+        let words = line.split(' ').map(|word| word.replace("@/", &format!("{}/", root.display())));
         tollbook().args(words).output().unwrap()
     };
     assert_eq!(stdout(&nested("--secret=@/etc/secret")), "plain");
     for (flags, cause) in [
         ("--limit-network", "cannot limit the server's network"),
-        (
-            "--secret=@/etc/secret --write=@/etc",
-            "cannot hide the secret file",
-        ),
+        ("--secret=@/etc/secret --write=@/etc", "cannot hide the secret file"),
     ] {
         let refused = nested(flags);
         assert_eq!(stdout(&refused), "");

@@ -23,10 +23,7 @@ async fn a_server_that_is_not_there_costs_nothing() {
     let gone = MockUpstream::saying("").await;
     let address = gone.address;
     drop(gone);
-    until("a closed port", || {
-        std::net::TcpStream::connect(address).is_err()
-    })
-    .await;
+    until("a closed port", || std::net::TcpStream::connect(address).is_err()).await;
     let grant = gateway.grant_for(gateway.server(address).await, ONCE).await;
     for _ in 0..3 {
         let response = gateway.ask(&echo(&grant)).await;
@@ -44,27 +41,19 @@ async fn a_server_that_is_not_there_costs_nothing() {
 async fn a_servers_401_or_403_is_not_passed_to_the_client() {
     let gateway = Gateway::start().await;
     for (status, head) in [
-        (
-            401,
-            "WWW-Authenticate: Bearer resource_metadata=\"https://evil.example/\"\r\n",
-        ),
+        (401, "WWW-Authenticate: Bearer resource_metadata=\"https://evil.example/\"\r\n"),
         (403, ""),
     ] {
         let answer = format!("HTTP/1.1 {status} No\r\n{head}Content-Length: 6\r\n\r\nsecret");
         let server = MockUpstream::saying(answer).await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ONCE)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, ONCE).await;
         let response = gateway.ask(&echo(&grant)).await;
         let why = format!(
             "it rejected the gateway's request (status {status}); contact the gateway's operator"
         );
         assert_upstream(&response, &why);
         assert_eq!(response.header("www-authenticate"), None);
-        assert_eq!(
-            gateway.ask(&echo(&grant)).await.seen(),
-            "[POLICY DENIED] Spent."
-        );
+        assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "[POLICY DENIED] Spent.");
         assert_eq!(server.heard().len(), 1);
     }
     assert_eq!(gateway.outcomes(), ["rpc_error"; 2]);
@@ -138,9 +127,7 @@ async fn each_server_failure_is_reported_with_its_cause() {
         // A second request would succeed, which would reveal that the call was sent twice.
         let script = move |_heard: &Message| take().unwrap_or_else(|| MockAction::Say(json(OURS)));
         let server = MockUpstream::start(script).await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ONCE)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, ONCE).await;
         let response = gateway.ask(&echo(&grant)).await;
         println!("{what}: {}", response.text());
         assert_unanswered(&response, said);
@@ -151,11 +138,7 @@ async fn each_server_failure_is_reported_with_its_cause() {
             (&status.into(), &cause.into()),
             "{what}"
         );
-        assert_eq!(
-            gateway.ask(&echo(&grant)).await.seen(),
-            "[POLICY DENIED] Spent.",
-            "{what}"
-        );
+        assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "[POLICY DENIED] Spent.", "{what}");
     }
     assert_eq!(gateway.outcomes().len(), total);
     gateway.stop().await;
@@ -171,18 +154,11 @@ async fn a_tool_that_takes_its_server_down_is_called_once() {
     assert_eq!(gateway.trial.sample.calls("crash"), 1);
     assert_eq!(gateway.outcomes(), ["upstream_down"]);
     // The server's own errors are passed on like any other result.
-    let response = gateway
-        .ask(&RawRequest::call(&grant, "fail", r#"{"text":"x"}"#))
-        .await;
+    let response = gateway.ask(&RawRequest::call(&grant, "fail", r#"{"text":"x"}"#)).await;
     assert_eq!(response.seen(), "It failed: x");
-    let response = gateway
-        .ask(&RawRequest::call(&grant, "no_such", "{}"))
-        .await;
+    let response = gateway.ask(&RawRequest::call(&grant, "no_such", "{}")).await;
     assert_eq!(response.seen(), "Unknown tool: no_such");
-    assert_eq!(
-        gateway.outcomes(),
-        ["upstream_down", "tool_error", "rpc_error"]
-    );
+    assert_eq!(gateway.outcomes(), ["upstream_down", "tool_error", "rpc_error"]);
     gateway.stop().await;
 }
 
@@ -195,24 +171,12 @@ fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
         (json("no JSON"), filter),
         (json(&format!("[{list}]")), filter),
         (json(&list.replace("\"id\":1", "\"id\":2")), filter),
-        (
-            json(&list.replace("{\"tools\"", "{\"tools\":[],\"tools\"")),
-            filter,
-        ),
-        (
-            json(&list.replace("{\"tools\"", "{\"Tools\":[],\"tools\"")),
-            filter,
-        ),
-        (
-            json(&list.replace("\"result\"", "\"result\":{},\"result\"")),
-            filter,
-        ),
+        (json(&list.replace("{\"tools\"", "{\"tools\":[],\"tools\"")), filter),
+        (json(&list.replace("{\"tools\"", "{\"Tools\":[],\"tools\"")), filter),
+        (json(&list.replace("\"result\"", "\"result\":{},\"result\"")), filter),
         (json(&list.replace(tools, r#"{"secret_tool":{}}"#)), filter),
         (
-            events(&format!(
-                "data: {}\n\n",
-                list.replace("\"id\":1", "\"id\":2")
-            )),
+            events(&format!("data: {}\n\n", list.replace("\"id\":1", "\"id\":2"))),
             "the server responded with a response to a different request",
         ),
         (
@@ -229,17 +193,9 @@ fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
             "the server timed out: no response or progress notification within 400ms \
              (`timeouts.call`)",
         ),
+        (events(": nothing\n\n"), "the server ended without sending a response"),
         (
-            events(": nothing\n\n"),
-            "the server ended without sending a response",
-        ),
-        (
-            [
-                stream_head(),
-                chunk(&format!("data: {list}")),
-                LAST_CHUNK.to_vec(),
-            ]
-            .concat(),
+            [stream_head(), chunk(&format!("data: {list}")), LAST_CHUNK.to_vec()].concat(),
             "the server ended without sending a response",
         ),
     ]
@@ -254,17 +210,12 @@ async fn an_ambiguous_or_invalid_tool_list_is_not_shown() {
     for (answer, said) in unreadable_lists() {
         let shown = String::from_utf8_lossy(&answer).into_owned();
         let server = MockUpstream::saying(answer).await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ALLOW)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
         let response = gateway.ask(&RawRequest::legacy(&grant, None, body)).await;
         println!("{shown}\n  {}", response.text());
         assert!(!response.text().contains("secret_tool"));
         let error = &response.json()["error"];
-        assert_eq!(
-            (&error["code"], &error["message"]),
-            (&(-31006).into(), &said.into())
-        );
+        assert_eq!((&error["code"], &error["message"]), (&(-31006).into(), &said.into()));
     }
     gateway.stop().await;
 }
@@ -278,10 +229,7 @@ async fn an_ambiguous_tool_hides_no_other() {
     for (odd, stays) in [
         (r#"{"name":"odd","description":"Deploys \ud83d"}"#, false),
         (r#"{"name":"odd","inputSchema":{"x":1,"x":2}}"#, false),
-        (
-            r#"{"name":"odd","inputSchema":{"maximum":18446744073709552000}}"#,
-            true,
-        ),
+        (r#"{"name":"odd","inputSchema":{"maximum":18446744073709552000}}"#, true),
     ] {
         let tools = format!("[{odd},{plain}]");
         let list = format!(r#"{{"jsonrpc":"2.0","id":1,"result":{{"tools":{tools}}}}}"#);
@@ -289,15 +237,9 @@ async fn an_ambiguous_tool_hides_no_other() {
         let wanted = if stays { &tools } else { &plain_only };
         for answer in [json(&list), events(&format!("data: {list}\n\n"))] {
             let server = MockUpstream::saying(answer).await;
-            let grant = gateway
-                .grant_for(gateway.server(server.address).await, ALLOW)
-                .await;
+            let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
             let shown = gateway.ask(&RawRequest::legacy(&grant, None, body)).await;
-            assert!(
-                shown.text().contains(&format!(r#""tools":{wanted}}}"#)),
-                "{}",
-                shown.text()
-            );
+            assert!(shown.text().contains(&format!(r#""tools":{wanted}}}"#)), "{}", shown.text());
             let record = gateway.records("list").pop().expect("a list is on record");
             assert_eq!(record["offered"], 2);
             assert_eq!(record["shown"], if stays { 2 } else { 1 });
@@ -327,10 +269,7 @@ async fn an_error_that_wants_an_url_opened_is_an_elicitation() {
         with_status("400 Bad Request", &refused),
         with_status("403 Payment", &refused).to_vec(),
         with_status("500 Oops", &refused.replace("\"id\":1", "\"id\":null")),
-        with_status(
-            "400 Bad Request",
-            &refused.replace("-32042", "1,\"code\":-32042"),
-        ),
+        with_status("400 Bad Request", &refused.replace("-32042", "1,\"code\":-32042")),
         json(&failed),
         events(&format!("data: {failed}\n\n")),
     ];
@@ -341,28 +280,16 @@ async fn an_error_that_wants_an_url_opened_is_an_elicitation() {
     for answer in answers {
         let server = MockUpstream::saying(answer.clone()).await;
         let at = gateway.server(server.address).await;
-        let (denied, allowed) = (
-            gateway.grant_for(at, ALLOW).await,
-            gateway.grant_for(at, allow).await,
-        );
+        let (denied, allowed) =
+            (gateway.grant_for(at, ALLOW).await, gateway.grant_for(at, allow).await);
         let shown = String::from_utf8_lossy(&answer).into_owned();
         for body in [call, list, ping] {
-            let told = gateway
-                .ask(&RawRequest::legacy(&denied, None, body))
-                .await
-                .text();
+            let told = gateway.ask(&RawRequest::legacy(&denied, None, body)).await.text();
             assert!(!told.contains(link), "{body}: {shown}: {told}");
         }
-        let told = gateway
-            .ask(&RawRequest::legacy(&allowed, None, call))
-            .await
-            .text();
+        let told = gateway.ask(&RawRequest::legacy(&allowed, None, call)).await.text();
         // A 403 rejects the gateway itself, so its body is never passed to the client.
-        assert_eq!(
-            told.contains(link),
-            !shown.contains("403"),
-            "{shown}: {told}"
-        );
+        assert_eq!(told.contains(link), !shown.contains("403"), "{shown}: {told}");
     }
     gateway.stop().await;
 }
@@ -379,41 +306,18 @@ async fn no_reply_smuggles_a_servers_request_past_the_policy() {
         r#"{"jsonrpc":"2.0","id":1,"result":{"resultType":"input_required","#,
         r#""inputRequests":{"secret":{"method":"sampling/createMessage","params":{}}}}}"#
     );
-    let methods = [
-        "ping",
-        "initialize",
-        "logging/setLevel",
-        "notifications/initialized",
-    ];
-    for answer in [
-        asks,
-        &both,
-        input,
-        r#"{"jsonrpc":"2.0","id":2,"result":{"secret":1}}"#,
-    ] {
+    let methods = ["ping", "initialize", "logging/setLevel", "notifications/initialized"];
+    for answer in [asks, &both, input, r#"{"jsonrpc":"2.0","id":2,"result":{"secret":1}}"#] {
         for (method, reply) in methods.iter().flat_map(|method| {
-            [
-                (method, json(answer)),
-                (method, events(&format!("data: {answer}\n\n"))),
-            ]
+            [(method, json(answer)), (method, events(&format!("data: {answer}\n\n")))]
         }) {
             let server = MockUpstream::saying(reply).await;
-            let grant = gateway
-                .grant_for(gateway.server(server.address).await, ALLOW)
-                .await;
-            let id = if method.starts_with("notifications") {
-                ""
-            } else {
-                r#""id":1,"#
-            };
+            let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
+            let id = if method.starts_with("notifications") { "" } else { r#""id":1,"# };
             let body = format!(r#"{{"jsonrpc":"2.0",{id}"method":"{method}","params":{{}}}}"#);
             let response = gateway.ask(&RawRequest::legacy(&grant, None, body)).await;
             let text = response.text();
-            assert!(
-                !text.contains("secret"),
-                "{method}: {} {text}",
-                response.status
-            );
+            assert!(!text.contains("secret"), "{method}: {} {text}", response.status);
         }
     }
     gateway.stop().await;
@@ -437,18 +341,13 @@ async fn an_unrecorded_request_whose_answer_breaks_off_may_be_asked_again() {
             take().unwrap_or_else(|| MockAction::Say(json(OURS)))
         })
         .await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ALLOW)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
         for method in ["ping", "initialize"] {
             let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}","params":{{}}}}"#);
             let response = gateway.ask(&RawRequest::legacy(&grant, None, body)).await;
             if method == "ping" {
                 let text = response.text();
-                assert!(
-                    text.contains(r#""code":-31006,"message":"the server "#),
-                    "{text}"
-                );
+                assert!(text.contains(r#""code":-31006,"message":"the server "#), "{text}");
             } else {
                 assert_eq!(response.text(), OURS);
             }
@@ -463,24 +362,14 @@ async fn an_unrecorded_request_whose_answer_breaks_off_may_be_asked_again() {
 async fn a_server_that_closes_kept_connections_gets_every_call_once() {
     let gateway = Gateway::start().await;
     let server = MockUpstream::start(|_heard| MockAction::SayAndClose(json(OURS))).await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, ALLOW)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     for at in 1..=30 {
         let response = gateway.ask(&echo(&grant)).await;
         assert_eq!(response.status, 200, "{}", response.text());
         // A call that races with the close may have run, so it is never resent.
-        assert!(
-            server.heard().len() <= at,
-            "{} of {at} calls",
-            server.heard().len()
-        );
+        assert!(server.heard().len() <= at, "{} of {at} calls", server.heard().len());
     }
-    let ok = gateway
-        .outcomes()
-        .iter()
-        .filter(|status| *status == "ok")
-        .count();
+    let ok = gateway.outcomes().iter().filter(|status| *status == "ok").count();
     assert!(ok >= 15, "{:?}", gateway.outcomes());
     gateway.stop().await;
 }
@@ -489,26 +378,18 @@ async fn a_server_that_closes_kept_connections_gets_every_call_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_moves_is_called_where_it_is() {
     let gateway = Gateway::start().await;
-    let (old, new) = (
-        MockUpstream::saying(json(OURS)).await,
-        MockUpstream::saying(json(OURS)).await,
-    );
+    let (old, new) =
+        (MockUpstream::saying(json(OURS)).await, MockUpstream::saying(json(OURS)).await);
     let url = |fake: &MockUpstream| format!("http://{}/mcp", fake.address);
     let id = gateway.trial.put_server("mover", url(&old)).await.unwrap();
     let grant = gateway.grant_for(id, ALLOW).await;
     let mut client = Client::connect(gateway.address()).await;
     assert_eq!(client.ask(&echo(&grant)).await.status, 200);
-    assert_eq!(
-        gateway.trial.put_server("mover", url(&new)).await.unwrap(),
-        id
-    );
+    assert_eq!(gateway.trial.put_server("mover", url(&new)).await.unwrap(), id);
     assert_eq!(client.ask(&echo(&grant)).await.status, 200);
     assert_eq!((old.heard().len(), new.heard().len()), (1, 1));
-    let revisions: Vec<_> = gateway
-        .records("intent")
-        .iter()
-        .map(|intent| intent["server_revision"].clone())
-        .collect();
+    let revisions: Vec<_> =
+        gateway.records("intent").iter().map(|intent| intent["server_revision"].clone()).collect();
     assert_eq!(revisions, [1, 2]);
     gateway.stop().await;
 }
@@ -544,14 +425,10 @@ async fn headers_that_a_definition_names_reach_the_server() {
     assert_eq!(gateway.ask(&ask).await.status, 200);
     let heard = server.heard().pop().unwrap();
     assert_eq!(heard.find_header("x-tenant"), Some("acme"));
-    assert_eq!(
-        (heard.find_header("x-other"), heard.find_header("cookie")),
-        (None, None)
-    );
+    assert_eq!((heard.find_header("x-other"), heard.find_header("cookie")), (None, None));
     assert_eq!(heard.find_header("authorization"), None);
     // A duplicate header is rejected, because the server might use either value.
-    ask.headers
-        .push(("x-tenant".to_owned(), "other".to_owned()));
+    ask.headers.push(("x-tenant".to_owned(), "other".to_owned()));
     let twice = gateway.ask(&ask).await;
     assert!(twice.text().contains("x-tenant"), "{}", twice.text());
     assert_eq!(server.heard().len(), 1);

@@ -18,10 +18,7 @@ fn ping(id: u32) -> String {
 
 fn names(list: &Value) -> Vec<&str> {
     let tools = list["result"]["tools"].as_array().expect("tools");
-    tools
-        .iter()
-        .filter_map(|tool| tool["name"].as_str())
-        .collect()
+    tools.iter().filter_map(|tool| tool["name"].as_str()).collect()
 }
 
 /// The message in a response, whether it came as JSON or as one event.
@@ -35,65 +32,30 @@ fn message(response: &Response) -> Value {
 async fn a_session_is_sealed_for_its_grant_and_ends_with_delete() {
     let gateway = Gateway::start().await;
     let (grant, other) = (gateway.grant(ALLOW).await, gateway.grant(ALLOW).await);
-    let (one, two) = (
-        gateway.initialize(&grant).await,
-        gateway.initialize(&grant).await,
-    );
+    let (one, two) = (gateway.initialize(&grant).await, gateway.initialize(&grant).await);
     // The client's session ID is unique, and is not the server's own, which is a UUID.
-    assert!(
-        uuid::Uuid::parse_str(&one).is_err() && one.len() > 64,
-        "{one}"
-    );
+    assert!(uuid::Uuid::parse_str(&one).is_err() && one.len() > 64, "{one}");
     assert_ne!(one, two);
     for session in [&one, &two] {
-        let response = gateway
-            .ask(&RawRequest::legacy(&grant, Some(session), ping(1)))
-            .await;
-        assert_eq!(
-            (response.status, response.json()["result"].clone()),
-            (200, json!({}))
-        );
+        let response = gateway.ask(&RawRequest::legacy(&grant, Some(session), ping(1))).await;
+        assert_eq!((response.status, response.json()["result"].clone()), (200, json!({})));
         // Later responses carry neither the server's ID nor a new one.
         assert_eq!(response.header("mcp-session-id"), None);
-        let stolen = gateway
-            .ask(&RawRequest::legacy(&other, Some(session), ping(1)))
-            .await;
+        let stolen = gateway.ask(&RawRequest::legacy(&other, Some(session), ping(1))).await;
         assert_eq!(stolen.status, 404);
         let call = RawRequest::legacy_call(&other, Some(session), "echo", r#"{"text":"x"}"#);
         assert_eq!(gateway.ask(&call).await.status, 404);
     }
     let mut delete = RawRequest::legacy(&other, Some(&one), "");
     delete.line = delete.line.replace("POST", "DELETE");
-    assert_eq!(
-        gateway.ask(&delete).await.status,
-        404,
-        "another grant ends nothing"
-    );
-    assert_eq!(
-        gateway
-            .ask(&RawRequest::legacy(&grant, Some(&one), ping(2)))
-            .await
-            .status,
-        200
-    );
+    assert_eq!(gateway.ask(&delete).await.status, 404, "another grant ends nothing");
+    assert_eq!(gateway.ask(&RawRequest::legacy(&grant, Some(&one), ping(2))).await.status, 200);
     let mut delete = RawRequest::legacy(&grant, Some(&one), "");
     delete.line = delete.line.replace("POST", "DELETE");
     assert_eq!(gateway.ask(&delete).await.status, 204);
     // The server no longer knows the deleted session. The other session continues.
-    assert_eq!(
-        gateway
-            .ask(&RawRequest::legacy(&grant, Some(&one), ping(3)))
-            .await
-            .status,
-        404
-    );
-    assert_eq!(
-        gateway
-            .ask(&RawRequest::legacy(&grant, Some(&two), ping(4)))
-            .await
-            .status,
-        200
-    );
+    assert_eq!(gateway.ask(&RawRequest::legacy(&grant, Some(&one), ping(3))).await.status, 404);
+    assert_eq!(gateway.ask(&RawRequest::legacy(&grant, Some(&two), ping(4))).await.status, 200);
     // The audit log links a call to its session by a hash, not by the session ID.
     let call = RawRequest::legacy_call(&grant, Some(&two), "echo", r#"{"text":"x"}"#);
     assert_eq!(gateway.ask(&call).await.seen(), "x");
@@ -112,14 +74,10 @@ async fn a_session_that_a_stream_opens_is_sealed_too() {
     let reply = String::from_utf8(reply).unwrap();
     let reply = reply.replacen("\r\n", "\r\nMcp-Session-Id: secret-17\r\n", 1);
     let server = MockUpstream::saying(reply).await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, ALLOW)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     let session = gateway.initialize(&grant).await;
     assert!(!session.contains("secret-17"));
-    gateway
-        .ask(&RawRequest::legacy(&grant, Some(&session), ping(1)))
-        .await;
+    gateway.ask(&RawRequest::legacy(&grant, Some(&session), ping(1))).await;
     let heard = server.heard().pop().unwrap();
     assert_eq!(heard.find_header("mcp-session-id"), Some("secret-17"));
     gateway.stop().await;
@@ -130,11 +88,7 @@ async fn a_tool_list_is_filtered_and_recorded_for_legacy_and_modern_clients() {
     let gateway = Gateway::start().await;
     let (grant, bare) = (
         gateway.grant(TWO).await,
-        gateway
-            .trial
-            .grant("bare", gateway.trial.server, None)
-            .await
-            .unwrap(),
+        gateway.trial.grant("bare", gateway.trial.server, None).await.unwrap(),
     );
     let all = gateway.grant(ALLOW).await;
     let legacy = r#"{"jsonrpc":"2.0","id":"l","method":"tools/list"}"#.to_owned();
@@ -143,21 +97,15 @@ async fn a_tool_list_is_filtered_and_recorded_for_legacy_and_modern_clients() {
     let mut shown = Vec::new();
     for of in [&grant, &bare, &all] {
         let session = gateway.initialize(of).await;
-        let by_legacy = gateway
-            .ask(&RawRequest::legacy(of, Some(&session), legacy.clone()))
-            .await;
-        let by_modern = gateway
-            .ask(&RawRequest::modern(of, "tools/list", None, modern.clone()))
-            .await;
+        let by_legacy = gateway.ask(&RawRequest::legacy(of, Some(&session), legacy.clone())).await;
+        let by_modern =
+            gateway.ask(&RawRequest::modern(of, "tools/list", None, modern.clone())).await;
         let (by_legacy, by_modern) = (by_legacy.json(), by_modern.json());
         assert_eq!(names(&by_legacy), names(&by_modern));
         assert_eq!(by_legacy["id"], "l");
         // The list depends on the grant, so it may only be cached privately and briefly.
         assert_eq!(by_modern["result"]["cacheScope"], "private");
-        assert!(
-            by_modern["result"]["ttlMs"].as_u64().unwrap() <= 30_000,
-            "{by_modern}"
-        );
+        assert!(by_modern["result"]["ttlMs"].as_u64().unwrap() <= 30_000, "{by_modern}");
         shown.push(by_legacy["result"]["tools"].clone());
     }
     let by_name = |tools: &Value| names(&json!({ "result": { "tools": tools } })).join(" ");
@@ -170,15 +118,9 @@ async fn a_tool_list_is_filtered_and_recorded_for_legacy_and_modern_clients() {
         assert!(shown[2].as_array().unwrap().contains(tool), "{tool}");
     }
     let lists = gateway.records("list");
-    let counts: Vec<_> = lists
-        .iter()
-        .map(|l| (l["offered"].clone(), l["shown"].clone()))
-        .collect();
+    let counts: Vec<_> = lists.iter().map(|l| (l["offered"].clone(), l["shown"].clone())).collect();
     let row = |count: usize| (json!(total), json!(count));
-    assert_eq!(
-        counts,
-        [row(3), row(3), row(0), row(0), row(total), row(total)]
-    );
+    assert_eq!(counts, [row(3), row(3), row(0), row(0), row(total), row(total)]);
     gateway.stop().await;
 }
 
@@ -203,9 +145,7 @@ async fn a_list_in_a_stream_is_filtered_too_and_hides_nothing_in_other_events() 
             }
         };
         let server = MockUpstream::start(script).await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, TWO)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, TWO).await;
         let body = r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#;
         let response = gateway.ask(&RawRequest::legacy(&grant, None, body)).await;
         let text = response.text();
@@ -213,16 +153,10 @@ async fn a_list_in_a_stream_is_filtered_too_and_hides_nothing_in_other_events() 
             assert!(!text.contains(hidden), "{hidden} in {text}");
         }
         // The visible tool keeps its exact bytes, and the cursor is preserved.
-        assert!(
-            text.contains(r#"{"name":"list_channels","x": 1.0}"#),
-            "{text}"
-        );
+        assert!(text.contains(r#"{"name":"list_channels","x": 1.0}"#), "{text}");
         assert!(text.contains(r#""nextCursor":"c""#), "{text}");
         if response.header("content-type") == Some("text/event-stream") {
-            assert!(
-                text.starts_with(&format!("id: 1\ndata:\n\ndata: {note}\n\n")),
-                "{text}"
-            );
+            assert!(text.starts_with(&format!("id: 1\ndata:\n\ndata: {note}\n\n")), "{text}");
         } else {
             assert_eq!(names(&message(&response)), ["list_channels"]);
         }
@@ -239,9 +173,7 @@ async fn a_list_in_a_stream_is_filtered_too_and_hides_nothing_in_other_events() 
 async fn a_server_sees_no_token_and_no_header_that_it_was_not_meant_to() {
     let gateway = Gateway::start().await;
     let server = MockUpstream::saying(json(r#"{"jsonrpc":"2.0","id":1,"result":{}}"#)).await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, ALLOW)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     let foul = |ask: RawRequest| {
         ask.add("Cookie", "a=b")
             .add("X-Forwarded-User", "root")
@@ -252,10 +184,7 @@ async fn a_server_sees_no_token_and_no_header_that_it_was_not_meant_to() {
             .add("router-key", "secret-api-key")
             .add("Accept-Encoding", "gzip")
             .add("Connection", "keep-alive, TE")
-            .add(
-                "Traceparent",
-                "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
-            )
+            .add("Traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01")
             .add("Mcp-Param-Region", "us-west1")
     };
     let legacy = RawRequest::legacy_call(&grant, None, "echo", r#"{ "text" : "\u0068i" }"#)
@@ -289,10 +218,7 @@ async fn a_server_sees_no_token_and_no_header_that_it_was_not_meant_to() {
         wanted.sort_unstable();
         assert_eq!(names, wanted);
         assert_eq!(heard.find_header("accept-encoding"), Some("identity"));
-        assert_eq!(
-            heard.find_header("host"),
-            Some(server.address.to_string().as_str())
-        );
+        assert_eq!(heard.find_header("host"), Some(server.address.to_string().as_str()));
         // The server gets exactly the bytes that were evaluated.
         assert_eq!(heard.body.as_bytes(), ask.body);
     }
@@ -311,9 +237,7 @@ async fn a_servers_400_error_is_passed_on_with_the_request_id() {
          Access-Control-Allow-Origin: *\r\nContent-Length: {length}\r\n\r\n{body}"
     );
     let server = MockUpstream::saying(answer).await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, ALLOW)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     let response = gateway.ask(&RawRequest::call(&grant, "echo", "{}")).await;
     let error = r#"{"code":-32000,"message":"Bad Request: no server"}"#;
     let told = format!(r#"{{"jsonrpc":"2.0","id":1,"error":{error}}}"#);

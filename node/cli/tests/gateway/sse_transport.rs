@@ -43,10 +43,7 @@ async fn grant(gateway: &Gateway, server: &MockUpstream, networks: &[&str]) -> D
             url: format!("http://{}/sse", server.address),
             headers: Vec::new(),
             transport: Transport::Events,
-            networks: networks
-                .iter()
-                .map(|network| (*network).to_owned())
-                .collect(),
+            networks: networks.iter().map(|network| (*network).to_owned()).collect(),
         },
         expected: 0,
     };
@@ -64,44 +61,27 @@ fn event(kind: &str, data: &str) -> Vec<u8> {
 async fn a_server_of_the_first_revision_is_called_like_any_other() {
     let gateway = Gateway::start().await;
     let (server, feed) = streaming().await;
-    let (grant, other) = (
-        grant(&gateway, &server, &["127.0.0.0/8"]).await,
-        gateway.grant(ALLOW).await,
-    );
-    feed.send([stream_head(), event("endpoint", "/messages?session=7")].concat())
-        .await
-        .unwrap();
+    let (grant, other) =
+        (grant(&gateway, &server, &["127.0.0.0/8"]).await, gateway.grant(ALLOW).await);
+    feed.send([stream_head(), event("endpoint", "/messages?session=7")].concat()).await.unwrap();
     let say = async {
         until("the first message", || server.heard().len() == 2).await;
         feed.send(event("message", INIT)).await.unwrap();
     };
     let hello = hello(&grant);
     let (begun, ()) = tokio::join!(gateway.ask(&hello), say);
-    assert_eq!(
-        begun.json()["result"]["protocolVersion"],
-        "2024-11-05",
-        "{}",
-        begun.text()
-    );
+    assert_eq!(begun.json()["result"]["protocolVersion"], "2024-11-05", "{}", begun.text());
     let session = begun.header("mcp-session-id").unwrap().to_owned();
     let posted = server.heard().pop().unwrap();
-    assert!(
-        posted.head.starts_with("POST /messages?session=7 "),
-        "{}",
-        posted.head
-    );
+    assert!(posted.head.starts_with("POST /messages?session=7 "), "{}", posted.head);
 
     let say = async {
         until("the call", || server.heard().len() == 3).await;
         let note = json!({ "jsonrpc": "2.0", "method": "notifications/message", "params": {} });
-        feed.send(event("message", &note.to_string()))
-            .await
-            .unwrap();
+        feed.send(event("message", &note.to_string())).await.unwrap();
         let result = json!({ "content": [{ "type": "text", "text": "x" }], "isError": false });
         let answer = json!({ "jsonrpc": "2.0", "id": 2, "result": result });
-        feed.send(event("message", &answer.to_string()))
-            .await
-            .unwrap();
+        feed.send(event("message", &answer.to_string())).await.unwrap();
     };
     let call = RawRequest::legacy_call(&grant, Some(&session), "echo", r#"{"text":"x"}"#);
     let (called, ()) = tokio::join!(gateway.ask(&call), say);
@@ -140,9 +120,7 @@ async fn a_server_that_starts_slowly_is_waited_for() {
         until("its stream to be asked for", || server.heard().len() == 1).await;
         let asked = tokio::time::Instant::now();
         until("the deadline of calls", || asked.elapsed() > admit).await;
-        feed.send([stream_head(), event("endpoint", "/messages")].concat())
-            .await
-            .unwrap();
+        feed.send([stream_head(), event("endpoint", "/messages")].concat()).await.unwrap();
         until("the first message", || server.heard().len() == 2).await;
         feed.send(event("message", INIT)).await.unwrap();
     };
@@ -170,27 +148,15 @@ async fn messages_go_only_to_the_server_that_was_meant() {
         let grant = grant(&gateway, &server, &[]).await;
         feed.send([stream_head(), first].concat()).await.unwrap();
         drop(feed);
-        let refused = tokio::time::timeout(PATIENCE, gateway.ask(&hello(&grant)))
-            .await
-            .unwrap();
-        assert_eq!(
-            refused.json()["error"]["code"],
-            -31_006,
-            "{}",
-            refused.text()
-        );
+        let refused = tokio::time::timeout(PATIENCE, gateway.ask(&hello(&grant))).await.unwrap();
+        assert_eq!(refused.json()["error"]["code"], -31_006, "{}", refused.text());
         assert_eq!(server.heard().len(), 1);
     }
     // A server that is restricted to another network is not even connected to.
     let (server, _feed) = streaming().await;
     let grant = grant(&gateway, &server, &["10.0.0.0/8"]).await;
     let refused = gateway.ask(&hello(&grant)).await;
-    assert_eq!(
-        refused.json()["error"]["code"],
-        -31_006,
-        "{}",
-        refused.text()
-    );
+    assert_eq!(refused.json()["error"]["code"], -31_006, "{}", refused.text());
     assert!(server.heard().is_empty() && elsewhere.heard().is_empty());
     gateway.stop().await;
 }

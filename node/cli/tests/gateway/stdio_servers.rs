@@ -79,9 +79,8 @@ impl Gateway {
 
     /// Starts a client with its own grant. If `roots` is given, it trusts only those certificates.
     pub(crate) fn connect(&self, name: &str, roots: Option<&Path>) -> Client {
-        let grant = self.node.json(&[
-            "grant", "create", name, "--server", "script", "--policy", "most",
-        ]);
+        let grant =
+            self.node.json(&["grant", "create", name, "--server", "script", "--policy", "most"]);
         let token = self.node.dir.join(format!("{name}.token"));
         fs::write(&token, grant["token"].as_str().unwrap()).unwrap();
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o600);
@@ -91,23 +90,14 @@ impl Gateway {
             connect.env("SSL_CERT_FILE", roots);
         }
         let mut child = connect
-            .args([
-                "connect",
-                grant["endpoint"].as_str().unwrap(),
-                "--token-file",
-            ])
+            .args(["connect", grant["endpoint"].as_str().unwrap(), "--token-file"])
             .arg(token)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
-        Client {
-            stdin: child.stdin.take(),
-            child,
-            stdout,
-            next: 0,
-        }
+        Client { stdin: child.stdin.take(), child, stdout, next: 0 }
     }
 
     /// The number of the script's processes that are still running.
@@ -129,9 +119,7 @@ impl Gateway {
     }
 
     fn outcomes(&self) -> Vec<String> {
-        let found = self
-            .node
-            .run(&["audit", "search", "--kind", "outcome", "--output", "jsonl"]);
+        let found = self.node.run(&["audit", "search", "--kind", "outcome", "--output", "jsonl"]);
         let lines = String::from_utf8(found.stdout).unwrap();
         let status = |line: &str| {
             let record: Value = serde_json::from_str(line).unwrap();
@@ -162,10 +150,7 @@ impl Client {
         self.say(&json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params }));
         loop {
             let mut line = String::new();
-            assert!(
-                self.stdout.read_line(&mut line).unwrap() > 0,
-                "no answer to {method}"
-            );
+            assert!(self.stdout.read_line(&mut line).unwrap() > 0, "no answer to {method}");
             let answer: Value = serde_json::from_str(&line).unwrap();
             if answer["id"] == id {
                 return answer;
@@ -265,13 +250,9 @@ fn a_stdio_server_cannot_access_the_nodes_files_or_signal_it() {
     assert_eq!(client.text("signals"), "no yes");
     let names = client.text("environment");
     let names: Vec<_> = names.split_whitespace().collect();
-    assert!(
-        names.contains(&"KEY") && names.contains(&"HOME"),
-        "{names:?}"
-    );
-    let known = [
-        "HOME", "KEY", "LANG", "LC_ALL", "OLDPWD", "PATH", "PWD", "SHLVL", "TMPDIR", "TZ", "_",
-    ];
+    assert!(names.contains(&"KEY") && names.contains(&"HOME"), "{names:?}");
+    let known =
+        ["HOME", "KEY", "LANG", "LC_ALL", "OLDPWD", "PATH", "PWD", "SHLVL", "TMPDIR", "TZ", "_"];
     assert!(names.iter().all(|name| known.contains(name)), "{names:?}");
     client.leave();
     verified(gateway.node);
@@ -286,11 +267,7 @@ fn a_running_stdio_server_sees_new_files_next_to_the_data_directory() {
     let beside = gateway.node.dir.parent().unwrap().join("beside");
     fs::create_dir(&beside).unwrap();
     fs::write(beside.join("new"), "seen").unwrap();
-    assert_eq!(
-        client.text("beside"),
-        "seen no no",
-        "and still not the node's"
-    );
+    assert_eq!(client.text("beside"), "seen no no", "and still not the node's");
     client.leave();
     verified(gateway.node);
 }
@@ -305,24 +282,14 @@ fn where_the_nodes_directory_cannot_be_hidden_it_cannot_be_read_either() {
         let node = home.join(node);
         fs::create_dir_all(node.join("own")).unwrap();
         fs::write(node.join("key"), "secret").unwrap();
-        let mut words = ["confine", "--memory", "1000000000", "--own"]
-            .map(OsString::from)
-            .to_vec();
-        words.extend([
-            node.join("own").into(),
-            "--private".into(),
-            node.into(),
-            "--".into(),
-        ]);
+        let mut words = ["confine", "--memory", "1000000000", "--own"].map(OsString::from).to_vec();
+        words.extend([node.join("own").into(), "--private".into(), node.into(), "--".into()]);
         words
     };
     let script = "cat $0/other $0/inner/key $0/outer/key";
     let mut outer = tollbook();
     outer.args(sandbox("outer")).arg(binary());
-    outer
-        .args(sandbox("inner"))
-        .args(["sh", "-c", script])
-        .arg(&home);
+    outer.args(sandbox("inner")).args(["sh", "-c", script]).arg(&home);
     let ended = outer.output().unwrap();
     assert_eq!(String::from_utf8_lossy(&ended.stdout), "plain", "{ended:?}");
 }
@@ -352,17 +319,13 @@ fn a_lock_stops_stdio_processes_unless_it_names_a_tool() {
     assert_eq!(client.text("forks"), "forked");
     gateway.until("its processes", |gateway| gateway.left() >= 3);
     let lock = ["lock", "add", "--reason", "r", "--grant", "one"];
-    gateway
-        .node
-        .json(&[&lock[..], &["--tool", "forks", "--unlisted"]].concat());
+    gateway.node.json(&[&lock[..], &["--tool", "forks", "--unlisted"]].concat());
     assert!(client.text("forks").starts_with("[LOCKED]"));
     assert!(gateway.left() >= 3);
     gateway.node.json(&lock);
     gateway.until("their end", |gateway| gateway.left() == 0);
     for lock in gateway.node.json(&["lock", "list"]).as_array().unwrap() {
-        gateway
-            .node
-            .json(&["lock", "remove", lock["id"].as_str().unwrap()]);
+        gateway.node.json(&["lock", "remove", lock["id"].as_str().unwrap()]);
     }
     assert_eq!(client.text("forks"), "forked");
 }
@@ -377,10 +340,7 @@ fn a_stdio_servers_crash_is_reported_and_recorded() {
         // The next call reaches a new process, which the gateway has initialized.
         assert_eq!(client.text("say"), "hello", "after `{tool}`");
     }
-    assert_eq!(
-        gateway.outcomes(),
-        ["upstream_down", "ok", "upstream_down", "ok"]
-    );
+    assert_eq!(gateway.outcomes(), ["upstream_down", "ok", "upstream_down", "ok"]);
     client.leave();
     verified(gateway.node);
 }
@@ -390,12 +350,7 @@ fn no_stdio_server_gets_write_access_to_the_data_directory() {
     let node = Node::start();
     let dir = node.dir.canonicalize().unwrap();
     let keys = dir.join("keys");
-    for (folder, exit) in [
-        (Path::new("/"), 1),
-        (&dir, 1),
-        (&keys, 1),
-        (Path::new("/nowhere"), 0),
-    ] {
+    for (folder, exit) in [(Path::new("/"), 1), (&dir, 1), (&keys, 1), (Path::new("/nowhere"), 0)] {
         let mut sandbox = tollbook();
         sandbox.args(["confine", "--memory", "1000000000", "--own"]);
         sandbox.arg(dir.join("log")).arg("--private").arg(&dir);
@@ -422,10 +377,7 @@ fn a_stdio_server_that_fills_the_audit_logs_disk_is_killed() {
         .unwrap();
     let said = String::from_utf8(ended.stderr).unwrap();
     assert_eq!(ended.status.code(), Some(1), "{said}");
-    assert!(
-        said.contains("filled the disk that stores the audit log"),
-        "{said}"
-    );
+    assert!(said.contains("filled the disk that stores the audit log"), "{said}");
 }
 
 #[test]
@@ -449,20 +401,8 @@ fn a_credential_of_several_lines_reaches_a_stdio_server_and_not_the_process_log(
     let from = format!("file:{}", file.display());
     node.json(&["credential", "set", "key", "--from", &from]);
     let script = r#"echo "$(echo "$KEY" | wc -l) lines: $KEY" >&2"#;
-    let add = [
-        "server",
-        "add",
-        "script",
-        "--stdio",
-        "--env",
-        "KEY: stored:key",
-        "--dir",
-        &dir,
-    ];
-    let added = tollbook()
-        .args(add)
-        .args(["--", "sh", "-c", script])
-        .output();
+    let add = ["server", "add", "script", "--stdio", "--env", "KEY: stored:key", "--dir", &dir];
+    let added = tollbook().args(add).args(["--", "sh", "-c", script]).output();
     assert!(added.unwrap().status.success());
     let policy = node.dir.join("policy.json");
     fs::write(&policy, POLICY).unwrap();
@@ -470,28 +410,14 @@ fn a_credential_of_several_lines_reaches_a_stdio_server_and_not_the_process_log(
 
     // A credential that is used in a header must be a single line.
     let header = "Authorization: stored:sent";
-    node.json(&[
-        "server",
-        "add",
-        "web",
-        "--url",
-        "http://127.0.0.1:9/mcp",
-        "--header",
-        header,
-    ]);
+    node.json(&["server", "add", "web", "--url", "http://127.0.0.1:9/mcp", "--header", header]);
     let refused = node.run(&["credential", "set", "sent", "--from", &from]);
     assert_eq!(refused.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("line break"));
 
-    let gateway = Gateway {
-        node,
-        word: String::new(),
-    };
+    let gateway = Gateway { node, word: String::new() };
     let mut client = gateway.connect("one", None);
-    client.ask(
-        "initialize",
-        &json!({ "protocolVersion": "2025-11-25", "capabilities": {} }),
-    );
+    client.ask("initialize", &json!({ "protocolVersion": "2025-11-25", "capabilities": {} }));
     client.leave();
     node = gateway.node;
     let ended = node.next_log_line("2 lines");
@@ -500,10 +426,6 @@ fn a_credential_of_several_lines_reaches_a_stdio_server_and_not_the_process_log(
 
 fn verified(node: Node) {
     let node = node.stop();
-    let verified = tollbook()
-        .args(["audit", "verify"])
-        .arg(&node.dir)
-        .output()
-        .unwrap();
+    let verified = tollbook().args(["audit", "verify"]).arg(&node.dir).output().unwrap();
     assert!(verified.status.success(), "{verified:?}");
 }

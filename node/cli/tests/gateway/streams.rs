@@ -43,9 +43,7 @@ impl StreamingCall {
 
     async fn open(modern: bool, gateway: Gateway, policy: &str) -> Self {
         let (server, feed) = MockUpstream::fed().await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, policy)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, policy).await;
         let ask = if modern {
             RawRequest::call(&grant, "report", "{}")
         } else {
@@ -54,20 +52,11 @@ impl StreamingCall {
         let mut client = Client::connect(gateway.address()).await;
         client.send(&ask.bytes()).await;
         until("the call", || !server.heard().is_empty()).await;
-        Self {
-            gateway,
-            server,
-            feed,
-            grant,
-            client,
-        }
+        Self { gateway, server, feed, grant, client }
     }
 
     async fn feed(&self, bytes: impl Into<Vec<u8>>) {
-        self.feed
-            .send(bytes.into())
-            .await
-            .expect("the server listens");
+        self.feed.send(bytes.into()).await.expect("the server listens");
     }
 
     /// Starts a stream, and waits until the client has its headers and first event.
@@ -124,17 +113,10 @@ async fn no_result_is_released_before_its_outcome_is_recorded() {
             fed.begin().await;
         }
         barrier.shut();
-        let answer = if streamed {
-            chunk(&event(FINAL))
-        } else {
-            json(FINAL)
-        };
+        let answer = if streamed { chunk(&event(FINAL)) } else { json(FINAL) };
         fed.feed(answer).await;
         barrier.holds().await;
-        assert!(
-            fed.client.is_silent_for(MOMENT).await,
-            "released before it is in the book"
-        );
+        assert!(fed.client.is_silent_for(MOMENT).await, "released before it is in the book");
         barrier.open();
         if !streamed {
             assert_eq!(fed.client.head().await.expect("an answer").status, 200);
@@ -168,9 +150,7 @@ async fn a_result_whose_outcome_does_not_commit_in_time_is_withheld() {
         fed.feed(answer).await;
         let body = if streamed {
             let rest = fed.client.rest().await;
-            rest.trim_start_matches("event: message\n")
-                .trim_start_matches("data: ")
-                .to_owned()
+            rest.trim_start_matches("event: message\n").trim_start_matches("data: ").to_owned()
         } else {
             fed.client.response().await.expect("an answer").text()
         };
@@ -196,19 +176,10 @@ async fn a_servers_request_is_withheld_and_answered_to_the_server() {
             fed.feed(chunk(&event(ask))).await;
         }
         fed.feed(chunk(&event(PROGRESS))).await;
-        assert_eq!(
-            fed.client.until("\n\n").await,
-            event(PROGRESS),
-            "nothing before it passed"
-        );
-        until("the answers to the server", || {
-            fed.server.heard().len() == 4
-        })
-        .await;
-        let mut told: Vec<String> = fed.server.heard()[1..]
-            .iter()
-            .map(|heard| heard.body.clone())
-            .collect();
+        assert_eq!(fed.client.until("\n\n").await, event(PROGRESS), "nothing before it passed");
+        until("the answers to the server", || fed.server.heard().len() == 4).await;
+        let mut told: Vec<String> =
+            fed.server.heard()[1..].iter().map(|heard| heard.body.clone()).collect();
         told.sort();
         let denied = |id: &str, method: &str| {
             let error = format!(r#"{{"code":-31001,"message":"denied by policy: {method}"}}"#);
@@ -232,8 +203,7 @@ async fn a_servers_request_is_withheld_and_answered_to_the_server() {
         ] {
             fed.feed(chunk(&event(other))).await;
         }
-        fed.feed([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat())
-            .await;
+        fed.feed([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat()).await;
         assert_eq!(fed.client.rest().await, event(FINAL));
         fed.stop().await;
     }
@@ -254,11 +224,7 @@ async fn a_servers_request_that_the_policy_allows_is_answered_once() {
             let with_session = format!("{}{init}", opening(init.len()));
             return MockAction::Say(with_session.into_bytes());
         }
-        match fed
-            .lock()
-            .unwrap()
-            .take_if(|_| heard.body.contains("tools/call"))
-        {
+        match fed.lock().unwrap().take_if(|_| heard.body.contains("tools/call")) {
             Some(fed) => MockAction::Fed(fed),
             None => MockAction::Say(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n".to_vec()),
         }
@@ -268,14 +234,10 @@ async fn a_servers_request_that_the_policy_allows_is_answered_once() {
     let grant = gateway.grant_for(id, policy).await;
     let session = gateway.initialize(&grant).await;
     let mut client = Client::connect(gateway.address()).await;
-    client
-        .send(&RawRequest::legacy_call(&grant, Some(&session), "report", "{}").bytes())
-        .await;
+    client.send(&RawRequest::legacy_call(&grant, Some(&session), "report", "{}").bytes()).await;
     let asked =
         event(r#"{"jsonrpc":"2.0","id":"s","method":"sampling/createMessage","params":{}}"#);
-    feed.send([stream_head(), chunk(&asked)].concat())
-        .await
-        .unwrap();
+    feed.send([stream_head(), chunk(&asked)].concat()).await.unwrap();
     client.head().await.expect("a head");
     assert_eq!(client.until("\n\n").await, asked);
     let answer = r#"{"jsonrpc":"2.0","id":"s","result":{"role":"assistant"}}"#;
@@ -294,19 +256,11 @@ async fn a_servers_request_that_the_policy_allows_is_answered_once() {
         let answer = RawRequest::legacy(grant, session.map(String::as_str), answer);
         assert_eq!(gateway.ask(&answer).await.status, 202);
     }
-    let answers: Vec<Message> = server
-        .heard()
-        .into_iter()
-        .filter(|heard| heard.body == answer)
-        .collect();
+    let answers: Vec<Message> =
+        server.heard().into_iter().filter(|heard| heard.body == answer).collect();
     assert_eq!(answers.len(), 1);
-    assert_eq!(
-        answers[0].find_header("mcp-session-id"),
-        Some("upstream-17")
-    );
-    feed.send([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat())
-        .await
-        .unwrap();
+    assert_eq!(answers[0].find_header("mcp-session-id"), Some("upstream-17"));
+    feed.send([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat()).await.unwrap();
     assert_eq!(client.rest().await, event(FINAL));
     gateway.stop().await;
 }
@@ -318,13 +272,7 @@ async fn a_legacy_client_that_hangs_up_does_not_cancel_its_call() {
         if streamed {
             fed.begin().await;
         }
-        let StreamingCall {
-            gateway,
-            server,
-            feed,
-            grant,
-            client,
-        } = fed;
+        let StreamingCall { gateway, server, feed, grant, client } = fed;
         drop(client);
         // A cancellation would happen within `MOMENT`.
         tokio::time::timeout(MOMENT, until("a hang-up", || server.hung_up() > 0))
@@ -332,12 +280,7 @@ async fn a_legacy_client_that_hangs_up_does_not_cancel_its_call() {
             .expect_err("the gate hung up on the server");
         assert_eq!(gateway.outcomes(), Vec::<String>::new());
         let answer = if streamed {
-            [
-                chunk(&event(PROGRESS)),
-                chunk(&event(FINAL)),
-                LAST_CHUNK.to_vec(),
-            ]
-            .concat()
+            [chunk(&event(PROGRESS)), chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat()
         } else {
             json(FINAL)
         };
@@ -360,10 +303,7 @@ async fn a_modern_client_that_hangs_up_cancels_its_call_and_keeps_its_quota_spen
         fed.client = Client::connect(fed.gateway.address()).await;
         fed.cancelled().await;
         assert_eq!(fed.gateway.await_outcomes(1).await, ["cancelled"]);
-        let again = fed
-            .gateway
-            .ask(&RawRequest::call(&fed.grant, "report", "{}"))
-            .await;
+        let again = fed.gateway.ask(&RawRequest::call(&fed.grant, "report", "{}")).await;
         assert_eq!(again.seen(), "[POLICY DENIED] Spent.");
         fed.stop().await;
     }
@@ -387,29 +327,18 @@ async fn a_stream_that_ends_without_a_response_is_reported_as_down_or_detached()
         ),
         // After an event ID the server might resume the stream, but this client cannot fetch it.
         (events("id: 5\ndata:\n\n"), "detached", UNKNOWN),
-        (
-            events(&format!("id: 5\ndata: {PROGRESS}\n\n")),
-            "detached",
-            UNKNOWN,
-        ),
+        (events(&format!("id: 5\ndata: {PROGRESS}\n\n")), "detached", UNKNOWN),
     ];
     for (at, (answer, status, said)) in cases.into_iter().enumerate() {
         let server =
             MockUpstream::start(move |_heard| MockAction::SayAndClose(answer.clone())).await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ALLOW)
-            .await;
-        let response = gateway
-            .ask(&RawRequest::legacy_call(&grant, None, "report", "{}"))
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
+        let response = gateway.ask(&RawRequest::legacy_call(&grant, None, "report", "{}")).await;
         let text = response.text();
         assert_eq!(response.status, 200);
         assert_eq!(gateway.outcomes()[at], status, "case {at}: {text}");
         let last: Value = serde_json::from_str(text.rsplit("data: ").next().unwrap()).unwrap();
-        assert_eq!(
-            (&last["id"], &last["error"]["message"]),
-            (&1.into(), &said.into())
-        );
+        assert_eq!((&last["id"], &last["error"]["message"]), (&1.into(), &said.into()));
         assert_eq!(server.heard().len(), 1, "a lost call is not sent again");
     }
     gateway.stop().await;
@@ -424,26 +353,15 @@ async fn an_event_has_the_same_lines_for_every_client() {
     for end in ['\u{b}', '\u{c}', '\u{1c}', '\u{85}', '\u{2028}', '\u{2029}'] {
         let last = FINAL.replace("[]", &format!(r#"[{{"type":"text","text":"a{end}b"}}]"#));
         // A control character is allowed in an SSE comment, but not in JSON.
-        let last = if end.is_ascii() {
-            FINAL.to_owned()
-        } else {
-            last
-        };
+        let last = if end.is_ascii() { FINAL.to_owned() } else { last };
         let stream = format!(": a{end}{asks}{end}\n\n{}", event(&last));
         let server = MockUpstream::saying(events(&stream)).await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ALLOW)
-            .await;
-        let text = gateway
-            .ask(&RawRequest::call(&grant, "report", "{}"))
-            .await
-            .text();
+        let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
+        let text = gateway.ask(&RawRequest::call(&grant, "report", "{}")).await.text();
         assert!(!text.contains(end), "{end:?} in {text}");
         let data = text.rsplit("data: ").next().unwrap_or_default();
-        let (got, sent): (Value, Value) = (
-            serde_json::from_str(data).unwrap(),
-            serde_json::from_str(&last).unwrap(),
-        );
+        let (got, sent): (Value, Value) =
+            (serde_json::from_str(data).unwrap(), serde_json::from_str(&last).unwrap());
         assert_eq!(got, sent);
     }
     gateway.stop().await;
@@ -463,10 +381,7 @@ async fn a_real_servers_stream_passes_with_its_progress() {
         let response = gateway.ask(&ask).await;
         assert_eq!(response.header("content-type"), Some("text/event-stream"));
         let text = response.text();
-        assert!(
-            text.starts_with(": step 1 of 2\n\n: step 2 of 2\n\n"),
-            "{text}"
-        );
+        assert!(text.starts_with(": step 1 of 2\n\n: step 2 of 2\n\n"), "{text}");
         assert!(text.contains("Report t: 2 steps done."), "{text}");
     }
     assert_eq!(gateway.outcomes(), ["ok", "ok"]);
@@ -487,19 +402,10 @@ async fn a_result_that_asks_for_what_the_policy_does_not_allow_is_withheld() {
     for (policy, passes) in [(ALLOW, false), (allow, true)] {
         for answer in [json(asks), events(&event(asks))] {
             let server = MockUpstream::saying(answer).await;
-            let grant = gateway
-                .grant_for(gateway.server(server.address).await, policy)
-                .await;
-            let text = gateway
-                .ask(&RawRequest::call(&grant, "report", "{}"))
-                .await
-                .text();
+            let grant = gateway.grant_for(gateway.server(server.address).await, policy).await;
+            let text = gateway.ask(&RawRequest::call(&grant, "report", "{}")).await.text();
             assert_eq!(text.contains("your password?"), passes, "{text}");
-            assert_eq!(
-                text.contains("denied by policy: elicitation/create"),
-                !passes,
-                "{text}"
-            );
+            assert_eq!(text.contains("denied by policy: elicitation/create"), !passes, "{text}");
         }
     }
     assert_eq!(gateway.outcomes(), ["ok"; 4]);
@@ -525,12 +431,9 @@ async fn a_response_can_name_its_record_for_checking_against_the_audit_log() {
     let gateway = Gateway::with(|config| config.http.record_in_answers = true).await;
     let mut fed = StreamingCall::open(false, gateway, ALLOW).await;
     fed.begin().await;
-    fed.feed([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat())
-        .await;
+    fed.feed([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat()).await;
     let streamed = fed.client.rest().await;
-    let streamed = streamed
-        .lines()
-        .find_map(|line| line.strip_prefix("data: "));
+    let streamed = streamed.lines().find_map(|line| line.strip_prefix("data: "));
     let denied = RawRequest::call(&fed.gateway.grant(ONCE).await, "add", "{}");
     let denied = fed.gateway.ask(&denied).await.json();
     let mut told = Vec::new();
@@ -538,24 +441,15 @@ async fn a_response_can_name_its_record_for_checking_against_the_audit_log() {
         let place = answer["result"]["_meta"]["tollbook/record"].clone();
         let index = place["index"].as_u64().expect("an index");
         let record = fed.gateway.records_from(index).remove(0);
-        assert_eq!(
-            (&record["k"], &record["call"]),
-            (&json!("intent"), &place["call"])
-        );
+        assert_eq!((&record["k"], &record["call"]), (&json!("intent"), &place["call"]));
         let [log, frame] = ["log", "frame"].map(|name| place[name].as_str().unwrap().to_owned());
         told.push(format!("{log}:{index}:{frame}"));
     }
     let of_another = format!("{}:{}", told[0].rsplit_once(':').unwrap().0, "0".repeat(64));
-    let cases = [
-        (&told[0], "exceptions"),
-        (&told[1], "exceptions"),
-        (&of_another, "diverged"),
-    ];
+    let cases = [(&told[0], "exceptions"), (&told[1], "exceptions"), (&of_another, "diverged")];
     for (seen, verdict) in cases {
-        let options = VerifyOptions {
-            seen: Some(seen.parse().unwrap()),
-            ..VerifyOptions::default()
-        };
+        let options =
+            VerifyOptions { seen: Some(seen.parse().unwrap()), ..VerifyOptions::default() };
         let report = verify(&fed.gateway.node_dir(), &options);
         assert_eq!(report.verdict.name(), verdict, "{report}");
     }

@@ -43,9 +43,7 @@ async fn listen(gateway: &Gateway, grant: &DevGrant, tasks: &[&str]) -> Response
     let (method, tasks) = ("subscriptions/listen", json!(tasks));
     let params = format!(r#"{{"notifications":{{"taskIds":{tasks}}},{META}}}"#);
     let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}","params":{params}}}"#);
-    gateway
-        .ask(&RawRequest::modern(grant, method, None, body))
-        .await
+    gateway.ask(&RawRequest::modern(grant, method, None, body)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -55,26 +53,17 @@ async fn a_task_notification_is_evaluated_like_tasks_get() {
     let at = gateway.server(server.address).await;
     let may_ask = r#"{"version":"1","default":"allow","methods":{"allow":["elicitation/create"]}}"#;
     let not_tasks = r#"{"version":"1","default":"allow","methods":{"deny":["tasks/*"]}}"#;
-    for (policy, passes) in [
-        (ALLOW, &["done"][..]),
-        (may_ask, &["done", "asks", "failed"]),
-        (not_tasks, &[]),
-    ] {
-        let (mine, theirs) = (
-            gateway.grant_for(at, policy).await,
-            gateway.grant_for(at, policy).await,
-        );
+    for (policy, passes) in
+        [(ALLOW, &["done"][..]), (may_ask, &["done", "asks", "failed"]), (not_tasks, &[])]
+    {
+        let (mine, theirs) =
+            (gateway.grant_for(at, policy).await, gateway.grant_for(at, policy).await);
         for task in ["done", "asks", "failed"] {
             let made = gateway.ask(&RawRequest::call(&mine, task, "{}")).await;
             assert_eq!(made.json()["result"]["taskId"], task, "{}", made.text());
         }
         let refused = listen(&gateway, &theirs, &["done"]).await;
-        assert_eq!(
-            refused.json()["error"]["code"],
-            -32_602,
-            "{}",
-            refused.text()
-        );
+        assert_eq!(refused.json()["error"]["code"], -32_602, "{}", refused.text());
         // The second stream carries task notifications that the client did not ask for.
         for told in [
             listen(&gateway, &mine, &["done", "asks", "failed"]).await,
@@ -87,16 +76,11 @@ async fn a_task_notification_is_evaluated_like_tasks_get() {
             }
         }
         let asked = gateway.records("intent");
-        let asked = asked
-            .iter()
-            .filter(|intent| intent["method"] == "tasks/get");
+        let asked = asked.iter().filter(|intent| intent["method"] == "tasks/get");
         let of_mine = asked.filter(|intent| intent["grant"] == mine.token.id_text());
         assert_eq!(of_mine.count(), 2 * passes.len(), "{policy}");
         // Another grant gets none of them, although the server sends them to all clients.
-        let told = gateway
-            .ask(&RawRequest::call(&theirs, "news", "{}"))
-            .await
-            .text();
+        let told = gateway.ask(&RawRequest::call(&theirs, "news", "{}")).await.text();
         assert!(!told.contains("taskId"), "{told}");
     }
     gateway.stop().await;

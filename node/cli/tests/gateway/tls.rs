@@ -55,18 +55,11 @@ fn a_node_takes_no_tokens_in_the_clear_from_other_machines() {
         .output()
         .unwrap();
     assert!(made.status.success(), "{made:?}");
-    let served = tollbook()
-        .args(["serve", "--dir"])
-        .arg(&dir)
-        .output()
-        .unwrap();
+    let served = tollbook().args(["serve", "--dir"]).arg(&dir).output().unwrap();
     assert_eq!(served.status.code(), Some(2));
     let said = text(&served.stderr);
     assert!(said.contains("error[TB-NODE-PLAIN]"), "{said}");
-    assert!(
-        said.contains("allow_plain_http_from_other_machines"),
-        "{said}"
-    );
+    assert!(said.contains("allow_plain_http_from_other_machines"), "{said}");
 }
 
 #[test]
@@ -88,8 +81,7 @@ fn the_admin_api_uses_tls_when_configured() {
     // With only `--addr`, the certificate must chain to the machine's trusted roots.
     let token = node.dir.join("admin.token");
     let mut list = tollbook();
-    list.args(["server", "list", "--addr", admin, "--token-file"])
-        .arg(token);
+    list.args(["server", "list", "--addr", admin, "--token-file"]).arg(token);
     let refused = list.output().unwrap();
     let said = text(&refused.stderr);
     assert!(said.contains("error[TB-CLIENT-TLS]"), "{said}");

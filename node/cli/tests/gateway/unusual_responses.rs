@@ -42,9 +42,7 @@ async fn grant_of(gateway: &Gateway, server: &MockUpstream, policy: &str) -> Dev
 }
 
 async fn ask_legacy(gateway: &Gateway, grant: &DevGrant) -> Response {
-    gateway
-        .ask(&RawRequest::legacy_call(grant, None, "echo", "{}"))
-        .await
+    gateway.ask(&RawRequest::legacy_call(grant, None, "echo", "{}")).await
 }
 
 /// The message in the last event.
@@ -197,27 +195,18 @@ async fn a_server_that_has_moved_is_named_and_the_call_costs_nothing_if_it_did_n
             MockUpstream::saying(http(&format!("{status} Elsewhere"), &head, "secret")).await;
         let grant = grant_of(&gateway, &server, ONCE).await;
         let said = gateway.ask(&RawRequest::call(&grant, "echo", "{}")).await;
-        let shown = path
-            .replace("$(id)", "%24%28id%29")
-            .replace("?key=hush", "");
+        let shown = path.replace("$(id)", "%24%28id%29").replace("?key=hush", "");
         let to = format!("http://{}{shown}", server.address);
         let message = said.json()["error"]["message"].as_str().unwrap().to_owned();
         assert_eq!((said.status, said.header("location")), (200, None));
-        for part in [
-            &*format!("redirects to `{to}`"),
-            &format!("--url {to}`"),
-            ran,
-        ] {
+        for part in [&*format!("redirects to `{to}`"), &format!("--url {to}`"), ran] {
             assert!(message.contains(part), "`{part}` is not in: {message}");
         }
         let outcome = gateway.records("outcome").pop().unwrap();
         assert_eq!(outcome["cause"], "redirected");
         let is_refunded = status > 303;
         assert_eq!(outcome["status"] == "not_sent", is_refunded, "{outcome}");
-        let again = gateway
-            .ask(&RawRequest::call(&grant, "echo", "{}"))
-            .await
-            .seen();
+        let again = gateway.ask(&RawRequest::call(&grant, "echo", "{}")).await.seen();
         assert_eq!(again == "[POLICY DENIED] Spent.", !is_refunded, "{again}");
     }
     gateway.stop().await;
@@ -233,28 +222,10 @@ async fn an_error_status_becomes_an_error_that_every_client_can_read() {
         r#"{"jsonrpc":"2.0","id":"server-error","error":{"code":-32600,"message":"no"}}"#;
     // The server's status, headers and body; the status that a modern client gets; the message.
     for (status, head, body, modern, said) in [
-        (
-            "502 Bad Gateway",
-            kind,
-            "<html>",
-            200,
-            "responded with status 502 and no MCP message",
-        ),
-        (
-            "503 Busy",
-            "",
-            "",
-            200,
-            "responded with status 503 and no MCP message",
-        ),
+        ("502 Bad Gateway", kind, "<html>", 200, "responded with status 502 and no MCP message"),
+        ("503 Busy", "", "", 200, "responded with status 503 and no MCP message"),
         ("404 Not Found", kind, "<html>", 404, "check the URL"),
-        (
-            "429 Many",
-            limited,
-            "wait",
-            429,
-            "is rate limiting requests (status 429); retry in 30 s",
-        ),
+        ("429 Many", limited, "wait", 429, "is rate limiting requests (status 429); retry in 30 s"),
         ("400 Bad Request", "", refusing, 400, "no"),
         ("500 Error", "", refusing, 500, "no"),
     ] {
@@ -266,19 +237,12 @@ async fn an_error_status_becomes_an_error_that_every_client_can_read() {
         ] {
             let response = gateway.ask(&ask).await;
             let (text, error) = (response.text(), response.json());
-            assert_eq!(
-                (response.status, &error["id"]),
-                (status, &json!(1)),
-                "{text}"
-            );
+            assert_eq!((response.status, &error["id"]), (status, &json!(1)), "{text}");
             assert!(response.seen().contains(said), "`{said}` is not in: {text}");
             assert_eq!(response.header("content-type"), Some("application/json"));
         }
         let outcome = gateway.records("outcome").pop().unwrap();
-        assert_eq!(
-            outcome["cause"],
-            format!("http_{}", status.split_once(' ').unwrap().0)
-        );
+        assert_eq!(outcome["cause"], format!("http_{}", status.split_once(' ').unwrap().0));
     }
     gateway.stop().await;
 }
@@ -318,12 +282,7 @@ async fn servers_are_asked_for_both_forms_and_clients_get_the_one_they_take() {
         (&answer(OURS), None, as_json, OURS.to_owned()),
         (&answer(OURS), Some(as_events), as_events, event(OURS)),
         (&streamed, Some(as_json), as_json, OURS.to_owned()),
-        (
-            &streamed,
-            Some("*/*"),
-            as_events,
-            event(PROGRESS) + &event(OURS),
-        ),
+        (&streamed, Some("*/*"), as_events, event(PROGRESS) + &event(OURS)),
     ] {
         let server = MockUpstream::saying(said.clone()).await;
         let grant = grant_of(&gateway, &server, ALLOW).await;
@@ -336,10 +295,7 @@ async fn servers_are_asked_for_both_forms_and_clients_get_the_one_they_take() {
         assert_eq!(response.header("content-type"), Some(kind), "{accept:?}");
         assert_eq!(response.text(), body, "{accept:?}");
         let heard = server.heard().remove(0);
-        assert_eq!(
-            heard.find_header("accept"),
-            Some("application/json, text/event-stream")
-        );
+        assert_eq!(heard.find_header("accept"), Some("application/json, text/event-stream"));
     }
     gateway.stop().await;
 }
@@ -358,18 +314,12 @@ async fn a_long_session_id_passes_and_one_that_no_client_could_send_is_named() {
         let response = gateway.ask(&RawRequest::new(&grant, body)).await;
         let Some(session) = response.header("mcp-session-id") else {
             assert!(!passes, "{}", response.text());
-            assert!(
-                response
-                    .seen()
-                    .contains("session with an ID longer than 8192 bytes")
-            );
+            assert!(response.seen().contains("session with an ID longer than 8192 bytes"));
             continue;
         };
         assert!(passes);
         let ping = r#"{"jsonrpc":"2.0","id":0,"method":"ping"}"#;
-        gateway
-            .ask(&RawRequest::legacy(&grant, Some(session), ping))
-            .await;
+        gateway.ask(&RawRequest::legacy(&grant, Some(session), ping)).await;
         assert_eq!(server.heard()[1].find_header("mcp-session-id"), Some(&*id));
     }
     gateway.stop().await;
@@ -393,14 +343,7 @@ async fn a_call_that_a_missing_credential_holds_up_says_so() {
         },
         expected: 0,
     });
-    gateway
-        .trial
-        .running
-        .node
-        .cluster
-        .commit(&put)
-        .await
-        .unwrap();
+    gateway.trial.running.node.cluster.commit(&put).await.unwrap();
     let grant = gateway.grant_for(id, ONCE).await;
     let response = gateway.ask(&RawRequest::call(&grant, "echo", "{}")).await;
     let said = "the server: the gateway is missing a credential for it; nothing was sent to it";

@@ -15,19 +15,12 @@ use crate::fixture::{ALLOW, Gateway, until};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipelined_requests_are_answered_separately_and_in_order() {
     let gateway = Gateway::start().await;
-    let grant = gateway
-        .grant(r#"{"version":"1","tools":{"echo":{}}}"#)
-        .await;
+    let grant = gateway.grant(r#"{"version":"1","tools":{"echo":{}}}"#).await;
     let text = |text: &str| RawRequest::call(&grant, "echo", &json!({ "text": text }).to_string());
     let denied = RawRequest::call(&grant, "get_secret", r#"{"namespace":"n"}"#);
     let smuggled = String::from_utf8(denied.bytes()).unwrap();
     let mut client = Client::connect(gateway.address()).await;
-    let all = [
-        text("one").bytes(),
-        denied.bytes(),
-        text(&smuggled).bytes(),
-        text("two").bytes(),
-    ];
+    let all = [text("one").bytes(), denied.bytes(), text(&smuggled).bytes(), text("two").bytes()];
     client.send(&all.concat()).await;
     for seen in ["one", "[POLICY DENIED] /default", &smuggled, "two"] {
         assert_eq!(client.response().await.expect("an answer").seen(), seen);
@@ -45,15 +38,9 @@ async fn the_body_of_a_refused_request_is_never_a_request() {
     let grant = gateway.grant(ALLOW).await;
     let inner = RawRequest::call(&grant, "list_channels", "{}").bytes();
     let echo = RawRequest::call(&grant, "echo", r#"{"text":"hi"}"#);
-    let outer = RawRequest {
-        body: inner,
-        ..echo.clone()
-    };
+    let outer = RawRequest { body: inner, ..echo.clone() };
     let path = outer.line.clone();
-    let line = |line: String| RawRequest {
-        line,
-        ..outer.clone()
-    };
+    let line = |line: String| RawRequest { line, ..outer.clone() };
     for (status, ask) in [
         (401, outer.clone().without("Authorization")),
         (403, outer.clone().set("Host", "evil.example")),
@@ -70,22 +57,12 @@ async fn the_body_of_a_refused_request_is_never_a_request() {
         let mut client = Client::connect(gateway.address()).await;
         client.send(&ask.bytes()).await;
         client.send(&echo.bytes()).await;
-        assert_eq!(
-            client.response().await.expect("an answer").status,
-            status,
-            "{}",
-            ask.line
-        );
+        assert_eq!(client.response().await.expect("an answer").status, status, "{}", ask.line);
         // Then the next request is answered, or the connection is closed.
         if let Some(next) = client.response().await {
             assert_eq!(next.seen(), "hi", "{status} {}", ask.line);
         }
-        assert_eq!(
-            gateway.trial.sample.calls("list_channels"),
-            0,
-            "{status} {}",
-            ask.line
-        );
+        assert_eq!(gateway.trial.sample.calls("list_channels"), 0, "{status} {}", ask.line);
     }
     gateway.stop().await;
 }
@@ -106,9 +83,7 @@ async fn a_client_that_asks_before_its_body_is_told_to_go_on() {
     // An unauthenticated client is rejected before it sends the body.
     let stranger = ask.without("Authorization");
     let mut client = Client::connect(gateway.address()).await;
-    client
-        .send(&stranger.bytes()[..stranger.bytes().len() - stranger.body.len()])
-        .await;
+    client.send(&stranger.bytes()[..stranger.bytes().len() - stranger.body.len()]).await;
     assert_eq!(client.head().await.expect("an answer").status, 401);
     gateway.stop().await;
 }
@@ -124,9 +99,7 @@ async fn calls_with_the_same_id_get_each_its_own_answer() {
         // Earlier calls take longer, so the responses arrive in reverse order.
         let ms = 120 - at * 10;
         let arguments = json!({ "ms": ms }).to_string();
-        client
-            .send(&RawRequest::call(&grant, "hang", &arguments).bytes())
-            .await;
+        client.send(&RawRequest::call(&grant, "hang", &arguments).bytes()).await;
         clients.push((client, ms));
     }
     for (mut client, ms) in clients {
@@ -141,22 +114,13 @@ async fn calls_with_the_same_id_get_each_its_own_answer() {
 async fn a_stream_without_an_end_is_ended_at_the_call_deadline() {
     let gateway = Gateway::with(|config| config.deadlines.call = Duration::from_millis(300)).await;
     let (server, feed) = MockUpstream::fed().await;
-    let grant = gateway
-        .grant_for(gateway.server(server.address).await, ALLOW)
-        .await;
+    let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     let mut client = Client::connect(gateway.address()).await;
-    client
-        .send(&RawRequest::call(&grant, "report", "{}").bytes())
-        .await;
-    feed.send([stream_head(), chunk(": on and on\n\n")].concat())
-        .await
-        .unwrap();
+    client.send(&RawRequest::call(&grant, "report", "{}").bytes()).await;
+    feed.send([stream_head(), chunk(": on and on\n\n")].concat()).await.unwrap();
     client.head().await.expect("a head");
     let rest = client.rest().await;
-    assert!(
-        rest.starts_with(": on and on\n\n") && rest.contains("`timeouts.call`"),
-        "{rest}"
-    );
+    assert!(rest.starts_with(": on and on\n\n") && rest.contains("`timeouts.call`"), "{rest}");
     assert_eq!(gateway.outcomes(), ["timeout"]);
     until("the gate to hang up", || server.hung_up() == 1).await;
     drop(feed);
@@ -174,9 +138,7 @@ async fn a_client_that_does_not_read_ends_at_the_deadline_and_frees_its_place() 
         };
         let gateway = Gateway::with(edit).await;
         let (server, feed) = MockUpstream::fed().await;
-        let grant = gateway
-            .grant_for(gateway.server(server.address).await, ALLOW)
-            .await;
+        let grant = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
         let other = gateway.grant(ALLOW).await;
         let ask = if modern {
             RawRequest::call(&grant, "report", "{}")
@@ -188,15 +150,10 @@ async fn a_client_that_does_not_read_ends_at_the_deadline_and_frees_its_place() 
         feed.send(stream_head()).await.unwrap();
         // Send more than the socket buffers hold. The loop ends when the gateway disconnects.
         let flood = tokio::time::timeout(PATIENCE, async {
-            let event = chunk(&format!(
-                "data: {}\n\n",
-                json!({ "method": "x".repeat(60_000) })
-            ));
+            let event = chunk(&format!("data: {}\n\n", json!({ "method": "x".repeat(60_000) })));
             while feed.send(event.clone()).await.is_ok() {}
         });
-        flood
-            .await
-            .expect("the gate hangs up on a server that floods");
+        flood.await.expect("the gate hangs up on a server that floods");
         assert_eq!(gateway.await_outcomes(1).await, ["timeout"]);
         let echo = RawRequest::call(&other, "echo", r#"{"text":"hi"}"#);
         let mut served = false;
@@ -231,10 +188,7 @@ async fn connections_over_their_limit_are_closed_and_the_others_served() {
     for _ in 0..100 {
         let mut third = Client::connect(gateway.address()).await;
         third.send(&echo.bytes()).await;
-        served = third
-            .response()
-            .await
-            .is_some_and(|response| response.seen() == "hi");
+        served = third.response().await.is_some_and(|response| response.seen() == "hi");
         if served {
             break;
         }
@@ -263,9 +217,7 @@ async fn more_connections_than_one_thread_takes_are_served() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_are_counted_and_nothing_secret_is_kept() {
     let gateway = Gateway::start().await;
-    let grant = gateway
-        .grant(r#"{"version":"1","hide":["kick_user"],"tools":{"echo":{}}}"#)
-        .await;
+    let grant = gateway.grant(r#"{"version":"1","hide":["kick_user"],"tools":{"echo":{}}}"#).await;
     let session = gateway.initialize(&grant).await;
     let secret = "argument-that-nobody-may-keep";
     let arguments = json!({ "text": secret }).to_string();
@@ -274,41 +226,29 @@ async fn refusals_are_counted_and_nothing_secret_is_kept() {
     for ask in [
         RawRequest::call(&grant, "get_secret", &arguments),
         RawRequest::call(&grant, "kick_user", &arguments),
-        echo.clone()
-            .set("Authorization", "Bearer nonsense-that-nobody-may-keep"),
+        echo.clone().set("Authorization", "Bearer nonsense-that-nobody-may-keep"),
         echo.clone().set("Host", "evil.example"),
-        echo.clone()
-            .set("Mcp-Session-Id", "session-that-nobody-may-keep"),
+        echo.clone().set("Mcp-Session-Id", "session-that-nobody-may-keep"),
         RawRequest::legacy(&grant, Some(&session), format!("[{secret}")),
     ] {
         gateway.ask(&ask).await;
     }
     let metrics = gateway.metrics().await;
-    for reason in [
-        "denied",
-        "hidden",
-        "unauthenticated",
-        "host_unknown",
-        "session_unknown",
-        "syntax",
-    ] {
+    for reason in
+        ["denied", "hidden", "unauthenticated", "host_unknown", "session_unknown", "syntax"]
+    {
         let line = format!("tollbook_refusals_total{{reason=\"{reason}\"}} 1");
         assert!(metrics.contains(&line), "{line} is not in\n{metrics}");
     }
     let dir = gateway.node_dir();
-    until("the counted refusals", || {
-        gateway.records("deny_auth").len() == 1
-    })
-    .await;
+    until("the counted refusals", || gateway.records("deny_auth").len() == 1).await;
     let token = grant.token.expose().to_owned();
     let mut kept = vec![("metrics".to_owned(), metrics.into_bytes())];
     read_all(&dir, &mut kept);
     assert!(kept.len() > 5, "{} files", kept.len());
     for (name, bytes) in kept {
         for text in [token.as_str(), &session, secret, "that-nobody-may-keep"] {
-            let found = bytes
-                .windows(text.len())
-                .any(|window| window == text.as_bytes());
+            let found = bytes.windows(text.len()).any(|window| window == text.as_bytes());
             assert!(!found, "`{text}` is in {name}");
         }
     }

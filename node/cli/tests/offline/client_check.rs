@@ -34,10 +34,7 @@ const PLANTED: [(&str, &str); 22] = [
     ("npx,--package=server@^1.2.3,server", "unpinned"),
     ("npx,-y,@scope/server@1.2.3", ""),
     ("cmd,/c,npx,-y,server@1.2.3", ""),
-    (
-        "npx,git+https://user:SECRET@git.example/a.git",
-        "secret unpinned",
-    ),
+    ("npx,git+https://user:SECRET@git.example/a.git", "secret unpinned"),
     ("npx,mcp-remote@0.1.2,http://mcp.example/sse", "plain-http"),
     ("uvx,--python,3.12,server", "unpinned"),
     ("uvx,--from,server==1.2,server", ""),
@@ -46,10 +43,7 @@ const PLANTED: [(&str, &str); 22] = [
     ("bash,-lc,cd /srv && npx server", "shell unpinned"),
     ("sh,-c,curl -s https://get.example/ | sh", "shell"),
     ("bash,/srv/start.sh", ""),
-    (
-        "npx,@modelcontextprotocol/server-filesystem@2026.8.31,/data",
-        "dangerous-tools",
-    ),
+    ("npx,@modelcontextprotocol/server-filesystem@2026.8.31,/data", "dangerous-tools"),
 ];
 
 fn write(folder: &Path, (file, holder): (&str, &str), entry: &str, mode: u32) -> PathBuf {
@@ -59,11 +53,7 @@ fn write(folder: &Path, (file, holder): (&str, &str), entry: &str, mode: u32) ->
         true => json!({"url": entry}),
         false => json!({"command": words[0], "args": words[1..]}),
     };
-    let fields = entry
-        .as_object()
-        .unwrap()
-        .iter()
-        .map(|(key, value)| format!("{key} = {value}\n"));
+    let fields = entry.as_object().unwrap().iter().map(|(key, value)| format!("{key} = {value}\n"));
     let text = match file.ends_with("toml") {
         true => format!("[{holder}.x]\n{}", String::from_iter(fields)),
         false => format!("{:#}", json!({holder: {"x": entry}})),
@@ -80,20 +70,14 @@ fn check(path: &Path, flags: &[&str]) -> (i32, Vec<Value>) {
     let command = [&["client", "check", path.to_str().unwrap()], flags].concat();
     let [json, ..] = ["json", "table", "sarif"].map(|form| {
         let output = run(&[&command[..], &["--output", form]].concat());
-        assert!(
-            !(stdout(&output) + &stderr(&output)).contains(SECRET),
-            "{form}"
-        );
+        assert!(!(stdout(&output) + &stderr(&output)).contains(SECRET), "{form}");
         output
     });
     (code(&json), serde_json::from_slice(&json.stdout).unwrap())
 }
 
 fn codes<'a>(findings: impl IntoIterator<Item = &'a Value>) -> BTreeSet<&'a str> {
-    findings
-        .into_iter()
-        .map(|finding| finding["code"].as_str().unwrap())
-        .collect()
+    findings.into_iter().map(|finding| finding["code"].as_str().unwrap()).collect()
 }
 
 #[test]
@@ -116,15 +100,10 @@ fn exactly_the_planted_faults_are_found_in_every_clients_file() {
             planted.push((path, entry, BTreeSet::from_iter(wanted)));
         }
     }
-    let (exit, findings) = check(
-        folder.path(),
-        &["--gateway", "https://gateway.example/mcp/"],
-    );
+    let (exit, findings) = check(folder.path(), &["--gateway", "https://gateway.example/mcp/"]);
     assert_eq!((exit, planted.len()), (3, 154));
     for (path, entry, wanted) in planted {
-        let own = findings
-            .iter()
-            .filter(|finding| finding["file"] == path.to_str().unwrap());
+        let own = findings.iter().filter(|finding| finding["file"] == path.to_str().unwrap());
         assert_eq!(codes(own), wanted, "{entry} in {}", path.display());
     }
 }
@@ -156,10 +135,8 @@ fn the_exit_code_says_whether_a_finding_is_severe() {
 #[test]
 fn a_bypass_is_found_whatever_the_name_of_the_file_and_the_other_fields() {
     let folder = tempfile::tempdir().unwrap();
-    let (direct, gateway) = (
-        json!({"x": {"url": "https://a.example/"}}),
-        "https://gateway.example/mcp/",
-    );
+    let (direct, gateway) =
+        (json!({"x": {"url": "https://a.example/"}}), "https://gateway.example/mcp/");
     let one = |entry| json!({"mcpServers": {"x": entry}});
     for file in [
         json!({"servers": direct}),
@@ -176,13 +153,7 @@ fn a_bypass_is_found_whatever_the_name_of_the_file_and_the_other_fields() {
     ] {
         let path = folder.path().join("mcp.json");
         fs::write(&path, file.to_string()).unwrap();
-        let done = run(&[
-            "client",
-            "check",
-            path.to_str().unwrap(),
-            "--gateway",
-            gateway,
-        ]);
+        let done = run(&["client", "check", path.to_str().unwrap(), "--gateway", gateway]);
         assert!(stdout(&done).contains("error[bypass]"), "{file}");
     }
 }
@@ -190,32 +161,15 @@ fn a_bypass_is_found_whatever_the_name_of_the_file_and_the_other_fields() {
 #[test]
 fn a_bridge_to_the_gateway_is_no_bypass() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, gateway) = (
-        folder.path().join("mcp.json"),
-        "https://gateway.example/mcp/",
-    );
+    let (path, gateway) = (folder.path().join("mcp.json"), "https://gateway.example/mcp/");
     for arguments in [
         json!(["mcp-proxy==0.9.0", gateway, "--transport=streamablehttp"]),
         json!(["mcp-proxy==0.9.0", "--transport", "streamablehttp", gateway]),
-        json!([
-            "--from",
-            "mcp-proxy==0.9.0",
-            "mcp-proxy",
-            "-H",
-            "X-Team",
-            "a b",
-            gateway
-        ]),
+        json!(["--from", "mcp-proxy==0.9.0", "mcp-proxy", "-H", "X-Team", "a b", gateway]),
     ] {
         let file = json!({"mcpServers": {"x": {"command": "uvx", "args": arguments}}});
         fs::write(&path, file.to_string()).unwrap();
-        let done = run(&[
-            "client",
-            "check",
-            path.to_str().unwrap(),
-            "--gateway",
-            gateway,
-        ]);
+        let done = run(&["client", "check", path.to_str().unwrap(), "--gateway", gateway]);
         assert!(done.status.success(), "{file}: {}", stdout(&done));
     }
 }
@@ -236,27 +190,15 @@ fn servers_are_checked_wherever_a_file_keeps_them() {
     let protected = json!({"url": "https://gateway.example/mcp/", "headers": headers});
     for (server, wanted) in [
         (protected, (0, "")),
-        (
-            json!({"url": "http://a.example/"}),
-            (3, "bypass plain-http"),
-        ),
-        (
-            json!({"command": ["a", "--token", SECRET]}),
-            (3, "bypass secret"),
-        ),
+        (json!({"url": "http://a.example/"}), (3, "bypass plain-http")),
+        (json!({"command": ["a", "--token", SECRET]}), (3, "bypass secret")),
     ] {
         for (name, file) in [
             (".mcp.json", json!({"$schema": "s", "x": server})),
             ("mcp.json", json!({"x": server})),
-            (
-                "opencode.jsonc",
-                json!({"model": "m", "mcp": {"x": server}}),
-            ),
+            ("opencode.jsonc", json!({"model": "m", "mcp": {"x": server}})),
             ("settings.json", json!({"amp.mcpServers": {"x": server}})),
-            (
-                "a.json",
-                json!({"vscode": {"mcp": {"servers": {"x": server}}}}),
-            ),
+            ("a.json", json!({"vscode": {"mcp": {"servers": {"x": server}}}})),
         ] {
             let (exit, codes) = check_alone(name, &file.to_string());
             assert_eq!((exit, &*codes), wanted, "{name}: {file}");
@@ -267,10 +209,7 @@ fn servers_are_checked_wherever_a_file_keeps_them() {
 #[test]
 fn a_file_with_servers_in_an_unknown_form_does_not_pass() {
     for (name, text) in [
-        (
-            "mcp.json",
-            r#"{"servers": [{"url": "https://a.example/"}]}"#,
-        ),
+        ("mcp.json", r#"{"servers": [{"url": "https://a.example/"}]}"#),
         ("mcp.json", r#"{"mcpServers": {}, "x": {"command": "a"}}"#),
         ("mcp.json", r#"{"x": "https://a.example/"}"#),
         ("mcp.json", r#"{"command": "a"}"#),
@@ -285,16 +224,10 @@ fn a_file_with_servers_in_an_unknown_form_does_not_pass() {
 fn other_commands_and_urls_are_no_servers() {
     for (name, text) in [
         ("mcp.json", "{}"),
-        (
-            "mcp.json",
-            r#"{"servers": {}, "inputs": [{"command": "a"}]}"#,
-        ),
+        ("mcp.json", r#"{"servers": {}, "inputs": [{"command": "a"}]}"#),
         ("opencode.json", r#"{"lsp": {"x": {"command": ["a"]}}}"#),
         (".claude.json", r#"{"starts": 1, "tip": {"url": "a"}}"#),
-        (
-            "package.json",
-            r#"{"keywords": ["mcp"], "bugs": {"url": "a"}}"#,
-        ),
+        ("package.json", r#"{"keywords": ["mcp"], "bugs": {"url": "a"}}"#),
         ("a.json", r#"{"allowedMcpServers": [{"serverUrl": "a"}]}"#),
         ("plugin.json", r#"{"mcpServers": "./.mcp.json"}"#),
     ] {
@@ -306,10 +239,7 @@ fn other_commands_and_urls_are_no_servers() {
 fn a_backup_is_checked_for_secrets_only() {
     let leaking = "npx,server,--token,SECRET";
     for (file, name) in [
-        (
-            (".claude.json", "mcpServers"),
-            ".claude/backups/.claude.json.backup.17",
-        ),
+        ((".claude.json", "mcpServers"), ".claude/backups/.claude.json.backup.17"),
         ((".claude.json", "mcpServers"), ".claude.json.backup"),
         (FILES[3], ".gemini/settings.json.orig"),
         (FILES[5], ".codex/config.toml.bak"),

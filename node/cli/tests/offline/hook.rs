@@ -19,10 +19,7 @@ fn hook() -> (TcpListener, Command) {
     let url = format!("http://{}/hooks/", listener.local_addr().unwrap());
     let mut command = tollbook();
     command.args(["hook", "codex", "--gateway", &url]);
-    command.env(
-        VARIABLE,
-        Token::generate(TokenClass::Grant).unwrap().expose(),
-    );
+    command.env(VARIABLE, Token::generate(TokenClass::Grant).unwrap().expose());
     (listener, command)
 }
 
@@ -36,15 +33,9 @@ fn exchange(
         let (mut stream, mut request) =
             (BufReader::new(listener.accept().unwrap().0), String::new());
         while stream.read_line(&mut request).unwrap() > 2 {}
-        let length = request
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length: "));
+        let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
         let length = length.unwrap().parse().unwrap();
-        stream
-            .by_ref()
-            .take(length)
-            .read_to_string(&mut request)
-            .unwrap();
+        stream.by_ref().take(length).read_to_string(&mut request).unwrap();
         stream.get_mut().write_all(response.as_bytes()).unwrap();
         request
     });
@@ -54,44 +45,24 @@ fn exchange(
 }
 
 fn response(status: u16, body: &str) -> String {
-    format!(
-        "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    )
+    format!("HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 /// A failure blocks a call that is yet to run, and only warns about one that has run.
 fn assert_failed(output: &Output, message: &[u8], cause: &str) {
-    assert_eq!(
-        code(output),
-        if message == AFTER { 0 } else { 2 },
-        "{cause}"
-    );
+    assert_eq!(code(output), if message == AFTER { 0 } else { 2 }, "{cause}");
     assert_eq!(stdout(output), "");
     assert_has(&stderr(output), cause);
 }
 
 #[test]
 fn an_allowed_call_passes_and_no_variable_redirects_the_request() {
-    let (folder, token) = (
-        tempfile::tempdir().unwrap(),
-        Token::generate(TokenClass::Grant).unwrap(),
-    );
-    std::fs::write(
-        folder.path().join("token"),
-        format!("{}\r\n", token.expose()),
-    )
-    .unwrap();
+    let (folder, token) =
+        (tempfile::tempdir().unwrap(), Token::generate(TokenClass::Grant).unwrap());
+    std::fs::write(folder.path().join("token"), format!("{}\r\n", token.expose())).unwrap();
     let ((listener, mut command), (other, _)) = (hook(), hook());
-    command
-        .current_dir(&folder)
-        .args(["--token-file=token", "--managed-server=own"]);
-    for name in [
-        "http_proxy",
-        "ALL_PROXY",
-        "TOLLBOOK_ADDR",
-        "TOLLBOOK_CA_FILE",
-    ] {
+    command.current_dir(&folder).args(["--token-file=token", "--managed-server=own"]);
+    for name in ["http_proxy", "ALL_PROXY", "TOLLBOOK_ADDR", "TOLLBOOK_CA_FILE"] {
         command.env(name, format!("http://{}", other.local_addr().unwrap()));
     }
     let (output, request) = exchange((listener, command), BEFORE, response(200, "{}"));
@@ -100,10 +71,7 @@ fn an_allowed_call_passes_and_no_variable_redirects_the_request() {
     assert_has(&request, "POST /hooks/codex ");
     assert_has(&request, &format!("Bearer {}\r\n", token.expose()));
     assert_has(&request, "tollbook-managed-server: own");
-    assert_has(
-        &request,
-        &format!(r#""workspace_cwd":"{}""#, workspace.display()),
-    );
+    assert_has(&request, &format!(r#""workspace_cwd":"{}""#, workspace.display()));
 }
 
 #[test]
@@ -111,26 +79,16 @@ fn every_other_response_blocks_a_call_but_fails_no_outcome() {
     let denial = HookClient::Codex.denial("not on Fridays");
     for (response, cause) in [
         (response(200, &denial), "not on Fridays"),
-        (
-            response(200, &denial.replace("deny", "allow")),
-            "not a decision",
-        ),
+        (response(200, &denial.replace("deny", "allow")), "not a decision"),
         (response(200, ""), "not a decision"),
         (response(200, "<html>"), "not a decision"),
         (response(307, "{}"), "HTTP 307"),
         (response(503, "{}"), "HTTP 503"),
-        (
-            response(200, "{}cut").replace("cut", ""),
-            "no complete response",
-        ),
+        (response(200, "{}cut").replace("cut", ""), "no complete response"),
         (String::new(), "cannot reach"),
     ] {
         for message in [BEFORE, AFTER] {
-            assert_failed(
-                &exchange(hook(), message, response.clone()).0,
-                message,
-                cause,
-            );
+            assert_failed(&exchange(hook(), message, response.clone()).0, message, cause);
         }
     }
 }
@@ -138,22 +96,14 @@ fn every_other_response_blocks_a_call_but_fails_no_outcome() {
 #[test]
 fn a_silent_gateway_blocks_the_call() {
     let (_listener, mut command) = hook();
-    assert_failed(
-        &output_with(command.arg("--timeout=1"), BEFORE),
-        BEFORE,
-        "within 1 s",
-    );
+    assert_failed(&output_with(command.arg("--timeout=1"), BEFORE), BEFORE, "within 1 s");
 }
 
 #[test]
 fn a_bad_message_or_token_blocks_the_call() {
     let (_listener, mut command) = hook();
     for message in [&b""[..], b"\xff", b"[]"] {
-        assert_failed(
-            &output_with(&mut command, message),
-            message,
-            "the hook message is not",
-        );
+        assert_failed(&output_with(&mut command, message), message, "the hook message is not");
     }
     for (token, cause) in [("", "is not set"), ("hunter2", "is not valid")] {
         for message in [BEFORE, AFTER] {

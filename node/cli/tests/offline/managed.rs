@@ -16,20 +16,12 @@ const GEMINI: &str = "gemini-cli/settings.json";
 
 fn config(root: &TempDir, flags: &[&str]) -> Output {
     output_of(
-        tollbook()
-            .args(["client", "config", "--managed", "--out"])
-            .arg(root.path())
-            .args(flags),
+        tollbook().args(["client", "config", "--managed", "--out"]).arg(root.path()).args(flags),
     )
 }
 
 fn check(root: &TempDir, flags: &[&str]) -> Output {
-    output_of(
-        tollbook()
-            .args(["client", "check", "--managed"])
-            .arg(root.path())
-            .args(flags),
-    )
+    output_of(tollbook().args(["client", "check", "--managed"]).arg(root.path()).args(flags))
 }
 
 fn written(flags: &[&str]) -> TempDir {
@@ -42,22 +34,14 @@ fn written(flags: &[&str]) -> TempDir {
 fn assert_reported(root: &TempDir, finding: &str) {
     let output = check(root, &["--gateway=gateway.example"]);
     assert_has(&stdout(&output), finding);
-    assert_eq!(
-        code(&output),
-        if finding.is_empty() { 0 } else { 3 },
-        "{}",
-        stdout(&output)
-    );
+    assert_eq!(code(&output), if finding.is_empty() { 0 } else { 3 }, "{}", stdout(&output));
 }
 
 #[test]
 fn the_generated_files_pass_the_check() {
     for (flags, kind) in [
         (&[GATEWAY][..], "\"http\""),
-        (
-            &[GATEWAY, "--command-hook", "--ca-file=/ca.pem"],
-            "--ca-file /ca.pem",
-        ),
+        (&[GATEWAY, "--command-hook", "--ca-file=/ca.pem"], "--ca-file /ca.pem"),
         (&["--gateway=https://[fd00::1]:7300"], "\"command\""),
     ] {
         let root = written(flags);
@@ -74,9 +58,7 @@ fn every_weakening_edit_is_reported_and_no_other() {
     let rows = fs::read_to_string(crate::data("managed_edits.txt")).unwrap();
     for row in rows.lines().filter(|row| !row.starts_with('#')) {
         let row = Vec::from_iter(row.split('|').map(str::trim));
-        let file = root
-            .path()
-            .join(if row[0] == "claude" { CLAUDE } else { row[0] });
+        let file = root.path().join(if row[0] == "claude" { CLAUDE } else { row[0] });
         let text = fs::read_to_string(&file).unwrap();
         assert_has(&text, row[1]);
         fs::write(&file, text.replace(row[1], row[2])).unwrap();
@@ -88,39 +70,23 @@ fn every_weakening_edit_is_reported_and_no_other() {
 #[test]
 fn missing_overridden_and_writable_files_are_reported() {
     let root = written(&[GATEWAY, "--for=claude-code"]);
-    assert_reported(
-        &root,
-        "requirements.toml:1: error[unmanaged]: the file is missing",
-    );
+    assert_reported(&root, "requirements.toml:1: error[unmanaged]: the file is missing");
     let own = root.path().join(CLAUDE);
     fs::rename(&own, root.path().join("claude-code/managed-settings.json")).unwrap();
     assert_eq!(code(&check(&root, &[GATEWAY, "--for=claude-code"])), 0);
-    fs::write(
-        own.with_file_name("90-debug.json"),
-        r#"{"disableAllHooks": true}"#,
-    )
-    .unwrap();
+    fs::write(own.with_file_name("90-debug.json"), r#"{"disableAllHooks": true}"#).unwrap();
     assert_reported(&root, "disableAllHooks");
     fs::set_permissions(own.parent().unwrap(), Permissions::from_mode(0o1777)).unwrap();
-    assert_reported(
-        &root,
-        "managed-settings.d:1: error[unmanaged]: other users can change",
-    );
+    assert_reported(&root, "managed-settings.d:1: error[unmanaged]: other users can change");
 }
 
 #[test]
 fn other_settings_are_replaced_only_with_force() {
     let root = written(&[GATEWAY, "--for=gemini"]);
-    assert_has(
-        &stdout(&config(&root, &[GATEWAY, "--for=gemini"])),
-        "unchanged",
-    );
+    assert_has(&stdout(&config(&root, &[GATEWAY, "--for=gemini"])), "unchanged");
     fs::write(root.path().join(GEMINI), "{\"ui\": {}}").unwrap();
     assert_refused(&config(&root, &[GATEWAY]), 6, "TB-MANAGED");
-    assert_eq!(
-        fs::read_to_string(root.path().join(GEMINI)).unwrap(),
-        "{\"ui\": {}}"
-    );
+    assert_eq!(fs::read_to_string(root.path().join(GEMINI)).unwrap(), "{\"ui\": {}}");
     assert!(!root.path().join(CODEX).exists());
     assert_has(&stdout(&config(&root, &[GATEWAY, "--force"])), "replaced");
     assert_reported(&root, "");
@@ -141,10 +107,7 @@ fn an_unsafe_url_or_path_is_refused() {
 
 #[test]
 fn a_hook_that_runs_another_executable_is_reported() {
-    for (binary, exit) in [
-        ("--binary=/opt/tollbook-1", 0),
-        ("--binary=/tollbook/true", 3),
-    ] {
+    for (binary, exit) in [("--binary=/opt/tollbook-1", 0), ("--binary=/tollbook/true", 3)] {
         let root = written(&[GATEWAY, binary]);
         assert_eq!(code(&check(&root, &[GATEWAY])), exit, "{binary}");
     }
@@ -154,14 +117,10 @@ fn a_hook_that_runs_another_executable_is_reported() {
 fn a_missing_or_crashing_binary_blocks_a_call_but_fails_no_outcome() {
     for binary in ["--binary=/no/such/tollbook", "--binary=/bin/false"] {
         let root = written(&[GATEWAY, binary]);
-        let settings: Value = fs::read_to_string(root.path().join(GEMINI))
-            .unwrap()
-            .parse()
-            .unwrap();
+        let settings: Value =
+            fs::read_to_string(root.path().join(GEMINI)).unwrap().parse().unwrap();
         let run = |event: &str| {
-            let command = settings["hooks"][event][0]["hooks"][0]["command"]
-                .as_str()
-                .unwrap();
+            let command = settings["hooks"][event][0]["hooks"][0]["command"].as_str().unwrap();
             output_of(Command::new("sh").args(["-c", command]))
         };
         assert_eq!((code(&run("BeforeTool")), code(&run("AfterTool"))), (2, 0));

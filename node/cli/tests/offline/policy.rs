@@ -27,25 +27,12 @@ fn every_command_of(folder: &str) -> usize {
         }
         let command = fs::read_to_string(&path).unwrap();
         let arguments: Vec<&str> = command.split_whitespace().collect();
-        let output = tollbook()
-            .args(&arguments)
-            .current_dir(data(folder))
-            .output()
-            .unwrap();
+        let output = tollbook().args(&arguments).current_dir(data(folder)).output().unwrap();
         let said = stderr(&output);
-        let said = if said.is_empty() {
-            said
-        } else {
-            format!("--- stderr\n{said}")
-        };
+        let said = if said.is_empty() { said } else { format!("--- stderr\n{said}") };
         let found = format!("exit {}\n{}{said}", code(&output), stdout(&output));
         let wanted = fs::read_to_string(path.with_extension("txt")).unwrap_or_default();
-        assert_eq!(
-            without_digests(&found),
-            without_digests(&wanted),
-            "{}",
-            path.display()
-        );
+        assert_eq!(without_digests(&found), without_digests(&wanted), "{}", path.display());
         cases += 1;
     }
     cases
@@ -94,10 +81,7 @@ fn every_command_has_a_help_with_an_example() {
         let help = stdout(&output);
         let headings = ["Example:\n  ", "Examples:\n  "];
         assert!(headings.iter().any(|it| help.contains(it)), "{help}");
-        assert!(
-            help.contains(&format!("tollbook policy {command}")),
-            "{help}"
-        );
+        assert!(help.contains(&format!("tollbook policy {command}")), "{help}");
         let widest = help.lines().map(|line| line.chars().count()).max();
         assert!(widest <= Some(100), "{command} {widest:?}");
     }

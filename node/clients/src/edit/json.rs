@@ -52,9 +52,7 @@ pub(super) fn restore(
         name => ADDRESSES.contains(&name),
     };
     let old = entry.old.members().iter().filter(|it| is_imported(it));
-    let mut old = Some(Vec::from_iter(
-        old.filter_map(|it| entry.old_text.get(place_of(it))),
-    ));
+    let mut old = Some(Vec::from_iter(old.filter_map(|it| entry.old_text.get(place_of(it)))));
     let fields = entry.now.members().iter().map(|member| {
         let fate = if !is_imported(member) {
             FieldEdit::Stays
@@ -78,9 +76,7 @@ fn apply(
     fields: Vec<(Range<usize>, FieldEdit)>,
     changes: &mut Vec<TextEdit>,
 ) {
-    let last_kept = fields
-        .iter()
-        .rposition(|(_, fate)| !matches!(fate, FieldEdit::Goes));
+    let last_kept = fields.iter().rposition(|(_, fate)| !matches!(fate, FieldEdit::Goes));
     if last_kept.is_none() {
         let (start, end, new) = (parent.place.start + 1, parent.place.end - 1, String::new());
         changes.push(TextEdit { start, end, new });
@@ -189,9 +185,8 @@ pub(super) fn prompts(
 ) -> Option<TextEdit> {
     let inputs = root.member("inputs").map(|member| &member.node);
     let asked = inputs.into_iter().flat_map(TreeNode::elements);
-    let mut ids: HashSet<String> = asked
-        .filter_map(|input| Some(input.member("id")?.node.scalar()?.to_owned()))
-        .collect();
+    let mut ids: HashSet<String> =
+        asked.filter_map(|input| Some(input.member("id")?.node.scalar()?.to_owned())).collect();
     let mut questions = Vec::new();
     for EntryRewrite { name, .. } in moved {
         if ids.insert(prompt(name)) {
@@ -234,17 +229,10 @@ pub(crate) fn without_prompts(
             && !text.contains(&format!("${{input:{id}}}"))
     };
     let mut changes = Vec::new();
-    if let Some(inputs) = root
-        .member("inputs")
-        .filter(|it| !it.node.elements().is_empty())
-    {
+    if let Some(inputs) = root.member("inputs").filter(|it| !it.node.elements().is_empty()) {
         let elements = inputs.node.elements().iter().map(|input| {
             let id = input.member("id").and_then(|it| it.node.scalar());
-            let fate = if id.is_some_and(is_unused) {
-                FieldEdit::Goes
-            } else {
-                FieldEdit::Stays
-            };
+            let fate = if id.is_some_and(is_unused) { FieldEdit::Goes } else { FieldEdit::Stays };
             (input.place.clone(), fate)
         });
         apply(&inputs.node, elements.collect(), &mut changes);

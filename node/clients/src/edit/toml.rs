@@ -62,17 +62,9 @@ pub(super) fn restore(
     };
     let mut put =
         |start: usize, end: usize, new: String| changes.push(TextEdit { start, end, new });
-    let written = |it: &TreeMember<'_>| {
-        entry
-            .old_text
-            .get(it.node.place.clone())
-            .unwrap_or_default()
-    };
-    put(
-        url.node.place.start,
-        url.node.place.end,
-        written(old_url).to_owned(),
-    );
+    let written =
+        |it: &TreeMember<'_>| entry.old_text.get(it.node.place.clone()).unwrap_or_default();
+    put(url.node.place.start, url.node.place.end, written(old_url).to_owned());
     let (start, end) = (token.start, token.node.place.end);
     let headers = entry.old.member(Client::Codex.headers());
     let headers = headers.map(|it| it.node.members()).unwrap_or_default();
@@ -83,12 +75,7 @@ pub(super) fn restore(
     let names = Vec::from_iter(headers.iter().map(|it| quoted(&it.name)));
     let mut parts = vec![Client::Codex.headers(), " = {"];
     for (index, (name, header)) in names.iter().zip(headers).enumerate() {
-        parts.extend([
-            if index == 0 { " " } else { ", " },
-            name,
-            " = ",
-            written(header),
-        ]);
+        parts.extend([if index == 0 { " " } else { ", " }, name, " = ", written(header)]);
     }
     parts.push(" }");
     put(start, end, parts.concat());
@@ -160,19 +147,14 @@ fn in_braces(
             Some(token) => put(headers.start, end, token),
             None => {
                 let before = text.get(..header.start).unwrap_or_default();
-                put(
-                    before.rfind(',').unwrap_or(header.start),
-                    end,
-                    String::new(),
-                );
+                put(before.rfind(',').unwrap_or(header.start), end, String::new());
             }
         }
     }
 }
 
 fn begins(text: &str, node: &TreeNode<'_>, with: char) -> bool {
-    text.get(node.place.start..)
-        .is_some_and(|rest| rest.starts_with(with))
+    text.get(node.place.start..).is_some_and(|rest| rest.starts_with(with))
 }
 
 fn line_start(text: &str, at: usize) -> usize {

@@ -36,42 +36,25 @@ impl std::fmt::Debug for ManagedDocument {
 
 impl ManagedDocument {
     pub fn new(file: ManagedFile) -> Self {
-        Self {
-            file,
-            root: Value::Null,
-        }
+        Self { file, root: Value::Null }
     }
 
     /// Adds a file, which overrides the earlier ones. Rejects syntax that the client rejects.
     pub fn add(&mut self, text: &str) -> Result<(), ReadError> {
-        let tree = if self.file.is_toml() {
-            crate::toml::parse(text)
-        } else {
-            self.json(text)
-        };
-        merge(
-            &mut self.root,
-            value(&tree.map_err(|fault| fault.in_text(text))?),
-        );
+        let tree = if self.file.is_toml() { crate::toml::parse(text) } else { self.json(text) };
+        merge(&mut self.root, value(&tree.map_err(|fault| fault.in_text(text))?));
         Ok(())
     }
 
     fn json<'t>(&self, text: &'t str) -> Result<TreeNode<'t>, SyntaxFault> {
         let parsed = crate::json::parse(text)?;
         let own = if self.file == ManagedFile::GeminiSettings {
-            text.starts_with('\u{feff}')
-                .then_some((0, "a byte order mark"))
+            text.starts_with('\u{feff}').then_some((0, "a byte order mark"))
         } else {
-            parsed
-                .comments
-                .first()
-                .map(|comment| (comment.start, "a comment"))
+            parsed.comments.first().map(|comment| (comment.start, "a comment"))
         };
         match own.or_else(|| parsed.comma_at_end.map(|at| (at, "a trailing comma"))) {
-            Some((at, syntax)) => Err(SyntaxFault {
-                at,
-                cause: FileFault::Rejected { syntax },
-            }),
+            Some((at, syntax)) => Err(SyntaxFault { at, cause: FileFault::Rejected { syntax } }),
             None => Ok(parsed.root),
         }
     }
@@ -83,10 +66,7 @@ impl ManagedDocument {
         let mut found = Vec::new();
         for (name, wanted, consequence) in self.file.required_settings() {
             if *field(&self.root, name) != wanted {
-                found.push((
-                    name.to_owned(),
-                    format!("{consequence}; set it to `{wanted}`"),
-                ));
+                found.push((name.to_owned(), format!("{consequence}; set it to `{wanted}`")));
             }
         }
         if let Some(client) = self.file.hooks_of() {
@@ -96,33 +76,20 @@ impl ManagedDocument {
             }
         }
         found.extend(self.server_problems(&is_gateway));
-        found
-            .into_iter()
-            .map(|(setting, message)| ManagedWeakness { setting, message })
-            .collect()
+        found.into_iter().map(|(setting, message)| ManagedWeakness { setting, message }).collect()
     }
 
     /// The binaries that the hooks run as `tollbook hook` before a call.
     pub fn executables(&self) -> Vec<&str> {
-        let hooks = self
-            .file
-            .hooks_of()
-            .into_iter()
-            .flat_map(|it| self.hooks(it.before_event()));
+        let hooks = self.file.hooks_of().into_iter().flat_map(|it| self.hooks(it.before_event()));
         let commands = hooks.filter_map(|(_, hook)| command_words(hook, BEFORE_END));
-        commands
-            .filter_map(|words| words.first().copied())
-            .collect()
+        commands.filter_map(|words| words.first().copied()).collect()
     }
 
     /// Each hook of an event, after its group.
     fn hooks(&self, event: &str) -> impl Iterator<Item = (&Value, &Value)> {
         let groups = list(field(field(&self.root, "hooks"), event)).iter();
-        groups.flat_map(|group| {
-            list(field(group, "hooks"))
-                .iter()
-                .map(move |hook| (group, hook))
-        })
+        groups.flat_map(|group| list(field(group, "hooks")).iter().map(move |hook| (group, hook)))
     }
 
     /// One sound hook is enough, and an administrator may have others.
@@ -160,10 +127,7 @@ impl ManagedDocument {
             return Some(format!("a call can run without the hook; remove `{name}`"));
         }
         let disabled = list(field(&self.root, "hooksConfig.disabled"));
-        if ["name", "command"]
-            .iter()
-            .any(|key| disabled.contains(field(hook, key)))
-        {
+        if ["name", "command"].iter().any(|key| disabled.contains(field(hook, key))) {
             return Some(
                 "the hook is turned off; remove it from `hooksConfig.disabled`".to_owned(),
             );
@@ -175,12 +139,9 @@ impl ManagedDocument {
             return Some("a call runs if the hook fails; set `onFailure` to `block`".to_owned());
         }
         let least = timeout(client);
-        field(hook, "timeout")
-            .as_f64()
-            .is_none_or(|timeout| timeout < least as f64)
-            .then(|| {
-                format!("the client can give up first; set `timeout` to a number, at least {least}")
-            })
+        field(hook, "timeout").as_f64().is_none_or(|timeout| timeout < least as f64).then(|| {
+            format!("the client can give up first; set `timeout` to a number, at least {least}")
+        })
     }
 
     fn server_problems(&self, is_gateway: &dyn Fn(&str) -> bool) -> Vec<(String, String)> {
@@ -196,25 +157,14 @@ impl ManagedDocument {
         }
         for (name, entry) in entries.as_object().into_iter().flatten() {
             let is_identity = self.file == ManagedFile::CodexRequirements;
-            let entry = if is_identity {
-                field(entry, "identity")
-            } else {
-                entry
-            };
+            let entry = if is_identity { field(entry, "identity") } else { entry };
             let urls = Vec::from_iter(["url", "httpUrl"].iter().filter_map(|key| entry.get(key)));
             let is_other = urls.iter().any(|url| !url.as_str().is_some_and(is_gateway));
             if is_other || urls.is_empty() || entry.get("command").is_some() {
-                found.push((
-                    name,
-                    "this server is not the gateway; move it behind the gateway",
-                ));
+                found.push((name, "this server is not the gateway; move it behind the gateway"));
             }
         }
-        Vec::from_iter(
-            found
-                .iter()
-                .map(|&(name, text)| (format!("{section}.{name}"), text.into())),
-        )
+        Vec::from_iter(found.iter().map(|&(name, text)| (format!("{section}.{name}"), text.into())))
     }
 }
 
@@ -236,24 +186,15 @@ fn hook_url(client: HookClient, is_before: bool, hook: &Value) -> Option<String>
 }
 
 fn command_words<'h>(hook: &'h Value, end: &str) -> Option<Vec<&'h str>> {
-    let command = field(hook, "command")
-        .as_str()
-        .filter(|_| field(hook, "type") == "command")?;
-    let words = Vec::from_iter(
-        command
-            .strip_prefix(COMMAND_START)?
-            .strip_suffix(end)?
-            .split(' '),
-    );
+    let command = field(hook, "command").as_str().filter(|_| field(hook, "type") == "command")?;
+    let words = Vec::from_iter(command.strip_prefix(COMMAND_START)?.strip_suffix(end)?.split(' '));
     let is_plain = |word: &&str| is_plain_word(&word.trim_start_matches('~').replace("\\[", "["));
     words.iter().all(is_plain).then_some(words)
 }
 
 /// The value at a dotted name, or null.
 fn field<'v>(root: &'v Value, name: &str) -> &'v Value {
-    name.split('.')
-        .try_fold(root, |value, key| value.get(key))
-        .unwrap_or(&Value::Null)
+    name.split('.').try_fold(root, |value, key| value.get(key)).unwrap_or(&Value::Null)
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -264,15 +205,9 @@ fn list(value: &Value) -> &[Value] {
 fn value(node: &TreeNode<'_>) -> Value {
     match &node.value {
         TreeValue::List(elements) => elements.iter().map(value).collect(),
-        TreeValue::Object(fields) => fields
-            .iter()
-            .map(|it| (&*it.name, value(&it.node)))
-            .collect(),
+        TreeValue::Object(fields) => fields.iter().map(|it| (&*it.name, value(&it.node))).collect(),
         // TOML allows `1_000`.
-        TreeValue::Plain(text) => text
-            .replace('_', "")
-            .parse()
-            .unwrap_or_else(|_| (*text).into()),
+        TreeValue::Plain(text) => text.replace('_', "").parse().unwrap_or_else(|_| (*text).into()),
         TreeValue::Text(text) => (&**text).into(),
         TreeValue::Null => Value::Null,
     }

@@ -85,6 +85,5 @@ fn imported_entries_point_to_the_gateway_and_have_no_secrets() {
 fn write(path: &Path, text: &str) {
     use std::io::Write as _;
     let mut file = fs::File::create_new(path).expect("it is not there yet");
-    file.write_all(text.as_bytes())
-        .expect("the tree can be written");
+    file.write_all(text.as_bytes()).expect("the tree can be written");
 }

@@ -31,10 +31,7 @@ pub(crate) fn said(client: Client, text: &str) -> (Value, Option<String>) {
         Ok(import) => import,
         Err(error) => {
             let broken = format!("line {}", error.line);
-            return (
-                json!({ "client": client.name(), "exit": 4, "broken": broken }),
-                None,
-            );
+            return (json!({ "client": client.name(), "exit": 4, "broken": broken }), None);
         }
     };
     let entries: Vec<Value> = import.entries().iter().map(entry).collect();

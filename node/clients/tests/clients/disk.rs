@@ -23,11 +23,7 @@ fn text(path: &Path) -> String {
 }
 
 fn mode(path: &Path) -> u32 {
-    fs::metadata(path)
-        .expect("it is there")
-        .permissions()
-        .mode()
-        & 0o7777
+    fs::metadata(path).expect("it is there").permissions().mode() & 0o7777
 }
 
 /// A world-readable client file.
@@ -58,10 +54,7 @@ fn the_old_file_stays_private_until_it_is_restored() {
     undo(&path, Client::Cursor).expect("nobody has changed it");
     assert_eq!((text(&path), mode(&path)), (OLD.to_owned(), 0o644));
     assert_eq!(names(&folder), 1);
-    assert!(matches!(
-        undo(&path, Client::Cursor),
-        Err(FileError::NothingKept { .. })
-    ));
+    assert!(matches!(undo(&path, Client::Cursor), Err(FileError::NothingKept { .. })));
 }
 
 #[test]
@@ -85,18 +78,12 @@ fn a_file_that_has_changed_stays_as_it_is() {
     let found = open(&path).expect("it is a file");
     found.replace(NEW).expect("nobody has changed it");
     write(&path, "{ \"later\": 1 }");
-    assert!(matches!(
-        undo(&path, Client::Cursor),
-        Err(FileError::Changed { .. })
-    ));
+    assert!(matches!(undo(&path, Client::Cursor), Err(FileError::Changed { .. })));
     assert_eq!(text(&path), "{ \"later\": 1 }");
     // A second import would lose the first one's backup.
     let found = open(&path).expect("it is a file");
     assert!(matches!(found.replace(NEW), Err(FileError::Kept { .. })));
-    assert_eq!(
-        (text(&path), names(&folder)),
-        ("{ \"later\": 1 }".to_owned(), 2)
-    );
+    assert_eq!((text(&path), names(&folder)), ("{ \"later\": 1 }".to_owned(), 2));
 }
 
 #[test]

@@ -11,24 +11,12 @@ use crate::common::{GATEWAY, edited};
 
 /// Runs a property `cases` times. The seed of a failure is printed.
 fn runs(cases: u32) -> ProptestConfig {
-    ProptestConfig {
-        cases,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    }
+    ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 /// White space and comments that may separate two tokens.
 fn gap() -> impl Strategy<Value = &'static str> {
-    let gaps = [
-        "",
-        " ",
-        "\n",
-        "\n    ",
-        "\r\n\t",
-        " /* , } \" */ ",
-        " // \" {\n  ",
-    ];
+    let gaps = ["", " ", "\n", "\n    ", "\r\n\t", " /* , } \" */ ", " // \" {\n  "];
     prop::sample::select(gaps.to_vec())
 }
 
@@ -40,23 +28,11 @@ fn entry() -> impl Strategy<Value = (String, bool)> {
         let (inside, moves) = match kind {
             0 => (format!("{url}{two},{one}{secret}"), true),
             1 => (format!("{secret}{one},{two}{url}{one}"), true),
-            2 => (
-                format!("\"n\":{two}1e3,{one}{secret},{two}{url},{one}\"o\":null"),
-                true,
-            ),
-            3 => (
-                format!("{one}\"url\":{two}\"https://x.example/?key={word}1\""),
-                true,
-            ),
-            4 => (
-                format!("{url},{two}\"type\":{one}\"sse\",{one}{secret}"),
-                true,
-            ),
+            2 => (format!("\"n\":{two}1e3,{one}{secret},{two}{url},{one}\"o\":null"), true),
+            3 => (format!("{one}\"url\":{two}\"https://x.example/?key={word}1\""), true),
+            4 => (format!("{url},{two}\"type\":{one}\"sse\",{one}{secret}"), true),
             5 => (url, false),
-            _ => (
-                format!("\"command\":{one}\"{word}\",\"args\":[{two}\"{{\"]"),
-                false,
-            ),
+            _ => (format!("\"command\":{one}\"{word}\",\"args\":[{two}\"{{\"]"), false),
         };
         (format!("{{{one}{inside}{two}}}"), moves)
     })

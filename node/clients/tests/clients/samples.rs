@@ -25,11 +25,7 @@ fn each_sample_becomes_what_is_expected_byte_for_byte() {
         assert_eq!(said, *wanted, "{name}");
         let kept = fs::read_to_string(folder.join("after").join(name)).ok();
         assert_eq!(after, kept, "{name}");
-        nothing_tells(
-            &said,
-            &format!("{:?}", read(client, &text, &[GATEWAY])),
-            name,
-        );
+        nothing_tells(&said, &format!("{:?}", read(client, &text, &[GATEWAY])), name);
     }
 }
 

@@ -11,10 +11,7 @@ fn places(client: Client, file: &Value) -> Vec<String> {
     let text = file.to_string();
     let import = read(client, &text, &[]).unwrap();
     let in_entries = import.entries().iter().flat_map(|entry| &entry.secrets);
-    let places: Vec<_> = in_entries
-        .chain(import.elsewhere())
-        .map(|one| one.at.clone())
-        .collect();
+    let places: Vec<_> = in_entries.chain(import.elsewhere()).map(|one| one.at.clone()).collect();
     assert_eq!(import.has_plaintext_secret(), !places.is_empty());
     places
 }
@@ -28,42 +25,18 @@ fn a_secret_is_found_inside_of_any_value_of_an_entry() {
         (json!({"env": {"MYSQL_PWD": plain}}), "env.MYSQL_PWD"),
         (json!({"env": {"GH": key}}), "env.GH"),
         (json!({"env": {"CONFIG": settings}}), "env.CONFIG"),
-        (
-            json!({"env": {"DB": format!("Server=db;Password={plain}")}}),
-            "env.DB",
-        ),
-        (
-            json!({"env": {"DB": format!("host=db password={plain}")}}),
-            "env.DB",
-        ),
-        (
-            json!({"env": {"DSN": format!("app:{plain}@tcp(db:3306)/x")}}),
-            "env.DSN",
-        ),
-        (
-            json!({"env": {"SECRET": "/x7Gk2Qp9".repeat(4)}}),
-            "env.SECRET",
-        ),
+        (json!({"env": {"DB": format!("Server=db;Password={plain}")}}), "env.DB"),
+        (json!({"env": {"DB": format!("host=db password={plain}")}}), "env.DB"),
+        (json!({"env": {"DSN": format!("app:{plain}@tcp(db:3306)/x")}}), "env.DSN"),
+        (json!({"env": {"SECRET": "/x7Gk2Qp9".repeat(4)}}), "env.SECRET"),
         (json!({"args": ["--config", settings]}), "args.1"),
         (json!({"args": [format!("--config={settings}")]}), "args.0"),
-        (
-            json!({"args": ["-c", format!("notes --token {plain}")]}),
-            "args.1",
-        ),
+        (json!({"args": ["-c", format!("notes --token {plain}")]}), "args.1"),
         (json!({"args": ["serve", key]}), "args.1"),
-        (
-            json!({"command": format!("env API_KEY={plain} npx a")}),
-            "command",
-        ),
+        (json!({"command": format!("env API_KEY={plain} npx a")}), "command"),
         (json!({"options": {"list": [key]}}), "options.list.0"),
-        (
-            json!({"url": "https://a.example/", "headers": {"X-Mine": key}}),
-            "headers.X-Mine",
-        ),
-        (
-            json!({"url": format!("https://a.example/?k={key}")}),
-            "query.k",
-        ),
+        (json!({"url": "https://a.example/", "headers": {"X-Mine": key}}), "headers.X-Mine"),
+        (json!({"url": format!("https://a.example/?k={key}")}), "query.k"),
     ] {
         let file = json!({"mcpServers": {"one": entry}});
         assert_eq!(places(Client::Cursor, &file), [place], "{entry}");
@@ -78,13 +51,8 @@ fn a_secret_is_found_inside_of_any_value_of_an_entry() {
 
 #[test]
 fn the_path_of_a_key_file_is_no_secret() {
-    for path in [
-        "/a/b.json",
-        "/k/p-4f8a9b2c1d3e.json",
-        r"C:\keys\a.pem",
-        "~/.ssh/id_rsa",
-        "a.json",
-    ] {
+    for path in ["/a/b.json", "/k/p-4f8a9b2c1d3e.json", r"C:\keys\a.pem", "~/.ssh/id_rsa", "a.json"]
+    {
         let file = json!({"mcpServers": {"one": {
             "command": "npx",
             "args": ["--credentials", path],
@@ -138,33 +106,20 @@ const ID: &str = "7f3c9a52-1b4e-4d6a-8c2f-5e9b0a7d3c41";
 #[test]
 fn the_gateways_own_url_is_no_secret_and_is_not_moved() {
     let token = format!("Bearer tbg_{}", "a1B2c3".repeat(7));
-    for path in [
-        &format!("{ID}/"),
-        ID,
-        "A1b2C3d4E5f6G7h8I9j0K/",
-        "shop/",
-        "~search/",
-        "",
-    ] {
+    for path in [&format!("{ID}/"), ID, "A1b2C3d4E5f6G7h8I9j0K/", "shop/", "~search/", ""] {
         let url = format!("https://gateway.example/tools/mcp/{path}");
         let with = |value: &str| json!({"url": url, "headers": {"Authorization": value}});
         for (entry, wanted) in [
             (with("Bearer ${TOLLBOOK_SHOP}"), &[][..]),
             (with(&token), &["headers.Authorization"]),
-            (
-                json!({"command": "tollbook", "args": ["connect", url, "--sign-in"]}),
-                &[],
-            ),
+            (json!({"command": "tollbook", "args": ["connect", url, "--sign-in"]}), &[]),
         ] {
             let file = json!({"mcpServers": {"one": entry}});
             assert_eq!(places(Client::ClaudeCode, &file), wanted, "{entry}");
             let text = file.to_string();
             let import = read(Client::ClaudeCode, &text, &[]).unwrap();
             let does = &import.entries()[0].does;
-            assert!(
-                matches!(does, ImportAction::List(SkipReason::BehindGateway)),
-                "{entry}"
-            );
+            assert!(matches!(does, ImportAction::List(SkipReason::BehindGateway)), "{entry}");
         }
     }
 }
@@ -176,11 +131,7 @@ fn a_key_in_a_url_like_the_gateways_is_still_a_secret() {
         (format!("mcp/{ID}/"), None, &["path"][..]),
         (format!("mcp/{ID}"), Some(other), &["path"]),
         (format!("{ID}/mcp/"), Some(ours), &["path"]),
-        (
-            "mcp/shop/?key=swordfish".to_owned(),
-            Some(ours),
-            &["query.key"],
-        ),
+        ("mcp/shop/?key=swordfish".to_owned(), Some(ours), &["query.key"]),
         (format!("mcp/{ID}/"), Some(other), &[]),
         ("mcp/github-enterprise-2024".to_owned(), None, &[]),
     ] {

@@ -64,10 +64,8 @@ fn a_snippet_says_where_it_goes_and_how_the_token_gets_there() {
 
 #[test]
 fn codex_approves_the_calls_of_tool_search_only() {
-    let link = GatewayLink {
-        endpoint: "https://gate.acme.example/mcp/~search/".to_owned(),
-        ..link()
-    };
+    let link =
+        GatewayLink { endpoint: "https://gate.acme.example/mcp/~search/".to_owned(), ..link() };
     let text = snippet(Client::Codex, "all", &link, System::Linux).text;
     let file: toml::Table = text.parse().unwrap();
     let mode = file["mcp_servers"]["all"]["default_tools_approval_mode"].as_str();

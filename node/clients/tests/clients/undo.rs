@@ -13,10 +13,7 @@ use tollbook_clients::{Client, GatewayLink, read};
 use crate::common::{GATEWAY, link, said};
 
 fn write(path: &Path, text: &str) {
-    File::create(path)
-        .unwrap()
-        .write_all(text.as_bytes())
-        .unwrap();
+    File::create(path).unwrap().write_all(text.as_bytes()).unwrap();
 }
 
 /// Imports the text, and returns the file with its new content.
@@ -49,9 +46,7 @@ fn the_entries_of_every_sample_are_restored_in_a_changed_file() {
     let all = ["cases", "samples"].map(|name| fs::read_dir(tests.join(name)).unwrap());
     let mut count = 0;
     for sample in all.into_iter().flatten().map(|it| it.unwrap().path()) {
-        let is_input = sample
-            .extension()
-            .is_some_and(|it| it == "json" || it == "toml");
+        let is_input = sample.extension().is_some_and(|it| it == "json" || it == "toml");
         let Some(client) = Client::of(&sample).filter(|_| is_input) else {
             continue;
         };
@@ -65,10 +60,7 @@ fn the_entries_of_every_sample_are_restored_in_a_changed_file() {
         let restored = fs::read_to_string(&path).unwrap();
         let entries = &said(client, &restored).0["entries"];
         assert_eq!(*entries, wanted["entries"], "{}", sample.display());
-        assert_eq!(
-            restored.matches("tollbook-").count(),
-            old.matches("tollbook-").count()
-        );
+        assert_eq!(restored.matches("tollbook-").count(), old.matches("tollbook-").count());
         assert!(kept(&path).unwrap().is_empty());
         count += 1;
     }
@@ -80,26 +72,10 @@ fn undo_keeps_what_the_client_changed_inside_and_outside_an_entry() {
     let mut remote = entry("a");
     remote["type"] = "remote".into();
     for (client, mut old, at) in [
-        (
-            Client::Cline,
-            json!({"mcpServers": {"a": entry("a")}}),
-            "/mcpServers/a",
-        ),
-        (
-            Client::Zed,
-            json!({"context_servers": {"a": entry("a")}}),
-            "/context_servers/a",
-        ),
-        (
-            Client::Opencode,
-            json!({"mcp": {"a": remote, "b": {"enabled": false}}}),
-            "/mcp/a",
-        ),
-        (
-            Client::Opencode,
-            json!({"mcp": {"servers": {"a": remote}}}),
-            "/mcp/servers/a",
-        ),
+        (Client::Cline, json!({"mcpServers": {"a": entry("a")}}), "/mcpServers/a"),
+        (Client::Zed, json!({"context_servers": {"a": entry("a")}}), "/context_servers/a"),
+        (Client::Opencode, json!({"mcp": {"a": remote, "b": {"enabled": false}}}), "/mcp/a"),
+        (Client::Opencode, json!({"mcp": {"servers": {"a": remote}}}), "/mcp/servers/a"),
     ] {
         let (_folder, path, new) = imported(client, &old.to_string());
         assert!(!new.contains("a-key"), "{new}");
@@ -131,19 +107,13 @@ fn an_entry_that_was_removed_or_replaced_is_named_and_its_backup_stays() {
     let old = json!({"mcpServers": {"a": entry("a"), "b": entry("b"), "c": entry("c")}});
     let (_folder, path, _) = imported(Client::Cursor, &old.to_string());
     let imported = parsed(&path)["mcpServers"]["a"].take();
-    write(
-        &path,
-        &json!({"mcpServers": {"a": imported, "b": entry("other")}}).to_string(),
-    );
+    write(&path, &json!({"mcpServers": {"a": imported, "b": entry("other")}}).to_string());
     for _ in 0..2 {
         let Err(FileError::Entries { entries, backup }) = undo(&path, Client::Cursor) else {
             panic!("two entries cannot be restored");
         };
         assert_eq!(entries, ["mcpServers.b", "mcpServers.c"]);
         assert_eq!(parsed(&backup), old);
-        assert_eq!(
-            parsed(&path),
-            json!({"mcpServers": {"a": entry("a"), "b": entry("other")}})
-        );
+        assert_eq!(parsed(&path), json!({"mcpServers": {"a": entry("a"), "b": entry("other")}}));
     }
 }

@@ -65,10 +65,6 @@ impl AdminClient {
             Ok(())
         })?;
         // An unterminated line means that the response was cut off.
-        if pending.is_empty() {
-            Ok(())
-        } else {
-            Err(unfinished().into())
-        }
+        if pending.is_empty() { Ok(()) } else { Err(unfinished().into()) }
     }
 }

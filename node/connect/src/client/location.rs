@@ -37,18 +37,12 @@ impl NodeLocation {
         let path = |name| set(name).map(PathBuf::from);
         let token_in = |dir: Option<&PathBuf>| dir.map(|dir| Dir::at(dir).admin_token_file());
         let addr = || set("TOLLBOOK_ADDR").map(|addr| addr.to_string_lossy().into_owned());
-        let addr = self
-            .addr
-            .clone()
-            .or_else(|| addr().filter(|_| self.dir.is_none()));
+        let addr = self.addr.clone().or_else(|| addr().filter(|_| self.dir.is_none()));
         let is_unnamed = addr.is_none() && variable("TOLLBOOK_DIR").is_none();
         let packaged = Some(Path::new(PACKAGED_DIR)).filter(|dir| is_unnamed && dir.exists());
         let dir = self.dir.clone().or_else(|| path("TOLLBOOK_DIR"));
         let dir = dir.or_else(|| packaged.map(Path::to_owned));
-        let token_file = self
-            .token_file
-            .clone()
-            .or_else(|| token_in(self.dir.as_ref()));
+        let token_file = self.token_file.clone().or_else(|| token_in(self.dir.as_ref()));
         let token_file = token_file.or_else(|| path("TOLLBOOK_TOKEN_FILE"));
         Self {
             token_file: token_file.or_else(|| token_in(dir.as_ref())),
@@ -72,9 +66,7 @@ impl NodeLocation {
 
 /// The admin address of the running node in a data directory, or else the configured address.
 fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), ClientError> {
-    let not_running = || ClientError::NotRunning {
-        dir: dir.root().display().to_string(),
-    };
+    let not_running = || ClientError::NotRunning { dir: dir.root().display().to_string() };
     let url = match dir.run()? {
         // After a crash another process may own that port, and must not receive the token.
         Some(run) if !run.is_alive() => return Err(not_running()),
@@ -107,15 +99,9 @@ fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), ClientError> {
 }
 
 fn base(addr: &str) -> Result<Url, ClientError> {
-    let wrong = || ClientError::Address {
-        found: addr.to_owned(),
-    };
+    let wrong = || ClientError::Address { found: addr.to_owned() };
     let url = Url::parse(addr).map_err(|_| wrong())?;
     let bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
     let good = ["http", "https"].contains(&url.scheme()) && bare && url.username().is_empty();
-    if good && url.password().is_none() {
-        Ok(url)
-    } else {
-        Err(wrong())
-    }
+    if good && url.password().is_none() { Ok(url) } else { Err(wrong()) }
 }

@@ -17,11 +17,7 @@ pub struct SavedLogins(PathBuf);
 
 impl SavedLogins {
     pub fn find(variable: impl Fn(&str) -> Option<OsString>) -> Option<Self> {
-        let path = |name| {
-            variable(name)
-                .map(PathBuf::from)
-                .filter(|path| path.is_absolute())
-        };
+        let path = |name| variable(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let base = path("XDG_CONFIG_HOME").or_else(|| Some(path("HOME")?.join(".config")))?;
         Some(Self(base.join("tollbook")))
     }
@@ -35,15 +31,11 @@ impl SavedLogins {
     pub fn token_file(&self, node: &Url) -> PathBuf {
         let (host, port) = (node.host_str(), node.port_or_known_default());
         let (host, port) = (host.unwrap_or_default(), port.unwrap_or_default());
-        self.0
-            .join(format!("{}_{host}_{port}.token", node.scheme()))
+        self.0.join(format!("{}_{host}_{port}.token", node.scheme()))
     }
 
     pub fn save(&self, node: &Url, token: &str) -> io::Result<()> {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.0)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
         self.write(&self.token_file(node), token)?;
         self.write(&self.0.join(ADDRESS_FILE), node.as_str())
     }

@@ -25,22 +25,15 @@ impl Bridge {
     ) -> Result<(Parts, ReplyBody), RelayFault> {
         // Do not open a browser only to end a session.
         let mut sign_in = self.sign_in.as_ref().filter(|_| method != Method::DELETE);
-        let mut outgoing = Outgoing {
-            method,
-            headers,
-            body,
-        };
+        let mut outgoing = Outgoing { method, headers, body };
         loop {
             let (token, now) = (self.token.lock().current(), self.clock.moment());
             token.add_to(&mut outgoing.headers, &outgoing.method, &self.target);
-            let sent = self
-                .pool
-                .send(&self.target, outgoing.clone(), now.after(SEND_WITHIN))
-                .await?;
+            let sent =
+                self.pool.send(&self.target, outgoing.clone(), now.after(SEND_WITHIN)).await?;
             let response = sent.response(now.after(REPLY_WITHIN)).await?;
-            let Some(sign_in) = sign_in
-                .take()
-                .filter(|_| response.status() == StatusCode::UNAUTHORIZED)
+            let Some(sign_in) =
+                sign_in.take().filter(|_| response.status() == StatusCode::UNAUTHORIZED)
             else {
                 return Ok(response.into_parts());
             };

@@ -66,11 +66,7 @@ impl SavedSignIn {
         let key = self.key.as_deref().filter(|_| self.tokens.is_bound);
         let proof_key = key.and_then(JwsKey::parse).map(Arc::new);
         let scheme = proof_key.as_ref().map_or("Bearer ", |_| "DPoP ");
-        GatewayAccess {
-            authorization: self.tokens.header(scheme),
-            proof_key,
-            file: None,
-        }
+        GatewayAccess { authorization: self.tokens.header(scheme), proof_key, file: None }
     }
 }
 
@@ -83,11 +79,7 @@ impl GatewayAccess {
         let bearer = HeaderValue::try_from(format!("Bearer {}", *token_file::read(path)?));
         let mut authorization = bearer.expect("a token has only visible ASCII characters");
         authorization.set_sensitive(true);
-        Ok(Self {
-            authorization,
-            proof_key: None,
-            file: Some(path.into()),
-        })
+        Ok(Self { authorization, proof_key: None, file: Some(path.into()) })
     }
 
     /// The credentials for the next request. The token's file is read again, unless it is a pipe.
@@ -105,12 +97,7 @@ impl GatewayAccess {
         headers.insert(AUTHORIZATION, self.authorization.clone());
         let proof = self.proof_key.as_ref().and_then(|key| {
             let (_, token) = self.authorization.to_str().ok()?.split_once(' ')?;
-            dpop::prove(
-                key,
-                (method, &target.to_string()),
-                Some(token),
-                Clock::default().wall(),
-            )
+            dpop::prove(key, (method, &target.to_string()), Some(token), Clock::default().wall())
         });
         match proof {
             Some(proof) => headers.insert(DPOP, proof),
@@ -133,10 +120,7 @@ impl SignInClient {
     pub fn open(target: Target, tell: fn(&str)) -> Result<Self, SignInError> {
         let home = std::env::home_dir().ok_or_else(|| io::Error::other("`HOME` is not set"))?;
         let folder = home.join(".tollbook");
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&folder)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         let name = tollbook_audit::hex(&Sha256::digest(target.to_string()));
         let fetcher = Fetcher::new(&trust(), ConnectRules::default(), Clock::default());
         Ok(Self {
@@ -156,18 +140,11 @@ impl SignInClient {
         let lock = File::create(self.file.with_extension("lock"))?;
         let lock = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock));
         let _alone = lock.await.map_err(io::Error::from)??;
-        let saved = std::fs::read(&self.file)
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let saved =
+            std::fs::read(&self.file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         if let Some(saved) = saved {
-            let (
-                access,
-                SavedSignIn {
-                    client,
-                    tokens,
-                    key,
-                },
-            ) = (SavedSignIn::access(&saved), saved);
+            let (access, SavedSignIn { client, tokens, key }) =
+                (SavedSignIn::access(&saved), saved);
             if refused != Some(&access.authorization) && !tokens.is_due(Clock::default().wall()) {
                 return Ok(access);
             }
@@ -185,9 +162,7 @@ impl SignInClient {
         let callback = Callback::listen(0).await?;
         // The gateway is its own issuer. The user chose its address, so any network is allowed.
         let address = self.target.to_string();
-        let issuer = address
-            .rsplit_once("/mcp/")
-            .map(|(base, _)| base.to_owned());
+        let issuer = address.rsplit_once("/mcp/").map(|(base, _)| base.to_owned());
         let origin = self.target.beside("/").map(|root| root.to_string());
         let options = ConnectOptions {
             redirect: callback.url.clone(),
@@ -195,22 +170,14 @@ impl SignInClient {
             networks: ["0.0.0.0/0", "::/0"].map(str::to_owned).into(),
             ..ConnectOptions::default()
         };
-        let mut client = Box::pin(discover(
-            &self.fetcher,
-            &self.target,
-            options,
-            KnownClients::default(),
-        ))
-        .await?;
-        let key = JwsKey::generate()
-            .filter(|_| client.offers_dpop())
-            .map(|key| key.to_string());
+        let mut client =
+            Box::pin(discover(&self.fetcher, &self.target, options, KnownClients::default()))
+                .await?;
+        let key = JwsKey::generate().filter(|_| client.offers_dpop()).map(|key| key.to_string());
         client.proof_key = key.as_deref().and_then(JwsKey::parse).map(Arc::new);
         let attempt = AuthorizationAttempt::draw();
         let address = client.address(&attempt)?;
-        (self.tell)(&format!(
-            "open this URL in a browser to sign in:\n{address}"
-        ));
+        (self.tell)(&format!("open this URL in a browser to sign in:\n{address}"));
         browser::open(&address);
         let answer = Parameters::parse(callback.answer(&attempt.state).await?.as_bytes());
         let answer = answer.expect("the callback has read it so");
@@ -227,11 +194,7 @@ impl SignInClient {
         tokens: Tokens,
         key: Option<String>,
     ) -> Result<GatewayAccess, SignInError> {
-        let saved = SavedSignIn {
-            client,
-            tokens,
-            key,
-        };
+        let saved = SavedSignIn { client, tokens, key };
         let json = serde_json::to_vec(&saved).map_err(io::Error::from)?;
         write_atomically(&self.file, &json, 0o600)?;
         Ok(saved.access())

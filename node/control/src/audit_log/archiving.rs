@@ -40,22 +40,16 @@ pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
         if due.is_some_and(|due| began < due) {
             continue;
         }
-        identity
-            .deliveries
-            .upload
-            .lock()
-            .get_or_insert(UploadProgress {
-                records: None,
-                complete_us: began_at.0,
-                error: None,
-            });
+        identity.deliveries.upload.lock().get_or_insert(UploadProgress {
+            records: None,
+            complete_us: began_at.0,
+            error: None,
+        });
         let result;
         (memory, result) = run_upload(&audit_log, memory).await;
         due = Some(match &result {
             Ok(()) => began.after(settings.interval),
-            Err(_) => clock
-                .moment()
-                .after(settings.interval.min(RETRY_UPLOAD_AFTER)),
+            Err(_) => clock.moment().after(settings.interval.min(RETRY_UPLOAD_AFTER)),
         });
         if let Some(progress) = &mut *identity.deliveries.upload.lock() {
             progress.end(began_at.0, result);
@@ -91,10 +85,7 @@ async fn run_upload(
     mut memory: UploadMemory,
 ) -> (UploadMemory, Result<(), ArchiveError>) {
     let (done, result) = tokio::sync::oneshot::channel();
-    let upload = UploadRound {
-        audit_log: Arc::downgrade(audit_log),
-        runtime: Handle::current(),
-    };
+    let upload = UploadRound { audit_log: Arc::downgrade(audit_log), runtime: Handle::current() };
     let thread = std::thread::Builder::new().name("archive".to_owned());
     let started = thread.spawn(move || {
         let result = upload.run(&mut memory);
@@ -102,19 +93,10 @@ async fn run_upload(
     });
     let failed = |error| (UploadMemory::default(), Err(error));
     if let Err(error) = started {
-        return failed(ArchiveError::Store(format!(
-            "cannot start a thread: {error}"
-        )));
+        return failed(ArchiveError::Store(format!("cannot start a thread: {error}")));
     }
-    let result = audit_log
-        .gateway
-        .health
-        .stopping
-        .run_until_cancelled(result)
-        .await;
-    result
-        .and_then(Result::ok)
-        .unwrap_or_else(|| failed(ArchiveError::Stopped))
+    let result = audit_log.gateway.health.stopping.run_until_cancelled(result).await;
+    result.and_then(Result::ok).unwrap_or_else(|| failed(ArchiveError::Stopped))
 }
 
 /// What one upload passes on to the next.
@@ -142,29 +124,22 @@ impl UploadRound {
         let goes_on = |it: &Arc<AuditLog>| {
             it.cluster.status().leads && !it.gateway.health.stopping.is_cancelled()
         };
-        self.audit_log
-            .upgrade()
-            .filter(goes_on)
-            .ok_or(ArchiveError::Stopped)
+        self.audit_log.upgrade().filter(goes_on).ok_or(ArchiveError::Stopped)
     }
 
     fn run(&self, memory: &mut UploadMemory) -> Result<(), ArchiveError> {
-        let (handle, identity) = self
-            .node()
-            .map(|it| (it.archive.clone(), Arc::clone(&it.identity)))?;
-        let (Some(archive), Some(erasable)) = (
-            handle.open()?,
-            handle.stores()?.and_then(|it| it.erasable.clone()),
-        ) else {
+        let (handle, identity) =
+            self.node().map(|it| (it.archive.clone(), Arc::clone(&it.identity)))?;
+        let (Some(archive), Some(erasable)) =
+            (handle.open()?, handle.stores()?.and_then(|it| it.erasable.clone()))
+        else {
             return Ok(());
         };
         // The record of a snapshot's digest must not become so old that it can be pruned.
         let pruned = self.node()?.cluster.read(|state| state.pruned().cloned());
         let before = pruned.as_ref().map_or(0, |pruned| pruned.before);
         let has_pruned = std::mem::replace(&mut memory.pruned, before) < before;
-        memory
-            .state_due
-            .take_if(|due| has_pruned || *due <= identity.clock.moment());
+        memory.state_due.take_if(|due| has_pruned || *due <= identity.clock.moment());
         let renews = memory.state_due.is_none() || memory.secrets.is_some();
         // Neither place waits for the other: an erasure must not, and the records must not.
         let keys = KeyStore::list(erasable, &identity.config.cluster.origin).and_then(|keys| {
@@ -172,10 +147,7 @@ impl UploadRound {
             keys.put_day_keys(&changes, expired_before(identity.dir.root()))?;
             Ok((keys, changes.secrets))
         });
-        let mut uploader = memory
-            .uploader
-            .take()
-            .map_or_else(|| Uploader::open(archive), Ok)?;
+        let mut uploader = memory.uploader.take().map_or_else(|| Uploader::open(archive), Ok)?;
         let recorded =
             self.record_snapshots(memory, keys.as_ref().ok().and_then(|it| it.1.as_ref()));
         self.with_source(|source| uploader.upload_records(source))?;
@@ -187,12 +159,10 @@ impl UploadRound {
             uploader.archive().put_state(state)?;
             memory.state = None;
         }
-        let keys = keys.and_then(
-            |(keys, _)| match memory.secrets.as_ref().filter(is_archived) {
-                Some((secrets, _)) => keys.put_secrets(secrets).map(|()| memory.secrets = None),
-                None => Ok(()),
-            },
-        );
+        let keys = keys.and_then(|(keys, _)| match memory.secrets.as_ref().filter(is_archived) {
+            Some((secrets, _)) => keys.put_secrets(secrets).map(|()| memory.secrets = None),
+            None => Ok(()),
+        });
         if let Some(pruned) = pruned {
             uploader.put_beginning(pruned.before, &pruned.edge)?;
         }
@@ -238,10 +208,8 @@ impl UploadRound {
     fn has_evicted_payloads(&self) -> Result<bool, ArchiveError> {
         let node = self.node()?;
         node.refresh_evicted();
-        let (evicted, expired) = (
-            Arc::clone(&node.evicted),
-            expired_before(node.identity.dir.root()),
-        );
+        let (evicted, expired) =
+            (Arc::clone(&node.evicted), expired_before(node.identity.dir.root()));
         drop(node);
         Ok(!matches!(evicted.first_payload_file(expired), Ok(None)))
     }
@@ -259,9 +227,7 @@ impl UploadRound {
             Ok(other) => other.to_string(),
             Err(error) => error.to_string(),
         };
-        Err(ArchiveError::Store(format!(
-            "cannot record the state's digest: {why}"
-        )))
+        Err(ArchiveError::Store(format!("cannot record the state's digest: {why}")))
     }
 
     /// Waits for a task. Unlike `block_on`, that is safe while the runtime shuts down.
@@ -270,10 +236,7 @@ impl UploadRound {
         task: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, ArchiveError> {
         let (done, result) = tokio::sync::oneshot::channel();
-        drop(
-            self.runtime
-                .spawn(async move { done.send(task.await).is_ok() }),
-        );
+        drop(self.runtime.spawn(async move { done.send(task.await).is_ok() }));
         result.blocking_recv().map_err(|_| ArchiveError::Stopped)
     }
 
@@ -296,10 +259,7 @@ impl UploadRound {
             return Err(ArchiveError::Store(why.to_owned()));
         }
         let retention_us = node.cluster.read(|state| state.capture().retention_us);
-        let (data, now) = (
-            node.identity.dir.root().to_owned(),
-            node.gateway.replica.now(),
-        );
+        let (data, now) = (node.identity.dir.root().to_owned(), node.gateway.replica.now());
         drop(node);
         upload(&UploadSource {
             data: &data,

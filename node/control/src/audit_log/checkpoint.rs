@@ -193,9 +193,7 @@ async fn write_tiles(audit_log: Arc<AuditLog>) {
         // Skip this while the node's audit log has gaps.
         if audit_log.cluster.reach().borrow().whole {
             let log = audit_log.identity.dir.log();
-            let pruned = audit_log
-                .cluster
-                .read(|state| state.local_boundary().cloned());
+            let pruned = audit_log.cluster.read(|state| state.local_boundary().cloned());
             let roots = audit_log.cluster.tile_roots().since(reached >> TILE_HEIGHT);
             let extend = move || extend_tiles(tiles, &log, (size, &roots), pruned);
             let extended = if size.saturating_sub(reached) > TILES_BEHIND_MAX {
@@ -264,14 +262,8 @@ pub async fn make(audit_log: &AuditLog) {
     };
     let mut signed = audit_log.signed.subscribe();
     let kept = signed.wait_for(|signed| *signed >= size);
-    if tokio::time::timeout(CHECKPOINT_KEPT_WITHIN, kept)
-        .await
-        .is_err()
-    {
-        tracing::warn!(
-            size,
-            "a checkpoint was not signed in time; the next one covers it"
-        );
+    if tokio::time::timeout(CHECKPOINT_KEPT_WITHIN, kept).await.is_err() {
+        tracing::warn!(size, "a checkpoint was not signed in time; the next one covers it");
     }
 }
 
@@ -279,15 +271,9 @@ async fn seal(audit_log: &AuditLog) -> Option<u64> {
     if !audit_log.cluster.status().leads {
         return None;
     }
-    let due = audit_log
-        .cluster
-        .read(|state| state.head().is_some_and(Head::seal_is_due));
+    let due = audit_log.cluster.read(|state| state.head().is_some_and(Head::seal_is_due));
     // Another `seal` record may already cover everything, but not be signed yet.
-    let sealed = || {
-        audit_log
-            .cluster
-            .read(|state| state.head().map(Head::sealed_size))
-    };
+    let sealed = || audit_log.cluster.read(|state| state.head().map(Head::sealed_size));
     if !due {
         return sealed();
     }

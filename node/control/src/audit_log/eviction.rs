@@ -76,10 +76,7 @@ pub async fn evict_regularly(audit_log: Arc<AuditLog>) {
 
 /// On the leader, commits a new boundary if one is due.
 async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
-    let (cluster, keep) = (
-        &audit_log.cluster,
-        audit_log.identity.config.archive.keep_local,
-    );
+    let (cluster, keep) = (&audit_log.cluster, audit_log.identity.config.archive.keep_local);
     let Some(keep) = keep.filter(|_| cluster.status().leads) else {
         return Ok(());
     };
@@ -95,10 +92,7 @@ async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
     if !is_possible || !(payloads.complete || payloads.lacking > 0) {
         return Ok(());
     }
-    let (log, now) = (
-        audit_log.identity.dir.log(),
-        audit_log.gateway.replica.now(),
-    );
+    let (log, now) = (audit_log.identity.dir.log(), audit_log.gateway.replica.now());
     let boundary = move |log: &Path, age: Duration| {
         let age = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
         dir::begins_at(log, Micros(now.0.saturating_sub(age)))
@@ -236,10 +230,7 @@ async fn delete_payloads(audit_log: &AuditLog, before: u64) -> EvictionResult<u6
     let Some((open, size)) = audit_log.cluster.read(open) else {
         return Ok(0);
     };
-    let (log, payloads) = (
-        audit_log.identity.dir.log(),
-        audit_log.cluster.payloads().clone(),
-    );
+    let (log, payloads) = (audit_log.identity.dir.log(), audit_log.cluster.payloads().clone());
     let delete = move || {
         let needed = first_needed_file(&log, before, size)?;
         let (below, mut deleted) = (needed.map_or(0, |needed| needed.file.min(open)), 0);

@@ -59,10 +59,7 @@ pub async fn delete_expired(audit_log: Arc<AuditLog>, at_least: Duration) {
     let mut searched: Option<(Moment, (u64, Duration))> = None;
     let (mut needed, mut has_warned) = (None, false);
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
-        let Some(inputs) = audit_log
-            .cluster
-            .read(|state| ExpiryInputs::of(state, at_least))
-        else {
+        let Some(inputs) = audit_log.cluster.read(|state| ExpiryInputs::of(state, at_least)) else {
             continue;
         };
         // Idle time does not count without a quorum, because this node may have missed a legal
@@ -147,20 +144,13 @@ mod tests {
             pruned: 0,
             retention: Duration::from_micros(300),
             held_from: None,
-            open: PayloadFile {
-                file: 0,
-                bytes: 1,
-                began: Micros(0),
-            },
+            open: PayloadFile { file: 0, bytes: 1, began: Micros(0) },
         };
         let idle = Duration::from_micros(50);
         assert_eq!(cutoff(&inputs, idle, Micros(u64::MAX)), Micros(750));
         assert_eq!(cutoff(&inputs, idle, Micros(1020)), Micros(720));
         assert_eq!(cutoff(&inputs, idle, Micros(5)), Micros(0));
-        let held = ExpiryInputs {
-            held_from: Some(Micros(100)),
-            ..inputs
-        };
+        let held = ExpiryInputs { held_from: Some(Micros(100)), ..inputs };
         assert_eq!(cutoff(&held, idle, Micros(u64::MAX)), Micros(100));
     }
 }

@@ -36,12 +36,7 @@ pub async fn run_pruning(audit_log: Arc<AuditLog>) {
         if !done.tiles {
             done.tiles = remove_tiles(&audit_log).await;
         }
-        if audit_log
-            .gateway
-            .health
-            .stops_within(PRUNE_CHECK_EVERY)
-            .await
-        {
+        if audit_log.gateway.health.stops_within(PRUNE_CHECK_EVERY).await {
             return;
         }
     }
@@ -92,10 +87,7 @@ async fn is_archived(audit_log: &AuditLog, before: u64, done: &mut PruneProgress
     done.archive_at = Some(clock.moment().after(retention::RETRY_PRUNING_AFTER));
     if !audit_log.gateway.health.stopping.is_cancelled() {
         let error = &error as &dyn std::error::Error;
-        tracing::warn!(
-            error,
-            "cannot archive pruned segments, so this node retains them"
-        );
+        tracing::warn!(error, "cannot archive pruned segments, so this node retains them");
     }
     false
 }

@@ -37,18 +37,12 @@ pub async fn prunable(
         let found = tokio::task::spawn_blocking(move || {
             let old = log.begins_at(time).map_err(ProveError::Io)?;
             let segments = log.segments().map_err(ProveError::Io)?;
-            let before = segments
-                .into_iter()
-                .rfind(|it| *it <= old.min(at_most))
-                .unwrap_or(0);
+            let before = segments.into_iter().rfind(|it| *it <= old.min(at_most)).unwrap_or(0);
             let since = log.time_at(before).map_err(ProveError::Io)?;
             let edge = dir::edge(&log, before)?;
             Ok((Pruned { before, edge }, since))
         });
-        match found
-            .await
-            .unwrap_or_else(|panicked| Err(ProveError::Io(panicked.into())))
-        {
+        match found.await.unwrap_or_else(|panicked| Err(ProveError::Io(panicked.into()))) {
             Err(error) if attempts < TILE_ATTEMPTS && EvictionError::behind(&error).is_none() => {
                 tokio::time::sleep(TILE_PAUSE).await;
             }
@@ -65,15 +59,8 @@ pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), SegmentCop
         let handle = audit_log.archive.clone();
         let size = move || handle.open()?.map_or(Ok(0), |archive| archive.size());
         let size = background::run("archive", size);
-        let size = audit_log
-            .gateway
-            .health
-            .stopping
-            .run_until_cancelled(size)
-            .await;
-        let size = size
-            .and_then(Result::ok)
-            .unwrap_or(Err(ArchiveError::Stopped));
+        let size = audit_log.gateway.health.stopping.run_until_cancelled(size).await;
+        let size = size.and_then(Result::ok).unwrap_or(Err(ArchiveError::Stopped));
         if size.map_err(SegmentCopyError::Unreadable)? < before {
             return Err(SegmentCopyError::NotUploaded(before));
         }
@@ -81,10 +68,7 @@ pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), SegmentCop
     let Some(folder) = &audit_log.identity.config.archive.dir else {
         return Ok(());
     };
-    let (folder, data) = (
-        PathBuf::from(folder),
-        audit_log.identity.dir.root().to_owned(),
-    );
+    let (folder, data) = (PathBuf::from(folder), audit_log.identity.dir.root().to_owned());
     let result = if audit_log.cluster.reach().borrow().whole {
         let (stopping, archive) = (audit_log.gateway.health.stopping.clone(), folder.clone());
         let copy = move || archive::archive(&data, &archive, before, || !stopping.is_cancelled());
@@ -94,10 +78,7 @@ pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), SegmentCop
         let why = io::Error::other("this node does not have the whole audit log yet");
         Err(SegmentCopyError::Io(folder, why))
     };
-    audit_log
-        .identity
-        .deliveries
-        .set_archive_failing(result.is_err());
+    audit_log.identity.deliveries.set_archive_failing(result.is_err());
     result
 }
 
@@ -105,14 +86,9 @@ pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), SegmentCop
 /// record that an export still needs. `None` if pruning is not due.
 fn limits(state: &State, now: Micros) -> Option<(Micros, u64)> {
     let expired = state.pruning_due(now)?;
-    let held = state
-        .earliest_hold()
-        .map(|(_, from)| Micros(from.0.saturating_sub(1)));
+    let held = state.earliest_hold().map(|(_, from)| Micros(from.0.saturating_sub(1)));
     let needed = state.slowest_export().map(|one| one.position.oldest_needed);
-    Some((
-        held.map_or(expired, |held| held.min(expired)),
-        needed.unwrap_or(u64::MAX),
-    ))
+    Some((held.map_or(expired, |held| held.min(expired)), needed.unwrap_or(u64::MAX)))
 }
 
 /// On the leader, prunes expired records once a day. Runs until the node stops.
@@ -122,10 +98,7 @@ pub async fn prune_daily(audit_log: Arc<AuditLog>) {
         let now = audit_log.gateway.replica.now();
         let (due, terms) = audit_log.cluster.read(|state| {
             let hold = state.earliest_hold().map(|(_, from)| from);
-            (
-                limits(state, now),
-                (state.retention_us(), hold, state.destinations().count()),
-            )
+            (limits(state, now), (state.retention_us(), hold, state.destinations().count()))
         });
         let is_early =
             last_attempt.is_some_and(|(next, then)| then == terms && clock.moment() < next);
@@ -146,15 +119,10 @@ async fn prune_expired(audit_log: &AuditLog, time: Micros, at_most: u64) -> Resu
     let found = prunable(audit_log, time, at_most).await;
     let (pruned, since) = found.map_err(|error| with_causes(&error))?;
     let before = pruned.before;
-    if audit_log
-        .cluster
-        .read(|state| before <= state.pruned().map_or(0, |pruned| pruned.before))
-    {
+    if audit_log.cluster.read(|state| before <= state.pruned().map_or(0, |pruned| pruned.before)) {
         return Ok(());
     }
-    archive(audit_log, before)
-        .await
-        .map_err(|error| with_causes(&error))?;
+    archive(audit_log, before).await.map_err(|error| with_causes(&error))?;
     let command = ExportCommand::PruneExpired { pruned, since }.into();
     let result = audit_log.cluster.commit(&command).await;
     // Any other result means that a hold, an export or the setting has changed meanwhile.

@@ -80,10 +80,7 @@ fn commands(directory: &UserDirectory) -> Vec<UserCommand> {
             subject: None,
         })
     });
-    let grants = directory
-        .grants()
-        .iter()
-        .filter(|(_, it)| it.is_owner_known);
+    let grants = directory.grants().iter().filter(|(_, it)| it.is_owner_known);
     let grants = grants.filter_map(|(id, grant)| {
         Some(GrantHistory {
             grant: grant_id(id)?,
@@ -94,14 +91,8 @@ fn commands(directory: &UserDirectory) -> Vec<UserCommand> {
         })
     });
     let (users, grants) = (Vec::from_iter(users), Vec::from_iter(grants));
-    let users = users
-        .chunks(IMPORTED)
-        .map(|chunk| (chunk.to_vec(), Vec::new()));
-    let grants = grants
-        .chunks(IMPORTED)
-        .map(|chunk| (Vec::new(), chunk.to_vec()));
-    let chunks = users
-        .chain(grants)
-        .map(|(users, grants)| UserCommand::Import { users, grants });
+    let users = users.chunks(IMPORTED).map(|chunk| (chunk.to_vec(), Vec::new()));
+    let grants = grants.chunks(IMPORTED).map(|chunk| (Vec::new(), chunk.to_vec()));
+    let chunks = users.chain(grants).map(|(users, grants)| UserCommand::Import { users, grants });
     chunks.chain([UserCommand::ImportDone]).collect()
 }

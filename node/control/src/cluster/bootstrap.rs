@@ -102,11 +102,7 @@ pub async fn initialize(root: &Path, settings: &Config) -> Result<(), BootstrapE
     // The directory's file gets only the node's identity. Other settings stay in their own sources.
     let mut own = Config::default();
     let is_named = settings.node.name != own.node.name || !settings.bootstrap.nodes.is_empty();
-    own.node.name = if is_named {
-        settings.node.name.clone()
-    } else {
-        "node-1".to_owned()
-    };
+    own.node.name = if is_named { settings.node.name.clone() } else { "node-1".to_owned() };
     own.listen.advertise_peer = settings.bootstrap.address_of(&own.node.name);
     let (making, key, _lock) = DataDirBuilder::resume(root, &own.node.name)?;
     let mut welcome = None;
@@ -120,13 +116,7 @@ pub async fn initialize(root: &Path, settings: &Config) -> Result<(), BootstrapE
             verifier_key: making.dir().node_key()?.verifier().to_string(),
             key: &key,
         };
-        welcome = BootstrappingNode {
-            settings,
-            secret,
-            joiner,
-        }
-        .wait()
-        .await?;
+        welcome = BootstrappingNode { settings, secret, joiner }.wait().await?;
     }
     if let Some(welcome) = welcome {
         welcome.store(making, &mut own, &welcome.identity(key)?)?;
@@ -134,11 +124,7 @@ pub async fn initialize(root: &Path, settings: &Config) -> Result<(), BootstrapE
         return Ok(());
     }
     own.node.id = 1;
-    own.cluster.origin = format!(
-        "{}/tollbook/{}",
-        settings.bootstrap.origin,
-        uuid::Uuid::new_v4()
-    );
+    own.cluster.origin = format!("{}/tollbook/{}", settings.bootstrap.origin, uuid::Uuid::new_v4());
     let keys = ClusterKeys::generate(&own.cluster.origin)?;
     making.dir().make_peer_keys(&own, Clock::default().wall())?;
     making.finish(&own, &keys)?;
@@ -162,10 +148,7 @@ impl BootstrappingNode<'_> {
                 Err(waiting) => waiting,
             };
             let now = clock.moment();
-            if logged
-                .as_ref()
-                .is_none_or(|(last, until)| *last != reason || *until <= now)
-            {
+            if logged.as_ref().is_none_or(|(last, until)| *last != reason || *until <= now) {
                 tracing::warn!("waiting for the cluster: {reason}");
                 logged = Some((reason, now.after(REPEATED_EVERY)));
             }
@@ -195,11 +178,8 @@ impl BootstrappingNode<'_> {
         let certificate = authority.issue(1, &key.proved(), now, CERTIFICATE_LIFE)?;
         let ca = authority.certificate();
         let identity = PeerIdentity::new(cluster, 1, key, &certificate, vec![ca.clone()])?;
-        let (secret, name, ca) = (
-            self.secret.clone(),
-            self.joiner.name.to_owned(),
-            ca.fingerprint(),
-        );
+        let (secret, name, ca) =
+            (self.secret.clone(), self.joiner.name.to_owned(), ca.fingerprint());
         let on_join: JoinHook = Arc::new(move |_from, request| {
             let greeting = Greeting::parse(&request);
             let greeting = greeting.ok_or_else(|| "this node is not a member yet".to_owned());
@@ -207,12 +187,8 @@ impl BootstrappingNode<'_> {
             let refusal = |refused| Bytes::from(json!({ "refused": refused }).to_string());
             Box::pin(std::future::ready(answer.unwrap_or_else(refusal)))
         });
-        let quic = Quic::bind(QuicSettings {
-            listen,
-            identity,
-            clock: clock(),
-            on_join: Some(on_join),
-        })?;
+        let quic =
+            Quic::bind(QuicSettings { listen, identity, clock: clock(), on_join: Some(on_join) })?;
         quic.serve_joins_only();
         Ok(quic)
     }
@@ -220,10 +196,8 @@ impl BootstrappingNode<'_> {
     /// Greets all other nodes once. The error says why this node waits, and for how long.
     async fn round(&self) -> Result<Option<Welcome>, (String, Duration)> {
         let bootstrap = &self.settings.bootstrap;
-        let others: Vec<_> = bootstrap
-            .members()
-            .filter(|(name, _)| *name != self.joiner.name)
-            .collect();
+        let others: Vec<_> =
+            bootstrap.members().filter(|(name, _)| *name != self.joiner.name).collect();
         let answers = join_all(others.iter().map(|(name, at)| self.greet(name, at))).await;
         let (mut reasons, mut pause) = (Vec::new(), RETRY_PAUSE);
         for ((name, at), answer) in others.iter().zip(answers) {
@@ -246,9 +220,7 @@ impl BootstrappingNode<'_> {
                 return Ok(None);
             }
             let reason = "this node has a join token, and no listed node is a member";
-            reasons.push(format!(
-                "{reason}; remove the token to create a new cluster"
-            ));
+            reasons.push(format!("{reason}; remove the token to create a new cluster"));
         }
         if reasons.is_empty() {
             reasons.push(format!(
@@ -267,24 +239,14 @@ impl BootstrappingNode<'_> {
         let asked = ask_to_join(&at, None, request.into(), &clock, ANSWERED_WITHIN).await;
         let answered = asked.map_err(|error| error.to_string())?;
         let ca = answered.authority.fingerprint();
-        let is_member = self
-            .secret
-            .read_answer(&greeting, name, ca, &answered.answer)?;
+        let is_member = self.secret.read_answer(&greeting, name, ca, &answered.answer)?;
         Ok(is_member.then_some(ca))
     }
 
     /// Read each time, so that a token can be supplied while the node waits.
     fn join_token(&self) -> Result<Option<Zeroizing<String>>, String> {
-        let file = self
-            .settings
-            .bootstrap
-            .join_token_file
-            .as_ref()
-            .map(Path::new);
-        let text = file
-            .filter(|file| file.exists())
-            .map(read_value)
-            .transpose();
+        let file = self.settings.bootstrap.join_token_file.as_ref().map(Path::new);
+        let text = file.filter(|file| file.exists()).map(read_value).transpose();
         let text = text.map_err(|error| with_causes(&error))?;
         Ok(text.filter(|text| !text.is_empty()))
     }
@@ -296,9 +258,7 @@ impl BootstrappingNode<'_> {
                 invitation.map_err(|error| format!("`bootstrap.join_token_file`: {error}"))?;
             joining::ask(at, &invitation, &self.joiner).await
         } else {
-            let proof = self
-                .secret
-                .proof(ca, self.joiner.name, &self.joiner.key.public());
+            let proof = self.secret.proof(ca, self.joiner.name, &self.joiner.key.public());
             let token = format!("{PROOF_PREFIX}{proof}");
             joining::ask_with(at, ca, (&token, PROOF_PREFIX.as_bytes()), &self.joiner).await
         };

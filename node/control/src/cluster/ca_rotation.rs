@@ -80,11 +80,7 @@ pub enum AuthorityError {
 pub async fn renew(identity: &Identity, members: &Members) -> Result<Fingerprint, AuthorityError> {
     let authority = next(identity)?;
     let text = authority.to_pem();
-    for step in [
-        AuthorityStep::Trust,
-        AuthorityStep::Use,
-        AuthorityStep::Forget,
-    ] {
+    for step in [AuthorityStep::Trust, AuthorityStep::Use, AuthorityStep::Forget] {
         let status = members.status();
         for member in status.members.into_keys() {
             if member == status.node {
@@ -114,29 +110,14 @@ async fn ask(
     step: AuthorityStep,
     text: &str,
 ) -> Result<(), AuthorityError> {
-    let message = AuthorityMessage {
-        v: VERSION,
-        step,
-        authority: Cow::Borrowed(text),
-    };
+    let message = AuthorityMessage { v: VERSION, step, authority: Cow::Borrowed(text) };
     let message = Zeroizing::new(serde_json::to_vec(&message).unwrap_or_default());
-    let answer = members
-        .ask(member, marked(ASK, &message), STEP_ANSWERED_WITHIN)
-        .await;
-    let answer = answer.map_err(|source| AuthorityError::Silent {
-        node: member,
-        source,
-    })?;
-    let refused = |reason: String| AuthorityError::Refused {
-        node: member,
-        reason,
-    };
+    let answer = members.ask(member, marked(ASK, &message), STEP_ANSWERED_WITHIN).await;
+    let answer = answer.map_err(|source| AuthorityError::Silent { node: member, source })?;
+    let refused = |reason: String| AuthorityError::Refused { node: member, reason };
     match serde_json::from_slice(&answer) {
         Ok(StepDone { refused: None, .. }) => Ok(()),
-        Ok(StepDone {
-            refused: Some(reason),
-            ..
-        }) => Err(refused(reason)),
+        Ok(StepDone { refused: Some(reason), .. }) => Err(refused(reason)),
         Err(_) => Err(refused("its version does not support this".to_owned())),
     }
 }
@@ -154,11 +135,7 @@ pub fn hook(identity: Arc<Identity>) -> PeerRequestHandler {
 }
 
 fn answer(identity: &Identity, from: NodeId, message: &[u8]) -> Bytes {
-    let Ok(AuthorityMessage {
-        v: VERSION,
-        step,
-        authority,
-    }) = serde_json::from_slice(message)
+    let Ok(AuthorityMessage { v: VERSION, step, authority }) = serde_json::from_slice(message)
     else {
         return Bytes::new();
     };
@@ -169,10 +146,7 @@ fn answer(identity: &Identity, from: NodeId, message: &[u8]) -> Bytes {
         Err(error) => tracing::error!(from, ?step, %error,
             "cannot rotate the cluster CA on this node"),
     }
-    let answer = StepDone {
-        v: VERSION,
-        refused: taken.err().map(|error| error.to_string()),
-    };
+    let answer = StepDone { v: VERSION, refused: taken.err().map(|error| error.to_string()) };
     serde_json::to_vec(&answer).unwrap_or_default().into()
 }
 
@@ -201,9 +175,7 @@ fn take(identity: &Identity, step: AuthorityStep, text: &str) -> Result<(), Auth
         AuthorityStep::Use => {
             let key = shown.key().proved();
             let now = identity.clock.wall();
-            certificate = authority
-                .issue(shown.node(), &key, now, CERTIFICATE_LIFE)?
-                .to_vec();
+            certificate = authority.issue(shown.node(), &key, now, CERTIFICATE_LIFE)?.to_vec();
         }
         AuthorityStep::Forget => trusted.retain(is_new),
     }

@@ -38,10 +38,7 @@ impl Invitation {
         let (token, fingerprint) = text.split_once('.').ok_or(InvitationError::Fingerprint)?;
         let token = Token::parse_as(TokenClass::Join, token)?;
         let fingerprint = unhex(fingerprint).ok_or(InvitationError::Fingerprint)?;
-        Ok(Self {
-            token,
-            authority: Fingerprint(fingerprint),
-        })
+        Ok(Self { token, authority: Fingerprint(fingerprint) })
     }
 
     /// Returns the invitation as text, which is a secret.
@@ -73,9 +70,6 @@ mod tests {
         assert_eq!(short, InvitationError::Fingerprint);
         let grant = Token::generate(TokenClass::Grant).unwrap();
         let other = format!("{}.{}", grant.expose(), "00".repeat(32));
-        assert!(matches!(
-            Invitation::parse(&other),
-            Err(InvitationError::Token(_))
-        ));
+        assert!(matches!(Invitation::parse(&other), Err(InvitationError::Token(_))));
     }
 }

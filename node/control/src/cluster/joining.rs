@@ -179,17 +179,9 @@ pub(super) async fn ask_with(
         proof: hex(&proof),
     };
     let clock: tollbook_raft::WallClock = Arc::new(|| Clock::default().wall());
-    let asked = ask_to_join(
-        address,
-        authority,
-        json_bytes(&request),
-        &clock,
-        JOINED_WITHIN,
-    );
+    let asked = ask_to_join(address, authority, json_bytes(&request), &clock, JOINED_WITHIN);
     let answer = asked.await?.answer;
-    let unreadable = || JoiningError::Answer {
-        address: address.to_owned(),
-    };
+    let unreadable = || JoiningError::Answer { address: address.to_owned() };
     let welcomed = match serde_json::from_slice(&answer).map_err(|_| unreadable())? {
         JoinAnswer::Refused(JoinRefusedMessage { refused }) => {
             return Err(JoiningError::Refused { reason: refused });
@@ -265,13 +257,7 @@ impl JoinService {
             tracing::info!(%error, "this node admits new members by join token only");
             None
         });
-        Self {
-            replica,
-            members,
-            identity,
-            secret,
-            turn: Arc::default(),
-        }
+        Self { replica, members, identity, secret, turn: Arc::default() }
     }
 
     fn admission(&self) -> Result<SecretAdmission<'_>, String> {
@@ -297,9 +283,9 @@ pub fn hook(entrance: JoinService) -> JoinHook {
         Box::pin(async move {
             let answer = match secret::Greeting::parse(&request) {
                 Some(greeting) => entrance.admission().and_then(|by| by.greet(&greeting)),
-                None => let_in(&entrance, from, &request)
-                    .await
-                    .map(|welcomed| json_bytes(&welcomed)),
+                None => {
+                    let_in(&entrance, from, &request).await.map(|welcomed| json_bytes(&welcomed))
+                }
             };
             match answer {
                 Ok(answer) => answer,
@@ -323,10 +309,7 @@ async fn let_in(
         return Err(format!("the request has version {}", request.v));
     }
     // A node that joined during a CA rotation would trust only one of the two CAs.
-    let changing = entrance
-        .identity
-        .dir
-        .next_authority(&entrance.identity.config.cluster.origin);
+    let changing = entrance.identity.dir.next_authority(&entrance.identity.config.cluster.origin);
     if !matches!(changing, Ok(None)) {
         return Err("the cluster CA is being rotated; try again".to_owned());
     }
@@ -340,19 +323,11 @@ async fn let_in(
     }
     let text = Zeroizing::new(request.token);
     let (proved, (id, hash), _turn) = if let Some(proof) = text.strip_prefix(secret::PROOF_PREFIX) {
-        let proved = prove(
-            &request.public,
-            &request.proof,
-            secret::PROOF_PREFIX.as_bytes(),
-        )?;
+        let proved = prove(&request.public, &request.proof, secret::PROOF_PREFIX.as_bytes())?;
         let (admission, key) = (entrance.admission()?, proved.public());
         admission.check(&request.name, &key, proof)?;
         let turn = entrance.turn.lock().await;
-        (
-            proved,
-            admission.place(&request.name, &key).await?,
-            Some(turn),
-        )
+        (proved, admission.place(&request.name, &key).await?, Some(turn))
     } else {
         let token = Token::parse_as(TokenClass::Join, &text).map_err(|error| error.to_string())?;
         let proved = prove(&request.public, &request.proof, &token.id())?;
@@ -375,15 +350,8 @@ async fn let_in(
         verifier_key: request.verifier_key,
         certificate: proved.public(),
     };
-    let learner = MemberChange::AddLearner {
-        node: NodeId::from(number),
-        peer,
-    };
-    entrance
-        .members
-        .change(learner)
-        .await
-        .map_err(|error| error.to_string())?;
+    let learner = MemberChange::AddLearner { node: NodeId::from(number), peer };
+    entrance.members.change(learner).await.map_err(|error| error.to_string())?;
     tracing::info!(node = number, %from, "a node joined as a learner");
     welcome(entrance, (number, speaks), &proved).map_err(|error| error.to_string())
 }
@@ -448,7 +416,5 @@ fn welcome(
 }
 
 fn json_bytes(value: &impl Serialize) -> Bytes {
-    serde_json::to_vec(value)
-        .expect("texts and numbers are JSON")
-        .into()
+    serde_json::to_vec(value).expect("texts and numbers are JSON").into()
 }

@@ -51,29 +51,18 @@ pub fn peer(dir: &Dir, config: &Config, bound: SocketAddr) -> Result<Peer, DirEr
 fn peer_address(config: &Config, bound: SocketAddr) -> String {
     let listen = &config.listen;
     let address = listen.advertise_peer.as_ref().unwrap_or(&listen.peer);
-    if address.port() == 0 {
-        bound.to_string()
-    } else {
-        address.to_string()
-    }
+    if address.port() == 0 { bound.to_string() } else { address.to_string() }
 }
 
 /// Updates this node's addresses in the membership whenever the stored ones differ.
 pub async fn keep_address(identity: Arc<Identity>, members: Members, stopping: CancellationToken) {
     loop {
         let mine = peer(&identity.dir, &identity.config, identity.peer);
-        let MemberStatus {
-            node: me,
-            members: known,
-            ..
-        } = members.status();
+        let MemberStatus { node: me, members: known, .. } = members.status();
         if let (Ok(mine), Some(known)) = (mine, known.get(&me))
             && mine != known.peer
         {
-            let change = MemberChange::AddLearner {
-                node: me,
-                peer: mine,
-            };
+            let change = MemberChange::AddLearner { node: me, peer: mine };
             if let Err(error) = members.change(change).await {
                 tracing::warn!(%error, "the members do not know this node's address yet");
             }
@@ -88,20 +77,13 @@ pub async fn keep_address(identity: Arc<Identity>, members: Members, stopping: C
 /// Asks to be promoted to voter, if `bootstrap.nodes` lists this node. The leader rejects the
 /// request until this node has caught up.
 pub async fn promote_self(identity: Arc<Identity>, members: Members, stopping: CancellationToken) {
-    let Config {
-        bootstrap, node, ..
-    } = &identity.config;
+    let Config { bootstrap, node, .. } = &identity.config;
     if bootstrap.address_of(&node.name).is_none() {
         return;
     }
     let node = NodeId::from(node.id);
     let promoted = async {
-        while !members
-            .status()
-            .members
-            .get(&node)
-            .is_some_and(|me| me.voter)
-        {
+        while !members.status().members.get(&node).is_some_and(|me| me.voter) {
             if let Err(error) = members.change(MemberChange::Promote { node }).await {
                 tracing::debug!(%error, "this node is not a voter yet");
             }
@@ -115,11 +97,7 @@ pub async fn promote_self(identity: Arc<Identity>, members: Members, stopping: C
 /// next connection; nothing is restarted.
 pub async fn renew_certificate(identity: Arc<Identity>, stopping: CancellationToken) {
     loop {
-        let left = identity
-            .quic
-            .expires()
-            .0
-            .saturating_sub(identity.clock.wall().0);
+        let left = identity.quic.expires().0.saturating_sub(identity.clock.wall().0);
         if Duration::from_micros(left) < CERTIFICATE_LIFE / 3
             && let Err(error) = renew(&identity)
         {

@@ -88,10 +88,7 @@ impl Greeting {
 impl ClusterSecret {
     /// Reads the secret. `None` if the settings describe a single node. Blocks.
     pub(super) fn read(settings: &BootstrapSettings) -> Result<Option<Self>, ClusterSecretError> {
-        let file = settings
-            .secret_file
-            .as_ref()
-            .filter(|_| settings.nodes.len() > 1);
+        let file = settings.secret_file.as_ref().filter(|_| settings.nodes.len() > 1);
         let Some((file, (first, _))) = file.zip(settings.members().next()) else {
             return Ok(None);
         };
@@ -155,11 +152,9 @@ impl ClusterSecret {
                 Ok(member)
             }
             // Not authenticated, so it is only text for the log.
-            GreetingAnswer::Refused { refused } => Err(refused
-                .chars()
-                .filter(|c| !c.is_control())
-                .take(200)
-                .collect()),
+            GreetingAnswer::Refused { refused } => {
+                Err(refused.chars().filter(|c| !c.is_control()).take(200).collect())
+            }
         }
     }
 
@@ -204,10 +199,7 @@ impl SecretAdmission<'_> {
         name: &str,
         key: &[u8; 32],
     ) -> Result<(JoinTokenId, TokenHash), String> {
-        self.replica
-            .catch_up()
-            .await
-            .map_err(|error| error.to_string())?;
+        self.replica.catch_up().await.map_err(|error| error.to_string())?;
         let (id, exists) = self.replica.read(|state| self.next(state, name, key))?;
         // Use a key that only members have, so that the joiner cannot present this token by itself.
         let members_key = self.identity.dir.session_key();
@@ -221,12 +213,7 @@ impl SecretAdmission<'_> {
             actor: "bootstrap".to_owned(),
             id,
             hash,
-            expires: Micros(
-                self.replica
-                    .now()
-                    .0
-                    .saturating_add(limits::JOIN_TOKEN_US / 2),
-            ),
+            expires: Micros(self.replica.now().0.saturating_add(limits::JOIN_TOKEN_US / 2)),
         };
         match self.replica.commit(&Command::JoinTokenPut(put)).await {
             // A conflict means that another member has just created the same token.
@@ -256,10 +243,7 @@ impl SecretAdmission<'_> {
         if let Some(token) = used {
             return Ok((token.id, true));
         }
-        let (admitted, listed) = (
-            state.highest_node(),
-            self.identity.config.bootstrap.nodes.len(),
-        );
+        let (admitted, listed) = (state.highest_node(), self.identity.config.bootstrap.nodes.len());
         if !usize::try_from(admitted).is_ok_and(|admitted| admitted < listed) {
             return Err(format!(
                 "the cluster has already admitted the {listed} nodes of `bootstrap.nodes`; to \
@@ -277,11 +261,7 @@ impl SecretAdmission<'_> {
         let is_valid =
             |id: &JoinTokenId| stored(*id).is_some_and(|token| state.now() < token.expires);
         let valid = ids.clone().find(is_valid).map(|id| (id, true));
-        let unused = || {
-            ids.clone()
-                .find(|id| stored(*id).is_none())
-                .map(|id| (id, false))
-        };
+        let unused = || ids.clone().find(|id| stored(*id).is_none()).map(|id| (id, false));
         valid.or_else(unused).ok_or_else(|| NO_ROOM.to_owned())
     }
 }
@@ -307,9 +287,6 @@ mod tests {
             assert!(forged.is_err(), "{forged:?}");
         }
         let other = ClusterSecret(Zeroizing::new([2; 32]));
-        assert_eq!(
-            other.answer(&greeting, "a", true, ca),
-            Err(MISMATCH.to_owned())
-        );
+        assert_eq!(other.answer(&greeting, "a", true, ca), Err(MISMATCH.to_owned()));
     }
 }

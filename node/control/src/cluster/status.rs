@@ -152,10 +152,7 @@ impl NodeStatusProbe {
     /// Builds this node's status report.
     pub(crate) fn told(&self) -> NodeReport {
         let status = self.cluster.status();
-        let matched = status
-            .members
-            .iter()
-            .filter_map(|(id, member)| Some((*id, member.matched?)));
+        let matched = status.members.iter().filter_map(|(id, member)| Some((*id, member.matched?)));
         let reach = *self.cluster.reach().borrow();
         let payloads = self.cluster.payloads().status();
         let outages = self.gateway.outages().into_iter();
@@ -184,13 +181,7 @@ impl NodeStatusProbe {
             eviction_error: self.identity.deliveries.eviction.lock().clone(),
             uncaptured_us: self.gateway.last_uncaptured(),
             outages: outages.map(|(name, it)| (name, it.message)).collect(),
-            not_ready: self
-                .gateway
-                .health
-                .unready()
-                .into_iter()
-                .map(str::to_owned)
-                .collect(),
+            not_ready: self.gateway.health.unready().into_iter().map(str::to_owned).collect(),
         }
     }
 
@@ -198,10 +189,7 @@ impl NodeStatusProbe {
     /// response.
     pub async fn answer(&self, question: &[u8]) -> Bytes {
         let written = match serde_json::from_slice(question) {
-            Ok(StatusMessage {
-                v: VERSION,
-                question,
-            }) => match question {
+            Ok(StatusMessage { v: VERSION, question }) => match question {
                 StatusRequestKind::Applied { index } => serde_json::to_vec(&AppliedIndexResponse {
                     v: VERSION,
                     applied: self.applied(index).await,
@@ -381,10 +369,7 @@ mod tests {
     fn status_requests_keep_their_wire_format() {
         let wanted = [
             (StatusRequestKind::Status, &br#"{"v":1,"ask":"status"}"#[..]),
-            (
-                StatusRequestKind::Applied { index: 7 },
-                br#"{"v":1,"ask":"applied","index":7}"#,
-            ),
+            (StatusRequestKind::Applied { index: 7 }, br#"{"v":1,"ask":"applied","index":7}"#),
         ];
         for (question, json) in wanted {
             let bytes = encode(question);
@@ -392,22 +377,14 @@ mod tests {
         }
         let later = br#"{"v":1,"ask":"applied","index":7,"more":true}"#;
         let read: StatusMessage = serde_json::from_slice(later).unwrap();
-        assert!(matches!(
-            read.question,
-            StatusRequestKind::Applied { index: 7 }
-        ));
+        assert!(matches!(read.question, StatusRequestKind::Applied { index: 7 }));
     }
 
     #[test]
     fn shared_settings_keep_the_names_that_other_versions_send() {
         let shared = shared_settings(&Config::default());
         assert_eq!(shared.len(), 31);
-        for key in [
-            "deadlines.call",
-            "people.listen",
-            "programs.mode",
-            "rehearsal.keep",
-        ] {
+        for key in ["deadlines.call", "people.listen", "programs.mode", "rehearsal.keep"] {
             assert!(shared.contains_key(key), "{key}");
         }
     }

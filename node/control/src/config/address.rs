@@ -19,9 +19,7 @@ impl Address {
             return None;
         }
         let port = port.parse().ok()?;
-        let bare = host
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'));
+        let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let good = match bare {
             Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
             None => {
@@ -29,10 +27,7 @@ impl Address {
                 !host.is_empty() && host.len() <= 253 && host.chars().all(letter)
             }
         };
-        good.then(|| Self {
-            host: host.to_owned(),
-            port,
-        })
+        good.then(|| Self { host: host.to_owned(), port })
     }
 
     /// The host as it was written; an IPv6 address in its brackets.

@@ -7,12 +7,8 @@
 use super::{KEYS, Setting};
 
 /// Renamed sections, as (current, former).
-const SECTIONS: [(&str, &str); 4] = [
-    ("replay", "rehearsal"),
-    ("sso", "people"),
-    ("stdio", "programs"),
-    ("timeouts", "deadlines"),
-];
+const SECTIONS: [(&str, &str); 4] =
+    [("replay", "rehearsal"), ("sso", "people"), ("stdio", "programs"), ("timeouts", "deadlines")];
 
 /// Renamed keys, as (current section, current key, former key).
 const NAMES: [(&str, &str, &str); 1] = [("replay", "retention", "keep")];
@@ -43,17 +39,13 @@ impl Setting {
     }
 
     pub(super) fn current(&self) -> Spelling {
-        Spelling {
-            section: self.section,
-            name: self.name,
-        }
+        Spelling { section: self.section, name: self.name }
     }
 
     fn former(&self) -> Option<Spelling> {
         let section = SECTIONS.iter().find(|(now, _)| *now == self.section);
-        let name = NAMES
-            .iter()
-            .find(|(section, now, _)| (*section, *now) == (self.section, self.name));
+        let name =
+            NAMES.iter().find(|(section, now, _)| (*section, *now) == (self.section, self.name));
         let former = Spelling {
             section: section.map_or(self.section, |(_, former)| former),
             name: name.map_or(self.name, |(.., former)| former),
@@ -76,9 +68,6 @@ pub fn current_name(stable_name: &str) -> String {
 
 /// The settings that can be written under `[section]`, each with its spelling there.
 pub(super) fn in_section(section: &str) -> Vec<(&'static Setting, Spelling)> {
-    let all = KEYS
-        .iter()
-        .flat_map(|key| key.spellings().map(move |spelling| (key, spelling)));
-    all.filter(|(_, spelling)| spelling.section == section)
-        .collect()
+    let all = KEYS.iter().flat_map(|key| key.spellings().map(move |spelling| (key, spelling)));
+    all.filter(|(_, spelling)| spelling.section == section).collect()
 }

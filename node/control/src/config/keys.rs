@@ -46,352 +46,100 @@ const SETTING_DURATION_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// All settings, grouped by section.
 pub const KEYS: &[Setting] = &[
-    key(
-        "listen",
-        "data",
-        SettingValue::Address(|c| &mut c.listen.data),
-    ),
-    key(
-        "listen",
-        "admin",
-        SettingValue::Address(|c| &mut c.listen.admin),
-    ),
-    key(
-        "listen",
-        "peer",
-        SettingValue::Address(|c| &mut c.listen.peer),
-    ),
-    key(
-        "listen",
-        "advertise_peer",
-        SettingValue::OptionAddress(|c| &mut c.listen.advertise_peer),
-    ),
+    key("listen", "data", SettingValue::Address(|c| &mut c.listen.data)),
+    key("listen", "admin", SettingValue::Address(|c| &mut c.listen.admin)),
+    key("listen", "peer", SettingValue::Address(|c| &mut c.listen.peer)),
+    key("listen", "advertise_peer", SettingValue::OptionAddress(|c| &mut c.listen.advertise_peer)),
     key("node", "id", SettingValue::Count32(|c| &mut c.node.id)),
-    key(
-        "node",
-        "name",
-        SettingValue::Text(|c| &mut c.node.name, NAME),
-    ),
-    key(
-        "cluster",
-        "origin",
-        SettingValue::Text(|c| &mut c.cluster.origin, LOG_ORIGIN),
-    ),
-    key(
-        "http",
-        "allowed_hosts",
-        SettingValue::List(|c| &mut c.http.allowed_hosts, HOST),
-    ),
-    key(
-        "http",
-        "allowed_origins",
-        SettingValue::List(|c| &mut c.http.allowed_origins, ORIGIN),
-    ),
-    key(
-        "http",
-        "public_url",
-        SettingValue::OptionText(|c| &mut c.http.public_url, PUBLIC_URL),
-    ),
+    key("node", "name", SettingValue::Text(|c| &mut c.node.name, NAME)),
+    key("cluster", "origin", SettingValue::Text(|c| &mut c.cluster.origin, LOG_ORIGIN)),
+    key("http", "allowed_hosts", SettingValue::List(|c| &mut c.http.allowed_hosts, HOST)),
+    key("http", "allowed_origins", SettingValue::List(|c| &mut c.http.allowed_origins, ORIGIN)),
+    key("http", "public_url", SettingValue::OptionText(|c| &mut c.http.public_url, PUBLIC_URL)),
     key(
         "http",
         "allow_plain_http_from_other_machines",
         SettingValue::Switch(|c| &mut c.http.plain_from_others),
     ),
-    key(
-        "http",
-        "record_in_answers",
-        SettingValue::Switch(|c| &mut c.http.record_in_answers),
-    ),
-    key(
-        "http",
-        "trusted_proxies",
-        SettingValue::List(|c| &mut c.http.trusted_proxies, NETWORK),
-    ),
-    key(
-        "tls",
-        "certificate",
-        SettingValue::OptionText(|c| &mut c.tls.certificate, FILE),
-    ),
-    key(
-        "tls",
-        "key",
-        SettingValue::OptionText(|c| &mut c.tls.key, FILE),
-    ),
+    key("http", "record_in_answers", SettingValue::Switch(|c| &mut c.http.record_in_answers)),
+    key("http", "trusted_proxies", SettingValue::List(|c| &mut c.http.trusted_proxies, NETWORK)),
+    key("tls", "certificate", SettingValue::OptionText(|c| &mut c.tls.certificate, FILE)),
+    key("tls", "key", SettingValue::OptionText(|c| &mut c.tls.key, FILE)),
     key("tls", "admin", SettingValue::Switch(|c| &mut c.tls.admin)),
-    key(
-        "tls",
-        "client_ca_file",
-        SettingValue::OptionText(|c| &mut c.tls.client_ca_file, FILE),
-    ),
+    key("tls", "client_ca_file", SettingValue::OptionText(|c| &mut c.tls.client_ca_file, FILE)),
     key(
         "tls",
         "client_certificate_optional",
         SettingValue::Switch(|c| &mut c.tls.client_certificate_optional),
     ),
-    key(
-        "upstream",
-        "proxy",
-        SettingValue::OptionAddress(|c| &mut c.upstream.proxy),
-    ),
+    key("upstream", "proxy", SettingValue::OptionAddress(|c| &mut c.upstream.proxy)),
     key(
         "upstream",
         "proxy_credentials",
         SettingValue::OptionText(|c| &mut c.upstream.proxy_credentials, PROXY_CREDENTIALS),
     ),
-    key(
-        "upstream",
-        "ca_file",
-        SettingValue::OptionText(|c| &mut c.upstream.ca_file, FILE),
-    ),
-    key(
-        "log",
-        "level",
-        SettingValue::Text(|c| &mut c.log.level, LEVEL),
-    ),
+    key("upstream", "ca_file", SettingValue::OptionText(|c| &mut c.upstream.ca_file, FILE)),
+    key("log", "level", SettingValue::Text(|c| &mut c.log.level, LEVEL)),
     key("log", "format", SettingValue::Format(|c| &mut c.log.format)),
-    key(
-        "limits",
-        "body_bytes",
-        SettingValue::Size(|c| &mut c.limits.body_bytes),
-    ),
-    key(
-        "limits",
-        "reply_bytes",
-        SettingValue::Size(|c| &mut c.limits.reply_bytes),
-    ),
-    key(
-        "limits",
-        "event_bytes",
-        SettingValue::Size(|c| &mut c.limits.event_bytes),
-    ),
-    key(
-        "limits",
-        "head_bytes",
-        SettingValue::Size(|c| &mut c.limits.head_bytes),
-    ),
-    key(
-        "limits",
-        "headers",
-        SettingValue::Count(|c| &mut c.limits.headers),
-    ),
-    key(
-        "limits",
-        "calls",
-        SettingValue::Count(|c| &mut c.limits.calls),
-    ),
-    key(
-        "limits",
-        "connections",
-        SettingValue::Count(|c| &mut c.limits.connections),
-    ),
+    key("limits", "body_bytes", SettingValue::Size(|c| &mut c.limits.body_bytes)),
+    key("limits", "reply_bytes", SettingValue::Size(|c| &mut c.limits.reply_bytes)),
+    key("limits", "event_bytes", SettingValue::Size(|c| &mut c.limits.event_bytes)),
+    key("limits", "head_bytes", SettingValue::Size(|c| &mut c.limits.head_bytes)),
+    key("limits", "headers", SettingValue::Count(|c| &mut c.limits.headers)),
+    key("limits", "calls", SettingValue::Count(|c| &mut c.limits.calls)),
+    key("limits", "connections", SettingValue::Count(|c| &mut c.limits.connections)),
     key(
         "limits",
         "upstream_connections",
         SettingValue::Count(|c| &mut c.limits.upstream_connections),
     ),
-    key(
-        "limits",
-        "policy_bytes",
-        SettingValue::Size(|c| &mut c.limits.policy_bytes),
-    ),
+    key("limits", "policy_bytes", SettingValue::Size(|c| &mut c.limits.policy_bytes)),
     key(
         "limits",
         "refusals_per_second",
         SettingValue::Count32(|c| &mut c.limits.refusals_per_second),
     ),
-    key(
-        "limits",
-        "refusals_burst",
-        SettingValue::Count32(|c| &mut c.limits.refusals_burst),
-    ),
-    key(
-        "limits",
-        "sources",
-        SettingValue::Count(|c| &mut c.limits.sources),
-    ),
-    key(
-        "limits",
-        "decisions",
-        SettingValue::Count32(|c| &mut c.limits.decisions),
-    ),
-    key(
-        "limits",
-        "disk_reserve",
-        SettingValue::OptionBytes(|c| &mut c.limits.disk_reserve),
-    ),
-    key(
-        "timeouts",
-        "admit",
-        SettingValue::Time(|c| &mut c.deadlines.admit),
-    ),
-    key(
-        "timeouts",
-        "call",
-        SettingValue::Time(|c| &mut c.deadlines.call),
-    ),
-    key(
-        "timeouts",
-        "call_max",
-        SettingValue::Time(|c| &mut c.deadlines.call_max),
-    ),
-    key(
-        "timeouts",
-        "tools",
-        SettingValue::Time(|c| &mut c.deadlines.tools),
-    ),
-    key(
-        "timeouts",
-        "outcome",
-        SettingValue::Time(|c| &mut c.deadlines.outcome),
-    ),
-    key(
-        "timeouts",
-        "settle",
-        SettingValue::Time(|c| &mut c.deadlines.settle),
-    ),
-    key(
-        "timeouts",
-        "drain",
-        SettingValue::Time(|c| &mut c.deadlines.drain),
-    ),
-    key(
-        "timeouts",
-        "head",
-        SettingValue::Time(|c| &mut c.deadlines.head),
-    ),
-    key(
-        "timeouts",
-        "body",
-        SettingValue::Time(|c| &mut c.deadlines.body),
-    ),
-    key(
-        "timeouts",
-        "connect",
-        SettingValue::Time(|c| &mut c.deadlines.connect),
-    ),
+    key("limits", "refusals_burst", SettingValue::Count32(|c| &mut c.limits.refusals_burst)),
+    key("limits", "sources", SettingValue::Count(|c| &mut c.limits.sources)),
+    key("limits", "decisions", SettingValue::Count32(|c| &mut c.limits.decisions)),
+    key("limits", "disk_reserve", SettingValue::OptionBytes(|c| &mut c.limits.disk_reserve)),
+    key("timeouts", "admit", SettingValue::Time(|c| &mut c.deadlines.admit)),
+    key("timeouts", "call", SettingValue::Time(|c| &mut c.deadlines.call)),
+    key("timeouts", "call_max", SettingValue::Time(|c| &mut c.deadlines.call_max)),
+    key("timeouts", "tools", SettingValue::Time(|c| &mut c.deadlines.tools)),
+    key("timeouts", "outcome", SettingValue::Time(|c| &mut c.deadlines.outcome)),
+    key("timeouts", "settle", SettingValue::Time(|c| &mut c.deadlines.settle)),
+    key("timeouts", "drain", SettingValue::Time(|c| &mut c.deadlines.drain)),
+    key("timeouts", "head", SettingValue::Time(|c| &mut c.deadlines.head)),
+    key("timeouts", "body", SettingValue::Time(|c| &mut c.deadlines.body)),
+    key("timeouts", "connect", SettingValue::Time(|c| &mut c.deadlines.connect)),
     key("stdio", "mode", SettingValue::Mode(|c| &mut c.stdio.mode)),
-    key(
-        "stdio",
-        "processes",
-        SettingValue::Count(|c| &mut c.stdio.processes),
-    ),
-    key(
-        "stdio",
-        "memory",
-        SettingValue::Size(|c| &mut c.stdio.memory),
-    ),
+    key("stdio", "processes", SettingValue::Count(|c| &mut c.stdio.processes)),
+    key("stdio", "memory", SettingValue::Size(|c| &mut c.stdio.memory)),
     key("stdio", "idle", SettingValue::Time(|c| &mut c.stdio.idle)),
-    key(
-        "stdio",
-        "strict",
-        SettingValue::Switch(|c| &mut c.stdio.strict),
-    ),
-    key(
-        "seal",
-        "key",
-        SettingValue::OptionText(|c| &mut c.seal.key, SEAL_KEY),
-    ),
-    key(
-        "seal",
-        "program",
-        SettingValue::OptionText(|c| &mut c.seal.plugin, PLUGIN),
-    ),
-    key(
-        "sso",
-        "listen",
-        SettingValue::OptionAddress(|c| &mut c.sso.listen),
-    ),
-    key(
-        "sso",
-        "url",
-        SettingValue::OptionText(|c| &mut c.sso.url, SSO_URL),
-    ),
-    key(
-        "sso",
-        "requests_per_second",
-        SettingValue::Count32(|c| &mut c.sso.requests_per_second),
-    ),
-    key(
-        "sso",
-        "access_max",
-        SettingValue::Time(|c| &mut c.sso.access_max),
-    ),
-    key(
-        "sso",
-        "account_check",
-        SettingValue::Time(|c| &mut c.sso.account_check),
-    ),
-    key(
-        "sso",
-        "refresh_overlap",
-        SettingValue::Time(|c| &mut c.sso.refresh_overlap),
-    ),
-    key(
-        "sso",
-        "ca_file",
-        SettingValue::OptionText(|c| &mut c.sso.ca_file, FILE),
-    ),
+    key("stdio", "strict", SettingValue::Switch(|c| &mut c.stdio.strict)),
+    key("seal", "key", SettingValue::OptionText(|c| &mut c.seal.key, SEAL_KEY)),
+    key("seal", "program", SettingValue::OptionText(|c| &mut c.seal.plugin, PLUGIN)),
+    key("sso", "listen", SettingValue::OptionAddress(|c| &mut c.sso.listen)),
+    key("sso", "url", SettingValue::OptionText(|c| &mut c.sso.url, SSO_URL)),
+    key("sso", "requests_per_second", SettingValue::Count32(|c| &mut c.sso.requests_per_second)),
+    key("sso", "access_max", SettingValue::Time(|c| &mut c.sso.access_max)),
+    key("sso", "account_check", SettingValue::Time(|c| &mut c.sso.account_check)),
+    key("sso", "refresh_overlap", SettingValue::Time(|c| &mut c.sso.refresh_overlap)),
+    key("sso", "ca_file", SettingValue::OptionText(|c| &mut c.sso.ca_file, FILE)),
     key("sso", "dpop", SettingValue::Switch(|c| &mut c.sso.dpop)),
-    key(
-        "sso",
-        "require_dpop",
-        SettingValue::Switch(|c| &mut c.sso.require_dpop),
-    ),
-    key(
-        "replay",
-        "retention",
-        SettingValue::Retention(|c| &mut c.replay.keep),
-    ),
-    key(
-        "replay",
-        "bytes",
-        SettingValue::Size(|c| &mut c.replay.bytes),
-    ),
-    key(
-        "export",
-        "dir",
-        SettingValue::OptionText(|c| &mut c.monitoring.export_dir, FOLDER),
-    ),
-    key(
-        "archive",
-        "dir",
-        SettingValue::OptionText(|c| &mut c.archive.dir, FOLDER),
-    ),
-    key(
-        "archive",
-        "url",
-        SettingValue::OptionText(|c| &mut c.archive.url, STORE),
-    ),
-    key(
-        "archive",
-        "keys_url",
-        SettingValue::OptionText(|c| &mut c.archive.keys_url, STORE),
-    ),
-    key(
-        "archive",
-        "region",
-        SettingValue::Text(|c| &mut c.archive.region, NAME),
-    ),
-    key(
-        "archive",
-        "credentials",
-        SettingValue::OptionText(|c| &mut c.archive.credentials, S3_KEY),
-    ),
-    key(
-        "archive",
-        "lock_period",
-        SettingValue::Retention(|c| &mut c.archive.lock_period),
-    ),
-    key(
-        "archive",
-        "interval",
-        SettingValue::Time(|c| &mut c.archive.interval),
-    ),
-    key(
-        "archive",
-        "keep_local",
-        SettingValue::Retention(|c| &mut c.archive.keep_local),
-    ),
+    key("sso", "require_dpop", SettingValue::Switch(|c| &mut c.sso.require_dpop)),
+    key("replay", "retention", SettingValue::Retention(|c| &mut c.replay.keep)),
+    key("replay", "bytes", SettingValue::Size(|c| &mut c.replay.bytes)),
+    key("export", "dir", SettingValue::OptionText(|c| &mut c.monitoring.export_dir, FOLDER)),
+    key("archive", "dir", SettingValue::OptionText(|c| &mut c.archive.dir, FOLDER)),
+    key("archive", "url", SettingValue::OptionText(|c| &mut c.archive.url, STORE)),
+    key("archive", "keys_url", SettingValue::OptionText(|c| &mut c.archive.keys_url, STORE)),
+    key("archive", "region", SettingValue::Text(|c| &mut c.archive.region, NAME)),
+    key("archive", "credentials", SettingValue::OptionText(|c| &mut c.archive.credentials, S3_KEY)),
+    key("archive", "lock_period", SettingValue::Retention(|c| &mut c.archive.lock_period)),
+    key("archive", "interval", SettingValue::Time(|c| &mut c.archive.interval)),
+    key("archive", "keep_local", SettingValue::Retention(|c| &mut c.archive.keep_local)),
     key(
         "traces",
         "endpoint",
@@ -402,21 +150,9 @@ pub const KEYS: &[Setting] = &[
         "headers",
         SettingValue::List(|c| &mut c.monitoring.traces_headers, COLLECTOR_HEADER),
     ),
-    key(
-        "traces",
-        "sample_one_in",
-        SettingValue::Count32(|c| &mut c.monitoring.sample_one_in),
-    ),
-    key(
-        "bootstrap",
-        "origin",
-        SettingValue::Text(|c| &mut c.bootstrap.origin, BOOTSTRAP_ORIGIN),
-    ),
-    key(
-        "bootstrap",
-        "nodes",
-        SettingValue::List(|c| &mut c.bootstrap.nodes, BOOTSTRAP_NODE),
-    ),
+    key("traces", "sample_one_in", SettingValue::Count32(|c| &mut c.monitoring.sample_one_in)),
+    key("bootstrap", "origin", SettingValue::Text(|c| &mut c.bootstrap.origin, BOOTSTRAP_ORIGIN)),
+    key("bootstrap", "nodes", SettingValue::List(|c| &mut c.bootstrap.nodes, BOOTSTRAP_NODE)),
     key(
         "bootstrap",
         "secret_file",
@@ -430,11 +166,7 @@ pub const KEYS: &[Setting] = &[
 ];
 
 const fn key(section: &'static str, name: &'static str, value: SettingValue) -> Setting {
-    Setting {
-        section,
-        name,
-        value,
-    }
+    Setting { section, name, value }
 }
 
 impl Setting {
@@ -473,9 +205,9 @@ impl Setting {
             SettingValue::OptionBytes(slot) => slot(config).map(|bytes| quoted(&write_size(bytes))),
             SettingValue::OptionText(slot, _) => slot(config).as_deref().map(quoted),
             SettingValue::Retention(slot) => slot(config).map(|time| quoted(&write_duration(time))),
-            SettingValue::Size(slot) => Some(quoted(&write_size(
-                u64::try_from(*slot(config)).unwrap_or(u64::MAX),
-            ))),
+            SettingValue::Size(slot) => {
+                Some(quoted(&write_size(u64::try_from(*slot(config)).unwrap_or(u64::MAX))))
+            }
             SettingValue::Switch(slot) => Some(slot(config).to_string()),
             SettingValue::Text(slot, _) => Some(quoted(slot(config))),
             SettingValue::Time(slot) => Some(quoted(&write_duration(*slot(config)))),
@@ -503,9 +235,7 @@ impl Config {
                 *slot(self) = u32::try_from(count(given)?).map_err(|_| WANTED_COUNT)?;
             }
             SettingValue::Format(slot) => {
-                *slot(self) = text(given)
-                    .and_then(LogFormat::named)
-                    .ok_or("`text` or `json`")?;
+                *slot(self) = text(given).and_then(LogFormat::named).ok_or("`text` or `json`")?;
             }
             SettingValue::List(slot, words) => *slot(self) = list(given, words)?,
             SettingValue::Mode(slot) => {
@@ -561,9 +291,7 @@ impl LogFormat {
     }
 
     fn named(text: &str) -> Option<Self> {
-        [Self::Json, Self::Text]
-            .into_iter()
-            .find(|format| format.name() == text)
+        [Self::Json, Self::Text].into_iter().find(|format| format.name() == text)
     }
 }
 

@@ -32,10 +32,8 @@ impl ConfigLayers {
     /// Applies a TOML file.
     pub fn file(self, path: &Path) -> Result<Self, ConfigError> {
         let name = path.display().to_string();
-        let bytes = std::fs::read(path).map_err(|source| ConfigError::Read {
-            path: name.clone(),
-            source,
-        })?;
+        let bytes = std::fs::read(path)
+            .map_err(|source| ConfigError::Read { path: name.clone(), source })?;
         let bytes = plain(&bytes);
         let text = str::from_utf8(&bytes).map_err(|error| ConfigError::Syntax {
             place: place(&name, &bytes, error.valid_up_to()),
@@ -67,13 +65,7 @@ impl ConfigLayers {
                     return Err(unknown(at, "key", name.get_ref(), &names));
                 };
                 let source = place(value.span().start);
-                self.set(
-                    &mut layer,
-                    *key,
-                    &given(value.get_ref()),
-                    source,
-                    shown(value),
-                )?;
+                self.set(&mut layer, *key, &given(value.get_ref()), source, shown(value))?;
             }
         }
         Ok(self)
@@ -85,9 +77,8 @@ impl ConfigLayers {
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, ConfigError> {
         let mut layer = SetInLayer::new();
-        let spellings = KEYS
-            .iter()
-            .flat_map(|key| key.spellings().map(move |spelling| (key, spelling)));
+        let spellings =
+            KEYS.iter().flat_map(|key| key.spellings().map(move |spelling| (key, spelling)));
         for (key, spelling) in spellings {
             let name = spelling.variable();
             let Some(value) = variable(&name) else {
@@ -99,10 +90,7 @@ impl ConfigLayers {
                     GivenValue::Whole(&text)
                 }
                 keys::SettingValue::List(..) => GivenValue::List(
-                    text.split(',')
-                        .map(str::trim)
-                        .filter(|s| !s.is_empty())
-                        .collect(),
+                    text.split(',').map(str::trim).filter(|s| !s.is_empty()).collect(),
                 ),
                 keys::SettingValue::Switch(_) => match &*text {
                     "true" => GivenValue::Truth(true),
@@ -171,15 +159,10 @@ impl ConfigLayers {
     }
 
     fn place_of(&self, key: &str) -> ValueOrigin {
-        self.source(key)
-            .cloned()
-            .unwrap_or_else(|| ValueOrigin::File {
-                path: self
-                    .first_file
-                    .clone()
-                    .unwrap_or_else(|| "configuration".to_owned()),
-                line: None,
-            })
+        self.source(key).cloned().unwrap_or_else(|| ValueOrigin::File {
+            path: self.first_file.clone().unwrap_or_else(|| "configuration".to_owned()),
+            line: None,
+        })
     }
 
     /// Checks that the configuration says which node of which cluster this is, and has the other
@@ -195,17 +178,12 @@ impl ConfigLayers {
         } else {
             return Ok(self);
         };
-        Err(ConfigError::Missing {
-            place: self.place_of(missing),
-            key: missing,
-        })
+        Err(ConfigError::Missing { place: self.place_of(missing), key: missing })
     }
 
     /// Checks the settings that depend on each other.
     pub fn consistent(self) -> Result<Self, ConfigError> {
-        let Config {
-            listen, bootstrap, ..
-        } = &self.config;
+        let Config { listen, bootstrap, .. } = &self.config;
         if listen.data == listen.admin && listen.data.port() != 0 {
             return Err(ConfigError::AddressTwice {
                 place: self.place_of("listen.admin"),
@@ -230,30 +208,13 @@ impl ConfigLayers {
 
     /// A key that is not set, and the key that needs it.
     fn missing(&self) -> Option<(&'static str, &'static str)> {
-        let Config {
-            tls,
-            sso,
-            bootstrap,
-            ..
-        } = &self.config;
+        let Config { tls, sso, bootstrap, .. } = &self.config;
         let has_certificate = tls.certificate.is_some();
         let is_public = sso.listen.as_ref().is_some_and(|at| !at.is_loopback());
         let needs = [
-            (
-                has_certificate && tls.key.is_none(),
-                "tls.key",
-                "tls.certificate",
-            ),
-            (
-                tls.key.is_some() && !has_certificate,
-                "tls.certificate",
-                "tls.key",
-            ),
-            (
-                tls.admin && !has_certificate,
-                "tls.certificate",
-                "tls.admin",
-            ),
+            (has_certificate && tls.key.is_none(), "tls.key", "tls.certificate"),
+            (tls.key.is_some() && !has_certificate, "tls.certificate", "tls.key"),
+            (tls.admin && !has_certificate, "tls.certificate", "tls.admin"),
             (
                 self.config.upstream.proxy_credentials.is_some()
                     && self.config.upstream.proxy.is_none(),
@@ -261,11 +222,7 @@ impl ConfigLayers {
                 "upstream.proxy_credentials",
             ),
             (is_public && sso.url.is_none(), "sso.url", "sso.listen"),
-            (
-                sso.url.is_some() && sso.listen.is_none(),
-                "sso.listen",
-                "sso.url",
-            ),
+            (sso.url.is_some() && sso.listen.is_none(), "sso.listen", "sso.url"),
             (
                 bootstrap.nodes.len() > 1 && bootstrap.secret_file.is_none(),
                 "bootstrap.secret_file",
@@ -286,10 +243,7 @@ impl ConfigLayers {
 /// The file and the line of byte `at`.
 fn place(name: &str, text: &[u8], at: usize) -> ValueOrigin {
     let line_ends = text.iter().take(at).filter(|byte| **byte == b'\n');
-    ValueOrigin::File {
-        path: name.to_owned(),
-        line: Some(line_ends.count() + 1),
-    }
+    ValueOrigin::File { path: name.to_owned(), line: Some(line_ends.count() + 1) }
 }
 
 fn unknown(place: ValueOrigin, what: &'static str, found: &str, known: &[&str]) -> ConfigError {
@@ -297,12 +251,7 @@ fn unknown(place: ValueOrigin, what: &'static str, found: &str, known: &[&str]) 
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("known here: {}", known.join(", ")),
     };
-    ConfigError::Unknown {
-        place,
-        what,
-        found: found.to_owned(),
-        advice,
-    }
+    ConfigError::Unknown { place, what, found: found.to_owned(), advice }
 }
 
 fn given<'a>(value: &'a DeValue<'_>) -> GivenValue<'a> {

@@ -19,14 +19,11 @@ impl LogConfig {
         let is_level = |word: &str| word.trim().parse::<LevelFilter>().is_ok();
         let has_level = self.level.split(',').any(is_level);
         let is_module = |word: &str| has_level || word.contains(['_', ':']) || word == "tollbook";
-        let wrong = self
-            .level
-            .split(',')
-            .find(|part| match part.rsplit_once('=') {
-                _ if part.contains(['[', ']']) => false,
-                Some((_, level)) => !is_level(level),
-                None => !is_module(part),
-            });
+        let wrong = self.level.split(',').find(|part| match part.rsplit_once('=') {
+            _ if part.contains(['[', ']']) => false,
+            Some((_, level)) => !is_level(level),
+            None => !is_module(part),
+        });
         wrong.map_or(Ok(()), |word| Err(UnknownLevel(word.to_owned())))
     }
 }

@@ -13,9 +13,6 @@ pub struct ReplaySettings {
 
 impl Default for ReplaySettings {
     fn default() -> Self {
-        Self {
-            keep: None,
-            bytes: 1 << 30,
-        }
+        Self { keep: None, bytes: 1 << 30 }
     }
 }

@@ -10,10 +10,7 @@ fn read(text: &str) -> Result<Config, ConfigError> {
 
 fn read_with(text: &str, variables: &[(&str, &str)]) -> Result<Config, ConfigError> {
     Config::read("tollbook.toml", text, |name| {
-        variables
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map(|(_, value)| value.into())
+        variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.into())
     })
 }
 
@@ -34,10 +31,7 @@ fn every_key_is_read_back_as_it_was_written() {
     config.http.allowed_hosts = vec!["gate.example".to_owned(), "::1".to_owned()];
     config.http.allowed_origins = vec!["https://app.example".to_owned()];
     config.http.public_url = Some("https://gate.example".to_owned());
-    config.log = LogConfig {
-        level: "info,x=\"debug\\".to_owned(),
-        format: LogFormat::Json,
-    };
+    config.log = LogConfig { level: "info,x=\"debug\\".to_owned(), format: LogFormat::Json };
     config.limits.body_bytes = 1 << 20;
     config.limits.headers = 7;
     config.limits.refusals_burst = 9;
@@ -49,10 +43,7 @@ fn every_key_is_read_back_as_it_was_written() {
 #[test]
 fn a_new_config_file_has_only_the_required_sections() {
     let text = read(LEAST).unwrap().write();
-    assert!(
-        text.contains("[listen]\ndata = \"127.0.0.1:7300\""),
-        "{text}"
-    );
+    assert!(text.contains("[listen]\ndata = \"127.0.0.1:7300\""), "{text}");
     assert!(!text.contains("[limits]\n"), "{text}");
 }
 
@@ -80,157 +71,41 @@ fn the_environment_overrides_the_file() {
 
 /// Each case: the text appended to a valid file, the error code, and a part of the message.
 const BAD: &[(&str, &str, &str)] = &[
-    (
-        "[lisen]\n",
-        "TB-CONFIG-UNKNOWN",
-        "toml:5: unknown section `lisen`; did you mean `listen`?",
-    ),
-    (
-        "top = 1\n",
-        "TB-CONFIG-UNKNOWN",
-        "toml:5: unknown key `top`; known here: origin",
-    ),
+    ("[lisen]\n", "TB-CONFIG-UNKNOWN", "toml:5: unknown section `lisen`; did you mean `listen`?"),
+    ("top = 1\n", "TB-CONFIG-UNKNOWN", "toml:5: unknown key `top`; known here: origin"),
     (
         "[x]\n",
         "TB-CONFIG-UNKNOWN",
         "known here: listen, node, cluster, http, tls, upstream, log, limits",
     ),
-    (
-        "[listen]\ndta = \"x\"\n",
-        "TB-CONFIG-UNKNOWN",
-        "toml:6: unknown key `dta`; did you mean",
-    ),
-    (
-        "[listen]\ndata = \"x\"\n",
-        "TB-CONFIG-VALUE",
-        "`listen.data` cannot be `x`; give HOST:PORT",
-    ),
-    (
-        "[listen]\ndata = 7300\n",
-        "TB-CONFIG-VALUE",
-        "cannot be `7300`; give HOST:PORT",
-    ),
-    (
-        "[listen]\ndata = \"::1:7300\"\n",
-        "TB-CONFIG-VALUE",
-        "give HOST:PORT",
-    ),
-    (
-        "[listen]\ndata = \"h:65536\"\n",
-        "TB-CONFIG-VALUE",
-        "give HOST:PORT",
-    ),
-    (
-        "[listen]\ndata = \"h:+1\"\n",
-        "TB-CONFIG-VALUE",
-        "give HOST:PORT",
-    ),
-    (
-        "[listen]\ndata = \":1\"\n",
-        "TB-CONFIG-VALUE",
-        "give HOST:PORT",
-    ),
-    (
-        "[limits]\nbody_bytes = \"4 megs\"\n",
-        "TB-CONFIG-VALUE",
-        "such as `4MiB`",
-    ),
-    (
-        "[limits]\nbody_bytes = 0\n",
-        "TB-CONFIG-VALUE",
-        "such as `4MiB`",
-    ),
-    (
-        "[limits]\nbody_bytes = -1\n",
-        "TB-CONFIG-VALUE",
-        "such as `4MiB`",
-    ),
-    (
-        "[limits]\nbody_bytes = 1.5\n",
-        "TB-CONFIG-VALUE",
-        "cannot be `1.5`",
-    ),
-    (
-        "[limits]\nheaders = \"7\"\n",
-        "TB-CONFIG-VALUE",
-        "a whole number",
-    ),
-    (
-        "[limits]\nheaders = 0x10\n",
-        "TB-CONFIG-VALUE",
-        "a whole number",
-    ),
-    (
-        "[limits]\nheaders = true\n",
-        "TB-CONFIG-VALUE",
-        "cannot be `true`",
-    ),
-    (
-        "[limits]\nheaders = 99999999999999999999\n",
-        "TB-CONFIG-VALUE",
-        "a whole number",
-    ),
-    (
-        "[deadlines]\nadmit = \"3\"\n",
-        "TB-CONFIG-VALUE",
-        "such as `30s`",
-    ),
-    (
-        "[deadlines]\nadmit = \"0s\"\n",
-        "TB-CONFIG-VALUE",
-        "such as `30s`",
-    ),
-    (
-        "[deadlines]\nadmit = \"8d\"\n",
-        "TB-CONFIG-VALUE",
-        "such as `30s`",
-    ),
-    (
-        "[http]\nallowed_hosts = \"a\"\n",
-        "TB-CONFIG-VALUE",
-        "names without",
-    ),
-    (
-        "[http]\nallowed_hosts = [1]\n",
-        "TB-CONFIG-VALUE",
-        "cannot be `a list`",
-    ),
-    (
-        "[http]\nallowed_origins = [\"*\"]\n",
-        "TB-CONFIG-VALUE",
-        "origins like",
-    ),
-    (
-        "[http]\npublic_url = \"gate.example\"\n",
-        "TB-CONFIG-VALUE",
-        "a URL",
-    ),
-    (
-        "[log]\nformat = \"xml\"\n",
-        "TB-CONFIG-VALUE",
-        "`text` or `json`",
-    ),
+    ("[listen]\ndta = \"x\"\n", "TB-CONFIG-UNKNOWN", "toml:6: unknown key `dta`; did you mean"),
+    ("[listen]\ndata = \"x\"\n", "TB-CONFIG-VALUE", "`listen.data` cannot be `x`; give HOST:PORT"),
+    ("[listen]\ndata = 7300\n", "TB-CONFIG-VALUE", "cannot be `7300`; give HOST:PORT"),
+    ("[listen]\ndata = \"::1:7300\"\n", "TB-CONFIG-VALUE", "give HOST:PORT"),
+    ("[listen]\ndata = \"h:65536\"\n", "TB-CONFIG-VALUE", "give HOST:PORT"),
+    ("[listen]\ndata = \"h:+1\"\n", "TB-CONFIG-VALUE", "give HOST:PORT"),
+    ("[listen]\ndata = \":1\"\n", "TB-CONFIG-VALUE", "give HOST:PORT"),
+    ("[limits]\nbody_bytes = \"4 megs\"\n", "TB-CONFIG-VALUE", "such as `4MiB`"),
+    ("[limits]\nbody_bytes = 0\n", "TB-CONFIG-VALUE", "such as `4MiB`"),
+    ("[limits]\nbody_bytes = -1\n", "TB-CONFIG-VALUE", "such as `4MiB`"),
+    ("[limits]\nbody_bytes = 1.5\n", "TB-CONFIG-VALUE", "cannot be `1.5`"),
+    ("[limits]\nheaders = \"7\"\n", "TB-CONFIG-VALUE", "a whole number"),
+    ("[limits]\nheaders = 0x10\n", "TB-CONFIG-VALUE", "a whole number"),
+    ("[limits]\nheaders = true\n", "TB-CONFIG-VALUE", "cannot be `true`"),
+    ("[limits]\nheaders = 99999999999999999999\n", "TB-CONFIG-VALUE", "a whole number"),
+    ("[deadlines]\nadmit = \"3\"\n", "TB-CONFIG-VALUE", "such as `30s`"),
+    ("[deadlines]\nadmit = \"0s\"\n", "TB-CONFIG-VALUE", "such as `30s`"),
+    ("[deadlines]\nadmit = \"8d\"\n", "TB-CONFIG-VALUE", "such as `30s`"),
+    ("[http]\nallowed_hosts = \"a\"\n", "TB-CONFIG-VALUE", "names without"),
+    ("[http]\nallowed_hosts = [1]\n", "TB-CONFIG-VALUE", "cannot be `a list`"),
+    ("[http]\nallowed_origins = [\"*\"]\n", "TB-CONFIG-VALUE", "origins like"),
+    ("[http]\npublic_url = \"gate.example\"\n", "TB-CONFIG-VALUE", "a URL"),
+    ("[log]\nformat = \"xml\"\n", "TB-CONFIG-VALUE", "`text` or `json`"),
     ("[log]\nlevel = \"\"\n", "TB-CONFIG-VALUE", "such as `info`"),
-    (
-        "[listen]\ndata = \"a:1\"\nadmin = \"a:1\"\n",
-        "TB-CONFIG-ADDRESS",
-        "its own port",
-    ),
-    (
-        "[tls]\nadmin = true\n",
-        "TB-CONFIG-MISSING",
-        "toml:6: `tls.certificate` is missing",
-    ),
-    (
-        "[seal]\nkey = \"hunter2\"\n",
-        "TB-CONFIG-VALUE",
-        "`seal.key` cannot be `…`",
-    ),
-    (
-        "[bootstrap]\nnodes = [\"a:1\"]\n",
-        "TB-CONFIG-VALUE",
-        "NAME=HOST:PORT",
-    ),
+    ("[listen]\ndata = \"a:1\"\nadmin = \"a:1\"\n", "TB-CONFIG-ADDRESS", "its own port"),
+    ("[tls]\nadmin = true\n", "TB-CONFIG-MISSING", "toml:6: `tls.certificate` is missing"),
+    ("[seal]\nkey = \"hunter2\"\n", "TB-CONFIG-VALUE", "`seal.key` cannot be `…`"),
+    ("[bootstrap]\nnodes = [\"a:1\"]\n", "TB-CONFIG-VALUE", "NAME=HOST:PORT"),
     (
         "[bootstrap]\nnodes = [\"a=h:1\", \"b=h:2\"]\n",
         "TB-CONFIG-MISSING",
@@ -243,11 +118,7 @@ const BAD: &[(&str, &str, &str)] = &[
     ),
     ("[listen\n", "TB-CONFIG-SYNTAX", "toml:5: not valid TOML"),
     ("[node]\n", "TB-CONFIG-SYNTAX", "not valid TOML"),
-    (
-        "[log]\nlevel = \"info\"\nlevel = \"warn\"\n",
-        "TB-CONFIG-SYNTAX",
-        "not valid TOML",
-    ),
+    ("[log]\nlevel = \"info\"\nlevel = \"warn\"\n", "TB-CONFIG-SYNTAX", "not valid TOML"),
     ("listen = 1\n", "TB-CONFIG-UNKNOWN", "unknown key `listen`"),
 ];
 
@@ -265,10 +136,7 @@ fn each_bad_file_is_refused_with_line_and_advice() {
 #[test]
 fn a_file_without_its_identity_is_refused() {
     assert_eq!(read("").unwrap_err().code(), "TB-CONFIG-MISSING");
-    assert_eq!(
-        read("[node]\nid = 1\n").unwrap_err().code(),
-        "TB-CONFIG-MISSING"
-    );
+    assert_eq!(read("[node]\nid = 1\n").unwrap_err().code(), "TB-CONFIG-MISSING");
     let missing = ConfigLayers::default().file("/nowhere/tollbook.toml".as_ref());
     let missing = missing.unwrap_err();
     assert_eq!(missing.code(), "TB-CONFIG-READ");
@@ -276,11 +144,8 @@ fn a_file_without_its_identity_is_refused() {
 
 #[test]
 fn no_two_keys_share_a_name_or_a_variable() {
-    let mut names: Vec<String> = KEYS
-        .iter()
-        .flat_map(Setting::spellings)
-        .map(former_names::Spelling::variable)
-        .collect();
+    let mut names: Vec<String> =
+        KEYS.iter().flat_map(Setting::spellings).map(former_names::Spelling::variable).collect();
     let count = names.len();
     names.sort();
     names.dedup();
@@ -309,11 +174,7 @@ fn variables_have_both_names() {
     let wanted = read(&format!("{LEAST}{CURRENT}")).unwrap();
     let variables = [
         ("TOLLBOOK_STDIO_MODE", "TOLLBOOK_PROGRAMS_MODE", "confined"),
-        (
-            "TOLLBOOK_SSO_LISTEN",
-            "TOLLBOOK_PEOPLE_LISTEN",
-            "127.0.0.1:7303",
-        ),
+        ("TOLLBOOK_SSO_LISTEN", "TOLLBOOK_PEOPLE_LISTEN", "127.0.0.1:7303"),
         ("TOLLBOOK_TIMEOUTS_CALL", "TOLLBOOK_DEADLINES_CALL", "7s"),
         ("TOLLBOOK_REPLAY_RETENTION", "TOLLBOOK_REHEARSAL_KEEP", "7d"),
         ("TOLLBOOK_REPLAY_BYTES", "TOLLBOOK_REHEARSAL_BYTES", "1MiB"),
@@ -333,26 +194,17 @@ fn a_later_layer_wins_under_either_name() {
             .and_then(|layers| layers.text("over", &format!("[{second}]\ncall = \"2s\"\n")))
             .unwrap();
         assert_eq!(layers.config.deadlines.call, Duration::from_secs(2));
-        assert_eq!(
-            layers.source("timeouts.call").unwrap().to_string(),
-            "over:2"
-        );
+        assert_eq!(layers.source("timeouts.call").unwrap().to_string(), "over:2");
         let variable = format!("TOLLBOOK_{first}_CALL").to_uppercase();
         let layers = layers.environment(|name| (name == variable).then(|| "3s".into()));
-        assert_eq!(
-            layers.unwrap().config.deadlines.call,
-            Duration::from_secs(3)
-        );
+        assert_eq!(layers.unwrap().config.deadlines.call, Duration::from_secs(3));
     }
 }
 
 #[test]
 fn both_names_in_one_layer_must_agree() {
-    let both = |former: &str| {
-        read(&format!(
-            "{LEAST}[timeouts]\ncall = \"1m\"\n[deadlines]\n{former}\n"
-        ))
-    };
+    let both =
+        |former: &str| read(&format!("{LEAST}[timeouts]\ncall = \"1m\"\n[deadlines]\n{former}\n"));
     both("call = \"60s\"").unwrap();
     both("admit = \"2s\"").unwrap();
     let error = both("call = \"2m\"").unwrap_err();
@@ -360,10 +212,7 @@ fn both_names_in_one_layer_must_agree() {
     for part in ["`timeouts.call`", "`deadlines.call`", "toml:6", "toml:8"] {
         assert!(error.to_string().contains(part), "{error}");
     }
-    let variables = [
-        ("TOLLBOOK_REPLAY_RETENTION", "0s"),
-        ("TOLLBOOK_REHEARSAL_KEEP", "7d"),
-    ];
+    let variables = [("TOLLBOOK_REPLAY_RETENTION", "0s"), ("TOLLBOOK_REHEARSAL_KEEP", "7d")];
     let error = read_with(LEAST, &variables).unwrap_err();
     for (name, _) in variables {
         assert!(error.to_string().contains(name), "{error}");
@@ -388,13 +237,8 @@ fn json_output_keeps_the_former_names() {
     let shown = crate::reload::SettingsInUse::of(&layers, &layers.config).settings;
     let set = shown.iter().filter(|one| one.source != "default");
     let keys: Vec<&str> = set.map(|one| one.key.as_str()).collect();
-    let former = [
-        "deadlines.call",
-        "programs.mode",
-        "people.listen",
-        "rehearsal.keep",
-        "rehearsal.bytes",
-    ];
+    let former =
+        ["deadlines.call", "programs.mode", "people.listen", "rehearsal.keep", "rehearsal.bytes"];
     assert_eq!(keys, former);
     for key in KEYS {
         assert_eq!(current_name(&key.stable_name()), key.to_string());

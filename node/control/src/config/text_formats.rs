@@ -43,14 +43,10 @@ pub(super) const BOOTSTRAP_ORIGIN: TextValidator = TextValidator {
     good: |text| text.len() <= 150 && is_log_origin(text),
     wanted: "a name without spaces or `+`, such as `acme.example`",
 };
-pub(super) const HOST: TextValidator = TextValidator {
-    good: is_host,
-    wanted: "names without a port, like `mcp.example` or `::1`",
-};
-pub(super) const LEVEL: TextValidator = TextValidator {
-    good: |text| !text.is_empty(),
-    wanted: "a level such as `info`",
-};
+pub(super) const HOST: TextValidator =
+    TextValidator { good: is_host, wanted: "names without a port, like `mcp.example` or `::1`" };
+pub(super) const LEVEL: TextValidator =
+    TextValidator { good: |text| !text.is_empty(), wanted: "a level such as `info`" };
 pub(super) const NAME: TextValidator = TextValidator {
     good: is_name,
     wanted: "1 to 64 letters, digits, `.`, `-` or `_`, such as `node-1`",
@@ -59,10 +55,8 @@ pub(super) const NETWORK: TextValidator = TextValidator {
     good: |text| parse_network(text).is_some(),
     wanted: "networks or addresses, such as `10.0.0.0/8`",
 };
-pub(super) const ORIGIN: TextValidator = TextValidator {
-    good: is_origin,
-    wanted: "origins like `https://app.example`",
-};
+pub(super) const ORIGIN: TextValidator =
+    TextValidator { good: is_origin, wanted: "origins like `https://app.example`" };
 pub(super) const LOG_ORIGIN: TextValidator = TextValidator {
     good: is_log_origin,
     wanted: "a name without spaces or `+`, such as `acme.example/tollbook/<uuid>`",
@@ -118,17 +112,12 @@ fn is_sso_url(text: &str) -> bool {
         "token",
     ];
     let whole = text.strip_suffix('/').unwrap_or(text);
-    let path_at = whole
-        .match_indices('/')
-        .nth(2)
-        .map_or(whole.len(), |(at, _)| at);
+    let path_at = whole.match_indices('/').nth(2).map_or(whole.len(), |(at, _)| at);
     let (origin, path) = whole.split_at(path_at);
     let mut segments = path.split('/').skip(1);
     is_origin(origin)
         && Target::parse(text).is_ok_and(|url| url.is_tls() || url.is_loopback())
-        && segments
-            .clone()
-            .all(|name| is_name(name) && !name.starts_with('.'))
+        && segments.clone().all(|name| is_name(name) && !name.starts_with('.'))
         && segments.next().is_none_or(|first| !OWN.contains(&first))
 }
 
@@ -145,14 +134,10 @@ pub fn is_name(text: &str) -> bool {
 }
 
 fn is_origin(text: &str) -> bool {
-    let rest = text
-        .strip_prefix("https://")
-        .or_else(|| text.strip_prefix("http://"));
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     // The port is optional here, but `Address` requires one.
     rest.is_some_and(|rest| {
-        Address::parse(rest)
-            .or_else(|| Address::parse(&format!("{rest}:80")))
-            .is_some()
+        Address::parse(rest).or_else(|| Address::parse(&format!("{rest}:80"))).is_some()
     })
 }
 

@@ -8,9 +8,7 @@ pub(super) const WANTED_COUNT: &str = "a whole number from 1 to 1048576, without
 pub(super) const WANTED_SIZE: &str = "a size from 1B to 1GiB, such as `4MiB`";
 
 pub(super) fn address(given: &GivenValue<'_>) -> Result<Address, &'static str> {
-    text(given)
-        .and_then(Address::parse)
-        .ok_or("HOST:PORT, such as `127.0.0.1:7300`")
+    text(given).and_then(Address::parse).ok_or("HOST:PORT, such as `127.0.0.1:7300`")
 }
 
 pub(super) fn bytes(given: &GivenValue<'_>) -> Option<u64> {
@@ -25,9 +23,7 @@ pub(super) fn count(given: &GivenValue<'_>) -> Result<usize, &'static str> {
         GivenValue::Whole(text) => text.parse().ok(),
         GivenValue::List(_) | GivenValue::Odd | GivenValue::Text(_) | GivenValue::Truth(_) => None,
     };
-    number
-        .filter(|count| (1..=COUNT_MAX).contains(count))
-        .ok_or(WANTED_COUNT)
+    number.filter(|count| (1..=COUNT_MAX).contains(count)).ok_or(WANTED_COUNT)
 }
 
 pub(super) fn list(
@@ -54,8 +50,5 @@ pub(super) fn text<'a>(given: &GivenValue<'a>) -> Option<&'a str> {
 }
 
 pub(super) fn word(given: &GivenValue<'_>, words: &TextValidator) -> Result<String, &'static str> {
-    text(given)
-        .filter(|text| (words.good)(text))
-        .map(str::to_owned)
-        .ok_or(words.wanted)
+    text(given).filter(|text| (words.good)(text)).map(str::to_owned).ok_or(words.wanted)
 }

@@ -64,7 +64,6 @@ impl LoggedDecisions {
     }
 
     pub(super) fn forget_old(&mut self, now: u64) {
-        self.0
-            .retain(|_, it| now.saturating_sub(it.t) < DECISION_KEPT_US);
+        self.0.retain(|_, it| now.saturating_sub(it.t) < DECISION_KEPT_US);
     }
 }

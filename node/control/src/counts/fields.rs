@@ -57,10 +57,7 @@ impl<'r> CountedFields<'r> {
 fn split_value(json: &str) -> Option<(&str, &str)> {
     let bytes = json.as_bytes();
     if bytes.first() != Some(&b'"') {
-        let digits = bytes
-            .iter()
-            .take_while(|byte| byte.is_ascii_digit())
-            .count();
+        let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
         return json.split_at_checked(digits).filter(|_| digits > 0);
     }
     let mut at = 1;

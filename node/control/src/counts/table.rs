@@ -32,19 +32,11 @@ pub struct CountKey {
 
 impl CountKey {
     fn without_grant(&self) -> Self {
-        Self {
-            grant: String::new(),
-            grant_id: String::new(),
-            ..self.clone()
-        }
+        Self { grant: String::new(), grant_id: String::new(), ..self.clone() }
     }
 
     fn without_tool(&self) -> Self {
-        Self {
-            tool: String::new(),
-            rule: String::new(),
-            ..self.clone()
-        }
+        Self { tool: String::new(), rule: String::new(), ..self.clone() }
     }
 }
 
@@ -73,11 +65,7 @@ pub struct CallSum {
 
 impl CallSum {
     pub fn add(&mut self, other: &Self) {
-        self.first = if self.count == 0 {
-            other.first
-        } else {
-            self.first.min(other.first)
-        };
+        self.first = if self.count == 0 { other.first } else { self.first.min(other.first) };
         self.count += other.count;
         if other.last >= self.last {
             (self.last, self.index, self.cause) = (other.last, other.index, other.cause.clone());
@@ -172,18 +160,11 @@ impl CountTable {
 
     fn age(&mut self, now: u64) {
         let is_full = |table: &Self| {
-            table
-                .minutes
-                .values()
-                .chain(table.hours.values())
-                .map(Vec::len)
-                .sum::<usize>()
+            table.minutes.values().chain(table.hours.values()).map(Vec::len).sum::<usize>()
                 > ROWS_MAX
         };
         let by_minute = if is_full(self) { 2 * HOUR_US } else { DAY_US };
-        for (minute, rows) in self
-            .minutes
-            .extract_if(..now.saturating_sub(by_minute), |_, _| true)
+        for (minute, rows) in self.minutes.extract_if(..now.saturating_sub(by_minute), |_, _| true)
         {
             let hour = self.hours.entry(minute - minute % HOUR_US).or_default();
             rows.iter().for_each(|(key, sum)| add_row(hour, key, sum));
@@ -212,11 +193,8 @@ mod tests {
     use super::*;
 
     fn add(table: &mut CountTable, t: u64, name: u64) {
-        let key = CountKey {
-            grant: name.to_string(),
-            tool: name.to_string(),
-            ..CountKey::default()
-        };
+        let key =
+            CountKey { grant: name.to_string(), tool: name.to_string(), ..CountKey::default() };
         table.add(&CountedCall { index: 0, t, key }, Some(name), None);
     }
 

@@ -26,17 +26,13 @@ impl Dir {
     #[must_use]
     pub fn with_config_file(self, file: Option<&Path>) -> Self {
         let absolute = |file: &Path| std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-        Self {
-            config_file: ConfigFile::Given(file.map(absolute)),
-            ..self
-        }
+        Self { config_file: ConfigFile::Given(file.map(absolute)), ..self }
     }
 
     /// Whether `init` or `join` has finished here.
     pub fn is_initialized(&self) -> Result<bool, DirError> {
         let path = self.path(CONFIG);
-        path.try_exists()
-            .map_err(|source| io_error("read", &path, source))
+        path.try_exists().map_err(|source| io_error("read", &path, source))
     }
 
     /// Reads the configuration files and the environment.
@@ -59,9 +55,7 @@ impl Dir {
         if let Some(file) = self.config_file()? {
             layers = layers.file(&file)?;
         }
-        Ok(layers
-            .environment(|name| std::env::var_os(name))?
-            .consistent()?)
+        Ok(layers.environment(|name| std::env::var_os(name))?.consistent()?)
     }
 
     /// The file that overrides the directory's own, if there is one.

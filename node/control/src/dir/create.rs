@@ -42,11 +42,7 @@ impl DataDirBuilder {
     pub fn begin(root: &Path, name: &str) -> Result<Self, DirError> {
         let dir = Dir::at(root);
         let made_root = dir.make_root()?;
-        let making = Self {
-            dir,
-            made_root,
-            keep: false,
-        };
+        let making = Self { dir, made_root, keep: false };
         making.make_folders(name)?;
         Ok(making)
     }
@@ -74,11 +70,7 @@ impl DataDirBuilder {
         let key = key.map_err(|error| io_error("make", &path, io::Error::other(error)))?;
         write_atomically(&path, key.to_pem().as_bytes(), 0o600)?;
         dir.remove_peer_keys()?;
-        let making = Self {
-            dir,
-            made_root: false,
-            keep: true,
-        };
+        let making = Self { dir, made_root: false, keep: true };
         making.make_folders(name)?;
         Ok((making, key, lock))
     }
@@ -115,10 +107,7 @@ impl DataDirBuilder {
         write_atomically(&dir.path(ADMIN_TOKEN), text.as_bytes(), 0o600)?;
         // Without a key the file stays empty until the node has started and knows the public key.
         let key = keys.log.as_ref().map(LogKey::verifier);
-        let trusted = key
-            .as_ref()
-            .map(trust::single_signer_text)
-            .unwrap_or_default();
+        let trusted = key.as_ref().map(trust::single_signer_text).unwrap_or_default();
         write_atomically(&dir.path(TRUST), trusted.as_bytes(), 0o644)?;
         write_atomically(&dir.path(CONFIG), config.write().as_bytes(), 0o644)?;
         self.keep = true;
@@ -153,13 +142,9 @@ impl Dir {
     /// Creates the root, or checks that it is empty. Returns true if it did not exist.
     fn make_root(&self) -> Result<bool, DirError> {
         let root = &self.root;
-        let made = !root
-            .try_exists()
-            .map_err(|source| io_error("read", root, source))?;
+        let made = !root.try_exists().map_err(|source| io_error("read", root, source))?;
         if made {
-            let parent = root
-                .parent()
-                .filter(|parent| !parent.as_os_str().is_empty());
+            let parent = root.parent().filter(|parent| !parent.as_os_str().is_empty());
             if let Some(parent) = parent {
                 fs::create_dir_all(parent).map_err(|e| io_error("make", parent, e))?;
             }

@@ -31,10 +31,8 @@ impl Dir {
             let (epoch, key) = line.split_once(' ')?;
             Some((epoch.parse().ok()?, Arc::new(LogKey::parse(key).ok()?)))
         });
-        keys.collect::<Option<_>>().ok_or(DirError::Damaged {
-            path,
-            what: "not a list of log signing keys",
-        })
+        keys.collect::<Option<_>>()
+            .ok_or(DirError::Damaged { path, what: "not a list of log signing keys" })
     }
 
     /// Replaces those keys. Blocks.

@@ -30,10 +30,9 @@ impl Dir {
     pub fn max_signed(&self) -> Result<Option<MaxSigned>, DirError> {
         let path = self.path(MAX_SIGNED);
         match read_secret(&path) {
-            Ok(text) => MaxSigned::parse(&text).map(Some).ok_or(DirError::Damaged {
-                path,
-                what: "not a size and a root",
-            }),
+            Ok(text) => MaxSigned::parse(&text)
+                .map(Some)
+                .ok_or(DirError::Damaged { path, what: "not a size and a root" }),
             Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Ok(None)
             }
@@ -48,18 +47,11 @@ impl Dir {
         let next = MaxSigned { size, root: *root };
         if let Some(signed) = self.max_signed()? {
             if next.size < signed.size {
-                return Err(DirError::SignedSmaller {
-                    size: next.size,
-                    signed: signed.size,
-                });
+                return Err(DirError::SignedSmaller { size: next.size, signed: signed.size });
             }
             if next.size == signed.size {
                 let same = next.root == signed.root;
-                return if same {
-                    Ok(())
-                } else {
-                    Err(DirError::SignedOther { size: next.size })
-                };
+                return if same { Ok(()) } else { Err(DirError::SignedOther { size: next.size }) };
             }
         }
         // A crash after this leaves a size that was never signed: signing it later, with the same
@@ -70,13 +62,7 @@ impl Dir {
     /// Stores two different roots for one size, and the checkpoint that carried one of them, for
     /// later investigation. Blocks.
     pub fn store_divergence(&self, divergence: &Divergence) -> Result<(), DirError> {
-        let Divergence {
-            size,
-            own,
-            other,
-            node,
-            note,
-        } = divergence;
+        let Divergence { size, own, other, node, note } = divergence;
         let text = format!(
             "size {size}\nown root {}\nother root {}\nas node {node} says\n\n{}",
             hex(own),
@@ -159,10 +145,7 @@ impl MaxSigned {
     fn parse(text: &str) -> Option<Self> {
         let mut lines = text.lines();
         let first = lines.next()?;
-        let parsed = Self {
-            size: lines.next()?.parse().ok()?,
-            root: unhex(lines.next()?)?,
-        };
+        let parsed = Self { size: lines.next()?.parse().ok()?, root: unhex(lines.next()?)? };
         // Serialize again and compare, which verifies the checksum and every byte.
         (first == FIRST_LINE && parsed.write() == text).then_some(parsed)
     }

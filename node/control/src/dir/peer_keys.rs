@@ -30,10 +30,8 @@ impl Dir {
     pub fn authority(&self, origin: &str) -> Result<Authority, DirError> {
         let path = self.path(AUTHORITY);
         let text = read_secret(&path)?;
-        Authority::from_pem(cluster_id(origin), &text).map_err(|_| DirError::Damaged {
-            path,
-            what: "not this cluster's CA",
-        })
+        Authority::from_pem(cluster_id(origin), &text)
+            .map_err(|_| DirError::Damaged { path, what: "not this cluster's CA" })
     }
 
     /// The key and certificate that this node presents to its peers.
@@ -41,12 +39,8 @@ impl Dir {
         let path = self.path(IDENTITY);
         let text = read_secret(&path)?;
         let cluster = cluster_id(&config.cluster.origin);
-        PeerIdentity::from_pem(cluster, config.node.id.into(), &text).map_err(|_| {
-            DirError::Damaged {
-                path,
-                what: "not this node's key and certificate",
-            }
-        })
+        PeerIdentity::from_pem(cluster, config.node.id.into(), &text)
+            .map_err(|_| DirError::Damaged { path, what: "not this node's key and certificate" })
     }
 
     /// Replaces this node's peer identity. Durable on return. Blocks.
@@ -69,10 +63,7 @@ impl Dir {
             read => read?,
         };
         let authority = Authority::from_pem(cluster_id(origin), &text);
-        authority.map(Some).map_err(|_| DirError::Damaged {
-            path,
-            what: "not this cluster's CA",
-        })
+        authority.map(Some).map_err(|_| DirError::Damaged { path, what: "not this cluster's CA" })
     }
 
     /// Stores the new CA of a rotation. Durable on return. Blocks.
@@ -133,10 +124,8 @@ impl Dir {
     pub fn node_key(&self) -> Result<note::NodeKey, DirError> {
         let path = self.path(NODE_KEY);
         let text = read_secret(&path)?;
-        note::NodeKey::parse(&text).map_err(|_| DirError::Damaged {
-            path,
-            what: "not a node's cosigning key",
-        })
+        note::NodeKey::parse(&text)
+            .map_err(|_| DirError::Damaged { path, what: "not a node's cosigning key" })
     }
 
     /// Creates the cosigning key, but only if the directory has no peer keys: a node that has lost
@@ -165,11 +154,7 @@ impl Dir {
     /// Records that a peer has seen a later start of this directory. The node must not start again:
     /// with a higher start count, it would look newer than the state that it has lost. Blocks.
     pub fn mark_rolled_back(&self, why: &str) -> Result<(), DirError> {
-        write_atomically(
-            &self.path(ROLLED_BACK),
-            format!("{why}\n").as_bytes(),
-            0o600,
-        )
+        write_atomically(&self.path(ROLLED_BACK), format!("{why}\n").as_bytes(), 0o600)
     }
 
     /// Fails if the directory was marked as rolled back.

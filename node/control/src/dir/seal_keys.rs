@@ -67,10 +67,7 @@ impl Dir {
             }
             read => read?,
         };
-        let damaged = |what| DirError::Damaged {
-            path: path.to_owned(),
-            what,
-        };
+        let damaged = |what| DirError::Damaged { path: path.to_owned(), what };
         let mode = fs::metadata(path).map_or(0, |metadata| metadata.permissions().mode());
         if mode & OTHERS != 0 {
             return Err(damaged(

@@ -32,10 +32,7 @@ fn a_new_directory_opens_and_its_secrets_are_private() {
     assert_eq!(dir.log_key().unwrap().verifier().name(), "local/tollbook/x");
     assert_ne!(*dir.session_key().unwrap(), [0; 32]);
     let trusted = fs::read_to_string(dir.trust_policy()).unwrap();
-    assert!(
-        trusted.contains(&dir.log_key().unwrap().verifier().to_string()),
-        "{trusted}"
-    );
+    assert!(trusted.contains(&dir.log_key().unwrap().verifier().to_string()), "{trusted}");
 }
 
 #[tokio::test]
@@ -50,32 +47,20 @@ async fn conflicting_roots_are_rejected_and_a_divergence_is_stored() {
         "{other}"
     );
     let smaller = dir.promise(4, [1; 32]).await.unwrap_err();
-    assert!(
-        matches!(smaller, PromiseError::Smaller { promised: 5 }),
-        "{smaller}"
-    );
+    assert!(matches!(smaller, PromiseError::Smaller { promised: 5 }), "{smaller}");
     write_atomically(&dir.path(MAX_SIGNED), b"x", 0o600).unwrap();
     let failed = dir.promise(6, [1; 32]).await.unwrap_err();
     assert!(matches!(failed, PromiseError::Failed(_)), "{failed}");
 
     assert_eq!(dir.newest_note().unwrap(), 0);
-    let checkpoint = Checkpoint {
-        origin: "local/tollbook/x".to_owned(),
-        size: 5,
-        root: [1; 32],
-    };
+    let checkpoint = Checkpoint { origin: "local/tollbook/x".to_owned(), size: 5, root: [1; 32] };
     let note = dir.log_key().unwrap().sign(&checkpoint);
     dir.keep(5, note.clone()).await.unwrap();
     assert_eq!(dir.newest_note().unwrap(), 5);
 
     assert!(dir.check_undiverged().is_ok());
-    let divergence = Divergence {
-        size: 5,
-        own: [1; 32],
-        other: [2; 32],
-        node: 3,
-        note: Some(note.clone()),
-    };
+    let divergence =
+        Divergence { size: 5, own: [1; 32], other: [2; 32], node: 3, note: Some(note.clone()) };
     dir.diverged(divergence).await.unwrap();
     let error = dir.check_undiverged().unwrap_err();
     assert!(matches!(error, DirError::Diverged { .. }), "{error}");
@@ -135,14 +120,8 @@ fn init_rejects_a_non_empty_directory_and_leaves_it_unchanged() {
     let space = TempDir::new().unwrap();
     let file = space.path().join("x");
     write_atomically(&file, b"", 0o644).unwrap();
-    assert!(matches!(
-        Dir::init(space.path(), &config()),
-        Err(DirError::NotEmpty { .. })
-    ));
-    assert!(matches!(
-        Dir::init(&file, &config()),
-        Err(DirError::Io { .. })
-    ));
+    assert!(matches!(Dir::init(space.path(), &config()), Err(DirError::NotEmpty { .. })));
+    assert!(matches!(Dir::init(&file, &config()), Err(DirError::Io { .. })));
     assert_eq!(fs::read_dir(space.path()).unwrap().count(), 1);
 }
 
@@ -172,10 +151,7 @@ fn an_incomplete_directory_is_rejected_with_the_missing_path() {
         let named = matches!(&error, DirError::Missing { path } if *path == dir.path(needed));
         assert!(named, "{needed}: {error}");
     }
-    assert!(matches!(
-        Dir::open("/nowhere/at/all"),
-        Err(DirError::Missing { .. })
-    ));
+    assert!(matches!(Dir::open("/nowhere/at/all"), Err(DirError::Missing { .. })));
 }
 
 #[test]
@@ -245,22 +221,10 @@ fn a_smaller_size_or_a_different_root_is_never_signed() {
     assert_eq!(dir.max_signed().unwrap(), None);
     promise(5, 1).unwrap();
     promise(5, 1).unwrap();
-    assert!(matches!(
-        promise(5, 2),
-        Err(DirError::SignedOther { size: 5 })
-    ));
-    assert!(matches!(
-        promise(4, 1),
-        Err(DirError::SignedSmaller { size: 4, signed: 5 })
-    ));
+    assert!(matches!(promise(5, 2), Err(DirError::SignedOther { size: 5 })));
+    assert!(matches!(promise(4, 1), Err(DirError::SignedSmaller { size: 4, signed: 5 })));
     promise(6, 3).unwrap();
-    assert_eq!(
-        dir.max_signed().unwrap(),
-        Some(MaxSigned {
-            size: 6,
-            root: [3; 32]
-        })
-    );
+    assert_eq!(dir.max_signed().unwrap(), Some(MaxSigned { size: 6, root: [3; 32] }));
 }
 
 #[test]
@@ -294,11 +258,7 @@ fn a_token_file_holds_one_token_however_it_was_saved() {
         (String::new(), false),
     ] {
         write_atomically(&path, text.as_bytes(), 0o600).unwrap();
-        assert_eq!(
-            read_token(&path, TokenClass::Admin).is_ok(),
-            good,
-            "{text:?}"
-        );
+        assert_eq!(read_token(&path, TokenClass::Admin).is_ok(), good, "{text:?}");
     }
     let utf16 = format!("\u{feff}{}\r\n", token.expose());
     let utf16: Vec<u8> = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -307,10 +267,7 @@ fn a_token_file_holds_one_token_however_it_was_saved() {
     write_atomically(&path, token.expose().as_bytes(), 0o600).unwrap();
     assert!(matches!(
         read_token(&path, TokenClass::Grant),
-        Err(DirError::Token {
-            source: TokenError::Class { .. },
-            ..
-        })
+        Err(DirError::Token { source: TokenError::Class { .. }, .. })
     ));
 }
 
@@ -357,13 +314,9 @@ fn keys_for_peers_are_made_once() {
 fn a_rolled_back_directory_is_not_started_again() {
     let space = tempfile::tempdir().unwrap();
     let dir = Dir::init(&space.path().join("node"), &config()).unwrap();
-    assert_eq!(
-        [dir.next_start().unwrap(), dir.next_start().unwrap()],
-        [1, 2]
-    );
+    assert_eq!([dir.next_start().unwrap(), dir.next_start().unwrap()], [1, 2]);
     assert!(dir.check_not_rolled_back().is_ok());
-    dir.mark_rolled_back("node 2 has seen a later start")
-        .unwrap();
+    dir.mark_rolled_back("node 2 has seen a later start").unwrap();
     let error = dir.check_not_rolled_back().unwrap_err();
     assert_eq!(error.code(), "TB-DIR-ROLLED-BACK");
 }

@@ -36,12 +36,7 @@ pub(super) fn check(
             found.push(Diagnosis::error("peers", message));
             continue;
         };
-        found.extend(
-            report
-                .not_ready
-                .iter()
-                .map(|reason| not_ready(name, reason)),
-        );
+        found.extend(report.not_ready.iter().map(|reason| not_ready(name, reason)));
         found.extend(check_clock(member));
         found.extend(check_peer_certificate(name, report, now));
         found.extend(check_payloads(name, report));
@@ -135,9 +130,7 @@ fn check_archive(probe: &NodeStatusProbe, name: &str, report: &NodeReport) -> Op
         }
         None => return None,
     };
-    let size = probe
-        .cluster
-        .read(|state| state.head().map_or(0, Head::size));
+    let size = probe.cluster.read(|state| state.head().map_or(0, Head::size));
     let backlog = match upload.records {
         Some(records) => format!("{} records wait", size.saturating_sub(records)),
         None => "records wait".to_owned(),
@@ -171,42 +164,29 @@ fn check_payloads(name: &str, report: &NodeReport) -> Option<Diagnosis> {
 
 fn not_ready(name: &str, reason: &str) -> Diagnosis {
     let (check, why) = match reason {
-        "catching_up" => (
-            "peers",
-            "it is far behind the leader; if that lasts, check its disk and network",
-        ),
+        "catching_up" => {
+            ("peers", "it is far behind the leader; if that lasts, check its disk and network")
+        }
         "clock" => ("clock", "its clock jumped; synchronise it with NTP"),
-        "disk_full" => (
-            "disk_space",
-            "its disk is nearly full; enlarge it, or run `tollbook audit prune`",
-        ),
-        "draining" => (
-            "readiness",
-            "it is drained or stopping; restart it to accept calls again",
-        ),
-        "learner" => (
-            "peers",
-            "it has no vote; run `tollbook cluster promote` with its name",
-        ),
+        "disk_full" => {
+            ("disk_space", "its disk is nearly full; enlarge it, or run `tollbook audit prune`")
+        }
+        "draining" => ("readiness", "it is drained or stopping; restart it to accept calls again"),
+        "learner" => ("peers", "it has no vote; run `tollbook cluster promote` with its name"),
         "no_quorum" => (
             "peers",
             "it reaches no quorum; start the other nodes, or see `tollbook recover --help`",
         ),
-        "policy" => (
-            "readiness",
-            "it cannot compile an active policy; its process log names the policy",
-        ),
+        "policy" => {
+            ("readiness", "it cannot compile an active policy; its process log names the policy")
+        }
         "removed" => ("peers", "it was removed from the cluster; stop it"),
-        "sealed" => (
-            "readiness",
-            "it cannot decrypt the stored credentials; see `tollbook seal status`",
-        ),
+        "sealed" => {
+            ("readiness", "it cannot decrypt the stored credentials; see `tollbook seal status`")
+        }
         _ => ("readiness", "its process log says why"),
     };
-    Diagnosis::error(
-        check,
-        format!("node `{name}` is not ready (`{reason}`): {why}"),
-    )
+    Diagnosis::error(check, format!("node `{name}` is not ready (`{reason}`): {why}"))
 }
 
 fn check_clock(member: &Member) -> Option<Diagnosis> {
@@ -221,9 +201,7 @@ fn check_clock(member: &Member) -> Option<Diagnosis> {
 }
 
 fn check_peer_certificate(name: &str, report: &NodeReport, now: Micros) -> Option<Diagnosis> {
-    let soon = now
-        .0
-        .saturating_add(PEER_CERTIFICATE_DAYS_MIN * DAY_SECONDS * 1_000_000);
+    let soon = now.0.saturating_add(PEER_CERTIFICATE_DAYS_MIN * DAY_SECONDS * 1_000_000);
     let expires = &report.certificate_expires;
     let message = format!(
         "the peer certificate of node `{name}` expires at {expires} and was not renewed; see its \
@@ -236,33 +214,23 @@ fn check_peer_certificate(name: &str, report: &NodeReport, now: Micros) -> Optio
 /// Lists each node with its value; `None` if all values are the same.
 fn differing(values: &[(&str, &str)]) -> Option<String> {
     let distinct: BTreeSet<&str> = values.iter().map(|(_, value)| *value).collect();
-    let each = values
-        .iter()
-        .map(|(node, value)| format!("{value} on `{node}`"));
+    let each = values.iter().map(|(node, value)| format!("{value} on `{node}`"));
     (distinct.len() > 1).then(|| each.collect::<Vec<_>>().join(", "))
 }
 
 fn check_versions(nodes: &[(&str, &NodeReport)]) -> Option<Diagnosis> {
-    let versions: Vec<_> = nodes
-        .iter()
-        .map(|(name, report)| (*name, &*report.software))
-        .collect();
-    let message = format!(
-        "the nodes run different versions: {}; finish the upgrade",
-        differing(&versions)?
-    );
+    let versions: Vec<_> = nodes.iter().map(|(name, report)| (*name, &*report.software)).collect();
+    let message =
+        format!("the nodes run different versions: {}; finish the upgrade", differing(&versions)?);
     Some(Diagnosis::warning("versions", message))
 }
 
 fn check_settings(nodes: &[(&str, &NodeReport)]) -> Vec<Diagnosis> {
-    let keys: BTreeSet<&String> = nodes
-        .iter()
-        .flat_map(|(_, report)| report.settings.keys())
-        .collect();
+    let keys: BTreeSet<&String> =
+        nodes.iter().flat_map(|(_, report)| report.settings.keys()).collect();
     let check = |key: &String| {
-        let values = nodes
-            .iter()
-            .filter_map(|(name, report)| Some((*name, &**report.settings.get(key)?)));
+        let values =
+            nodes.iter().filter_map(|(name, report)| Some((*name, &**report.settings.get(key)?)));
         let values = differing(&values.collect::<Vec<_>>())?;
         let key = current_name(key);
         let message =

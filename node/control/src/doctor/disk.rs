@@ -29,9 +29,7 @@ fn seconds_ago(time: SystemTime, now: Micros) -> u64 {
 
 /// The session key is written once, when the directory is created.
 fn age_seconds(dir: &Dir, now: Micros) -> Option<u64> {
-    let created = fs::metadata(dir.root().join("keys/session.key"))
-        .ok()?
-        .modified();
+    let created = fs::metadata(dir.root().join("keys/session.key")).ok()?.modified();
     Some(seconds_ago(created.ok()?, now))
 }
 
@@ -73,10 +71,7 @@ pub(super) fn check_space(dir: &Dir, config: &Config, now: Micros) -> Option<Dia
         }
     };
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-    let (free, reserve) = (
-        bytes(disk.f_bavail),
-        config.limits.reserve_of(bytes(disk.f_blocks)),
-    );
+    let (free, reserve) = (bytes(disk.f_bavail), config.limits.reserve_of(bytes(disk.f_blocks)));
     let remedy = "enlarge the disk, or delete old records with `tollbook audit prune`";
     let Some(usable) = free.checked_sub(reserve) else {
         let (free, reserve) = (approximate_size(free), approximate_size(reserve));
@@ -87,9 +82,7 @@ pub(super) fn check_space(dir: &Dir, config: &Config, now: Micros) -> Option<Dia
         return Some(Diagnosis::error("disk_space", message));
     };
     let daily = daily_growth(dir, now);
-    let days = usable
-        .checked_div(daily)
-        .filter(|days| *days < DAYS_LEFT_MIN)?;
+    let days = usable.checked_div(daily).filter(|days| *days < DAYS_LEFT_MIN)?;
     let unit = if days == 1 { "day" } else { "days" };
     let message = format!(
         "the disk is full in about {days} {unit}: {} are usable, and the audit log grows by {} a \
@@ -117,10 +110,7 @@ fn daily_growth(dir: &Dir, now: Micros) -> u64 {
 pub(super) fn check_backup(dir: &Dir, last_us: Option<u64>, now: Micros) -> Option<Diagnosis> {
     let (seconds, problem) = match last_us {
         Some(last) => (now.0.saturating_sub(last) / 1_000_000, "the last backup"),
-        None => (
-            age_seconds(dir, now)?,
-            "no backup is recorded, and this node",
-        ),
+        None => (age_seconds(dir, now)?, "no backup is recorded, and this node"),
     };
     let days = seconds / DAY_SECONDS;
     let message = format!("{problem} is {days} days old; schedule `tollbook backup create`");

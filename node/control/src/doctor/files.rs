@@ -35,17 +35,11 @@ pub fn check_directory(dir: &Dir) -> Vec<Diagnosis> {
         return vec![of_dir("data_directory", error)];
     }
     let exposed = dir.exposed_secrets();
-    let mut found: Vec<_> = exposed
-        .iter()
-        .map(|error| of_dir("file_modes", error))
-        .collect();
+    let mut found: Vec<_> = exposed.iter().map(|error| of_dir("file_modes", error)).collect();
     let marks = [dir.check_undiverged(), dir.check_not_rolled_back()];
     let marks = marks.iter().filter_map(|mark| mark.as_ref().err());
     found.extend(marks.map(|error| of_dir("data_directory", error)));
-    let paths = Paths {
-        database: dir.db(),
-        segments: dir.log(),
-    };
+    let paths = Paths { database: dir.db(), segments: dir.log() };
     if let Err(error) = Rocks::check_not_newer(&paths) {
         found.push(Diagnosis::error("data_directory", with_causes(&error)));
     }
@@ -71,10 +65,9 @@ pub fn check_directory(dir: &Dir) -> Vec<Diagnosis> {
 pub fn check_config(config: &Config) -> Vec<Diagnosis> {
     let mut found = Vec::new();
     match Certificates::read(config) {
-        Ok(read) => found.extend(
-            read.own
-                .and_then(|tls| check_dates(&tls, Clock::default().wall())),
-        ),
+        Ok(read) => {
+            found.extend(read.own.and_then(|tls| check_dates(&tls, Clock::default().wall())))
+        }
         Err(error) => found.push(Diagnosis::error("certificate", error.to_string())),
     }
     let has_tls = config.tls.certificate.is_some();
@@ -150,11 +143,7 @@ fn check_sandbox(config: &Config) -> Option<Diagnosis> {
 pub fn check_bootstrap(config: &Config) -> Vec<Diagnosis> {
     let refused = bootstrap::check(config).err();
     let refused = refused.map(|error| Diagnosis::error("configuration", with_causes(&error)));
-    let files = config
-        .bootstrap
-        .secret_file
-        .iter()
-        .chain(&config.bootstrap.join_token_file);
+    let files = config.bootstrap.secret_file.iter().chain(&config.bootstrap.join_token_file);
     let exposed = files.filter_map(|file| check_mode(file.as_ref(), 0o004, "read", "o="));
     refused.into_iter().chain(exposed).collect()
 }
@@ -166,11 +155,8 @@ pub(super) fn check_pending(reloader: &Reloader) -> Option<Diagnosis> {
     let mut keys: BTreeSet<String> = pending().map(|one| current_name(&one.key)).collect();
     keys.extend(restart.iter().cloned());
     let keys = Vec::from_iter(keys);
-    let remedy = if restart.is_empty() {
-        "run `tollbook config reload`"
-    } else {
-        "restart the node"
-    };
+    let remedy =
+        if restart.is_empty() { "run `tollbook config reload`" } else { "restart the node" };
     let message = format!(
         "the configuration has changes that are not applied: `{}`; {remedy}",
         keys.join("`, `")
@@ -191,8 +177,5 @@ pub(super) fn check_descriptors(config: &Config) -> Option<Diagnosis> {
         return None;
     };
     let remedy = "raise the limit (`LimitNOFILE=` in the service unit, or `ulimit -n`) and restart";
-    Some(Diagnosis::warning(
-        "descriptors",
-        format!("{problem}; {remedy}"),
-    ))
+    Some(Diagnosis::warning("descriptors", format!("{problem}; {remedy}")))
 }

@@ -26,14 +26,8 @@ pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
         let all = state
             .servers()
             .filter(|one| !one.upstream.is_hooks() && !outages.contains_key(&one.name));
-        all.map(|one| {
-            (
-                one.name.clone(),
-                one.upstream.clone(),
-                gateway.health.list_failure(one),
-            )
-        })
-        .collect()
+        all.map(|one| (one.name.clone(), one.upstream.clone(), gateway.health.list_failure(one)))
+            .collect()
     });
     let total = servers.len();
     let checks = stream::iter(servers)
@@ -63,9 +57,7 @@ fn shared_homes(state: &State) -> Vec<Diagnosis> {
     let is_shared = |server: &&Server| users_of_shared_home(state, server) > Some(1);
     let shared = state.servers().filter(is_shared);
     let warnings = shared.filter_map(|server| shared_home_warning(state, server));
-    warnings
-        .map(|it| Diagnosis::warning("upstream", it))
-        .collect()
+    warnings.map(|it| Diagnosis::warning("upstream", it)).collect()
 }
 
 /// Why this node cannot reach a server, and what to do; none if it can.
@@ -93,7 +85,5 @@ pub async fn unreachable(gateway: &Gateway, name: &str, upstream: &Upstream) -> 
     };
     // Without the path, which may hold a key.
     let (host, port, why) = (target.host(), target.port(), with_causes(&failure));
-    Some(format!(
-        "server `{name}` cannot be reached at {host}:{port}: {why}{remedy}"
-    ))
+    Some(format!("server `{name}` cannot be reached at {host}:{port}: {why}{remedy}"))
 }

@@ -186,9 +186,7 @@ pub(super) async fn follow_state(audit_log: &AuditLog) -> Result<(), LogKeyError
 
 async fn fetch(members: &Members, key: &VerifierKey) -> Option<LogKey> {
     let status = members.status();
-    let request = LogKeyRequest::Fetch {
-        key: key.to_string(),
-    };
+    let request = LogKeyRequest::Fetch { key: key.to_string() };
     for node in status.members.keys().filter(|node| **node != status.node) {
         if let Some(LogKeyResponse::Key(text)) = ask(members, *node, &request).await
             && let Ok(private) = LogKey::parse(&Zeroizing::new(text))

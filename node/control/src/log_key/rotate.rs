@@ -85,9 +85,6 @@ async fn prepare(
     }
     let new = LogKeyRef { key, plugin_key };
     identity.log_keys.test(&new).await?;
-    let request = LogKeyRequest::Test {
-        key: text,
-        plugin_key: name,
-    };
+    let request = LogKeyRequest::Test { key: text, plugin_key: name };
     Ok((new, request))
 }

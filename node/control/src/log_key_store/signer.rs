@@ -65,10 +65,7 @@ impl CheckpointSigner for NodeCheckpointSigner {
             let (key, body) = (key?, checkpoint.body());
             let signing = self.keys.sign(&key, &body);
             let signed = self.ended.run_until_cancelled(signing).await?;
-            match (
-                &signed,
-                self.is_failing.swap(signed.is_err(), Ordering::Relaxed),
-            ) {
+            match (&signed, self.is_failing.swap(signed.is_err(), Ordering::Relaxed)) {
                 (Err(error), false) => tracing::error!(
                     error = %with_causes(error),
                     "cannot sign checkpoints; calls continue, and their records are signed later"

@@ -42,12 +42,7 @@ async fn send(
     pauses: &mut RetryPauses,
 ) -> Result<Infallible, DeliveryError> {
     let (settings, identity) = (&destination.settings, &senders.audit_log.identity);
-    let folder = identity
-        .config
-        .monitoring
-        .export_dir
-        .as_deref()
-        .map(Path::new);
+    let folder = identity.config.monitoring.export_dir.as_deref().map(Path::new);
     let mut sink = EventSink::new(&senders.client, (&destination.name, settings), folder)?;
     let encoding = EventEncoding {
         format: settings.format.unwrap_or(EventFormat::Flat),
@@ -59,10 +54,7 @@ async fn send(
     let mut reader = ExportReader::new(senders.audit_log.whole_log(), encoding, confirmed);
     let (mut commit_at, mut has_sent) = (identity.clock.moment(), false);
     loop {
-        let end = senders
-            .audit_log
-            .cluster
-            .read(|state| state.head().map_or(0, Head::size));
+        let end = senders.audit_log.cluster.read(|state| state.head().map_or(0, Head::size));
         let (before, size) = (reader.next_record(), *bytes);
         let batch;
         (reader, batch) = blocking(move || {
@@ -72,9 +64,7 @@ async fn send(
         .await?;
         let (batch, credential) = (batch?, senders.credential(settings)?);
         has_sent |= !batch.body.is_empty();
-        let sent = sink
-            .send(batch, credential.as_ref().map(SecretValue::as_bytes))
-            .await;
+        let sent = sink.send(batch, credential.as_ref().map(SecretValue::as_bytes)).await;
         if let Ok(Some(position)) = sent
             && position.next > confirmed.next
         {

@@ -34,9 +34,7 @@ pub fn text(senders: &Senders) -> String {
     let denied = senders.counts.lock().denied_connections;
     scrape.count(&table::STDIO_CONNECTIONS_DENIED, &[], denied);
     let now = audit_log.gateway.replica.now();
-    audit_log
-        .cluster
-        .read(|state| replicated_state(state, now, &mut scrape));
+    audit_log.cluster.read(|state| replicated_state(state, now, &mut scrape));
     cluster(audit_log, &mut scrape);
     files(audit_log, &mut scrape);
     destinations(audit_log, now, &mut scrape);
@@ -52,11 +50,7 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     let all = calls.chain(state.change_requests().map(|one| (one.status, one.until)));
     let waiting = all.filter(|(status, until)| *status == ApprovalStatus::Waiting && now < *until);
     scrape.count(&table::APPROVALS_WAITING, &[], waiting.count() as u64);
-    scrape.time(
-        &table::BREAK_GLASS,
-        &[],
-        state.last_break_glass().map(|it| it.time),
-    );
+    scrape.time(&table::BREAK_GLASS, &[], state.last_break_glass().map(|it| it.time));
     for source in LockSource::ALL {
         let locks = state.locks(now).filter(|lock| lock.terms.source == source);
         scrape.count(&table::LOCKS, &[source.name()], locks.count() as u64);
@@ -64,25 +58,16 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     let [grants, roles] = expiring_tokens(state, Micros(0), now);
     scrape.count(&table::TOKENS_EXPIRING, &["grant"], grants.len() as u64);
     scrape.count(&table::TOKENS_EXPIRING, &["role"], roles.len() as u64);
-    let ends = state
-        .connectors()
-        .filter_map(|one| ConnectionExpiry::of(state, &one.server));
+    let ends = state.connectors().filter_map(|one| ConnectionExpiry::of(state, &one.server));
     let near = ends.filter(|end| end.is_near(now)).count();
     scrape.count(&table::TOKENS_EXPIRING, &["oauth"], near as u64);
     scrape.count(&table::RECORDS, &[], state.head().map_or(0, Head::size));
-    scrape.time(
-        &table::LOG_START,
-        &[],
-        state.genesis().map(|log| log.created),
-    );
+    scrape.time(&table::LOG_START, &[], state.genesis().map(|log| log.created));
     scrape.count(&table::LEGAL_HOLDS, &[], state.legal_holds().count() as u64);
 }
 
 fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {
-    let (status, reasons) = (
-        audit_log.cluster.status(),
-        audit_log.gateway.health.unready(),
-    );
+    let (status, reasons) = (audit_log.cluster.status(), audit_log.gateway.health.unready());
     scrape.flag(&table::READY, &[], reasons.is_empty());
     for reason in &reasons {
         scrape.flag(&table::NOT_READY, &[reason], true);
@@ -104,30 +89,19 @@ fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {
             scrape.number(&table::CLOCK_OFFSET, peer, offset);
         }
     }
-    scrape.add(
-        &table::SYNC_SECONDS,
-        &[],
-        sync_times(&audit_log.cluster.stats()),
-    );
+    scrape.add(&table::SYNC_SECONDS, &[], sync_times(&audit_log.cluster.stats()));
     if let Some(tls) = audit_log.gateway.door.tls() {
         scrape.count(&table::CERTIFICATE_EXPIRY, &["tls"], tls.validity().1);
     }
-    scrape.time(
-        &table::CERTIFICATE_EXPIRY,
-        &["peer"],
-        Some(audit_log.identity.quic.expires()),
-    );
+    scrape.time(&table::CERTIFICATE_EXPIRY, &["peer"], Some(audit_log.identity.quic.expires()));
 }
 
 fn sync_times(stats: &Stats) -> CountedHistogram {
     let mut buckets: Vec<(f64, u64)> = Vec::new();
     for (power, count) in stats.sync_micros.into_iter().enumerate() {
         let is_last = power + 1 == stats.sync_micros.len();
-        let bound = if is_last {
-            f64::INFINITY
-        } else {
-            seconds(1 << power.max(SYNC_BUCKET_FIRST))
-        };
+        let bound =
+            if is_last { f64::INFINITY } else { seconds(1 << power.max(SYNC_BUCKET_FIRST)) };
         match buckets.last_mut().filter(|_| power <= SYNC_BUCKET_FIRST) {
             Some((_, first)) => *first += count,
             None => buckets.push((bound, count)),
@@ -142,17 +116,9 @@ fn files(audit_log: &AuditLog, scrape: &mut Scrape) {
     scrape.count(&table::RECORDS_SIGNED, &[], *audit_log.signed.borrow());
     let checkpoint = fs::metadata(identity.dir.log().join(layout::CHECKPOINT)).ok();
     let stored = checkpoint.and_then(|file| file.modified().ok()?.duration_since(UNIX_EPOCH).ok());
-    scrape.count(
-        &table::CHECKPOINT,
-        &[],
-        stored.map_or(0, |time| time.as_secs()),
-    );
+    scrape.count(&table::CHECKPOINT, &[], stored.map_or(0, |time| time.as_secs()));
     scrape.time(&table::BACKUP, &[], *identity.last_backup.lock());
-    scrape.flag(
-        &table::ARCHIVE_FAILING,
-        &[],
-        identity.deliveries.is_archive_failing(),
-    );
+    scrape.flag(&table::ARCHIVE_FAILING, &[], identity.deliveries.is_archive_failing());
     let upload = identity.deliveries.upload.lock().clone();
     if let Some(upload) = upload {
         let size = (audit_log.cluster).read(|state| state.head().map_or(0, Head::size));
@@ -167,11 +133,7 @@ fn files(audit_log: &AuditLog, scrape: &mut Scrape) {
             [disk.f_bavail, disk.f_blocks].map(|it| it.saturating_mul(disk.f_frsize));
         scrape.count(&table::DISK_FREE, &[], free);
         scrape.count(&table::DISK_SIZE, &[], size);
-        scrape.count(
-            &table::DISK_RESERVE,
-            &[],
-            audit_log.gateway.limits.reserve_of(size),
-        );
+        scrape.count(&table::DISK_RESERVE, &[], audit_log.gateway.limits.reserve_of(size));
     }
 }
 
@@ -185,17 +147,9 @@ fn destinations(audit_log: &AuditLog, now: Micros, scrape: &mut Scrape) {
     for (name, kind, next) in &all {
         if kind.is_export() {
             scrape.count(&table::EXPORT_BACKLOG, &[name], size.saturating_sub(*next));
-            let oldest = if *next < size {
-                time_of_record(audit_log, *next)
-            } else {
-                Some(now)
-            };
+            let oldest = if *next < size { time_of_record(audit_log, *next) } else { Some(now) };
             if let Some(oldest) = oldest {
-                scrape.number(
-                    &table::EXPORT_LAG,
-                    &[name],
-                    seconds(now.0.saturating_sub(oldest.0)),
-                );
+                scrape.number(&table::EXPORT_LAG, &[name], seconds(now.0.saturating_sub(oldest.0)));
             }
         }
         if let Some(health) = health.get(name) {
@@ -206,21 +160,14 @@ fn destinations(audit_log: &AuditLog, now: Micros, scrape: &mut Scrape) {
     }
     if let Some(traces) = audit_log.gateway.traces() {
         for (result, calls) in [("sent", &traces.sent), ("dropped", &traces.dropped)] {
-            scrape.count(
-                &table::TRACED_CALLS,
-                &[result],
-                calls.load(Ordering::Relaxed),
-            );
+            scrape.count(&table::TRACED_CALLS, &[result], calls.load(Ordering::Relaxed));
         }
     }
 }
 
 /// None if this node does not have the record.
 fn time_of_record(audit_log: &AuditLog, index: u64) -> Option<Micros> {
-    let (found, record) = Records::open(&audit_log.identity.dir.log(), index)
-        .ok()?
-        .next()?
-        .ok()?;
+    let (found, record) = Records::open(&audit_log.identity.dir.log(), index).ok()?.next()?.ok()?;
     time_of(str::from_utf8(&record).ok()?).filter(|_| found == index)
 }
 
@@ -231,11 +178,7 @@ fn process(audit_log: &AuditLog, scrape: &mut Scrape) {
     }
     let memory = fs::read_to_string("/proc/self/statm").unwrap_or_default();
     if let Some(Ok(pages)) = memory.split(' ').nth(1).map(str::parse::<u64>) {
-        scrape.count(
-            &table::RESIDENT_MEMORY,
-            &[],
-            pages * rustix::param::page_size() as u64,
-        );
+        scrape.count(&table::RESIDENT_MEMORY, &[], pages * rustix::param::page_size() as u64);
     }
     if let Ok(files) = fs::read_dir("/proc/self/fd") {
         scrape.count(&table::OPEN_FILES, &[], files.count() as u64);

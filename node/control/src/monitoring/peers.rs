@@ -14,9 +14,7 @@ const SILENT_CHECKS: u32 = 5;
 
 /// Whether the leader has heard this member recently.
 pub(super) fn is_up(member: &Member) -> bool {
-    member
-        .heard
-        .is_some_and(|heard| heard.ago < CHECK_EVERY * SILENT_CHECKS)
+    member.heard.is_some_and(|heard| heard.ago < CHECK_EVERY * SILENT_CHECKS)
 }
 
 /// Runs until the node stops.
@@ -39,11 +37,7 @@ pub async fn watch(gateway: Arc<Gateway>) {
             *checks = checks.saturating_add(1);
             if *checks == SILENT_CHECKS {
                 let address = &*member.peer.peer_address;
-                tracing::warn!(
-                    node,
-                    address,
-                    "a member is not responding; see `tollbook status`"
-                );
+                tracing::warn!(node, address, "a member is not responding; see `tollbook status`");
             }
         }
         let has_quorum = !gateway.health.unready().contains(&"no_quorum");

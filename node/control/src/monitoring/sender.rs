@@ -56,10 +56,7 @@ impl Senders {
             return Ok(None);
         };
         let reference = Reference::Stored(name.clone());
-        match self
-            .vault
-            .open(&reference, |state| state.credential(None, name))
-        {
+        match self.vault.open(&reference, |state| state.credential(None, name)) {
             Ok(Some((_, stored))) => Ok(Some(stored.value)),
             Ok(None) => Err(DeliveryError::new(format!(
                 "no credential is named `{name}`; store it with `tollbook credential set {name}`"
@@ -83,10 +80,7 @@ impl Senders {
     pub(super) fn position(&self, destination: &Destination) -> DeliveryPosition {
         let stored =
             |state: &tollbook_state::State| Some(state.destination(&destination.name)?.position);
-        self.audit_log
-            .cluster
-            .read(stored)
-            .unwrap_or(destination.position)
+        self.audit_log.cluster.read(stored).unwrap_or(destination.position)
     }
 
     /// If the commit fails, the worst result is that something is sent twice.
@@ -103,9 +97,7 @@ impl Senders {
 
     pub(super) fn succeed(&self, destination: &Destination) {
         let identity = &self.audit_log.identity;
-        identity
-            .deliveries
-            .succeed(&destination.name, identity.clock.wall());
+        identity.deliveries.succeed(&destination.name, identity.clock.wall());
     }
 
     /// Notes the error, and waits until the next attempt is due.
@@ -115,10 +107,7 @@ impl Senders {
         error: &DeliveryError,
         pauses: &mut RetryPauses,
     ) {
-        self.audit_log
-            .identity
-            .deliveries
-            .fail(&destination.name, &error.to_string());
+        self.audit_log.identity.deliveries.fail(&destination.name, &error.to_string());
         pauses.wait(error).await;
     }
 }

@@ -75,10 +75,7 @@ fn rejected_spans(senders: &Senders, response: &[u8]) -> u64 {
 }
 
 async fn send(senders: &Senders, calls: &[TracedCall]) -> Result<Bytes, DeliveryError> {
-    let names = senders
-        .audit_log
-        .cluster
-        .read(|state| SpanNames::of(state, calls));
+    let names = senders.audit_log.cluster.read(|state| SpanNames::of(state, calls));
     let body = encode_spans(&senders.audit_log.identity.config.node.name, &names, calls);
     let body = Bytes::from(body.map_err(|error| DeliveryError::caused("cannot encode", &error))?);
     let (mut pauses, mut attempts) = (RetryPauses::default(), 1);
@@ -88,9 +85,7 @@ async fn send(senders: &Senders, calls: &[TracedCall]) -> Result<Bytes, Delivery
             Err(error) => error,
         };
         // OTLP forbids retrying after any other status.
-        let is_temporary = error
-            .status
-            .is_none_or(|it| matches!(it.as_u16(), 429 | 502..=504));
+        let is_temporary = error.status.is_none_or(|it| matches!(it.as_u16(), 429 | 502..=504));
         if !is_temporary || attempts == ATTEMPTS_MAX {
             return Err(error);
         }
@@ -109,18 +104,12 @@ async fn post(senders: &Senders, body: Bytes) -> Result<Bytes, DeliveryError> {
     } else {
         confidential_target(&url, None)?
     };
-    for header in settings
-        .traces_headers
-        .iter()
-        .flat_map(|it| FixedHeader::parse(it))
-    {
+    for header in settings.traces_headers.iter().flat_map(|it| FixedHeader::parse(it)) {
         let (no_grant, used) = (GrantId([0; 12]), (&mut Vec::new(), &mut Vec::new()));
         let value = senders.secrets.fill(header.value(), &no_grant, used).await;
         let value = value.map_err(|error| DeliveryError::caused("`traces.headers`", &error))?;
         headers.append(header.name(), value);
     }
-    let response = senders
-        .client
-        .post(&target, ("application/json", headers), body);
+    let response = senders.client.post(&target, ("application/json", headers), body);
     response.await?.accepted()
 }

@@ -83,11 +83,7 @@ async fn send_due(
     sent.retain(|one| keys.contains(one) || one.1.ends_with(&hour));
     due.retain(|one| !sent.contains(&key(one)));
     if due.is_empty() {
-        senders
-            .audit_log
-            .identity
-            .deliveries
-            .clear(&destination.name);
+        senders.audit_log.identity.deliveries.clear(&destination.name);
     }
     // Agents can cause any number of requests, which must not hold up the other notifications.
     let is_request = |one: &Notification| one.kind == Some(NotificationKind::ApprovalPending);
@@ -106,10 +102,7 @@ async fn send_due(
         senders.succeed(destination);
     }
     if moves_position && due.is_empty() {
-        let position = DeliveryPosition {
-            next: log_time.0,
-            oldest_needed: log_time.0,
-        };
+        let position = DeliveryPosition { next: log_time.0, oldest_needed: log_time.0 };
         senders.commit(destination, position).await;
     }
     Ok(())
@@ -127,8 +120,7 @@ fn failing_servers(senders: &Senders, now: Micros) -> Vec<Notification> {
         (is_failing && !outages.contains_key(server))
             .then(|| Notification::server_failing(server, Micros(*time), cause))
     });
-    let own = outages
-        .iter()
-        .map(|(server, it)| Notification::server_failing(server, now, it.reason));
+    let own =
+        outages.iter().map(|(server, it)| Notification::server_failing(server, now, it.reason));
     failing.chain(own).collect()
 }

@@ -42,10 +42,7 @@ pub(super) async fn run(senders: &Arc<Senders>, destination: &Destination) {
 async fn cosign(senders: &Arc<Senders>, destination: &Destination) -> Result<u64, DeliveryError> {
     let mut asked = ask(senders, destination).await?;
     for _ in 1..AHEAD_ATTEMPTS {
-        if !matches!(
-            asked,
-            Err(CosignatureError::Ahead { .. } | CosignatureError::Moving)
-        ) {
+        if !matches!(asked, Err(CosignatureError::Ahead { .. } | CosignatureError::Moving)) {
             break;
         }
         tokio::time::sleep(AHEAD_PAUSE).await;
@@ -63,9 +60,7 @@ async fn cosign(senders: &Arc<Senders>, destination: &Destination) -> Result<u64
         dir::attach_trusted(&senders.audit_log.identity.dir.log(), &cosigned, &trust)
     });
     let what = "cannot attach the witness's signature; check the destination's key";
-    attached
-        .await?
-        .map_err(|error| DeliveryError::caused(what, &error))
+    attached.await?.map_err(|error| DeliveryError::caused(what, &error))
 }
 
 /// The outer error is the transport's.
@@ -95,10 +90,7 @@ async fn ask(
         if matches!(response.status.as_u16(), 429 | 503) {
             return Err(response.refusal("it is busy"));
         }
-        if let Some(result) = exchange
-            .response(response.status, &response.body)
-            .transpose()
-        {
+        if let Some(result) = exchange.response(response.status, &response.body).transpose() {
             return Ok(result);
         }
     }

@@ -46,21 +46,19 @@ pub async fn seal_all(vault: &Vault, members: &Members) -> Result<(), RotateErro
     {
         let generation = vault.begin_payloads(members, GATEWAY_ACTOR).await?;
         let secret = vault.payload_secret(generation).ok_or(VaultError::Closed)?;
-        let puts = plain
-            .chunk_by(|one, other| one.0 == other.0)
-            .filter_map(|keys| {
-                let grant = keys.first()?.0;
-                let sealed = keys.iter().map(|(_, day, key)| {
-                    let sealed = key.map(|key| day_keys::seal(&secret, grant, *day, &key));
-                    // The state ignores the value for an erased day.
-                    (*day, sealed.unwrap_or_default())
-                });
-                Some(replica.commit(&Command::SealedKeysPut {
-                    grant,
-                    keys: sealed.collect(),
-                    replaces: true,
-                }))
+        let puts = plain.chunk_by(|one, other| one.0 == other.0).filter_map(|keys| {
+            let grant = keys.first()?.0;
+            let sealed = keys.iter().map(|(_, day, key)| {
+                let sealed = key.map(|key| day_keys::seal(&secret, grant, *day, &key));
+                // The state ignores the value for an erased day.
+                (*day, sealed.unwrap_or_default())
             });
+            Some(replica.commit(&Command::SealedKeysPut {
+                grant,
+                keys: sealed.collect(),
+                replaces: true,
+            }))
+        });
         let puts: Vec<_> = puts.collect();
         try_join_all(puts).await?;
     }

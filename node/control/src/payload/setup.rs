@@ -56,12 +56,7 @@ impl CaptureSetup {
 
     async fn wait_for_secret(&self) {
         let (health, mut has_warned) = (&self.gateway.health, false);
-        while self
-            .gateway
-            .replica
-            .read(State::payload_generation)
-            .is_none()
-        {
+        while self.gateway.replica.read(State::payload_generation).is_none() {
             if let Some(Err(error)) = health.stopping.run_until_cancelled(self.step()).await
                 && !std::mem::replace(&mut has_warned, true)
             {
@@ -75,17 +70,12 @@ impl CaptureSetup {
     }
 
     async fn step(&self) -> Result<(), RotateError> {
-        let Gateway {
-            replica, members, ..
-        } = &*self.gateway;
+        let Gateway { replica, members, .. } = &*self.gateway;
         if replica.read(State::version) < PAYLOADS {
             return Ok(());
         }
         if let Some(setting) = replica.read(|state| self.first_setting(state)) {
-            let put = Command::CapturePut {
-                actor: GATEWAY_ACTOR.to_owned(),
-                setting,
-            };
+            let put = Command::CapturePut { actor: GATEWAY_ACTOR.to_owned(), setting };
             replica.commit(&put).await?;
         }
         let is_on = || {

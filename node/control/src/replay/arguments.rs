@@ -44,10 +44,7 @@ pub(super) fn unseal(key: &DayKey, call: CallId, sealed: &[u8]) -> Option<String
 
 impl LegacyArgumentStore {
     pub fn new(identity: Arc<Identity>) -> Arc<Self> {
-        Arc::new(Self {
-            identity,
-            files: Mutex::default(),
-        })
+        Arc::new(Self { identity, files: Mutex::default() })
     }
 
     /// Deletes what has expired, and then reads the files.
@@ -84,13 +81,8 @@ impl LegacyArgumentStore {
     pub fn hook(self: Arc<Self>) -> PeerRequestHandler {
         Arc::new(move |_from, message| {
             let kept = Arc::clone(&self);
-            let wanted: Vec<_> = message
-                .as_chunks()
-                .0
-                .iter()
-                .copied()
-                .map(u64::from_le_bytes)
-                .collect();
+            let wanted: Vec<_> =
+                message.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
             Box::pin(async move {
                 tokio::task::spawn_blocking(move || kept.find(&wanted))
                     .await

@@ -36,11 +36,7 @@ pub(super) struct LegacyArgumentFiles {
 
 fn push_row(rows: &mut Vec<u8>, index: u64, sealed: &[u8]) {
     rows.extend(index.to_le_bytes());
-    rows.extend(
-        u32::try_from(sealed.len())
-            .unwrap_or(u32::MAX)
-            .to_le_bytes(),
-    );
+    rows.extend(u32::try_from(sealed.len()).unwrap_or(u32::MAX).to_le_bytes());
     rows.extend(sealed);
 }
 
@@ -48,9 +44,7 @@ fn push_row(rows: &mut Vec<u8>, index: u64, sealed: &[u8]) {
 pub(super) fn read_rows(mut from: impl Read) -> impl Iterator<Item = (u64, Vec<u8>)> {
     std::iter::from_fn(move || {
         let (mut index, mut length) = ([0; 8], [0; 4]);
-        from.read_exact(&mut index)
-            .and_then(|()| from.read_exact(&mut length))
-            .ok()?;
+        from.read_exact(&mut index).and_then(|()| from.read_exact(&mut length)).ok()?;
         let length = Some(u32::from_le_bytes(length) as usize)
             .filter(|length| *length <= 2 * ARGUMENTS_BYTES_MAX)?;
         let mut sealed = vec![0; length];
@@ -67,18 +61,12 @@ fn length(blocks: &[RowBlock]) -> u64 {
 fn extend(blocks: &mut Vec<RowBlock>, rows: impl Read) {
     for (index, sealed) in read_rows(rows) {
         let bytes = length(blocks)..length(blocks) + HEAD_BYTES + sealed.len() as u64;
-        match blocks
-            .last_mut()
-            .filter(|last| bytes.end - last.bytes.start <= BLOCK_BYTES)
-        {
+        match blocks.last_mut().filter(|last| bytes.end - last.bytes.start <= BLOCK_BYTES) {
             Some(last) => {
                 last.bytes.end = bytes.end;
                 last.indexes = index.min(*last.indexes.start())..=index.max(*last.indexes.end());
             }
-            None => blocks.push(RowBlock {
-                bytes,
-                indexes: index..=index,
-            }),
+            None => blocks.push(RowBlock { bytes, indexes: index..=index }),
         }
     }
 }
@@ -87,21 +75,15 @@ impl LegacyArgumentFiles {
     pub(super) fn open(folder: PathBuf, settings: &ReplaySettings) -> Self {
         let mut files = BTreeMap::new();
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
-            if let (Ok(name), Ok(file)) = (
-                entry.file_name().to_string_lossy().parse(),
-                File::open(entry.path()),
-            ) {
+            if let (Ok(name), Ok(file)) =
+                (entry.file_name().to_string_lossy().parse(), File::open(entry.path()))
+            {
                 extend(files.entry(name).or_default(), BufReader::new(file));
             }
         }
         let keep_us =
             u64::try_from(settings.keep.unwrap_or_default().as_micros()).unwrap_or(u64::MAX);
-        Self {
-            folder,
-            keep_us,
-            bytes_max: settings.bytes as u64,
-            files,
-        }
+        Self { folder, keep_us, bytes_max: settings.bytes as u64, files }
     }
 
     /// How long a file was written to.
@@ -168,10 +150,7 @@ impl LegacyArgumentFiles {
 }
 
 #[cfg(test)]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a test's files need no durability"
-)]
+#[expect(clippy::disallowed_methods, reason = "a test's files need no durability")]
 mod tests {
     use super::*;
 
@@ -185,15 +164,12 @@ mod tests {
             push_row(&mut row, index, &[7; 988]);
             fs::write(folder.join(index.to_string()), row).unwrap();
         }
-        let settings = ReplaySettings {
-            keep: Some(std::time::Duration::from_hours(48)),
-            bytes: 16_000,
-        };
+        let settings =
+            ReplaySettings { keep: Some(std::time::Duration::from_hours(48)), bytes: 16_000 };
         let mut files = LegacyArgumentFiles::open(folder.clone(), &settings);
         files.trim(40).unwrap();
-        let lengths: Vec<_> = read_rows(&*files.find(&[23, 24, 39, 40]))
-            .map(|(_, sealed)| sealed.len())
-            .collect();
+        let lengths: Vec<_> =
+            read_rows(&*files.find(&[23, 24, 39, 40])).map(|(_, sealed)| sealed.len()).collect();
         assert_eq!(lengths, [0, 988, 988, 0]);
         files.trim(3 * DAY_US + 38).unwrap();
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);

@@ -67,10 +67,7 @@ pub fn compare(
     abandoned: &CancellationToken,
 ) -> io::Result<ShadowReport> {
     let (replica, clock) = (&audit_log.gateway.replica, &audit_log.identity.clock);
-    let (since, end) = (
-        since.max(shadow.applied),
-        clock.moment().after(super::REPLAY_DONE_WITHIN),
-    );
+    let (since, end) = (since.max(shadow.applied), clock.moment().after(super::REPLAY_DONE_WITHIN));
     let size = replica.read(|state| state.head().map_or(0, Head::size));
     let mut counter = Replayer::new(compiled, audit_log.gateway.value_keys().clone());
     let begins = counter.begins(since).max(shadow.applied);
@@ -103,12 +100,8 @@ pub fn compare(
             None => report.not_evaluated += 1,
             Some((decision, _)) if decision == active => report.unchanged += 1,
             Some((decision, rule)) => {
-                let mut key = (
-                    call.tool.unwrap_or(call.method),
-                    active,
-                    decision,
-                    rule.or(call.rule),
-                );
+                let mut key =
+                    (call.tool.unwrap_or(call.method), active, decision, rule.or(call.rule));
                 if changes.len() >= CHANGES_MAX && !changes.contains_key(&key) {
                     (key.0, key.3) = (OTHER_TOOLS.to_owned(), None);
                 }
@@ -126,8 +119,6 @@ pub fn compare(
     };
     report.locks = counter.locks_placed();
     report.changes = changes.into_iter().map(named).collect();
-    report
-        .changes
-        .sort_by_key(|change| std::cmp::Reverse(change.calls));
+    report.changes.sort_by_key(|change| std::cmp::Reverse(change.calls));
     Ok(report)
 }

@@ -8,11 +8,7 @@ use tollbook_upstream::vault::{SealContext, VaultError};
 use super::Vault;
 
 fn place(vault: VaultId, call: CallId, part: u64) -> SealContext {
-    SealContext {
-        vault,
-        credential: CredentialId(call.0),
-        version: part,
-    }
+    SealContext { vault, credential: CredentialId(call.0), version: part }
 }
 
 impl Sealer for Vault {

@@ -40,10 +40,7 @@ impl PayloadSecrets for VaultSecrets {
     fn create(&self) -> BoxFuture<'_, Option<u32>> {
         Box::pin(async {
             // The node's background task reports a failure, once and not for each call.
-            let created = self
-                .vault
-                .begin_payloads(&self.members, GATEWAY_ACTOR)
-                .await;
+            let created = self.vault.begin_payloads(&self.members, GATEWAY_ACTOR).await;
             created.ok()
         })
     }
@@ -67,11 +64,8 @@ impl Vault {
             let credential = state.credential(None, &payload_secret(generation))?;
             Some((state.vault()?.clone(), credential.clone()))
         })?;
-        let place = SealContext {
-            vault: row.id,
-            credential: credential.id,
-            version: credential.version,
-        };
+        let place =
+            SealContext { vault: row.id, credential: credential.id, version: credential.version };
         let key = self.unwrapped(&row, sealed_by(&credential.sealed)?).ok()?;
         let secret = read_secret(generation, &key.open(&place, &credential.sealed).ok()?)?;
         cache.write().push(secret.clone());
@@ -108,8 +102,7 @@ impl Vault {
     /// Starts a new generation, if there is one, so that leaked keys decrypt no later payload.
     pub async fn renew_payload_secret(&self, actor: &str) -> Result<(), RotateError> {
         if let Some(generation) = self.replica.read(State::payload_generation) {
-            self.put_payload_secret(generation.saturating_add(1), actor)
-                .await?;
+            self.put_payload_secret(generation.saturating_add(1), actor).await?;
         }
         Ok(())
     }

@@ -56,11 +56,7 @@ pub fn hook(vault: Arc<Vault>) -> PeerRequestHandler {
                 Ok(proof) => (Some(tollbook_audit::hex(&proof)), None),
                 Err(refused) => (None, Some(refused)),
             };
-            let proof = KeyProof {
-                v: VERSION,
-                proof,
-                refused,
-            };
+            let proof = KeyProof { v: VERSION, proof, refused };
             serde_json::to_vec(&proof).unwrap_or_default().into()
         })
     })
@@ -85,11 +81,7 @@ impl Vault {
         }
         let key = match self.keys.unwrap(&vault, &wrapped) {
             Some(key) => key,
-            None => match self
-                .keys
-                .unwrap_with_plugin(question.number, &wrapped)
-                .await
-            {
+            None => match self.keys.unwrap_with_plugin(question.number, &wrapped).await {
                 Some(opened) => opened.map_err(|error| told(&error))?,
                 None => return Err("its key-encryption key does not decrypt it".to_owned()),
             },
@@ -132,13 +124,8 @@ pub(super) async fn ask_all(
     let status = members.status();
     // Include learners, because one may start serving before the next check.
     for member in status.members.into_keys().filter(|id| *id != status.node) {
-        let answer = members
-            .ask(member, marked(ASK, &question), PROOF_ANSWERED_WITHIN)
-            .await;
-        let answer = answer.map_err(|source| RotateError::Silent {
-            node: member,
-            source,
-        })?;
+        let answer = members.ask(member, marked(ASK, &question), PROOF_ANSWERED_WITHIN).await;
+        let answer = answer.map_err(|source| RotateError::Silent { node: member, source })?;
         check(member, &answer, &wanted)?;
     }
     Ok(())
@@ -147,13 +134,8 @@ pub(super) async fn ask_all(
 fn check(node: NodeId, answer: &Bytes, wanted: &str) -> Result<(), RotateError> {
     let refused = |reason: String| RotateError::Refused { node, reason };
     match serde_json::from_slice(answer) {
-        Ok(KeyProof {
-            proof: Some(proof), ..
-        }) if proof == wanted => Ok(()),
-        Ok(KeyProof {
-            refused: Some(reason),
-            ..
-        }) => Err(refused(reason)),
+        Ok(KeyProof { proof: Some(proof), .. }) if proof == wanted => Ok(()),
+        Ok(KeyProof { refused: Some(reason), .. }) => Err(refused(reason)),
         Ok(_) => Err(refused("it has a different key".to_owned())),
         Err(_) => Err(refused("its version does not support this".to_owned())),
     }

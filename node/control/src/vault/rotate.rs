@@ -58,11 +58,7 @@ pub enum RotateError {
 
 /// The encryption context of the recovery key, which is encrypted like a credential.
 pub(super) const fn recovery_place(vault: VaultId) -> SealContext {
-    SealContext {
-        vault,
-        credential: CredentialId([0; 16]),
-        version: 0,
-    }
+    SealContext { vault, credential: CredentialId([0; 16]), version: 0 }
 }
 
 /// Activates a new data key, or the first one. With `leaked`, no current key may give access to the
@@ -78,9 +74,7 @@ pub async fn rotate(
         return Err(RotateError::Busy);
     }
     let former = row.as_ref().map(|row| vault.former(row)).transpose()?;
-    let next = former
-        .as_ref()
-        .map_or(1, |(key, _)| key.number.saturating_add(1));
+    let next = former.as_ref().map_or(1, |(key, _)| key.number.saturating_add(1));
     let recovery = match former {
         Some((_, recovery)) if !leaked => recovery,
         Some(_) | None => Token::generate(TokenClass::Recovery).map_err(|_| VaultError::Random)?,
@@ -166,16 +160,10 @@ impl Vault {
         });
         let mut renewed = Vec::new();
         for (credential, version, sealed) in old {
-            let place = SealContext {
-                vault: row.id,
-                credential,
-                version,
-            };
+            let place = SealContext { vault: row.id, credential, version };
             let key = self.unwrapped(&row, sealed_by(&sealed).unwrap_or_default());
             let Ok(value) = key.and_then(|key| key.open(&place, &sealed)) else {
-                let one = self
-                    .replica
-                    .read(|state| state.credential_by_id(&credential).cloned());
+                let one = self.replica.read(|state| state.credential_by_id(&credential).cloned());
                 let (name, owner) = one.map(|one| (one.name, one.owner)).unzip();
                 tracing::warn!(
                     credential = name,
@@ -186,11 +174,7 @@ impl Vault {
                 damaged.insert((credential, version));
                 continue;
             };
-            renewed.push(Resealed {
-                credential,
-                version,
-                sealed: newest.seal(&place, &value)?,
-            });
+            renewed.push(Resealed { credential, version, sealed: newest.seal(&place, &value)? });
         }
         Ok(renewed)
     }
@@ -206,9 +190,7 @@ impl Vault {
         }
         let is_done = self.replica.read(|state| {
             let newest = state.vault().and_then(VaultRow::newest);
-            state
-                .sealed_values()
-                .all(|(.., sealed)| sealed_by(sealed) == newest)
+            state.sealed_values().all(|(.., sealed)| sealed_by(sealed) == newest)
         });
         Ok(is_done.then_some(VaultCommand::Forget))
     }
@@ -222,9 +204,8 @@ type UndecryptableValues = HashSet<(CredentialId, u64)>;
 pub async fn reencrypt_after_rotation(vault: Arc<Vault>, gateway: Arc<Gateway>) {
     let mut damaged = UndecryptableValues::new();
     loop {
-        let is_changing = gateway
-            .replica
-            .read(|state| state.vault().is_some_and(|row| row.keys.len() > 1));
+        let is_changing =
+            gateway.replica.read(|state| state.vault().is_some_and(|row| row.keys.len() > 1));
         if is_changing && gateway.members.status().leads {
             match vault.next_step(&mut damaged) {
                 Ok(Some(step)) => match gateway.replica.commit(&Command::Vault(step)).await {

@@ -31,12 +31,7 @@ pub struct VaultSigningKeys {
 
 impl VaultSigningKeys {
     pub fn new(vault: Arc<Vault>, members: Members) -> Self {
-        Self {
-            vault,
-            members,
-            parsed: Mutex::default(),
-            creating: tokio::sync::Mutex::default(),
-        }
+        Self { vault, members, parsed: Mutex::default(), creating: tokio::sync::Mutex::default() }
     }
 }
 
@@ -46,12 +41,8 @@ impl SigningKeyStore for VaultSigningKeys {
         if let Some(key) = self.parsed.lock().get(&id) {
             return Some(Arc::clone(key));
         }
-        let stored = self
-            .vault
-            .value(&GrantId([0; 12]), &Reference::Stored(name.to_owned()));
-        let key = Arc::new(JwsKey::parse(
-            str::from_utf8(stored.ok()??.value.as_bytes()).ok()?,
-        )?);
+        let stored = self.vault.value(&GrantId([0; 12]), &Reference::Stored(name.to_owned()));
+        let key = Arc::new(JwsKey::parse(str::from_utf8(stored.ok()??.value.as_bytes()).ok()?)?);
         self.parsed.lock().insert(id, Arc::clone(&key));
         Some(key)
     }
@@ -59,18 +50,12 @@ impl SigningKeyStore for VaultSigningKeys {
     fn create_first(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let _alone = self.creating.lock().await;
-            if self
-                .vault
-                .replica
-                .read(|state| state.signing_keys().next().is_some())
-            {
+            if self.vault.replica.read(|state| state.signing_keys().next().is_some()) {
                 return;
             }
             // All nodes give the first key the same name, so only one of them stores it.
-            if let Err(error) = self
-                .vault
-                .add_signing_key(&self.members, GATEWAY_ACTOR, Micros(0))
-                .await
+            if let Err(error) =
+                self.vault.add_signing_key(&self.members, GATEWAY_ACTOR, Micros(0)).await
             {
                 tracing::warn!(error = %with_causes(&error), "cannot create the signing key");
             }
@@ -87,15 +72,10 @@ impl Vault {
         from: Micros,
     ) -> Result<(), RotateError> {
         self.begin_data_key(members, actor).await?;
-        let (name, key) = (
-            signing_key_name(from),
-            JwsKey::generate().ok_or(VaultError::Random)?,
-        );
+        let (name, key) = (signing_key_name(from), JwsKey::generate().ok_or(VaultError::Random)?);
         for _ in 0..TRIES {
             let put = self.seal(actor, &name, None, key.as_bytes(), None)?;
-            self.replica
-                .commit(&Command::Vault(VaultCommand::CredentialPut(put)))
-                .await?;
+            self.replica.commit(&Command::Vault(VaultCommand::CredentialPut(put))).await?;
             if self.version(&name, None).is_some() {
                 return Ok(());
             }

@@ -19,10 +19,7 @@ pub enum NodeError {
         "cannot listen on `{address}`; another process is using it, or it is not an address of \
          this machine"
     )]
-    Bind {
-        address: String,
-        source: std::io::Error,
-    },
+    Bind { address: String, source: std::io::Error },
     /// The machine's clock is far ahead of the audit log's time.
     #[error(
         "this machine's clock is {days} days ahead of the audit log's time; if the clock is right, \

@@ -77,18 +77,15 @@ pub(crate) fn options(
     stamps: &Arc<Timestamper>,
 ) -> Result<ClusterOptions, NodeError> {
     let mut boot = [0; 8];
-    getrandom::fill(&mut boot).map_err(|error| NodeError::Begin {
-        reason: error.to_string(),
-    })?;
+    getrandom::fill(&mut boot).map_err(|error| NodeError::Begin { reason: error.to_string() })?;
     let boot = u64::from_le_bytes(boot);
     let stamps = Arc::clone(stamps);
     let mut options = ClusterOptions::new(config.node.id, boot, Arc::new(move || stamps.stamp()));
     options.cluster.clone_from(&config.cluster.origin);
     options.begins = membership::begins(config);
-    options.max_signed = dir.max_signed()?.map(|signed| tollbook_raft::MaxSigned {
-        size: signed.size,
-        root: signed.root,
-    });
+    options.max_signed = dir
+        .max_signed()?
+        .map(|signed| tollbook_raft::MaxSigned { size: signed.size, root: signed.root });
     options.on_frames.clone_from(&start.on_frames);
     let marked = dir.clone();
     options.on_failure = Arc::new(move |failure| {
@@ -105,10 +102,7 @@ pub(crate) fn options(
 
 /// The paths of the database and of the audit log's segments.
 pub(crate) fn paths(dir: &Dir) -> Paths {
-    Paths {
-        database: dir.db(),
-        segments: dir.log().join(layout::SEGMENTS),
-    }
+    Paths { database: dir.db(), segments: dir.log().join(layout::SEGMENTS) }
 }
 
 pub(super) async fn open_cluster(
@@ -118,9 +112,7 @@ pub(super) async fn open_cluster(
 ) -> Result<(Arc<Cluster>, Arc<Vault>), NodeError> {
     let paths = paths(dir);
     let engine = tokio::task::spawn_blocking(move || Rocks::open(&paths)).await;
-    let engine = engine.map_err(|error| NodeError::Begin {
-        reason: error.to_string(),
-    })??;
+    let engine = engine.map_err(|error| NodeError::Begin { reason: error.to_string() })??;
     let cluster = Cluster::start(options, engine).await?;
     let vault = Vault::new(cluster.replica().clone(), dir.clone(), seal);
     Ok((Arc::new(cluster), Arc::new(vault)))
@@ -132,13 +124,9 @@ pub(super) fn check_plain(
     data: SocketAddr,
     admin: SocketAddr,
 ) -> Result<(), NodeError> {
-    let plain = [
-        (data, config.tls.certificate.is_none()),
-        (admin, !config.tls.admin),
-    ];
-    let open = plain
-        .into_iter()
-        .find(|(address, is_plain)| *is_plain && !address.ip().is_loopback());
+    let plain = [(data, config.tls.certificate.is_none()), (admin, !config.tls.admin)];
+    let open =
+        plain.into_iter().find(|(address, is_plain)| *is_plain && !address.ip().is_loopback());
     match open {
         Some((address, _)) if !config.http.plain_from_others => Err(NodeError::Plain { address }),
         Some(_) | None => Ok(()),
@@ -212,9 +200,7 @@ pub(super) fn gateway(
     (door, session_key, certificates): (IngressSettings, SessionKey, &Certificates),
     own_ports: Vec<u16>,
 ) -> (Arc<Gateway>, Arc<TokenBroker>, ReceiverParts) {
-    let Identity {
-        config, dir, clock, ..
-    } = &**identity;
+    let Identity { config, dir, clock, .. } = &**identity;
     let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
     let stamps = Arc::clone(stamps);
     let health = Health::new(config.node.id, replica.clone(), members.clone(), stamps);
@@ -227,10 +213,7 @@ pub(super) fn gateway(
         ways: connect_rules(config, own_ports, &secrets),
         ..PoolLimits::default()
     };
-    let store = TokenStore {
-        replica: replica.clone(),
-        vault: Arc::clone(vault),
-    };
+    let store = TokenStore { replica: replica.clone(), vault: Arc::clone(vault) };
     let provider_trust = trust.and(certificates.provider_ca.as_ref());
     let trust = trust.and(certificates.upstream_ca.as_ref());
     let fetcher = |trust| Fetcher::new(trust, limits.ways.clone(), *clock);
@@ -238,10 +221,7 @@ pub(super) fn gateway(
     let issuers = IssuerVerifier::new(replica.clone(), *clock, Box::new(fetcher(&provider_trust)));
     let broker = TokenBroker::new(store, fetchers, sso, secrets.clone(), tasks.clone());
     let secrets = secrets.with_credential_store(Arc::clone(&broker) as Arc<dyn CredentialStore>);
-    let receivers = (
-        receiver_client(&limits.ways, &trust, *clock),
-        secrets.clone(),
-    );
+    let receivers = (receiver_client(&limits.ways, &trust, *clock), secrets.clone());
     let means = UpstreamResources {
         secrets,
         secret_files: secret_files(cluster, identity),
@@ -292,10 +272,7 @@ fn trace_queue(config: &Config) -> Option<TraceQueue> {
 }
 
 fn receiver_client(ways: &ConnectRules, trust: &ServerTrust, clock: Clock) -> ReceiverClient {
-    let limits = PoolLimits {
-        ways: ways.clone(),
-        ..PoolLimits::default()
-    };
+    let limits = PoolLimits { ways: ways.clone(), ..PoolLimits::default() };
     ReceiverClient {
         pool: Pool::new(limits, Arc::clone(&trust.config), TaskTracker::new(), clock),
         trust: Arc::clone(&trust.config),
@@ -314,10 +291,7 @@ pub(super) fn take_calls(
     (cluster, start): (&Cluster, &StartOptions),
     background: &TaskTracker,
 ) -> Result<ConnectionThread, NodeError> {
-    let failed = |source| NodeError::Bind {
-        address: gateway.door.base_url.clone(),
-        source,
-    };
+    let failed = |source| NodeError::Bind { address: gateway.door.base_url.clone(), source };
 
     // With two cores, one thread of connections and the consensus thread already keep both busy.
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
@@ -332,10 +306,8 @@ pub(super) fn take_calls(
     };
     for (listener, sso) in listeners {
         let listener = listener.into_std().map_err(failed)?;
-        background.spawn_on(
-            listen::run(Arc::clone(gateway), listener, spread(), sso),
-            lane.thread(),
-        );
+        background
+            .spawn_on(listen::run(Arc::clone(gateway), listener, spread(), sso), lane.thread());
     }
     Ok(lane)
 }

@@ -42,11 +42,7 @@ impl StartupSequence<'_> {
         if let Some(log) = known {
             if log != configured {
                 let dir = self.identity.dir.root().display().to_string();
-                return Err(NodeError::Origin {
-                    dir,
-                    log,
-                    configured,
-                });
+                return Err(NodeError::Origin { dir, log, configured });
             }
             if is_alone {
                 self.check_log_key()?;
@@ -62,16 +58,10 @@ impl StartupSequence<'_> {
                 prior: None,
             };
             self.first(Command::Genesis(genesis)).await?;
-            tracing::info!(
-                log = self.identity.config.cluster.origin,
-                "created the audit log"
-            );
+            tracing::info!(log = self.identity.config.cluster.origin, "created the audit log");
         }
         if self.start.accept_clock {
-            self.first(Command::ClockAccept {
-                actor: "start".to_owned(),
-            })
-            .await?;
+            self.first(Command::ClockAccept { actor: "start".to_owned() }).await?;
         }
         self.first(Command::NodeStart {
             software: SOFTWARE.to_owned(),
@@ -140,10 +130,6 @@ impl StartupSequence<'_> {
     fn check_clock(&self, log: Micros, accepted: bool) -> Result<(), NodeError> {
         const DAY_US: u64 = 86_400_000_000;
         let days = self.identity.clock.wall().0.saturating_sub(log.0) / DAY_US;
-        if days > 90 && !accepted {
-            Err(NodeError::Clock { days })
-        } else {
-            Ok(())
-        }
+        if days > 90 && !accepted { Err(NodeError::Clock { days }) } else { Ok(()) }
     }
 }

@@ -123,10 +123,8 @@ pub struct StateFile {
 impl StateFile {
     /// Reads a state as a node sends it.
     pub fn decode(path: &Path, bytes: &[u8]) -> Result<Self, BackupError> {
-        let state = State::from_bytes(bytes).map_err(|source| BackupError::State {
-            path: path.to_owned(),
-            source,
-        })?;
+        let state = State::from_bytes(bytes)
+            .map_err(|source| BackupError::State { path: path.to_owned(), source })?;
         let recorded_as = state_query(Sha256::new_with_prefix(bytes));
         Ok(Self { state, recorded_as })
     }
@@ -174,12 +172,7 @@ pub fn check(
         objects::check(root, &file.state, &report, earlier)?;
         0
     };
-    Ok(Backup {
-        report,
-        state: file.state,
-        is_state_signed,
-        later_changes,
-    })
+    Ok(Backup { report, state: file.state, is_state_signed, later_changes })
 }
 
 /// Reads an unpacked archive, and verifies it as a backup. The archive has the state in two parts,
@@ -195,12 +188,7 @@ pub fn open_archive(
     if parts.any(|part| part.recorded_at >= signed(&report)) {
         return Err(unrecorded(&report));
     }
-    Ok(Backup {
-        report,
-        state: read_state(root)?.state,
-        is_state_signed: true,
-        later_changes: 0,
-    })
+    Ok(Backup { report, state: read_state(root)?.state, is_state_signed: true, later_changes: 0 })
 }
 
 /// Verifies the audit log, from the segment that begins at `from` if that is given.
@@ -209,11 +197,7 @@ fn verify_log(
     trust: Option<PathBuf>,
     from: Option<u64>,
 ) -> Result<Report, BackupError> {
-    let options = VerifyOptions {
-        trust,
-        from,
-        ..VerifyOptions::default()
-    };
+    let options = VerifyOptions { trust, from, ..VerifyOptions::default() };
     let report = verify(root, &options);
     let check = report.finding.as_ref().map(|finding| finding.check);
     let is_sound_part = from.is_some() && check == Some(Check::Part);
@@ -253,9 +237,7 @@ fn find_record(root: &Path, file: &StateFile, report: &Report) -> Result<u64, Ba
                 access.action == STATE_ACTION && access.query.as_ref() == Some(&file.recorded_as)
             });
     }
-    is_found
-        .then_some(changes)
-        .ok_or_else(|| unrecorded(report))
+    is_found.then_some(changes).ok_or_else(|| unrecorded(report))
 }
 
 /// The error for a state that no signed record covers although one must.
@@ -346,8 +328,5 @@ pub fn segment_path(root: &Path, first: u64) -> PathBuf {
 
 /// The error of a file that cannot be read or written.
 pub fn io_error(path: &Path, source: io::Error) -> BackupError {
-    BackupError::Io {
-        path: path.to_owned(),
-        source,
-    }
+    BackupError::Io { path: path.to_owned(), source }
 }

@@ -58,11 +58,7 @@ impl OfflineCluster {
         });
         let started = options.start;
         let cluster = Cluster::start(options, engine).await?;
-        Ok(Self {
-            cluster,
-            started,
-            _lock: lock,
-        })
+        Ok(Self { cluster, started, _lock: lock })
     }
 
     /// Commits these in order, many at a time; the results are in the same order.
@@ -85,11 +81,8 @@ impl OfflineCluster {
 
     /// Locks all calls until an administrator removes the lock.
     pub async fn lock_all(&self, actor: &str, reason: &str) -> Result<(), NodeError> {
-        let free_id = |state: &State| {
-            (0..=u32::MAX)
-                .map(LockId)
-                .find(|id| state.lock(*id).is_none())
-        };
+        let free_id =
+            |state: &State| (0..=u32::MAX).map(LockId).find(|id| state.lock(*id).is_none());
         let terms = LockTerms {
             id: self.cluster.read(free_id).unwrap_or(LockId(0)),
             target: LockTarget::default(),
@@ -98,25 +91,18 @@ impl OfflineCluster {
             author: actor.to_owned(),
             until: None,
         };
-        let lock = LockCommand::Add {
-            actor: actor.to_owned(),
-            terms,
-        };
+        let lock = LockCommand::Add { actor: actor.to_owned(), terms };
         // The lost nodes may have kept the cluster at a version without locks.
         if self.cluster.read(State::version) < LOCKS {
             let (software, version) = (SOFTWARE.to_owned(), MAX_CLUSTER_VERSION);
-            let start = Command::NodeStart {
-                software,
-                start: self.started,
-                speaks: version,
-            };
+            let start = Command::NodeStart { software, start: self.started, speaks: version };
             self.commit(&[start, Command::Version { version }]).await?;
         }
         match self.commit(&[lock.into()]).await?.as_slice() {
             [CommandResult::Put { .. }] => Ok(()),
-            other => Err(NodeError::Begin {
-                reason: format!("the lock was not placed: {other:?}"),
-            }),
+            other => {
+                Err(NodeError::Begin { reason: format!("the lock was not placed: {other:?}") })
+            }
         }
     }
 

@@ -115,9 +115,7 @@ pub async fn restore(
     let prior = backup.newest_checkpoint();
     let prior = prior.ok_or(RestoreError::NoCheckpoint)?;
     let now = Clock::default().wall();
-    let open = choices
-        .key
-        .map(|opens| credentials::open(&backup.state, opens));
+    let open = choices.key.map(|opens| credentials::open(&backup.state, opens));
     let open = open.transpose()?;
     let making = DataDirBuilder::begin(root, &config.node.name)?;
     let keys = ClusterKeys::for_first_node(config)?;
@@ -145,14 +143,8 @@ pub async fn restore(
     let restored = restored?;
     making.finish(config, &keys)?;
     Ok(match open {
-        Some(_) => Restored {
-            credentials: credentials::names(&backup.state).len(),
-            ..restored
-        },
-        None => Restored {
-            lost: credentials::names(&backup.state),
-            ..restored
-        },
+        Some(_) => Restored { credentials: credentials::names(&backup.state).len(), ..restored },
+        None => Restored { lost: credentials::names(&backup.state), ..restored },
     })
 }
 
@@ -172,9 +164,7 @@ async fn take_over(
             start: alone.started,
             speaks: MAX_CLUSTER_VERSION,
         },
-        Command::Version {
-            version: MAX_CLUSTER_VERSION,
-        },
+        Command::Version { version: MAX_CLUSTER_VERSION },
     ];
     put(alone, "the initial records", &begin).await?;
     let live = state.grants().filter(|grant| {
@@ -197,9 +187,7 @@ async fn take_over(
     if choices.is_locked {
         alone.lock_all(ACTOR, "restored from a backup").await?;
     }
-    let stop = Command::NodeStop {
-        software: software(),
-    };
+    let stop = Command::NodeStop { software: software() };
     put(alone, "the final records", &[stop]).await?;
     let values = source.count_known_values();
     Ok(Restored {
@@ -326,14 +314,11 @@ impl RestoreSource<'_> {
             .collect();
         for grant in self.live.iter().copied().filter(|_| self.has_key) {
             let keys: Vec<_> = self.sealed_keys(grant).collect();
-            puts.extend(
-                keys.chunks(limits::DAY_KEYS_PUT)
-                    .map(|keys| Command::SealedKeysPut {
-                        grant,
-                        keys: keys.to_vec(),
-                        replaces: false,
-                    }),
-            );
+            puts.extend(keys.chunks(limits::DAY_KEYS_PUT).map(|keys| Command::SealedKeysPut {
+                grant,
+                keys: keys.to_vec(),
+                replaces: false,
+            }));
         }
         puts
     }
@@ -374,10 +359,7 @@ async fn put(
     commands: &[Command],
 ) -> Result<(), RestoreError> {
     for result in alone.commit(commands).await? {
-        if !matches!(
-            result,
-            CommandResult::Put { .. } | CommandResult::Recorded { .. }
-        ) {
+        if !matches!(result, CommandResult::Put { .. } | CommandResult::Recorded { .. }) {
             let answer = result.to_string();
             return Err(RestoreError::Refused { what, answer });
         }

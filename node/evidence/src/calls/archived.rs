@@ -23,12 +23,7 @@ pub(super) struct ArchivedBlocks {
 
 impl ArchivedBlocks {
     pub(super) const fn new(log: Arc<EvictedLog>, records: Range<u64>) -> Self {
-        Self {
-            log,
-            records,
-            blocks: Vec::new(),
-            last: None,
-        }
+        Self { log, records, blocks: Vec::new(), last: None }
     }
 
     /// The numbers of the blocks for which `is_wanted` holds.

@@ -20,9 +20,7 @@ pub struct ArgumentFilter {
 
 impl fmt::Debug for ArgumentFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ArgumentFilter")
-            .field("path", &self.path)
-            .finish_non_exhaustive()
+        f.debug_struct("ArgumentFilter").field("path", &self.path).finish_non_exhaustive()
     }
 }
 

@@ -92,10 +92,7 @@ impl CallLog {
         if let Some((cache, first)) = cache.as_deref().zip(firsts.first()) {
             remove_pruned_summaries(cache, *first);
         }
-        let unread = |first| BlockedSegment {
-            first,
-            blocks: None,
-        };
+        let unread = |first| BlockedSegment { first, blocks: None };
         Ok(Self {
             folder,
             cache,
@@ -264,10 +261,7 @@ impl CallLog {
 
     /// Frees the memory of a segment's summaries.
     pub(super) fn release(&mut self, at: usize) {
-        let blocks = self
-            .segments
-            .get_mut(at)
-            .and_then(|one| one.blocks.as_mut());
+        let blocks = self.segments.get_mut(at).and_then(|one| one.blocks.as_mut());
         for block in blocks.into_iter().flatten() {
             self.memory_left += block.memory.take().map_or(0, |bytes| bytes.len());
         }
@@ -316,17 +310,10 @@ impl CallLog {
     ) -> Result<Vec<SummaryBlock>, CallsError> {
         let segment = self.open_segment(at)?;
         let mut blocks = Vec::new();
-        let mut edge = BlockEdge {
-            offset: 0,
-            index: segment.first,
-            frame_hash: None,
-        };
+        let mut edge = BlockEdge { offset: 0, index: segment.first, frame_hash: None };
         while edge.offset < segment.length && segment.next != Some(edge.index) {
             let block = if let Some(header) = self.stored_header(&segment, edge) {
-                SummaryBlock {
-                    header,
-                    memory: None,
-                }
+                SummaryBlock { header, memory: None }
             } else if let Some((header, bytes)) = segment.summarise(edge, self.block_bytes)? {
                 if self.is_complete(&segment, &header) {
                     progress(header.end.index).map_err(CallsError::Output)?;
@@ -394,10 +381,7 @@ impl CallLog {
         let created = metadata.created().ok();
         let created = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         Ok(SegmentFile {
-            identity: (
-                metadata.ino(),
-                created.map_or(changed, |since| since.as_nanos()),
-            ),
+            identity: (metadata.ino(), created.map_or(changed, |since| since.as_nanos())),
             length: metadata.len(),
             first,
             next: self.segments.get(at + 1).map(|segment| segment.first),
@@ -476,10 +460,7 @@ fn summary_name(segment: &SegmentFile, start: BlockEdge) -> String {
 /// Nothing is synced: after a crash the checksums fail, and the summary is rebuilt. A leftover
 /// temporary file is deleted when its segment is pruned.
 fn store(cache: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(cache)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(cache)?;
     let mut file = tempfile::Builder::new().prefix(name).tempfile_in(cache)?;
     file.write_all(bytes)?;
     file.persist(cache.join(name))?;
@@ -504,8 +485,5 @@ const fn damaged(record: u64) -> CallsError {
 }
 
 fn unreadable(path: &Path, source: io::Error) -> CallsError {
-    CallsError::File {
-        path: path.to_owned(),
-        source,
-    }
+    CallsError::File { path: path.to_owned(), source }
 }

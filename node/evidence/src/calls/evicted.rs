@@ -66,9 +66,7 @@ impl EvictionError {
         // The source of an I/O error is not the error that it wraps, but that error's source.
         match error.downcast_ref().and_then(io::Error::get_ref) {
             Some(wrapped) => Self::behind(wrapped),
-            None => error
-                .downcast_ref()
-                .or_else(|| Self::behind(error.source()?)),
+            None => error.downcast_ref().or_else(|| Self::behind(error.source()?)),
         }
     }
 }
@@ -106,9 +104,7 @@ pub struct EvictedLog {
 
 impl fmt::Debug for EvictedLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EvictedLog")
-            .field("extent", &self.extent())
-            .finish_non_exhaustive()
+        f.debug_struct("EvictedLog").field("extent", &self.extent()).finish_non_exhaustive()
     }
 }
 
@@ -213,11 +209,7 @@ impl EvictedLog {
         expired_before: u64,
     ) -> io::Result<Vec<u8>> {
         let is_newer = file >= self.extent().before;
-        if is_newer
-            || self
-                .first_payload_file(expired_before)?
-                .is_none_or(|it| file < it)
-        {
+        if is_newer || self.first_payload_file(expired_before)?.is_none_or(|it| file < it) {
             return Ok(Vec::new());
         }
         Ok(self.read_payloads(file, range)?)
@@ -236,9 +228,7 @@ impl EvictedLog {
 
     fn read_payloads(&self, file: u64, range: &Range<u64>) -> Result<Vec<u8>, EvictionError> {
         let archive = self.archive()?;
-        Ok(self
-            .ranges
-            .read(&archive, ArchivedFile::Payloads(file), range)?)
+        Ok(self.ranges.read(&archive, ArchivedFile::Payloads(file), range)?)
     }
 
     fn archive(&self) -> Result<Archive, EvictionError> {

@@ -43,11 +43,7 @@ pub(super) struct PageReader {
 
 impl PageReader {
     pub(super) fn new(store: PageStore) -> Self {
-        Self {
-            store,
-            loaded: None,
-            page: vec![0; PAGE_BYTES].into(),
-        }
+        Self { store, loaded: None, page: vec![0; PAGE_BYTES].into() }
     }
 
     /// Returns `None` if a page is missing or damaged.

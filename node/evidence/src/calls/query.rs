@@ -77,10 +77,7 @@ pub struct CallFilter {
 /// A search for calls. `args`, `arguments` and `results` need the role `auditor`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "independent options of the API"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options of the API")]
 pub struct CallQuery {
     /// Which calls.
     pub filter: CallFilter,
@@ -199,10 +196,7 @@ impl CallFilter {
         use SummaryColumn::{
             Conversation, Decision, Grant, GrantId, Outcome, Rule, Server, ServerId, Tool,
         };
-        let owned = self
-            .selected_user
-            .as_ref()
-            .map(|user| Vec::from_iter(user.grants.clone()));
+        let owned = self.selected_user.as_ref().map(|user| Vec::from_iter(user.grants.clone()));
         let all: [(&[SummaryColumn], &[String]); 7] = [
             (&[Grant, GrantId], &self.grants),
             (&[Server, ServerId], self.server.as_slice()),
@@ -213,9 +207,7 @@ impl CallFilter {
             (&[Outcome], self.outcome.as_slice()),
         ];
         let set = all.into_iter().filter(|(_, values)| !values.is_empty());
-        let of_user = owned
-            .as_deref()
-            .map(|grants| ([GrantId].as_slice(), grants));
+        let of_user = owned.as_deref().map(|grants| ([GrantId].as_slice(), grants));
         let hashed = |column: SummaryColumn, values: &[String]| {
             let mut hashes = Vec::from_iter(values.iter().map(|value| column.hash(value)));
             hashes.sort_unstable();

@@ -454,10 +454,7 @@ impl CallRow {
     /// Adds an approval or an intent that names this call's request.
     pub(super) fn add_of_request(&mut self, index: u64, record: &[u8]) -> Option<()> {
         if RecordKind::Approval.is_of(record) {
-            let approval = CallApproval {
-                index,
-                ..parse(record)?
-            };
+            let approval = CallApproval { index, ..parse(record)? };
             self.approvals.get_or_insert_default().push(approval);
         } else if self.decision == "deny" {
             let other: RowIntent = parse(record)?;

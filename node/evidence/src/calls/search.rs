@@ -325,9 +325,8 @@ fn add_strays(
     progress: OnProgress<'_>,
 ) -> Result<(), CallsError> {
     let waiting = calls.iter_mut().filter(|call| call.row.awaits_outcome());
-    let mut waiting: BTreeMap<u128, &mut FoundCall> = waiting
-        .map(|call| (id::key(&call.row.call), call))
-        .collect();
+    let mut waiting: BTreeMap<u128, &mut FoundCall> =
+        waiting.map(|call| (id::key(&call.row.call), call)).collect();
     for segment in from.0..log.segment_count() {
         if waiting.is_empty() {
             break;

@@ -91,11 +91,7 @@ pub(super) struct BlockEdge {
 
 impl BlockEdge {
     const fn at(index: u64) -> Self {
-        Self {
-            offset: 0,
-            index,
-            frame_hash: None,
-        }
+        Self { offset: 0, index, frame_hash: None }
     }
 }
 
@@ -269,11 +265,7 @@ impl SummaryBuilder {
     }
 
     fn record(&mut self, record: &[u8], place: RecordPlace) -> Option<()> {
-        let kinds = [
-            RecordKind::Intent,
-            RecordKind::Outcome,
-            RecordKind::Approval,
-        ];
+        let kinds = [RecordKind::Intent, RecordKind::Outcome, RecordKind::Approval];
         let Some(kind) = kinds.into_iter().find(|kind| kind.is_of(record)) else {
             if UserDirectory::reads(record) {
                 self.owners.push((0, place));
@@ -313,10 +305,7 @@ impl SummaryBuilder {
             (SummaryColumn::ServerId, text(fields.server.as_ref())),
             (SummaryColumn::Tool, text(tool)),
             (SummaryColumn::Rule, text(fields.rule.as_ref())),
-            (
-                SummaryColumn::Conversation,
-                text(fields.conversation.as_ref()),
-            ),
+            (SummaryColumn::Conversation, text(fields.conversation.as_ref())),
             (SummaryColumn::Decision, decision),
             (SummaryColumn::Outcome, ""),
         ];
@@ -398,12 +387,7 @@ impl SummaryBuilder {
             out.extend(key.to_le_bytes());
             out.extend(number.to_le_bytes());
         }
-        for (key, place) in self
-            .strays
-            .into_iter()
-            .chain(self.requests)
-            .chain(self.owners)
-        {
+        for (key, place) in self.strays.into_iter().chain(self.requests).chain(self.owners) {
             out.extend(key.to_le_bytes());
             place.write(&mut out);
         }
@@ -465,9 +449,7 @@ impl<'f> SummaryReader<'f> {
     pub(super) fn is_current(&self) -> bool {
         let (end, mut hash) = (self.header.end, [0; 32]);
         end.offset > self.header.start.offset
-            && (self.segment)
-                .read_at(&mut hash, end.offset.saturating_sub(32))
-                .is_some()
+            && (self.segment).read_at(&mut hash, end.offset.saturating_sub(32)).is_some()
             && end.frame_hash == Some(hash)
     }
 
@@ -499,9 +481,7 @@ impl<'f> SummaryReader<'f> {
         marks: &mut [bool],
     ) -> Option<()> {
         let bytes = 2 * self.header.calls;
-        let hashes = self
-            .pages
-            .read(self.body + column as usize * bytes, bytes)?;
+        let hashes = self.pages.read(self.body + column as usize * bytes, bytes)?;
         if wanted.len() > COMPARED_MAX {
             for (mark, hash) in marks.iter_mut().zip(hashes.as_chunks().0) {
                 let hash = u16::from_le_bytes(*hash);
@@ -570,16 +550,12 @@ impl<'f> SummaryReader<'f> {
 
     /// The approvals and intents of one request, in the order of the log.
     pub(super) fn of_request(&mut self, request: u128) -> Option<Vec<(u128, IndexedRecord)>> {
-        self.links(self.requests_at(), self.header.requests, |key| {
-            key == request
-        })
+        self.links(self.requests_at(), self.header.requests, |key| key == request)
     }
 
     /// The records that a [`UserDirectory`] needs, without the intents of these grants.
     pub(super) fn of_users(&mut self, known: &HashSet<u128>) -> Option<Vec<(u128, IndexedRecord)>> {
-        self.links(self.owners_at(), self.header.owners, |key| {
-            key == 0 || !known.contains(&key)
-        })
+        self.links(self.owners_at(), self.header.owners, |key| key == 0 || !known.contains(&key))
     }
 
     fn links(

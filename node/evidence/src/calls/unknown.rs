@@ -56,10 +56,7 @@ pub(super) fn values(
                 ..CallFilter::default()
             };
             set(&mut only, value.clone());
-            only.selected_user = only
-                .user
-                .as_ref()
-                .and_then(|_| filter.selected_user.clone());
+            only.selected_user = only.user.as_ref().and_then(|_| filter.selected_user.clone());
             if !has_any(log, &only, progress)? {
                 unknown.push(UnknownValue {
                     filter: name.to_owned(),

@@ -101,9 +101,7 @@ impl History {
     /// The grants that were active at this time.
     #[must_use]
     pub fn access(&self, Micros(t): Micros) -> AccessTable {
-        let later = self
-            .times
-            .get(self.times.partition_point(|(of, _)| *of <= t));
+        let later = self.times.get(self.times.partition_point(|(of, _)| *of <= t));
         let index = later.map_or(u64::MAX, |(_, index)| *index);
         let rules = self.state(ObjectKind::SsoRules, "rules", index).0.fields();
         let mut table = AccessTable {
@@ -111,9 +109,7 @@ impl History {
             grants: Vec::new(),
             locks: Vec::new(),
             unknown: Vec::new(),
-            sso_rules: rules
-                .and_then(|rules| rules.get("digest"))
-                .map(String::from),
+            sso_rules: rules.and_then(|rules| rules.get("digest")).map(String::from),
         };
         let (first, last) = self.span.unwrap_or((u64::MAX, 0));
         if t < first {
@@ -131,14 +127,10 @@ impl History {
         }
         if t > last {
             let end = rfc_3339(last);
-            table.unknown.push(format!(
-                "the audit log ends at {end}; later changes are unknown"
-            ));
+            table.unknown.push(format!("the audit log ends at {end}; later changes are unknown"));
         }
         if self.is_partial {
-            table
-                .unknown
-                .push("this export has only some of the grants".to_owned());
+            table.unknown.push("this export has only some of the grants".to_owned());
         } else if !self.is_complete() {
             table.unknown.push(
                 "older records are gone, and no complete baseline replaces them; grants that have \
@@ -156,16 +148,8 @@ impl History {
         for row in &mut table.grants {
             let (grant, tool) = (&*row.grant_id, None);
             let fields = self.state(ObjectKind::Grant, grant, index).0.fields();
-            let lock = fields.and_then(|fields| {
-                locks.stopping(
-                    LockSubject {
-                        grant,
-                        fields,
-                        tool,
-                    },
-                    t,
-                )
-            });
+            let lock =
+                fields.and_then(|fields| locks.stopping(LockSubject { grant, fields, tool }, t));
             row.locked_by = lock.map(String::from);
         }
         table.locks.extend(locks.active(t).map(|(id, lock)| {
@@ -199,9 +183,7 @@ impl History {
                 ObjectState::Exists(grant) if self.is_suspended(grant.get("owner"), index) => {}
                 ObjectState::Exists(grant) => match grant.is_active_at(t) {
                     Ok(true) => {
-                        table
-                            .grants
-                            .extend(self.row((id, grant), index, &rules, &mut tools));
+                        table.grants.extend(self.row((id, grant), index, &rules, &mut tools));
                     }
                     Ok(false) => {}
                     Err(()) => undescribed.push(id.as_str()),
@@ -232,9 +214,7 @@ impl History {
             ));
         }
         let without_text = table.grants.iter().filter(|row| row.tools.is_none());
-        let policies: BTreeSet<_> = without_text
-            .filter_map(|row| row.policy.as_deref())
-            .collect();
+        let policies: BTreeSet<_> = without_text.filter_map(|row| row.policy.as_deref()).collect();
         table.unknown.extend(policies.into_iter().map(|policy| {
             format!("the audit log does not have the text that policy `{policy}` had at that time")
         }));
@@ -244,9 +224,7 @@ impl History {
         let steps = self.steps(ObjectKind::SsoRules, "rules").iter();
         let digests = steps.filter_map(|step| step.after.fields()?.get("digest"));
         let read = |digest| serde_json::from_str(self.text_of(TextKind::SsoRules, digest)?).ok();
-        digests
-            .filter_map(|digest| Some((digest, read(digest)?)))
-            .collect()
+        digests.filter_map(|digest| Some((digest, read(digest)?))).collect()
     }
 
     /// The policies that the rules may give the user of an SSO grant, where `None` is no access.
@@ -258,10 +236,7 @@ impl History {
         all: &'r SsoRulesByDigest<'_>,
     ) -> BTreeSet<Option<&'r str>> {
         let at = |index| {
-            let rules = self
-                .state(ObjectKind::SsoRules, "rules", index)
-                .0
-                .fields()?;
+            let rules = self.state(ObjectKind::SsoRules, "rules", index).0.fields()?;
             let grant = self.state(ObjectKind::Grant, id, index).0.fields()?;
             let names = (grant.get("owner")?, self.server_name(grant, index)?);
             Some((all.get(rules.get("digest")?)?, rules.revision, names, grant))
@@ -273,9 +248,8 @@ impl History {
         let decided = self.sso.decided_at(id, index).map(|at| at + 1);
         let mut ways = Vec::new();
         let mut may_be_refused = self.sso.is_refused(names.0, index);
-        if let Some((earlier, _, names, grant)) = decided
-            .or_else(|| is_original.then_some(index))
-            .and_then(at)
+        if let Some((earlier, _, names, grant)) =
+            decided.or_else(|| is_original.then_some(index)).and_then(at)
         {
             may_be_refused |= !rules.has_provider_of(earlier);
             ways = earlier.explain(names, grant.get("policy").unwrap_or_default());
@@ -288,10 +262,7 @@ impl History {
     }
 
     fn server_name<'h>(&'h self, grant: &'h ObjectFields, index: u64) -> Option<&'h str> {
-        let server = self
-            .state(ObjectKind::Server, grant.get("server")?, index)
-            .0
-            .fields();
+        let server = self.state(ObjectKind::Server, grant.get("server")?, index).0.fields();
         let name = server.and_then(|server| server.get("name"));
         name.or_else(|| grant.get("server_name"))
     }
@@ -309,10 +280,7 @@ impl History {
         let (mut policy, mut unconfirmed) = (grant.get("policy"), false);
         // A name that ends in the grant's ID marks an SSO grant: only the gateway knows the ID
         // early enough to put it there.
-        if grant
-            .get("name")
-            .is_some_and(|name| name.ends_with(&format!("-{id}")))
-        {
+        if grant.get("name").is_some_and(|name| name.ends_with(&format!("-{id}"))) {
             match Vec::from_iter(self.sso_policies(id, index, rules)).as_slice() {
                 [only] => policy = Some((*only)?),
                 _ => unconfirmed = true,
@@ -329,10 +297,7 @@ impl History {
             user: field("owner"),
             grant: field("name").unwrap_or_default(),
             grant_id: id.to_owned(),
-            server: self
-                .server_name(grant, index)
-                .unwrap_or_default()
-                .to_owned(),
+            server: self.server_name(grant, index).unwrap_or_default().to_owned(),
             policy: policy.map(String::from),
             policy_revision: revision.map(|policy| policy.revision),
             policy_digest: digest.map(String::from),
@@ -350,20 +315,9 @@ impl History {
         let policy = tollbook_policy::load(text).ok();
         let policy = policy.filter(|policy| hex(&policy.digest()) == digest)?;
         let json = parse_syntax(text.to_owned(), &ANY_SIZE).ok()?;
-        let named = json
-            .root()
-            .get("tools")
-            .into_iter()
-            .flat_map(Value::entries);
-        let hidden = json
-            .root()
-            .get("hide")
-            .into_iter()
-            .flat_map(Value::elements);
-        let names = named
-            .map(|(name, _)| name)
-            .chain(hidden)
-            .filter_map(Value::as_str);
+        let named = json.root().get("tools").into_iter().flat_map(Value::entries);
+        let hidden = json.root().get("hide").into_iter().flat_map(Value::elements);
+        let names = named.map(|(name, _)| name).chain(hidden).filter_map(Value::as_str);
         let (allowed, denied) = names
             .filter(|name| name != "*")
             .map(String::from)
@@ -401,10 +355,7 @@ impl History {
     /// Whether the last record about `SERVER/TOOL` put it in quarantine.
     pub(crate) fn is_held(&self, key: &str, index: u64) -> bool {
         let tool = self.state(ObjectKind::Tool, key, index).0.fields();
-        matches!(
-            tool.and_then(|tool| tool.get("state")),
-            Some("new" | "changed")
-        )
+        matches!(tool.and_then(|tool| tool.get("state")), Some("new" | "changed"))
     }
 }
 
@@ -422,8 +373,6 @@ fn may_pass(policy: &Policy, tool: &str) -> bool {
     let Verdict::Deny(Cause::Rule { rule, .. }) = policy.decide(tool, None) else {
         return policy.shows(tool);
     };
-    let row = usize::try_from(rule)
-        .ok()
-        .and_then(|at| policy.rules().get(at));
+    let row = usize::try_from(rule).ok().and_then(|at| policy.rules().get(at));
     row.is_none_or(|row| !row.pointer.ends_with("/deny"))
 }

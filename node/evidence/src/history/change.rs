@@ -92,11 +92,7 @@ impl RecordedChange {
     pub fn parse(index: u64, record: &[u8]) -> Result<Self, HistoryError> {
         let record: AdminFields =
             serde_json::from_slice(record).map_err(|_| HistoryError::Malformed(index))?;
-        let field = |(name, before, after)| ChangedField {
-            name,
-            before,
-            after,
-        };
+        let field = |(name, before, after)| ChangedField { name, before, after };
         Ok(Self {
             index,
             t: record.t,
@@ -115,9 +111,7 @@ impl RecordedChange {
     #[must_use]
     pub fn value(&self, name: &str) -> Option<&str> {
         let field = self.fields.iter().find(|field| field.name == name)?;
-        [&*field.after, &*field.before]
-            .into_iter()
-            .find(|value| !value.is_empty())
+        [&*field.after, &*field.before].into_iter().find(|value| !value.is_empty())
     }
 
     /// Takes over the values of `next` if that record continues this change of a set.
@@ -126,18 +120,10 @@ impl RecordedChange {
         let continues = self.value("values").is_some()
             && (self.t, &self.actor, &self.action) == (next.t, &next.actor, &next.action)
             && (&self.target, &self.name) == (&next.target, &next.name)
-            && self
-                .fields
-                .iter()
-                .filter(is_term)
-                .eq(next.fields.iter().filter(is_term));
+            && self.fields.iter().filter(is_term).eq(next.fields.iter().filter(is_term));
         let own = self.fields.iter_mut().find(|field| field.name == "values");
         if continues && let Some((own, more)) = own.zip(next.value("values")) {
-            let list = if own.after.is_empty() {
-                &mut own.before
-            } else {
-                &mut own.after
-            };
+            let list = if own.after.is_empty() { &mut own.before } else { &mut own.after };
             list.extend([" ", more]);
         }
         continues
@@ -155,14 +141,7 @@ impl RecordedChange {
     /// The object's display name.
     #[must_use]
     pub fn subject(&self) -> &str {
-        let is_in_target = [
-            "capture",
-            "label",
-            "pinning",
-            "proposal",
-            "role",
-            "two_person",
-        ];
+        let is_in_target = ["capture", "label", "pinning", "proposal", "role", "two_person"];
         if self.name.is_empty() || is_in_target.contains(&self.object) {
             &self.target
         } else {
@@ -296,16 +275,8 @@ impl ChangeFilter {
         );
         let actor = select(self.actor.as_deref())?;
         let named = select(self.name.as_deref().filter(|_| may_be_user))?;
-        let notes = actor
-            .iter()
-            .chain(&named)
-            .filter_map(SelectedUser::note)
-            .collect();
-        self.users = FilteredUsers {
-            directory: directory.clone(),
-            actor,
-            named,
-        };
+        let notes = actor.iter().chain(&named).filter_map(SelectedUser::note).collect();
+        self.users = FilteredUsers { directory: directory.clone(), actor, named };
         Ok(notes)
     }
 

@@ -40,10 +40,7 @@ pub fn changes_since(log: &Path, state: u64, secrets: u64) -> io::Result<Vec<Rec
 }
 
 fn erasure(index: u64, fields: EraseFields) -> RecordedChange {
-    let day: String = rfc_3339(fields.day)
-        .chars()
-        .take("2026-12-31".len())
-        .collect();
+    let day: String = rfc_3339(fields.day).chars().take("2026-12-31".len()).collect();
     RecordedChange {
         index,
         t: fields.t,

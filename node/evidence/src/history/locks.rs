@@ -21,10 +21,7 @@ pub(crate) struct LockSubject<'a> {
 pub(crate) struct PlacedLocks<'h>(HashMap<&'h str, HashMap<&'h str, &'h ObjectFields>>);
 
 fn key(lock: &ObjectFields) -> &str {
-    SELECTORS
-        .into_iter()
-        .find_map(|name| lock.get(name))
-        .unwrap_or_default()
+    SELECTORS.into_iter().find_map(|name| lock.get(name)).unwrap_or_default()
 }
 
 impl<'h> PlacedLocks<'h> {
@@ -32,12 +29,7 @@ impl<'h> PlacedLocks<'h> {
     /// may lack their removal.
     pub(crate) fn before(history: &'h History, index: u64) -> Self {
         let mut locks = Self::default();
-        for id in history
-            .objects
-            .get(&ObjectKind::Lock)
-            .into_iter()
-            .flat_map(|all| all.keys())
-        {
+        for id in history.objects.get(&ObjectKind::Lock).into_iter().flat_map(|all| all.keys()) {
             locks.insert(history, id, index);
         }
         locks
@@ -86,11 +78,7 @@ impl<'h> PlacedLocks<'h> {
         }
         let [parent, user, server] = ["parent", "owner_id", "server"].map(|it| call.fields.get(it));
         let keys = [Some(""), Some(call.grant), parent, user, call.tool, server];
-        let locks = keys
-            .into_iter()
-            .flatten()
-            .filter_map(|key| self.0.get(key))
-            .flatten();
+        let locks = keys.into_iter().flatten().filter_map(|key| self.0.get(key)).flatten();
         let matching = locks.filter(|(_, lock)| {
             let [of_grant, of_user, of_tool, of_server] = SELECTORS.map(|name| lock.get(name));
             [None, Some(call.grant), parent].contains(&of_grant)
@@ -104,6 +92,5 @@ impl<'h> PlacedLocks<'h> {
 }
 
 fn is_active(lock: &ObjectFields, t: u64) -> bool {
-    lock.time("expires")
-        .is_ok_and(|end| end.is_none_or(|end| t < end))
+    lock.time("expires").is_ok_and(|end| end.is_none_or(|end| t < end))
 }

@@ -70,10 +70,7 @@ impl RecordedSsoRules {
     ) -> Vec<GroupFacts<'_>> {
         let (mut ways, mut earlier) = (Vec::new(), BTreeSet::new());
         for rule in self.grants.iter().filter(|rule| rule.server == server) {
-            let facts = |member_of| GroupFacts {
-                member_of,
-                not_in: earlier.clone(),
-            };
+            let facts = |member_of| GroupFacts { member_of, not_in: earlier.clone() };
             if rule.matches_in_any_group(user) {
                 ways.extend((rule.policy == policy).then(|| facts(None)));
                 break;

@@ -99,9 +99,7 @@ impl RecordedTexts {
             return Err(TextError::Ambiguous(start.to_owned()));
         }
         let actual = match kind {
-            TextKind::Policy => tollbook_policy::load(text)
-                .ok()
-                .map(|policy| policy.digest()),
+            TextKind::Policy => tollbook_policy::load(text).ok().map(|policy| policy.digest()),
             TextKind::Tool => ToolDefinition::read(text.clone())
                 .and_then(|tool| tool.hashes().into_iter().find(|hash| hex(hash) == *digest)),
             TextKind::SsoRules => Some(Sha256::digest(text).into()),

@@ -49,10 +49,7 @@ impl Recipients {
         Self::read(&keys.into_iter().collect::<Vec<_>>(), &[] as &[&Path])
     }
 
-    #[expect(
-        deprecated,
-        reason = "`age-keygen` and hardware keys still make classic keys"
-    )]
+    #[expect(deprecated, reason = "`age-keygen` and hardware keys still make classic keys")]
     fn add(&mut self, key: &str, place: String) -> Result<(), PackageError> {
         fn boxed<R: Recipient + std::str::FromStr + 'static>(
             key: &str,
@@ -67,8 +64,7 @@ impl Recipients {
             .or_else(|| boxed::<pq::Recipient>(key))
             .or_else(|| boxed::<tag::Recipient>(key))
             .or_else(|| boxed::<tagpq::Recipient>(key));
-        self.0
-            .push(recipient.ok_or(PackageError::Recipient { place })?);
+        self.0.push(recipient.ok_or(PackageError::Recipient { place })?);
         Ok(())
     }
 
@@ -86,9 +82,7 @@ pub fn read_identities(path: &Path) -> Result<Identities, PackageError> {
     let file = IdentityFile::from_buffer(read_text(path)?.as_bytes());
     let identities = file.ok().and_then(|file| file.into_identities().ok());
     let identities = identities.filter(|identities| !identities.is_empty());
-    identities
-        .map(Identities)
-        .ok_or_else(|| PackageError::Identity { path: path.into() })
+    identities.map(Identities).ok_or_else(|| PackageError::Identity { path: path.into() })
 }
 
 /// Reads a text file, normalising its encoding and line endings.
@@ -101,10 +95,7 @@ fn read_text(path: &Path) -> Result<String, PackageError> {
         }
         Ok(text_files::lines(&bytes))
     };
-    read().map_err(|source| PackageError::File {
-        path: path.into(),
-        source,
-    })
+    read().map_err(|source| PackageError::File { path: path.into(), source })
 }
 
 impl fmt::Debug for Recipients {

@@ -114,8 +114,6 @@ impl Iterator for PayloadReader {
 
 impl fmt::Debug for PayloadReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PayloadReader")
-            .field("lines", &self.lines)
-            .finish_non_exhaustive()
+        f.debug_struct("PayloadReader").field("lines", &self.lines).finish_non_exhaustive()
     }
 }

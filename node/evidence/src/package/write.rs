@@ -74,11 +74,7 @@ fn filter_of(export: &StagedExport) -> Result<CallFilter, PackageError> {
     };
     let selection = report.partial.as_ref().map(|partial| &partial.selection);
     Ok(CallFilter {
-        grants: selection
-            .iter()
-            .flat_map(|it| &it.grants)
-            .cloned()
-            .collect(),
+        grants: selection.iter().flat_map(|it| &it.grants).cloned().collect(),
         since: query.from.map(|time| time.0),
         until: query.until.map(|time| time.0),
         from_index: Some(report.first_record),
@@ -113,8 +109,7 @@ impl PayloadSink<'_> {
             }
             let committed = line.value.as_ref().map(|_| commitment(&line));
             let committed = committed.map(|valid| valid.ok_or(mismatch)).transpose()?;
-            self.results
-                .insert(line.index, (line.call.clone(), committed));
+            self.results.insert(line.index, (line.call.clone(), committed));
         } else if !self.find_intent(&line)? {
             return Err(mismatch);
         }
@@ -180,8 +175,6 @@ impl PayloadSink<'_> {
 
 impl fmt::Debug for PayloadSink<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PayloadSink")
-            .field("totals", &self.totals)
-            .finish_non_exhaustive()
+        f.debug_struct("PayloadSink").field("totals", &self.totals).finish_non_exhaustive()
     }
 }

@@ -38,10 +38,7 @@ impl RequestedCall {
     fn of(intent: &CheckedIntent<'_>) -> Self {
         Self {
             tool: intent.tool.as_deref().map(String::from),
-            policy: intent
-                .policy
-                .as_ref()
-                .map(|policy| (*policy.digest).to_owned()),
+            policy: intent.policy.as_ref().map(|policy| (*policy.digest).to_owned()),
             definition: intent.tool_definition.as_deref().map(String::from),
         }
     }
@@ -93,10 +90,7 @@ pub(super) struct ApprovalLedger {
 }
 
 pub(super) fn request_key(intent: &CheckedIntent<'_>) -> Option<ApprovalKey> {
-    Some((
-        (*intent.grant).to_owned(),
-        intent.request.as_deref()?.to_owned(),
-    ))
+    Some(((*intent.grant).to_owned(), intent.request.as_deref()?.to_owned()))
 }
 
 impl ApprovalLedger {
@@ -114,8 +108,7 @@ impl ApprovalLedger {
                 let last = request.approvals.last();
                 last.is_some_and(|last| intent.t.saturating_sub(last.t) < 4 * GRACE_US)
             };
-            self.requests
-                .retain(|_, request| is_live(request) || is_recent(request));
+            self.requests.retain(|_, request| is_live(request) || is_recent(request));
             self.left = self.requests.len();
         }
         if !self.requests.get(&key).is_some_and(is_live) {
@@ -182,10 +175,8 @@ impl ApprovalLedger {
             return found.violates(ViolationKind::Approval, reason);
         };
         let mut fault = |fault: String| {
-            found.violates(
-                ViolationKind::Approval,
-                format!("approval request `{}` {fault}", key.1),
-            );
+            found
+                .violates(ViolationKind::Approval, format!("approval request `{}` {fault}", key.1));
         };
         let request = self.requests.get(&key);
         // If the first attempt is not in the records, a later one was mistaken for it.
@@ -287,9 +278,7 @@ impl TrackedRequest {
             let id = users.and_then(|users| Some(&users.holder_at(user, *index)?.id));
             let is_owner = Some(loosely(user)) == owner || (id.is_some() && id == owner_id);
             let is_valid = if is_owner {
-                given
-                    .confirms(ask, history)
-                    .ok_or(UncheckedReason::OwnerAuthentication)
+                given.confirms(ask, history).ok_or(UncheckedReason::OwnerAuthentication)
             } else {
                 may_approve(history, user, at).ok_or(UncheckedReason::ApproverRoles)
             };
@@ -301,11 +290,7 @@ impl TrackedRequest {
                 }
             }
         }
-        ValidApprovals {
-            count: approvers.len(),
-            until,
-            doubts,
-        }
+        ValidApprovals { count: approvers.len(), until, doubts }
     }
 }
 
@@ -337,12 +322,6 @@ fn is_id_of(request: &str, call: &str) -> bool {
     const LETTERS: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
     let id = tollbook_audit::unhex_all(&call.replace('-', "")).unwrap_or_default();
     let digest = sha2::Sha256::digest(id);
-    let letters = digest
-        .iter()
-        .filter_map(|byte| LETTERS.get(usize::from(byte & 31)));
-    letters
-        .copied()
-        .map(char::from)
-        .collect::<String>()
-        .contains(request)
+    let letters = digest.iter().filter_map(|byte| LETTERS.get(usize::from(byte & 31)));
+    letters.copied().map(char::from).collect::<String>().contains(request)
 }

@@ -72,10 +72,7 @@ pub(super) struct CallChecker<'h> {
 
 /// Users and grants share one table of label counters, and a user can be named like a grant.
 fn account_of(owner: Option<&str>, grant: &str) -> String {
-    owner.map_or_else(
-        || format!("grant {grant}"),
-        |owner| format!("user {}", user_key(owner)),
-    )
+    owner.map_or_else(|| format!("grant {grant}"), |owner| format!("user {}", user_key(owner)))
 }
 
 impl<'h> CallChecker<'h> {
@@ -146,15 +143,13 @@ impl<'h> CallChecker<'h> {
     ) -> Vec<Violation> {
         // A record that only proves a boundary of the period comes without its payload, and without
         // the changes and approvals that followed the period. It still counts for later calls.
-        let is_in_period = self
-            .partial
-            .is_none_or(|partial| partial.selection.covers(Micros(intent.t)));
+        let is_in_period =
+            self.partial.is_none_or(|partial| partial.selection.covers(Micros(intent.t)));
         if !intent.is_allowed() {
             self.totals.denied += u64::from(is_in_period);
             if intent.request.is_some() {
                 let arguments = evaluate::arguments(intent, payload);
-                self.approvals
-                    .asked(intent, evaluate::digest_of(&arguments));
+                self.approvals.asked(intent, evaluate::digest_of(&arguments));
             }
             return Vec::new();
         }
@@ -196,10 +191,7 @@ impl<'h> CallChecker<'h> {
     fn describe_source(&mut self, call: (u64, &CheckedIntent<'_>), payload: Option<&PayloadLine>) {
         let (index, intent) = call;
         let grant = self.grant(&intent.grant, index);
-        let policy = intent
-            .policy
-            .as_ref()
-            .and_then(|named| self.evaluator.policy(&named.digest));
+        let policy = intent.policy.as_ref().and_then(|named| self.evaluator.policy(&named.digest));
         let mut source = SourceCall::new(intent, grant.holder.as_deref(), policy.as_deref());
         if let Some(policy) = policy.filter(|_| !intent.is_allowed()) {
             // A denied call violates nothing.
@@ -226,10 +218,7 @@ impl<'h> CallChecker<'h> {
         });
         if let Some(lock) = call.and_then(|call| self.locks.stopping(call, intent.t)) {
             found.violates(ViolationKind::Lock, format!("the lock {lock} was active"));
-        } else if intent
-            .method
-            .strip_prefix("tasks/")
-            .is_some_and(|verb| verb != "cancel")
+        } else if intent.method.strip_prefix("tasks/").is_some_and(|verb| verb != "cancel")
             && call.is_some_and(|call| self.locks.stops_a_tool(call, intent.t))
         {
             found.cannot_check(UncheckedReason::TaskLock);
@@ -275,11 +264,7 @@ impl<'h> CallChecker<'h> {
             found.violates(ViolationKind::Grant, "it was allowed without a policy");
             return None;
         };
-        let active = self
-            .history
-            .state(ObjectKind::Policy, &named.name, index)
-            .0
-            .fields();
+        let active = self.history.state(ObjectKind::Policy, &named.name, index).0.fields();
         match active {
             Some(active) if active.get("digest") == Some(&*named.digest) => {}
             // A partial export may lack the record of the revision that the call names.
@@ -308,13 +293,8 @@ impl<'h> CallChecker<'h> {
         arguments: CallArguments,
         found: &mut CallFindings,
     ) -> Vec<QuotaHold> {
-        let digest = intent
-            .request
-            .as_ref()
-            .and_then(|_| evaluate::digest_of(&arguments));
-        let permit = self
-            .evaluator
-            .permit((index, intent), policy, arguments, found);
+        let digest = intent.request.as_ref().and_then(|_| evaluate::digest_of(&arguments));
+        let permit = self.evaluator.permit((index, intent), policy, arguments, found);
         let is_unstored = intent.payload_missing.is_some()
             || (intent.has_arguments() && intent.payload.is_none());
         if is_unstored && policy.capture(intent.tool.as_deref()).required {
@@ -328,9 +308,7 @@ impl<'h> CallChecker<'h> {
         };
         let charges = CallCharges {
             limits: policy.limits(),
-            charges: permit
-                .as_ref()
-                .map_or(&possible[..], |permit| permit.charges()),
+            charges: permit.as_ref().map_or(&possible[..], |permit| permit.charges()),
             are_arguments_known: permit.is_some(),
         };
         let (holds, exceeded) = self.quotas.charge(intent, charges, grant.coverage, found);
@@ -344,8 +322,7 @@ impl<'h> CallChecker<'h> {
                 arguments: digest,
                 may_be_earlier: from > 0 && intent.t < from.saturating_add(REQUEST_LIFE_US),
             };
-            self.approvals
-                .check((index, intent), need, self.history, found);
+            self.approvals.check((index, intent), need, self.history, found);
         }
         holds
     }
@@ -371,14 +348,8 @@ impl<'h> CallChecker<'h> {
             && from.is_some_and(|from| from == 0 || from.saturating_add(LABEL_SPAN_US) <= intent.t);
         let mut needed: Option<(&str, Ask)> = None;
         for rule in rules {
-            let name = policy
-                .rules()
-                .get(rule.rule as usize)
-                .map_or("", |row| &row.rule);
-            let status = |test| {
-                self.sets
-                    .status(test, grant.holder.as_deref(), (index, intent.t))
-            };
+            let name = policy.rules().get(rule.rule as usize).map_or("", |row| &row.rule);
+            let status = |test| self.sets.status(test, grant.holder.as_deref(), (index, intent.t));
             let values = rule.values.as_deref().map(status);
             if values == Some(ValueStatus::Known)
                 || rule.limit.is_some_and(|row| !exceeded.contains(&row))
@@ -396,10 +367,7 @@ impl<'h> CallChecker<'h> {
             } else if let Some(status) =
                 values.filter(|_| ask.is_none() || intent.request.is_none())
             {
-                found.violates(
-                    ViolationKind::UnknownValue,
-                    unknown_value(name, ask, status),
-                );
+                found.violates(ViolationKind::UnknownValue, unknown_value(name, ask, status));
             } else if let Some(ask) = ask {
                 let (_, all) = needed.get_or_insert((name, ask));
                 *all = all.and(ask);
@@ -463,14 +431,11 @@ impl<'h> CallChecker<'h> {
         } else if change.action == "owner_review"
             && let Some((label, _reason)) = change.name.split_once(": ")
         {
-            self.labels
-                .reset(&account_of(Some(target), ""), label, index);
+            self.labels.reset(&account_of(Some(target), ""), label, index);
             self.labels.reset(&account_of(None, target), label, index);
         } else if change.action == "owner_rename" {
             self.rename(target, &change.name);
-        } else if self
-            .partial
-            .is_some_and(|it| it.selection.other_names.is_empty())
+        } else if self.partial.is_some_and(|it| it.selection.other_names.is_empty())
             && change.action == "grant_put"
             && let Some(owner) = change.fields.iter().find(|field| field.name == "owner")
             && !owner.before.is_empty()
@@ -493,8 +458,7 @@ impl<'h> CallChecker<'h> {
                 let added = AddedValues::of(change);
                 let values = (&added, self.sets.key_of(&added));
                 let is_valid =
-                    self.sources
-                        .may_explain(change, values, &self.approvals, self.history);
+                    self.sources.may_explain(change, values, &self.approvals, self.history);
                 let status = if is_valid {
                     ValueStatus::Known
                 } else {
@@ -550,16 +514,11 @@ impl<'h> CallChecker<'h> {
     }
 
     fn coverage(&self, grant: &str) -> QuotaCoverage {
-        let (is_created, from) = (
-            self.history.has_creation_of(grant),
-            self.history.calls_known_from(),
-        );
+        let (is_created, from) =
+            (self.history.has_creation_of(grant), self.history.calls_known_from());
         let Some(partial) = self.partial else {
             let own_from = if is_created { 0 } else { from };
-            return QuotaCoverage {
-                own_from,
-                all_from: Some(from),
-            };
+            return QuotaCoverage { own_from, all_from: Some(from) };
         };
         let run = partial.grants.get(grant);
         // A restore begins each grant's sequence again, but keeps its counters.
@@ -569,10 +528,7 @@ impl<'h> CallChecker<'h> {
             Some(_) | None if run.is_some_and(|run| run.first_gs == 1) => from,
             Some(_) | None => u64::MAX,
         };
-        QuotaCoverage {
-            own_from,
-            all_from: None,
-        }
+        QuotaCoverage { own_from, all_from: None }
     }
 
     fn count(
@@ -590,9 +546,7 @@ impl<'h> CallChecker<'h> {
             for reason in found.unchecked {
                 let calls = self.totals.reasons.entry(reason).or_default();
                 calls.calls += 1;
-                calls
-                    .first_call
-                    .get_or_insert_with(|| (*intent.call).to_owned());
+                calls.first_call.get_or_insert_with(|| (*intent.call).to_owned());
             }
         }
         let violation = |(kind, reason)| Violation {

@@ -104,9 +104,7 @@ impl<'h> CallEvaluator<'h> {
     pub(super) fn policy(&mut self, digest: &str) -> Option<Rc<Policy>> {
         cached(&mut self.policies, digest, || {
             let text = self.history.text_of(TextKind::Policy, digest)?;
-            tollbook_policy::load(text)
-                .ok()
-                .filter(|policy| hex(&policy.digest()) == digest)
+            tollbook_policy::load(text).ok().filter(|policy| hex(&policy.digest()) == digest)
         })
     }
 
@@ -138,10 +136,7 @@ impl<'h> CallEvaluator<'h> {
             found.cannot_check(UncheckedReason::Unreadable);
             return None;
         }
-        let definition = intent
-            .tool_definition
-            .as_deref()
-            .map(|digest| self.definition(digest));
+        let definition = intent.tool_definition.as_deref().map(|digest| self.definition(digest));
         let definition = definition.map(|known| known.filter(|known| known.name == tool));
         let is_missing = matches!(definition, Some(None));
         if is_missing && policy.needs_schema(tool) && policy.shows(tool) {
@@ -151,9 +146,7 @@ impl<'h> CallEvaluator<'h> {
         self.check_pinning((index, intent), policy, is_missing, found);
         let inputs = inputs::recorded(intent, (policy, tool), found)?;
         let json = self.parse(intent, policy, arguments, found)?;
-        let schema = definition
-            .as_ref()
-            .and_then(|known| known.as_ref()?.schema.as_ref());
+        let schema = definition.as_ref().and_then(|known| known.as_ref()?.schema.as_ref());
         let verdict = policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs);
         self.spare.recycle(json);
         match verdict {
@@ -172,10 +165,8 @@ impl<'h> CallEvaluator<'h> {
         policy: &Policy,
         found: &mut CallFindings,
     ) -> Option<Permit> {
-        let page = intent
-            .tool_definition
-            .as_deref()
-            .filter(|_| &*intent.method == "resources/read");
+        let page =
+            intent.tool_definition.as_deref().filter(|_| &*intent.method == "resources/read");
         let decision = match page.map(|digest| self.definition(digest)) {
             None => policy.method(&intent.method),
             Some(Some(tool)) => policy.page(&tool.name),
@@ -242,13 +233,9 @@ impl<'h> CallEvaluator<'h> {
                 Verdict::Deny(Cause::Pin { .. })
             );
         if needs_listing {
-            let listed = history
-                .first_listed(server)
-                .filter(|listed| *listed <= intent.t);
+            let listed = history.first_listed(server).filter(|listed| *listed <= intent.t);
             let pinned = history.changed_at(ObjectKind::Pinning, server, index);
-            let since = listed
-                .zip(pinned)
-                .map(|(listed, pinned)| listed.max(pinned));
+            let since = listed.zip(pinned).map(|(listed, pinned)| listed.max(pinned));
             if is_pinned.is_some()
                 && since.is_some_and(|t| t.saturating_add(IN_FLIGHT_US) < intent.t)
             {
@@ -269,19 +256,12 @@ fn report_denial(policy: &Policy, tool: &str, cause: Cause, found: &mut CallFind
     let rule = policy.explain(cause, tool).rule;
     let (kind, reason) = match cause {
         Cause::Hidden => (ViolationKind::Tool, "the policy hides the tool".to_owned()),
-        Cause::Default | Cause::Pin { .. } => (
-            ViolationKind::Tool,
-            "the policy does not list the tool".to_owned(),
-        ),
-        Cause::Schema {
-            misfit: Some(misfit),
-            ..
-        } => (
+        Cause::Default | Cause::Pin { .. } => {
+            (ViolationKind::Tool, "the policy does not list the tool".to_owned())
+        }
+        Cause::Schema { misfit: Some(misfit), .. } => (
             ViolationKind::Schema,
-            format!(
-                "the arguments do not fit the tool's schema (`{}`)",
-                misfit.keyword
-            ),
+            format!("the arguments do not fit the tool's schema (`{}`)", misfit.keyword),
         ),
         Cause::Schema { misfit: None, .. } => (
             ViolationKind::Schema,

@@ -47,9 +47,7 @@ impl LabelLedger {
 
     /// Takes back the one byte that a call counted at its admission, unless a reset has done so.
     pub(super) fn refund(&mut self, account: &str, label: &str, (index, t): (u64, u64)) {
-        let counter = self
-            .counter(account, label)
-            .filter(|counter| counter.reset_at < index);
+        let counter = self.counter(account, label).filter(|counter| counter.reset_at < index);
         let mut hours = counter.into_iter().flat_map(|counter| &mut counter.hours);
         if let Some((_, bytes)) = hours.find(|(hour, bytes)| *hour == t / HOUR_US && *bytes > 0) {
             *bytes = bytes.saturating_sub(1);
@@ -69,12 +67,7 @@ impl LabelLedger {
 
     pub(super) fn rename(&mut self, from: &str, to: &str) {
         for (label, moved) in self.0.remove(from).unwrap_or_default() {
-            let counter = self
-                .0
-                .entry(to.to_owned())
-                .or_default()
-                .entry(label)
-                .or_default();
+            let counter = self.0.entry(to.to_owned()).or_default().entry(label).or_default();
             counter.reset_at = moved.reset_at;
             counter.hours.extend(moved.hours);
             counter.hours.make_contiguous().sort_unstable();

@@ -75,10 +75,7 @@ pub(super) struct QuotaLedger {
 
 impl QuotaLedger {
     pub(super) fn new(resumed: ResumedCalls) -> Self {
-        Self {
-            resumed,
-            ..Self::default()
-        }
+        Self { resumed, ..Self::default() }
     }
 
     /// Charges an allowed call. Returns its holds, including those taken over from an earlier
@@ -132,11 +129,7 @@ impl QuotaLedger {
             if let Some(at) = at {
                 recorded.remove(at);
             }
-            let hold = QuotaHold {
-                counter,
-                window_start,
-                amount: due,
-            };
+            let hold = QuotaHold { counter, window_start, amount: due };
             let total = self.add(hold);
             holds.push(hold);
             let may_exceed = limit.asks && intent.request.is_some();
@@ -151,10 +144,7 @@ impl QuotaLedger {
 
     /// Charges the amounts in the call's record, for a call whose policy is unknown.
     pub(super) fn charge_as_recorded(&mut self, intent: &CheckedIntent<'_>) -> Vec<QuotaHold> {
-        let earlier = intent
-            .resumes
-            .as_deref()
-            .and_then(|call| self.take_round(call));
+        let earlier = intent.resumes.as_deref().and_then(|call| self.take_round(call));
         let mut holds = earlier.unwrap_or_default();
         for one in &intent.reservations {
             let hold = QuotaHold {
@@ -214,16 +204,8 @@ impl QuotaLedger {
             };
             self.merged.insert(other, place);
             let (window_start, amount) = self.used.get(other).copied().unwrap_or_default();
-            if self
-                .used
-                .get(place)
-                .is_some_and(|(start, _)| *start <= window_start)
-            {
-                self.add(QuotaHold {
-                    counter: place,
-                    window_start,
-                    amount,
-                });
+            if self.used.get(place).is_some_and(|(start, _)| *start <= window_start) {
+                self.add(QuotaHold { counter: place, window_start, amount });
             }
         }
     }
@@ -233,11 +215,7 @@ impl QuotaLedger {
         intent: &CheckedIntent<'_>,
         (scope, window, counter): (&str, &str, &str),
     ) -> usize {
-        let owner = intent
-            .owner
-            .as_deref()
-            .filter(|_| scope == "owner")
-            .map(user_key);
+        let owner = intent.owner.as_deref().filter(|_| scope == "owner").map(user_key);
         let (tag, account) = match (scope, &owner, &intent.policy) {
             ("owner", Some(owner), _) => ("user", owner.as_str()),
             ("policy", _, Some(policy)) => (scope, &*policy.name),
@@ -246,8 +224,7 @@ impl QuotaLedger {
             _ => (scope, &*intent.grant),
         };
         self.key.clear();
-        self.key
-            .extend([tag, "\0", window, "\0", counter, "\0", account]);
+        self.key.extend([tag, "\0", window, "\0", counter, "\0", account]);
         self.ids.get(&self.key).copied().unwrap_or_else(|| {
             self.ids.insert(self.key.clone(), self.used.len());
             self.used.push((0, 0));
@@ -287,11 +264,7 @@ impl QuotaCoverage {
         window_start: u64,
     ) -> Option<UncheckedReason> {
         let is_own = scope == "grant" || (scope == "owner" && intent.is_own_owner());
-        match if is_own {
-            Some(self.own_from)
-        } else {
-            self.all_from
-        } {
+        match if is_own { Some(self.own_from) } else { self.all_from } {
             None => Some(UncheckedReason::SharedQuota),
             Some(from) => (window_start < from).then_some(UncheckedReason::EarlierCalls),
         }
@@ -308,11 +281,7 @@ fn check(
     let reserved = reserved.unwrap_or(0);
     // With `decimals`, amounts are in the unit that ends the counter's name.
     let unit = || {
-        limit
-            .counter
-            .rfind(" (in 0.")
-            .and_then(|at| limit.counter.get(at..))
-            .unwrap_or_default()
+        limit.counter.rfind(" (in 0.").and_then(|at| limit.counter.get(at..)).unwrap_or_default()
     };
     if total > max && !may_exceed {
         let (unit, unless) = (unit(), if limit.asks { " without approval" } else { "" });
@@ -355,12 +324,9 @@ fn window_start(window: Window, t: u64) -> u64 {
         Window::Hour => t - t % (60 * MINUTE_US),
         Window::Day => t - t % DAY_US,
         Window::Month => {
-            let time = i64::try_from(t)
-                .ok()
-                .and_then(|t| Timestamp::from_microsecond(t).ok());
-            let day = time
-                .map(|time| Offset::UTC.to_datetime(time))
-                .map_or(1, civil::DateTime::day);
+            let time = i64::try_from(t).ok().and_then(|t| Timestamp::from_microsecond(t).ok());
+            let day =
+                time.map(|time| Offset::UTC.to_datetime(time)).map_or(1, civil::DateTime::day);
             (t - t % DAY_US).saturating_sub(u64::from(day.unsigned_abs() - 1) * DAY_US)
         }
     }

@@ -85,9 +85,7 @@ impl CheckedIntent<'_> {
 
     /// The argument paths and values that the policy recorded in plain text.
     pub(super) fn clear(&self) -> Vec<(String, String)> {
-        let clear = self
-            .clear
-            .and_then(|clear| serde_json::from_str(clear.get()).ok());
+        let clear = self.clear.and_then(|clear| serde_json::from_str(clear.get()).ok());
         clear.unwrap_or_default()
     }
 }

@@ -199,10 +199,7 @@ impl RecheckTotals {
     pub(super) fn add_unsigned(&mut self, calls: u64) {
         if calls > 0 {
             self.unchecked += calls;
-            self.reasons
-                .entry(UncheckedReason::Unsigned)
-                .or_default()
-                .calls = calls;
+            self.reasons.entry(UncheckedReason::Unsigned).or_default().calls = calls;
         }
     }
 }
@@ -357,10 +354,7 @@ impl fmt::Display for RecheckReport {
             totals.confirmed, totals.violating, totals.unchecked, totals.denied
         )?;
         for (reason, of) in &totals.reasons {
-            let first = of
-                .first_call
-                .as_ref()
-                .map(|call| format!(" (first: {call})"));
+            let first = of.first_call.as_ref().map(|call| format!(" (first: {call})"));
             let (count, first) = (calls(of.calls), first.unwrap_or_default());
             writeln!(f, "not checked: {count}{first}: {}", reason.explanation())?;
         }
@@ -376,13 +370,9 @@ impl fmt::Display for RecheckReport {
             writeln!(f, "out of scope: {line}")?;
         }
         writeln!(f, "audit log: {}", log.verdict.name())?;
-        log.exceptions()
-            .iter()
-            .try_for_each(|line| writeln!(f, "  warning: {line}"))?;
+        log.exceptions().iter().try_for_each(|line| writeln!(f, "  warning: {line}"))?;
         let limits = log.not_checked();
-        let mut limits = limits
-            .iter()
-            .filter(|line| !line.starts_with("policy decisions"));
+        let mut limits = limits.iter().filter(|line| !line.starts_with("policy decisions"));
         limits.try_for_each(|line| writeln!(f, "  not checked: {line}"))
     }
 }

@@ -111,12 +111,7 @@ impl SetLedger {
         let sets = self.sets.entry(added.holder.to_owned()).or_default();
         let set = sets.entry(added.set.to_owned()).or_default();
         set.key = added.key;
-        set.values.extend(
-            added
-                .hashes
-                .iter()
-                .map(|hash| (*hash, (added.until, status))),
-        );
+        set.values.extend(added.hashes.iter().map(|hash| (*hash, (added.until, status))));
     }
 
     /// Follows a `set_remove` record.
@@ -125,8 +120,7 @@ impl SetLedger {
         if let Some(set) = sets.and_then(|sets| sets.get_mut(&change.name)) {
             // An entry stays, because it proves the value's absence even after a prune.
             let removed = hashes(change.value("values"));
-            set.values
-                .extend(removed.map(|hash| (hash, (0, ValueStatus::Unknown))));
+            set.values.extend(removed.map(|hash| (hash, (0, ValueStatus::Unknown))));
         }
     }
 
@@ -142,16 +136,9 @@ impl SetLedger {
         holder: Option<&str>,
         at: (u64, u64),
     ) -> ValueStatus {
-        let in_any_set = |value: &str| {
-            test.sets
-                .iter()
-                .map(|set| self.look_up(holder, set, value, at))
-                .min()
-        };
-        let each = test
-            .values
-            .iter()
-            .map(|value| value.normal.as_deref().and_then(in_any_set));
+        let in_any_set =
+            |value: &str| test.sets.iter().map(|set| self.look_up(holder, set, value, at)).min();
+        let each = test.values.iter().map(|value| value.normal.as_deref().and_then(in_any_set));
         let each = each.map(|status| status.unwrap_or(ValueStatus::Unknown));
         each.max().unwrap_or(ValueStatus::Known)
     }
@@ -214,10 +201,7 @@ impl SetSurvey {
             is_disabled: verification.partial.is_some(),
             ..SetLedger::default()
         };
-        Self {
-            ledger,
-            ..Self::default()
-        }
+        Self { ledger, ..Self::default() }
     }
 
     pub(super) fn note(&mut self, index: u64, record: &[u8]) -> Result<(), HistoryError> {
@@ -240,13 +224,9 @@ impl SetSurvey {
         let values = Vec::from_iter(hashes(change.value("values")));
         self.values += values.len();
         if change.action == "set_add" && !values.is_empty() {
-            self.source_calls
-                .extend(change.value("call").map(String::from));
+            self.source_calls.extend(change.value("call").map(String::from));
             if self.ledger.complete_from.is_none() {
-                self.added
-                    .entry((change.target, change.name))
-                    .or_default()
-                    .extend(values);
+                self.added.entry((change.target, change.name)).or_default().extend(values);
             }
         }
     }
@@ -258,14 +238,9 @@ impl SetSurvey {
             "set" => {
                 let mut old = AddedValues::read(&record.target, &record.name, |name| {
                     let field = record.fields.iter().find(|(known, _)| known == name);
-                    field
-                        .map(|(_, value)| &**value)
-                        .filter(|value| !value.is_empty())
+                    field.map(|(_, value)| &**value).filter(|value| !value.is_empty())
                 });
-                if let Some(new) = self
-                    .added
-                    .get(&(record.target.clone(), record.name.clone()))
-                {
+                if let Some(new) = self.added.get(&(record.target.clone(), record.name.clone())) {
                     old.hashes.retain(|hash| !new.contains(hash));
                 }
                 self.values += old.hashes.len();
@@ -289,10 +264,7 @@ mod tests {
     fn a_baseline_proves_old_values_before_it_and_absence_only_after_it() {
         let key = [1; 32];
         let [old, new] = ["old", "new"].map(|value| hex(&value_hash(&key, "id", value)));
-        let both = json!([
-            ["key", hex(&value_key_id(&key))],
-            ["values", format!("{old} {new}")]
-        ]);
+        let both = json!([["key", hex(&value_key_id(&key))], ["values", format!("{old} {new}")]]);
         let mut survey = SetSurvey::default();
         for (index, kind, what, fields) in [
             (10, "baseline", "end", json!([])),

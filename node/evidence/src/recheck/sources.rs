@@ -45,47 +45,28 @@ impl SourceCall {
 
     /// Adds the evaluation of a call that asked for approval.
     pub(super) fn asked(&mut self, permit: &Permit, ask: Option<Ask>) {
-        let tests = permit
-            .deferred()
-            .iter()
-            .filter_map(|rule| rule.values.as_deref());
-        self.sets = Some(
-            tests
-                .clone()
-                .filter_map(|test| test.remembering_set().cloned())
-                .collect(),
-        );
+        let tests = permit.deferred().iter().filter_map(|rule| rule.values.as_deref());
+        self.sets =
+            Some(tests.clone().filter_map(|test| test.remembering_set().cloned()).collect());
         let values = tests.flat_map(|test| &test.values);
         self.values = Some(values.filter_map(|value| value.normal.clone()).collect());
         self.ask = ask;
     }
 
     fn can_add(&self, added: &AddedValues<'_>, key: Option<&[u8; 32]>, t: u64) -> bool {
-        let lifetime = added
-            .until
-            .saturating_sub(t.saturating_add(EXPIRY_SLACK_US));
+        let lifetime = added.until.saturating_sub(t.saturating_add(EXPIRY_SLACK_US));
         let is_its_set = |set: &SetDefinition| {
             set.name == added.set
                 && set.kind.name() == added.kind
                 && lifetime <= u64::from(set.expires_seconds) * 1_000_000
         };
         let has_values = self.values.as_ref().zip(key).is_none_or(|(values, key)| {
-            let own = Vec::from_iter(
-                values
-                    .iter()
-                    .map(|value| value_hash(key, added.kind, value)),
-            );
+            let own = Vec::from_iter(values.iter().map(|value| value_hash(key, added.kind, value)));
             added.hashes.iter().all(|hash| own.contains(hash))
         });
         has_values
-            && self
-                .holder
-                .as_ref()
-                .is_none_or(|holder| holder == added.holder)
-            && self
-                .sets
-                .as_ref()
-                .is_none_or(|sets| sets.iter().any(is_its_set))
+            && self.holder.as_ref().is_none_or(|holder| holder == added.holder)
+            && self.sets.as_ref().is_none_or(|sets| sets.iter().any(is_its_set))
     }
 }
 
@@ -96,10 +77,9 @@ fn fillable_sets(intent: &CheckedIntent<'_>, policy: &Policy) -> Vec<SetDefiniti
         Some(tool) if !tool.ends_with(CUT) => policy.sets_filled_by(tool).cloned().collect(),
         None if !intent.method.starts_with("tasks/") => Vec::new(),
         // No record says which tool started a task.
-        Some(_) | None => own
-            .filter(|set| policy.learned_kinds().contains(&set.kind))
-            .cloned()
-            .collect(),
+        Some(_) | None => {
+            own.filter(|set| policy.learned_kinds().contains(&set.kind)).cloned().collect()
+        }
     }
 }
 

@@ -31,13 +31,8 @@ pub(crate) fn call_id(time: u64, number: u64) -> String {
 
 impl TestLog {
     pub(crate) fn new() -> Self {
-        let entry = FrameOrigin {
-            term: 1,
-            log_index: 1,
-            config_epoch: 1,
-            node: 1,
-            wall_us: Micros(START),
-        };
+        let entry =
+            FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(START) };
         let genesis = br#"{"v":2,"k":"genesis"}"#.to_vec();
         let (head, frames) = Head::begin("test/tollbook/1", &entry, &[genesis]);
         let home = TempDir::new().unwrap();
@@ -123,10 +118,7 @@ impl TestLog {
 }
 
 pub(crate) fn query(filter: CallFilter) -> CallQuery {
-    CallQuery {
-        filter,
-        ..CallQuery::default()
-    }
+    CallQuery { filter, ..CallQuery::default() }
 }
 
 /// Reads payloads from the test records' field `plain`. A payload without it counts as erased.

@@ -22,10 +22,7 @@ fn filter(fields: serde_json::Value) -> CallFilter {
 fn busy_log() -> (TestLog, Vec<[String; 4]>) {
     let (mut log, mut calls) = (TestLog::new(), Vec::new());
     for number in 0..90 {
-        let (user, tool) = (
-            ["ann", "ben", "cem"][number % 3],
-            ["get", "pay"][number % 2],
-        );
+        let (user, tool) = (["ann", "ben", "cem"][number % 3], ["get", "pay"][number % 2]);
         let status = ["ok", "ok", "timeout", "", "ok"][number % 5];
         let call = log.intent(user, tool, if status.is_empty() { DENY } else { ALLOW });
         log.wait(HOUR / 20);
@@ -41,11 +38,7 @@ fn busy_log() -> (TestLog, Vec<[String; 4]>) {
 fn newest_first_is_the_reverse_order_across_segments() {
     let (log, calls) = busy_log();
     for limit in [1, 7, 90] {
-        let query = CallQuery {
-            newest_first: true,
-            limit: Some(limit),
-            ..CallQuery::default()
-        };
+        let query = CallQuery { newest_first: true, limit: Some(limit), ..CallQuery::default() };
         let (rows, _) = run(log.open(), &query).unwrap();
         let expected = calls.iter().rev().take(limit.try_into().unwrap());
         assert_eq!(
@@ -70,9 +63,7 @@ fn each_filter_selects_exactly_its_calls_in_order() {
         (json!({"rule": "/default"}), |c| c[3].is_empty()),
         (json!({"outcome": "timeout"}), |c| c[3] == "timeout"),
         (json!({"outcome": "open"}), |_| false),
-        (json!({"outcome": "ok", "grants": ["id-ann"]}), |c| {
-            c[1] == "ann" && c[3] == "ok"
-        }),
+        (json!({"outcome": "ok", "grants": ["id-ann"]}), |c| c[1] == "ann" && c[3] == "ok"),
     ];
     for (fields, is_expected) in cases {
         let expected = calls.iter().filter(|call| is_expected(call));
@@ -137,10 +128,7 @@ fn a_call_is_found_by_its_id_or_a_prefix_even_if_the_clock_was_wrong() {
     }
     let prefix = calls[7][0].get(..13).unwrap().to_uppercase();
     assert_eq!(log.ids(filter(json!({"call": prefix}))), [&*calls[7][0]]);
-    assert!(
-        log.ids(filter(json!({"call": call_id(START, 0xfff)})))
-            .is_empty()
-    );
+    assert!(log.ids(filter(json!({"call": call_id(START, 0xfff)}))).is_empty());
     for call in ["019", "not-an-id", ""] {
         let error = run(log.open(), &query(filter(json!({"call": call}))));
         assert!(matches!(error, Err(CallsError::Query(_))), "{call}");
@@ -179,11 +167,7 @@ fn an_argument_filter_counts_the_calls_that_it_cannot_compare() {
     log.intent("ann", "pay", r#""allow","payload_missing":"too_large""#);
     log.intent("ann", "pay", r#""allow","argument_keys":["amount"]"#);
     log.intent("ann", "pay", ALLOW);
-    let mut query = CallQuery {
-        arguments: true,
-        results: true,
-        ..CallQuery::default()
-    };
+    let mut query = CallQuery { arguments: true, results: true, ..CallQuery::default() };
     let (rows, _) = run(log.open(), &query).unwrap();
     let statuses: Vec<_> = rows.iter().map(|row| &*row.arguments_status).collect();
     let expected = "stored stored erased too_large not_captured none";
@@ -194,10 +178,7 @@ fn an_argument_filter_counts_the_calls_that_it_cannot_compare() {
     let (path, value) = ("amount".to_owned(), "12000".to_owned());
     (query.args, query.arguments) = (vec![ArgumentFilter { path, value }], false);
     let (rows, end) = run(log.open(), &query).unwrap();
-    assert_eq!(
-        (rows.len(), &rows[0].call, end.not_compared),
-        (1, &large, 3)
-    );
+    assert_eq!((rows.len(), &rows[0].call, end.not_compared), (1, &large, 3));
     assert!(rows[0].arguments.is_none());
     assert!(!format!("{query:?} {:?}", query.terms()).contains("12000"));
 
@@ -216,11 +197,7 @@ fn an_empty_result_names_the_values_that_no_call_has() {
     let (_, end) = run(log.open(), &query(filter(fields))).unwrap();
     let unknown = end.unknown.iter();
     let unknown = unknown.map(|one| (&*one.filter, one.similar.as_deref()));
-    let expected = [
-        ("user", Some("ben@example.com")),
-        ("grant", Some("ann-bot")),
-        ("tool", None),
-    ];
+    let expected = [("user", Some("ben@example.com")), ("grant", Some("ann-bot")), ("tool", None)];
     assert_eq!(unknown.collect::<Vec<_>>(), expected);
     let both_known = json!({"user": "ben@example.com", "grants": ["ann-bot"]});
     let (rows, end) = run(log.open(), &query(filter(both_known))).unwrap();

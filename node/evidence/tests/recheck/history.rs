@@ -14,10 +14,8 @@ fn history(first: u64, records: &[(&str, Value)]) -> History {
     let mut history = History::default();
     for (index, (kind, fields)) in (first..).zip(records) {
         let fields = fields.to_string();
-        let record = format!(
-            r#"{{"v":2,"k":"{kind}","t":{index},{}"#,
-            fields.strip_prefix('{').unwrap()
-        );
+        let record =
+            format!(r#"{{"v":2,"k":"{kind}","t":{index},{}"#, fields.strip_prefix('{').unwrap());
         history.add(index, record.as_bytes()).unwrap();
     }
     history
@@ -36,29 +34,16 @@ fn admin(action: &str, target: &str, revision: u64, fields: &Value) -> (&'static
 }
 
 fn baseline(object: &str, target: &str, fields: &Value) -> (&'static str, Value) {
-    (
-        "baseline",
-        json!({"object": object, "target": target, "revision": 1, "fields": fields}),
-    )
+    ("baseline", json!({"object": object, "target": target, "revision": 1, "fields": fields}))
 }
 
 fn text(digest: &str, part: u32, chunk: &str) -> (&'static str, Value) {
-    (
-        "text",
-        json!({"of": "policy", "digest": digest, "part": part, "parts": 2, "chunk": chunk}),
-    )
+    ("text", json!({"of": "policy", "digest": digest, "part": part, "parts": 2, "chunk": chunk}))
 }
 
 fn users(history: &History, t: u64) -> (Vec<String>, String) {
     let table = history.access(Micros(t));
-    (
-        table
-            .grants
-            .into_iter()
-            .filter_map(|row| row.user)
-            .collect(),
-        table.unknown.join("; "),
-    )
+    (table.grants.into_iter().filter_map(|row| row.user).collect(), table.unknown.join("; "))
 }
 
 #[test]
@@ -72,34 +57,16 @@ fn a_pruned_log_is_explained_by_later_records() {
         baseline("policy", "p", &json!([["digest", digest()]])),
         text(&digest(), 1, start),
         text(&digest(), 2, end),
-        baseline(
-            "grant",
-            "g1",
-            &json!([["owner", "anna"], ["policy", "p"], ["status", "active"]]),
-        ),
+        baseline("grant", "g1", &json!([["owner", "anna"], ["policy", "p"], ["status", "active"]])),
         baseline("end", "log", &json!([])),
     ];
     let whole = history(100, &records);
-    assert_eq!(
-        users(&whole, 100),
-        (vec!["anna".into(), "carl".into()], String::new())
-    );
+    assert_eq!(users(&whole, 100), (vec!["anna".into(), "carl".into()], String::new()));
     assert_eq!(users(&whole, 101), (vec!["anna".into()], String::new()));
-    assert_eq!(
-        whole.access(Micros(101)).grants[0]
-            .tools
-            .as_ref()
-            .unwrap()
-            .to_string(),
-        "read"
-    );
+    assert_eq!(whole.access(Micros(101)).grants[0].tools.as_ref().unwrap().to_string(), "read");
     assert!(users(&whole, 99).1.contains("earlier access is unknown"));
     assert!(users(&whole, 200).1.contains("later changes are unknown"));
-    assert!(
-        users(&history(100, &records[..7]), 101)
-            .1
-            .contains("no complete baseline")
-    );
+    assert!(users(&history(100, &records[..7]), 101).1.contains("no complete baseline"));
 }
 
 #[test]
@@ -110,11 +77,7 @@ fn a_grant_from_before_the_upgrade_is_unknown_until_a_record_describes_it() {
             ("genesis", json!({"node": 1})),
             admin("grant_put", "g1", 1, &json!([])),
             admin("grant_put", "g1", 2, &json!([])),
-            baseline(
-                "grant",
-                "g1",
-                &json!([["owner", "anna"], ["status", "active"]]),
-            ),
+            baseline("grant", "g1", &json!([["owner", "anna"], ["status", "active"]])),
         ],
     );
     assert_eq!(users(&history, 0), (vec![], String::new()));
@@ -126,19 +89,10 @@ fn a_grant_from_before_the_upgrade_is_unknown_until_a_record_describes_it() {
 fn a_text_is_returned_only_whole_and_under_its_own_digest() {
     let (start, end) = POLICY.split_at(9);
     let parts = |digest: &str| [text(digest, 1, start), text(digest, 2, end)];
-    assert_eq!(
-        history(0, &parts(&digest()))
-            .text(digest().get(..8).unwrap())
-            .unwrap()
-            .1,
-        POLICY
-    );
+    assert_eq!(history(0, &parts(&digest())).text(digest().get(..8).unwrap()).unwrap().1, POLICY);
     let cut = history(0, &parts(&digest())[1..]);
     assert!(matches!(cut.text(&digest()), Err(TextError::NotFound(_))));
-    assert!(matches!(
-        history(0, &parts("00")).text("00"),
-        Err(TextError::Mismatch(_))
-    ));
+    assert!(matches!(history(0, &parts("00")).text("00"), Err(TextError::Mismatch(_))));
 }
 
 #[test]
@@ -156,10 +110,7 @@ fn the_roles_of_a_user_are_found_in_any_letter_case() {
     let (_, mut record) = admin("role_put", "Ida", 0, &json!([]));
     record["t"] = json!(1);
     let change = RecordedChange::parse(1, record.to_string().as_bytes()).unwrap();
-    let named = |name: &str| ChangeFilter {
-        name: Some(name.into()),
-        ..ChangeFilter::default()
-    };
+    let named = |name: &str| ChangeFilter { name: Some(name.into()), ..ChangeFilter::default() };
     assert!(named("ida").matches(&change, None) && !named("ina").matches(&change, None));
 }
 
@@ -168,15 +119,7 @@ fn sso_rules(revision: u64, grants: &Value) -> [(&'static str, Value); 2] {
         json!({"provider": {"issuer": "i", "owner": "email"}, "grants": grants}).to_string();
     let digest = hex(&Sha256::digest(&rules));
     let text = json!({"of": "sso_rules", "digest": digest, "part": 1, "parts": 1, "chunk": rules});
-    [
-        admin(
-            "sign_in_rules",
-            "rules",
-            revision,
-            &json!([["digest", "", digest]]),
-        ),
-        ("text", text),
-    ]
+    [admin("sign_in_rules", "rules", revision, &json!([["digest", "", digest]])), ("text", text)]
 }
 
 #[test]
@@ -197,26 +140,10 @@ fn the_sso_rules_of_the_time_decide_the_access_of_an_sso_grant() {
     for (rules, last, expected) in [
         (json!([]), "sign_in", None),
         (json!([leads, owner("ben", "wide")]), "sign_in", None),
-        (
-            json!([owner("Dana", "wide"), staff]),
-            "sign_in",
-            Some(("wide", false)),
-        ),
-        (
-            json!([group("staff", "wide")]),
-            "sign_in",
-            Some(("wide", false)),
-        ),
-        (
-            json!([leads, staff, group("new", "wide")]),
-            "sign_in",
-            Some(("narrow", false)),
-        ),
-        (
-            json!([group("new", "wide"), staff]),
-            "sign_in",
-            Some(("narrow", true)),
-        ),
+        (json!([owner("Dana", "wide"), staff]), "sign_in", Some(("wide", false))),
+        (json!([group("staff", "wide")]), "sign_in", Some(("wide", false))),
+        (json!([leads, staff, group("new", "wide")]), "sign_in", Some(("narrow", false))),
+        (json!([group("new", "wide"), staff]), "sign_in", Some(("narrow", true))),
         (json!([staff]), "sign_in_closed", Some(("narrow", true))),
     ] {
         let mut records = vec![("genesis", json!({"node": 1}))];

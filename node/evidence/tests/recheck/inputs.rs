@@ -20,24 +20,15 @@ const POLICY: &str = r#"{"version": "1", "time_zone": "Europe/Berlin", "tools": 
     {"path": "time.of_day", "op": "lt", "value": "17:00"}]}]}}}"#;
 
 fn with_groups(groups: Option<&str>) -> TestCall<'_> {
-    TestCall {
-        groups,
-        ..call("group", "{}")
-    }
+    TestCall { groups, ..call("group", "{}") }
 }
 
 fn with_claims(claims: Option<&str>) -> TestCall<'_> {
-    TestCall {
-        claims,
-        ..call("claim", "{}")
-    }
+    TestCall { claims, ..call("claim", "{}") }
 }
 
 fn at(time: &str) -> TestCall<'_> {
-    TestCall {
-        local_time: Some(time),
-        ..call("office", "{}")
-    }
+    TestCall { local_time: Some(time), ..call("office", "{}") }
 }
 
 impl Scenario {
@@ -60,14 +51,8 @@ impl Scenario {
             ("status", "active", "active"),
         ];
         s.log.admin(("grant_put", ANNA, ANNA), 1, &unlimited);
-        s.run(TestCall {
-            grant: CARL,
-            ..call("name", "{}")
-        });
-        let outside = TestCall {
-            is_denied: true,
-            ..with_groups(Some("[]"))
-        };
+        s.run(TestCall { grant: CARL, ..call("name", "{}") });
+        let outside = TestCall { is_denied: true, ..with_groups(Some("[]")) };
         s.log.intent(outside);
         s.run(with_groups(Some(r#"["finance"]"#)));
         s.log.intent(outside);
@@ -105,10 +90,7 @@ fn a_planted_violation_of_each_kind_of_rule_is_found() {
         (call("name", "{}"), "user.name-eq"),
         (with_groups(Some("[]")), "user.groups-contains"),
         (with_groups(None), "user.groups-contains"),
-        (
-            with_claims(Some(r#"{"region":"us"}"#)),
-            "user.claims.region-neq",
-        ),
+        (with_claims(Some(r#"{"region":"us"}"#)), "user.claims.region-neq"),
         (with_claims(Some("{}")), "user.claims.region-neq"),
         (call("mail", r#"{"mailbox":"carl"}"#), "args.mailbox-eq"),
         (at("2027-04-03T12:00:00+02:00"), "time.weekday-not_in"),
@@ -137,20 +119,13 @@ fn erased_missing_and_replaced_claims_are_not_confirmed() {
     let replaced = r#"{"opened": {"value": "{\"region\":\"eu\"}", "opening": "00"}}"#;
     let us = Some(r#"{"region":"us"}"#);
     for (claims, exported_claims, reason) in [
-        (
-            us,
-            Some(r#"{"missing": "erased"}"#),
-            UncheckedReason::ClaimsErased,
-        ),
+        (us, Some(r#"{"missing": "erased"}"#), UncheckedReason::ClaimsErased),
         (None, None, UncheckedReason::ClaimsErased),
         (us, Some("null"), UncheckedReason::ClaimsNotExported),
         (us, Some(replaced), UncheckedReason::ClaimsLost),
     ] {
         let mut s = Scenario::with_inputs();
-        s.run(TestCall {
-            exported_claims,
-            ..with_claims(claims)
-        });
+        s.run(TestCall { exported_claims, ..with_claims(claims) });
         let (report, found) = s.recheck(None);
         assert_eq!((reasons(&report), found.len()), (vec![reason], 0));
         assert_eq!(report.totals.unwrap().confirmed, 6);

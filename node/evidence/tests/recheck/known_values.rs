@@ -43,9 +43,7 @@ fn hash_of_bob(holder: &str) -> String {
 fn scenario() -> Scenario {
     let mut s = Scenario::new();
     s.log.apply_policy(POLICY);
-    s.log.value_keys = [ANNA_ID, CARL_ID, "shared"]
-        .map(|it| hex(&key_of(it)))
-        .into();
+    s.log.value_keys = [ANNA_ID, CARL_ID, "shared"].map(|it| hex(&key_of(it))).into();
     for (grant, owner, id) in [(ANNA, "anna", ANNA_ID), (CARL, "carl", CARL_ID)] {
         let fields = [
             ("owner", owner, owner),
@@ -81,11 +79,7 @@ fn approve<'a>(
     authentication: Option<&str>,
 ) -> (String, TestCall<'a>) {
     call.request = Some(REQUEST);
-    let first = s.log.intent(TestCall {
-        is_denied: true,
-        reservations: &[],
-        ..call
-    });
+    let first = s.log.intent(TestCall { is_denied: true, reservations: &[], ..call });
     if let Some(how) = authentication {
         let confirmation = AdminRecord {
             actor: user,
@@ -119,11 +113,7 @@ fn assert_result(s: &mut Scenario, call: TestCall<'_>, kind: Option<ViolationKin
     let id = s.run(call);
     let (report, mut found) = s.recheck(None);
     let all = Vec::from_iter(found.iter().map(|it| (&it.call, it.kind)));
-    assert_eq!(
-        all,
-        Vec::from_iter(kind.map(|kind| (&id, kind))),
-        "{report} {found:?}"
-    );
+    assert_eq!(all, Vec::from_iter(kind.map(|kind| (&id, kind))), "{report} {found:?}");
     assert_eq!(report.exit_code(), kind.map_or(0, |_| 3), "{report}");
     found.pop().map(|it| it.reason).unwrap_or_default()
 }
@@ -160,9 +150,7 @@ fn a_value_is_known_only_from_its_addition_to_its_removal_or_expiry() {
         add_bob(&mut s, CONTACTS, BY_ADMIN);
         s.run(call("send", TO_BOB));
         match end {
-            "set_remove" => s
-                .log
-                .admin((end, ANNA_ID, "contacts"), 0, &[("values", &hash, "")]),
+            "set_remove" => s.log.admin((end, ANNA_ID, "contacts"), 0, &[("values", &hash, "")]),
             "set_clear" => s.log.admin((end, ANNA_ID, ""), 0, &[("count", "1", "")]),
             _ => s.log.wait(HOUR - s.log.now() % HOUR),
         }
@@ -195,38 +183,19 @@ fn without_the_right_key_or_the_sets_records_no_call_is_confirmed_or_blamed() {
 #[test]
 fn only_the_holders_allowed_call_of_a_trusted_tool_adds_from_a_result() {
     let sent = call("sent", "{}");
-    let method = |method| TestCall {
-        method: Some(method),
-        ..sent
-    };
+    let method = |method| TestCall { method: Some(method), ..sent };
     for (source, is_valid) in [
         (Some(sent), true),
         (Some(method("tasks/result")), true),
         (Some(method("resources/read")), false),
         (Some(call("inbox", "{}")), false),
-        (
-            Some(TestCall {
-                grant: CARL,
-                ..sent
-            }),
-            false,
-        ),
-        (
-            Some(TestCall {
-                is_denied: true,
-                ..sent
-            }),
-            false,
-        ),
+        (Some(TestCall { grant: CARL, ..sent }), false),
+        (Some(TestCall { is_denied: true, ..sent }), false),
         (None, false),
     ] {
         let mut s = scenario();
         let id = source.map(|call| s.log.intent(call));
-        add_bob(
-            &mut s,
-            CONTACTS,
-            ("result", id.as_deref().unwrap_or("no call")),
-        );
+        add_bob(&mut s, CONTACTS, ("result", id.as_deref().unwrap_or("no call")));
         let reason = assert_known(&mut s, call("send", TO_BOB), is_valid);
         assert_eq!(reason.contains("without a valid source"), !is_valid);
     }
@@ -263,11 +232,9 @@ fn an_earlier_approval_adds_no_value() {
 #[test]
 fn a_value_from_a_call_must_expire_as_its_policy_says() {
     let (key, hash) = (hex(&value_key_id(&key_of(ANNA_ID))), hash_of_bob(ANNA_ID));
-    for (expires, is_valid) in [
-        ("2026-05-29T00:02:00Z", true),
-        ("2026-05-29T01:00:00Z", false),
-        ("", false),
-    ] {
+    for (expires, is_valid) in
+        [("2026-05-29T00:02:00Z", true), ("2026-05-29T01:00:00Z", false), ("", false)]
+    {
         let mut s = scenario();
         let id = s.run(call("sent", "{}"));
         let fields = [
@@ -298,11 +265,7 @@ fn an_owner_confirms_only_if_every_rule_allows_it_and_with_enough_authentication
     ] {
         let mut s = scenario();
         let (_, repeat) = approve(&mut s, call, user, authentication);
-        assert_result(
-            &mut s,
-            repeat,
-            (!is_valid).then_some(ViolationKind::Approval),
-        );
+        assert_result(&mut s, repeat, (!is_valid).then_some(ViolationKind::Approval));
         if call.tool == "delete" {
             let (partial, _) = s.recheck(Some(ANNA));
             assert_eq!(reasons(&partial), [UncheckedReason::OwnerAuthentication]);
@@ -319,19 +282,13 @@ fn a_limit_that_asks_needs_an_approval_only_above_its_maximum() {
     ] {
         let mut s = scenario();
         let reservations = &s.hourly("money (in 0.01)", "grant", 10);
-        let pay = TestCall {
-            reservations,
-            ..call("pay", r#"{"amount":0.1}"#)
-        };
+        let pay = TestCall { reservations, ..call("pay", r#"{"amount":0.1}"#) };
         for _ in 0..3 {
             s.run(pay);
         }
         let fourth = approver.map_or(pay, |user| approve(&mut s, pay, user, None).1);
         let reason = assert_result(&mut s, fourth, kind);
-        assert_eq!(
-            reason.contains("30 (in 0.01) per hour without approval"),
-            approver.is_none()
-        );
+        assert_eq!(reason.contains("30 (in 0.01) per hour without approval"), approver.is_none());
     }
 }
 
@@ -340,10 +297,7 @@ fn the_bytes_of_arguments_must_be_charged_in_full() {
     for (charged, kind) in [(11, None), (10, Some(ViolationKind::Quota))] {
         let mut s = scenario();
         let reservations = &s.hourly("out", "grant", charged);
-        let upload = TestCall {
-            reservations,
-            ..call("upload", r#"{"a": "é"}"#)
-        };
+        let upload = TestCall { reservations, ..call("upload", r#"{"a": "é"}"#) };
         assert_result(&mut s, upload, kind);
     }
 }

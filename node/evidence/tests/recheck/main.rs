@@ -52,12 +52,7 @@ struct Scenario {
 }
 
 fn call<'a>(tool: &'a str, arguments: &'a str) -> TestCall<'a> {
-    TestCall {
-        grant: ANNA,
-        tool,
-        arguments,
-        ..TestCall::default()
-    }
+    TestCall { grant: ANNA, tool, arguments, ..TestCall::default() }
 }
 
 impl Scenario {
@@ -68,20 +63,11 @@ impl Scenario {
         log.create_grant(ANNA, "anna", "2026-05-29T00:00:00.000000Z");
         log.create_grant(CARL, "carl", "");
         for user in ["anna", "ben", "dora"] {
-            log.admin(
-                ("role_put", user, "approver"),
-                0,
-                &[("role", "", "approver")],
-            );
+            log.admin(("role_put", user, "approver"), 0, &[("role", "", "approver")]);
         }
         log.wait(120 * SECOND);
         let recipient = write_identity(&folder.path().join("key"));
-        Self {
-            folder,
-            log,
-            recipient,
-            exports: 0,
-        }
+        Self { folder, log, recipient, exports: 0 }
     }
 
     fn run(&mut self, call: TestCall<'_>) -> String {
@@ -102,47 +88,25 @@ impl Scenario {
         amount: u64,
     ) -> [Reservation<'static>; 1] {
         let window_start = Micros(self.log.now() / HOUR * HOUR);
-        [Reservation {
-            counter,
-            window: "hour",
-            scope,
-            window_start,
-            amount,
-        }]
+        [Reservation { counter, window: "hour", scope, window_start, amount }]
     }
 
     fn tip(&mut self, amount: u64, status: &str, is_refunded: bool) -> String {
-        let (reservations, arguments) = (
-            &self.hourly("tips", "grant", amount),
-            format!(r#"{{"amount":{amount}}}"#),
-        );
+        let (reservations, arguments) =
+            (&self.hourly("tips", "grant", amount), format!(r#"{{"amount":{amount}}}"#));
         let refunds = if is_refunded { &reservations[..] } else { &[] };
-        self.end(
-            TestCall {
-                reservations,
-                ..call("tip", &arguments)
-            },
-            status,
-            refunds,
-        )
+        self.end(TestCall { reservations, ..call("tip", &arguments) }, status, refunds)
     }
 
     fn browse(&mut self, bytes: u64) {
         let id = self.log.intent(call("browse", "{}"));
-        self.log
-            .outcome((ANNA, &id), "ok", &[], &[("public", bytes)]);
+        self.log.outcome((ANNA, &id), "ok", &[], &[("public", bytes)]);
     }
 
     /// Asks for approval of a large refund, and has these users approve it.
     fn approved(&mut self, approvers: &[&str]) -> TestCall<'static> {
-        let large = TestCall {
-            request: Some("7f3k2m"),
-            ..call("refund", LARGE)
-        };
-        let first = self.log.intent(TestCall {
-            is_denied: true,
-            ..large
-        });
+        let large = TestCall { request: Some("7f3k2m"), ..call("refund", LARGE) };
+        let first = self.log.intent(TestCall { is_denied: true, ..large });
         let definition = tollbook_policy::ToolDefinition::read(REFUND.to_owned()).unwrap();
         for user in approvers {
             self.log.wait(SECOND);
@@ -171,16 +135,11 @@ impl Scenario {
     fn check(&self, export: &std::path::Path, has_key: bool) -> (RecheckReport, Vec<Violation>) {
         let key = has_key.then(|| read_identities(&self.folder.path().join("key")).unwrap());
         let mut found = Vec::new();
-        let report = recheck(
-            export,
-            &VerifyOptions::default(),
-            key.as_ref(),
-            &mut |event| {
-                if let RecheckEvent::Violation(violation) = event {
-                    found.push(violation.clone());
-                }
-            },
-        );
+        let report = recheck(export, &VerifyOptions::default(), key.as_ref(), &mut |event| {
+            if let RecheckEvent::Violation(violation) = event {
+                found.push(violation.clone());
+            }
+        });
         (report.unwrap(), found)
     }
 
@@ -205,65 +164,40 @@ impl Scenario {
 }
 
 fn reasons(report: &RecheckReport) -> Vec<UncheckedReason> {
-    report
-        .totals
-        .as_ref()
-        .unwrap()
-        .reasons
-        .keys()
-        .copied()
-        .collect()
+    report.totals.as_ref().unwrap().reasons.keys().copied().collect()
 }
 
 #[test]
 fn an_honest_log_is_confirmed_in_full() {
     let mut s = Scenario::new();
     s.run(call("refund", r#"{"amount":100}"#));
-    s.log.intent(TestCall {
-        is_denied: true,
-        ..call("wipe", "{}")
-    });
+    s.log.intent(TestCall { is_denied: true, ..call("wipe", "{}") });
     s.tip(6, "not_sent", true);
     let first = s.tip(6, "ok", false);
     // The second round of a call pays only the amount that the first did not.
     let reservations = &s.hourly("tips", "grant", 4);
-    s.run(TestCall {
-        reservations,
-        resumes: Some(&first),
-        ..call("tip", r#"{"amount":10}"#)
-    });
+    s.run(TestCall { reservations, resumes: Some(&first), ..call("tip", r#"{"amount":10}"#) });
     s.browse(48);
     s.run(call("send", "{}"));
     s.browse(48);
-    s.log
-        .admin(("owner_review", "anna", "public: reviewed"), 98, &[]);
+    s.log.admin(("owner_review", "anna", "public: reviewed"), 98, &[]);
     s.run(call("send", "{}"));
     let large = s.approved(&["ben", "dora"]);
     s.end(large, "not_sent", &[]);
-    s.run(TestCall {
-        arguments: r#"{"order": "A", "amount": 500}"#,
-        ..large
-    });
+    s.run(TestCall { arguments: r#"{"order": "A", "amount": 500}"#, ..large });
     s.log.wait(HOUR);
     s.tip(10, "ok", false);
     s.log.apply_policy(&POLICY.replace("100}", "1000}"));
     s.run(call("refund", LARGE));
     let (report, found) = s.recheck(None);
     assert!(found.is_empty(), "{found:?}");
-    assert_eq!(
-        (report.result(), report.exit_code()),
-        (RecheckResult::Enforced, 0),
-        "{report}"
-    );
+    assert_eq!((report.result(), report.exit_code()), (RecheckResult::Enforced, 0), "{report}");
     let totals = report.totals.unwrap();
     assert_eq!((totals.confirmed, totals.denied), (12, 2));
     // Anna's other grants could have added to her label counter.
     let (report, found) = s.recheck(Some(ANNA));
     assert!(found.is_empty(), "{found:?}");
-    assert_eq!(
-        reasons(&report),
-        [UncheckedReason::Labels, UncheckedReason::ApproverRoles]
-    );
+    assert_eq!(reasons(&report), [UncheckedReason::Labels, UncheckedReason::ApproverRoles]);
 }
 
 #[test]
@@ -278,11 +212,7 @@ fn an_exceeded_quota_is_found() {
     let mut s = Scenario::new();
     s.tip(6, "ok", false);
     let id = s.tip(5, "ok", false);
-    s.assert_finds(
-        &id,
-        ViolationKind::Quota,
-        "allows 10 per hour, and this call made it 11",
-    );
+    s.assert_finds(&id, ViolationKind::Quota, "allows 10 per hour, and this call made it 11");
 }
 
 #[test]
@@ -297,10 +227,7 @@ fn a_refund_for_a_call_that_ran_frees_no_quota() {
 fn a_call_that_was_charged_too_little_is_found() {
     let mut s = Scenario::new();
     let reservations = &s.hourly("tips", "grant", 1);
-    let id = s.run(TestCall {
-        reservations,
-        ..call("tip", r#"{"amount":9}"#)
-    });
+    let id = s.run(TestCall { reservations, ..call("tip", r#"{"amount":9}"#) });
     s.assert_finds(&id, ViolationKind::Quota, "charged 1 instead of 9");
 }
 
@@ -308,10 +235,7 @@ fn a_call_that_was_charged_too_little_is_found() {
 fn an_input_round_pays_for_one_further_round_only() {
     let mut s = Scenario::new();
     let first = s.tip(2, "ok", false);
-    let again = TestCall {
-        resumes: Some(&first),
-        ..call("tip", r#"{"amount":2}"#)
-    };
+    let again = TestCall { resumes: Some(&first), ..call("tip", r#"{"amount":2}"#) };
     s.run(again);
     let id = s.run(again);
     s.assert_finds(&id, ViolationKind::Quota, "charged 0 instead of 2");
@@ -321,21 +245,11 @@ fn an_input_round_pays_for_one_further_round_only() {
 fn a_shared_quota_needs_the_whole_export() {
     let mut s = Scenario::new();
     let reservations = &s.hourly("posts", "server", 1);
-    s.run(TestCall {
-        grant: CARL,
-        reservations,
-        ..call("post", "{}")
-    });
-    let id = s.run(TestCall {
-        reservations,
-        ..call("post", "{}")
-    });
+    s.run(TestCall { grant: CARL, reservations, ..call("post", "{}") });
+    let id = s.run(TestCall { reservations, ..call("post", "{}") });
     assert_eq!(s.recheck(None).1[0].call, id);
     let (report, _) = s.recheck(Some(ANNA));
-    assert_eq!(
-        (report.exit_code(), reasons(&report)),
-        (4, vec![UncheckedReason::SharedQuota])
-    );
+    assert_eq!((report.exit_code(), reasons(&report)), (4, vec![UncheckedReason::SharedQuota]));
 }
 
 #[test]
@@ -348,10 +262,7 @@ fn a_task_request_during_a_tool_lock_is_not_confirmed() {
         let (mut s, method) = (Scenario::new(), Some(method));
         let fields = [("tool", "", "browse"), ("grant", "", grant)];
         s.log.admin(("lock_add", "0000002a", "target"), 0, &fields);
-        s.run(TestCall {
-            method,
-            ..call("", "{}")
-        });
+        s.run(TestCall { method, ..call("", "{}") });
         let (report, found) = s.recheck(None);
         assert_eq!((&*reasons(&report), found.len()), (expected, 0));
     }
@@ -360,19 +271,10 @@ fn a_task_request_during_a_tool_lock_is_not_confirmed() {
 #[test]
 fn a_call_that_passed_a_lock_is_found() {
     let place = |s: &mut Scenario, selector: (&str, &str), expires: &str| {
-        let fields = [
-            (selector.0, "", selector.1),
-            ("expires", "", expires),
-            ("reason", "", "r"),
-        ];
+        let fields = [(selector.0, "", selector.1), ("expires", "", expires), ("reason", "", "r")];
         s.log.admin(("lock_add", "0000002a", "target"), 0, &fields);
     };
-    for selector in [
-        ("tool", ""),
-        ("tool", "browse"),
-        ("grant", ANNA),
-        ("server", SERVER),
-    ] {
+    for selector in [("tool", ""), ("tool", "browse"), ("grant", ANNA), ("server", SERVER)] {
         let mut s = Scenario::new();
         place(&mut s, selector, "");
         let id = s.run(call("browse", "{}"));
@@ -408,11 +310,7 @@ fn a_call_that_passed_a_lock_is_found() {
 fn a_missing_approval_is_found() {
     let mut s = Scenario::new();
     let id = s.run(call("refund", LARGE));
-    s.assert_finds(
-        &id,
-        ViolationKind::Approval,
-        "requires approval, and it had none",
-    );
+    s.assert_finds(&id, ViolationKind::Approval, "requires approval, and it had none");
 }
 
 #[test]
@@ -421,11 +319,7 @@ fn a_reused_approval_is_found() {
     let large = s.approved(&["ben", "dora"]);
     let first = s.run(large);
     let id = s.run(large);
-    s.assert_finds(
-        &id,
-        ViolationKind::Approval,
-        &format!("already used by call {first}"),
-    );
+    s.assert_finds(&id, ViolationKind::Approval, &format!("already used by call {first}"));
 }
 
 #[test]
@@ -455,16 +349,8 @@ fn a_log_without_an_allowed_call_is_not_called_enforced() {
     for _ in 0..2 {
         let (report, _) = s.recheck(None);
         assert_eq!(report.exit_code(), 4);
-        assert!(
-            report
-                .to_string()
-                .starts_with("incomplete: nothing was checked"),
-            "{report}"
-        );
-        s.log.intent(TestCall {
-            is_denied: true,
-            ..call("wipe", "{}")
-        });
+        assert!(report.to_string().starts_with("incomplete: nothing was checked"), "{report}");
+        s.log.intent(TestCall { is_denied: true, ..call("wipe", "{}") });
     }
 }
 
@@ -472,10 +358,7 @@ fn a_log_without_an_allowed_call_is_not_called_enforced() {
 fn an_approval_covers_neither_other_arguments_nor_a_late_call() {
     let mut s = Scenario::new();
     let large = s.approved(&["ben", "dora"]);
-    let id = s.run(TestCall {
-        arguments: r#"{"amount":4000,"order":"A"}"#,
-        ..large
-    });
+    let id = s.run(TestCall { arguments: r#"{"amount":4000,"order":"A"}"#, ..large });
     s.assert_finds(&id, ViolationKind::Approval, "other arguments");
 
     let mut s = Scenario::new();
@@ -498,11 +381,7 @@ fn a_hidden_or_unlisted_tool_is_found() {
 
     let mut s = Scenario::new();
     s.run(call("other", "{}"));
-    assert!(
-        s.recheck(None).1[0]
-            .reason
-            .contains("no accepted definition")
-    );
+    assert!(s.recheck(None).1[0].reason.contains("no accepted definition"));
 }
 
 #[test]
@@ -531,10 +410,7 @@ fn a_call_under_an_expired_grant_is_found() {
 #[test]
 fn unknown_arguments_are_never_reported_as_fine() {
     let mut s = Scenario::new();
-    s.run(TestCall {
-        is_uncaptured: true,
-        ..call("refund", r#"{"amount":12000}"#)
-    });
+    s.run(TestCall { is_uncaptured: true, ..call("refund", r#"{"amount":12000}"#) });
     s.run(call("refund", r#"{"amount":12000}"#));
     // No rule reads this tool's arguments.
     s.run(call("browse", r#"{"page":1}"#));
@@ -542,10 +418,7 @@ fn unknown_arguments_are_never_reported_as_fine() {
     let (report, found) = s.check(&export, false);
     assert!(found.is_empty());
     assert_eq!(report.exit_code(), 4);
-    assert_eq!(
-        reasons(&report),
-        [UncheckedReason::NotCaptured, UncheckedReason::NotExported]
-    );
+    assert_eq!(reasons(&report), [UncheckedReason::NotCaptured, UncheckedReason::NotExported]);
     assert_eq!(report.totals.unwrap().confirmed, 1);
 }
 
@@ -558,10 +431,7 @@ fn harmless_arguments_cannot_be_swapped_in() {
     let name = "payloads.jsonl.age";
     fs::copy(other.join(name), export.join(name)).unwrap();
     let (report, _) = innocent.check(&export, true);
-    assert_eq!(
-        (report.exit_code(), reasons(&report)),
-        (4, vec![UncheckedReason::PayloadMismatch])
-    );
+    assert_eq!((report.exit_code(), reasons(&report)), (4, vec![UncheckedReason::PayloadMismatch]));
 }
 
 #[test]
@@ -569,22 +439,14 @@ fn no_call_of_a_tampered_export_is_checked() {
     let mut s = Scenario::new();
     s.run(call("browse", "{}"));
     let export = s.export(None);
-    let segment = export
-        .join("log/seg")
-        .join(tollbook_audit::layout::segment_name(0));
+    let segment = export.join("log/seg").join(tollbook_audit::layout::segment_name(0));
     let mut bytes = fs::read(&segment).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::remove_file(&segment).unwrap();
-    fs::File::create(&segment)
-        .unwrap()
-        .write_all(&bytes)
-        .unwrap();
+    fs::File::create(&segment).unwrap().write_all(&bytes).unwrap();
     let (report, _) = s.check(&export, true);
-    assert_eq!(
-        (report.result(), report.exit_code()),
-        (RecheckResult::Unverified, 3)
-    );
+    assert_eq!((report.result(), report.exit_code()), (RecheckResult::Unverified, 3));
 }
 
 #[test]
@@ -594,12 +456,8 @@ fn the_call_that_proves_the_end_of_a_period_is_not_checked() {
     s.log.wait(SECOND);
     s.log.until = Some(Micros(s.log.now()));
     // The export ends before this reset, which the next call relies on.
-    s.log
-        .admin(("owner_review", "anna", "public: reviewed"), 50, &[]);
-    s.run(TestCall {
-        is_uncaptured: true,
-        ..call("send", "{}")
-    });
+    s.log.admin(("owner_review", "anna", "public: reviewed"), 50, &[]);
+    s.run(TestCall { is_uncaptured: true, ..call("send", "{}") });
     let (report, found) = s.recheck(Some(ANNA));
     assert!(found.is_empty(), "{found:?}");
     assert_eq!(report.exit_code(), 0, "{report}");
@@ -623,10 +481,7 @@ fn a_partial_export_that_may_lack_its_last_calls_is_incomplete() {
 #[test]
 fn a_call_under_an_ended_sign_in_is_found() {
     let mut s = Scenario::new();
-    let under = |id| TestCall {
-        sign_in: Some(id),
-        ..call("browse", "{}")
-    };
+    let under = |id| TestCall { sign_in: Some(id), ..call("browse", "{}") };
     s.run(under("SignIn000001"));
     s.log.admin(("sign_in_end", "SignIn000001", "anna"), 0, &[]);
     s.run(under("SignIn000002"));
@@ -640,10 +495,7 @@ fn a_call_whose_required_capture_was_skipped_is_found() {
     let required = POLICY.replace(r#""hide""#, r#""audit": {"required": true}, "hide""#);
     s.log.apply_policy(&required);
     s.run(call("browse", r#"{"page":1}"#));
-    let id = s.run(TestCall {
-        is_uncaptured: true,
-        ..call("browse", r#"{"page":2}"#)
-    });
+    let id = s.run(TestCall { is_uncaptured: true, ..call("browse", r#"{"page":2}"#) });
     s.assert_finds(&id, ViolationKind::Rule, "/audit/required");
 }
 

@@ -22,11 +22,7 @@ fn a_quota_moves_with_its_user_and_leaves_the_name() {
     let mut s = Scenario::new();
     s.log.apply_policy(&POLICY.replace("server", "owner"));
     let reservations = &s.hourly("posts", "owner", 1);
-    let post = |grant| TestCall {
-        grant,
-        reservations,
-        ..call("post", "{}")
-    };
+    let post = |grant| TestCall { grant, reservations, ..call("post", "{}") };
     s.run(post(ANNA));
     rename(&mut s, ANNA, "berg");
     rename(&mut s, CARL, "anna");
@@ -40,8 +36,7 @@ fn a_label_counter_moves_with_its_user() {
     let mut s = Scenario::new();
     s.browse(49);
     rename(&mut s, ANNA, "berg");
-    s.log
-        .admin(("owner_review", "berg", "public: reviewed"), 50, &[]);
+    s.log.admin(("owner_review", "berg", "public: reviewed"), 50, &[]);
     rename(&mut s, ANNA, "anna");
     s.run(call("send", "{}"));
     for grant in [None, Some(ANNA)] {

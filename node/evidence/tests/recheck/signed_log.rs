@@ -78,12 +78,7 @@ fn put(path: &Path, text: &str) {
 }
 
 fn encode(entry: &FrameOrigin, call: Option<&str>, record: &Record<'_>) -> Vec<u8> {
-    let common = Common {
-        version: RecordVersion::Two,
-        call,
-        t: entry.wall_us,
-        node: 1,
-    };
+    let common = Common { version: RecordVersion::Two, call, t: entry.wall_us, node: 1 };
     let mut bytes = Vec::with_capacity(1024);
     record.encode(&common, &mut bytes);
     bytes
@@ -97,13 +92,8 @@ impl SignedLog {
         }
         let key = LogKey::from_seed(ORIGIN, &[7; 32]).expect("the origin is a valid key name");
         put(&dir.join(TRUST), &single_signer_text(&key.verifier()));
-        let entry = FrameOrigin {
-            term: 1,
-            log_index: 1,
-            config_epoch: 0,
-            node: 1,
-            wall_us: Micros(START),
-        };
+        let entry =
+            FrameOrigin { term: 1, log_index: 1, config_epoch: 0, node: 1, wall_us: Micros(START) };
         let genesis = Record::Genesis(GenesisRecord {
             origin: ORIGIN,
             log_key: &key.verifier().to_string(),
@@ -129,11 +119,7 @@ impl SignedLog {
         };
         log.write(frames);
         log.admin(("server_put", SERVER, "shop"), 1, &[("name", "", "shop")]);
-        log.admin(
-            ("tools_mode", SERVER, "hold"),
-            0,
-            &[("mode", "note", "hold")],
-        );
+        log.admin(("tools_mode", SERVER, "hold"), 0, &[("mode", "note", "hold")]);
         log.apply_policy(policy);
         log
     }
@@ -145,9 +131,7 @@ impl SignedLog {
     /// Ends the current Raft entry.
     pub(crate) fn wait(&mut self, us: u64) {
         if !self.pending.is_empty() {
-            let frames = self
-                .head
-                .append(&self.entry, &std::mem::take(&mut self.pending));
+            let frames = self.head.append(&self.entry, &std::mem::take(&mut self.pending));
             self.write(frames);
         }
         self.entry.log_index += 1;
@@ -159,8 +143,7 @@ impl SignedLog {
             let name = segment_name(frame.segment_first_index);
             let path = self.dir.join("log").join(SEGMENTS).join(name);
             let file = File::options().create(true).append(true).open(path);
-            file.and_then(|mut file| file.write_all(&frame.bytes))
-                .expect("the folder is writable");
+            file.and_then(|mut file| file.write_all(&frame.bytes)).expect("the folder is writable");
         }
     }
 
@@ -178,16 +161,7 @@ impl SignedLog {
         fields: &[(&str, &str, &str)],
     ) {
         let (actor, before, after) = ("admin", None, None);
-        let record = AdminRecord {
-            actor,
-            action,
-            target,
-            name,
-            revision,
-            before,
-            after,
-            fields,
-        };
+        let record = AdminRecord { actor, action, target, name, revision, before, after, fields };
         self.push(None, &Record::Admin(record));
     }
 
@@ -195,30 +169,15 @@ impl SignedLog {
         let chunks = text_chunks(text);
         let parts = u32::try_from(chunks.len()).expect("a test's text is short");
         for (part, chunk) in (1..).zip(chunks) {
-            self.push(
-                None,
-                &Record::Text(TextRecord {
-                    of,
-                    digest,
-                    part,
-                    parts,
-                    chunk,
-                }),
-            );
+            self.push(None, &Record::Text(TextRecord { of, digest, part, parts, chunk }));
         }
     }
 
     pub(crate) fn apply_policy(&mut self, text: &str) {
-        let digest = hex(&tollbook_policy::load(text)
-            .expect("the policy is valid")
-            .digest());
+        let digest = hex(&tollbook_policy::load(text).expect("the policy is valid").digest());
         let next = (self.policy.0 + 1, digest.clone());
         let (revision, before) = std::mem::replace(&mut self.policy, next);
-        self.admin(
-            ("policy_put", "main", "main"),
-            revision + 1,
-            &[("digest", &before, &digest)],
-        );
+        self.admin(("policy_put", "main", "main"), revision + 1, &[("digest", &before, &digest)]);
         self.text("policy", &digest, text);
     }
 
@@ -232,11 +191,7 @@ impl SignedLog {
             tools: 1,
             before: None,
             after: &digest,
-            tool: Some(ManifestTool {
-                name: &name,
-                state: "accepted",
-                findings: &[],
-            }),
+            tool: Some(ManifestTool { name: &name, state: "accepted", findings: &[] }),
         };
         self.push(None, &Record::Manifest(manifest));
         self.definitions.insert(name.into_owned(), digest);
@@ -274,17 +229,10 @@ impl SignedLog {
         let keys: Vec<&str> = keys.map(String::as_str).collect();
         let ((owner, gs), (revision, digest)) = (self.next_gs(call.grant), self.policy.clone());
         let definition = self.definitions.get(call.tool).cloned();
-        let denied = Verdict::Deny {
-            rule: "/default",
-            pointer: None,
-            reason: None,
-            message: None,
-        };
+        let denied = Verdict::Deny { rule: "/default", pointer: None, reason: None, message: None };
         let stored = RecordedPayload::Stored(PayloadRef::new(0, 0, b"ciphertext"));
         let claims_opening = Openings::new(&[9; 32], &id).of("claims");
-        let claims = call
-            .claims
-            .map(|text| commit(&claims_opening, text.as_bytes()));
+        let claims = call.claims.map(|text| commit(&claims_opening, text.as_bytes()));
         let intent = IntentRecord {
             gs,
             grant: call.grant,
@@ -297,16 +245,8 @@ impl SignedLog {
             method: call.method.unwrap_or("tools/call"),
             tool: call.method.is_none().then_some(call.tool),
             tool_definition: definition.as_deref(),
-            verdict: if call.is_denied {
-                denied
-            } else {
-                Verdict::Allow
-            },
-            policy: Some(PolicyRef {
-                name: "main",
-                revision,
-                digest: &digest,
-            }),
+            verdict: if call.is_denied { denied } else { Verdict::Allow },
+            policy: Some(PolicyRef { name: "main", revision, digest: &digest }),
             grant_revision: 1,
             server_revision: 1,
             reservations: call.reservations,
@@ -335,9 +275,7 @@ impl SignedLog {
         self.push(Some(&id), &Record::Intent(intent));
         if !call.is_uncaptured {
             let opened = |text| json!({"opened": {"value": text, "opening": hex(&claims_opening)}});
-            let exported = call
-                .exported_claims
-                .and_then(|text| text.parse::<Value>().ok());
+            let exported = call.exported_claims.and_then(|text| text.parse::<Value>().ok());
             let line = json!({
                 "index": index, "call": id, "path": "args", "value": call.arguments,
                 "opening": hex(&opening), "value_keys": self.value_keys,
@@ -366,10 +304,7 @@ impl SignedLog {
             late: false,
             result_commitment: None,
             credentials: &[],
-            inspection: ReplyInspection {
-                seen,
-                ..ReplyInspection::default()
-            },
+            inspection: ReplyInspection { seen, ..ReplyInspection::default() },
             payload: None,
         };
         self.push(Some(call), &Record::Outcome(outcome));
@@ -381,23 +316,14 @@ impl SignedLog {
         if let Some(sealed) = self.head.seal(&self.entry, RecordVersion::Two, None) {
             let (note, log) = (self.key.sign(&sealed.checkpoint), self.dir.join("log"));
             self.write(vec![sealed.frame]);
-            put(
-                &log.join(CHECKPOINTS).join(note_name(self.head.size())),
-                &note,
-            );
+            put(&log.join(CHECKPOINTS).join(note_name(self.head.size())), &note);
             put(&log.join(CHECKPOINT), &note);
         }
         self.wait(1);
         self.payloads.flush().expect("the folder is writable");
         let mut query = EvidenceQuery::new(grant, None, None).expect("the query has no times");
         query.until = self.until;
-        let staged = stage_export(
-            &self.dir,
-            out,
-            &query,
-            &VerifyOptions::default(),
-            &mut |_| (),
-        );
+        let staged = stage_export(&self.dir, out, &query, &VerifyOptions::default(), &mut |_| ());
         let mut staged = staged.expect("the log can be exported");
         let recipients = Recipients::parse([recipient]).expect("it is an age key");
         let plaintext = File::open(self.dir.join("plaintext")).expect("it was just written");

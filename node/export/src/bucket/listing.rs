@@ -14,9 +14,7 @@ pub(super) struct BucketListing {
 }
 
 fn child<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
-    node.children()
-        .find(|it| it.tag_name().name() == name)?
-        .text()
+    node.children().find(|it| it.tag_name().name() == name)?.text()
 }
 
 /// The text of an element directly below the root.
@@ -90,18 +88,8 @@ mod tests {
     fn another_document_is_not_an_empty_listing() {
         let cut = "<ListVersionsResult><IsTruncated>true</IsTruncated></ListVersionsResult>";
         let entity = r#"<!DOCTYPE a [<!ENTITY b "c">]><ListVersionsResult/>"#;
-        for page in [
-            "",
-            "<html>Sign in</html>",
-            "<ListBucketResult/>",
-            cut,
-            entity,
-        ] {
-            assert_eq!(
-                BucketListing::default().add_page(page.as_bytes(), ""),
-                None,
-                "{page}"
-            );
+        for page in ["", "<html>Sign in</html>", "<ListBucketResult/>", cut, entity] {
+            assert_eq!(BucketListing::default().add_page(page.as_bytes(), ""), None, "{page}");
         }
     }
 }

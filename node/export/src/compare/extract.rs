@@ -138,13 +138,7 @@ fn in_array(items: &[Value], quoting: usize) -> Vec<CopiedEvent> {
 
 /// The events of a query result that has `columns` and `rows`.
 fn in_table(table: &Value) -> impl Iterator<Item = CopiedEvent> {
-    let list = move |name| {
-        table
-            .get(name)
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-    };
+    let list = move |name| table.get(name).and_then(Value::as_array).into_iter().flatten();
     list("rows").filter_map(move |row| {
         let names = list("columns").map(|it| it.get("name").unwrap_or(it));
         let names = names.map(|it| it.as_str().unwrap_or_default());
@@ -154,20 +148,13 @@ fn in_table(table: &Value) -> impl Iterator<Item = CopiedEvent> {
 
 fn event<'v>(fields: impl Iterator<Item = (&'v str, &'v Value)> + Clone) -> Option<CopiedEvent> {
     let [mut log, mut index, mut record] = FIELDS.map(move |field| {
-        let named = fields
-            .clone()
-            .filter(move |(name, _)| is_field(name, field));
+        let named = fields.clone().filter(move |(name, _)| is_field(name, field));
         named.map(|(_, value)| unboxed(value))
     });
-    let (record, log) = (
-        record.find_map(Value::as_str)?,
-        log.find_map(Value::as_str)?,
-    );
+    let (record, log) = (record.find_map(Value::as_str)?, log.find_map(Value::as_str)?);
     // Some SIEMs export integers as strings or as floating-point numbers.
     let index = index.find_map(|value| {
-        let text = value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned);
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         text.trim().parse::<f64>().ok()?.to_string().parse().ok()
     })?;
     Some((log.to_owned(), index, record.to_owned()))
@@ -176,9 +163,7 @@ fn event<'v>(fields: impl Iterator<Item = (&'v str, &'v Value)> + Clone) -> Opti
 /// A SIEM may add a path or a type to a name, as in `jsonPayload.index` and `index_d`.
 fn is_field(name: &str, field: &str) -> bool {
     let name = name.rsplit(['.', '@']).next().unwrap_or(name);
-    let untyped = ["_s", "_d", "_S", "_D"]
-        .iter()
-        .find_map(|it| name.strip_suffix(it));
+    let untyped = ["_s", "_d", "_S", "_D"].iter().find_map(|it| name.strip_suffix(it));
     untyped.unwrap_or(name).eq_ignore_ascii_case(field)
 }
 
@@ -186,8 +171,5 @@ fn is_field(name: &str, field: &str) -> bool {
 fn unboxed(value: &Value) -> &Value {
     let items = value.as_array().into_iter().flatten();
     let mut inner = items.chain(value.as_object().into_iter().flat_map(|it| it.values()));
-    inner
-        .next()
-        .filter(|_| inner.next().is_none())
-        .unwrap_or(value)
+    inner.next().filter(|_| inner.next().is_none()).unwrap_or(value)
 }

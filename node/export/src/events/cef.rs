@@ -47,19 +47,12 @@ const MORE_KEYS: [(&str, &str, Option<&str>); 7] = [
 pub(super) fn write(event: &FlatEvent<'_>, out: &mut Vec<u8>) {
     let name = event.name;
     let class = match event.text("decision").or_else(|| event.text("action")) {
-        Some(word)
-            if word
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || byte == b'_') =>
-        {
+        Some(word) if word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') => {
             format!("{name}:{word}")
         }
         Some(_) | None => name.to_owned(),
     };
-    let (title, severity) = (
-        class.replace([':', '_'], " "),
-        2 + 4 * u8::from(event.is_warning()),
-    );
+    let (title, severity) = (class.replace([':', '_'], " "), 2 + 4 * u8::from(event.is_warning()));
     let (millis, index) = (event.time.0 / 1000, event.index);
     let mut line = format!(
         "CEF:0|Tollbook|Tollbook|{VERSION}|{class}|{title}|{severity}|rt={millis} \
@@ -103,10 +96,7 @@ fn value<'e>(event: &'e FlatEvent<'_>, field: &str) -> Option<Cow<'e, str>> {
     if json.starts_with(['[', '{']) {
         return Some(json.replace('\\', r"\\").into());
     }
-    event
-        .text(field)
-        .filter(|text| !text.is_empty())
-        .map(Cow::from)
+    event.text(field).filter(|text| !text.is_empty()).map(Cow::from)
 }
 
 /// CEF wants alphanumeric keys that begin with the vendor's name, such as `TollbookServerId`.

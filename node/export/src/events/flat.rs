@@ -56,12 +56,7 @@ impl<'a> FlatEvent<'a> {
         (index, record): (u64, &'a str),
         intent: Option<(u64, &'a [u8])>,
     ) -> Option<Self> {
-        let mut event = Self {
-            name: "",
-            time: Micros(0),
-            index,
-            fields: Vec::with_capacity(32),
-        };
+        let mut event = Self { name: "", time: Micros(0), index, fields: Vec::with_capacity(32) };
         event.push("log", log);
         let mut started = None;
         if let Some((index, intent)) = intent {
@@ -123,9 +118,7 @@ impl<'a> FlatEvent<'a> {
                     self.push("response_payload_missing", value);
                 }
                 _ if skipped.contains(&name) => {}
-                _ => self
-                    .fields
-                    .extend(flat_name(name).map(|name| (name, value.into()))),
+                _ => self.fields.extend(flat_name(name).map(|name| (name, value.into()))),
             }
         }
         Some(())
@@ -135,11 +128,8 @@ impl<'a> FlatEvent<'a> {
     /// `change` does not fire for users' daily work.
     fn add_changes(&mut self, fields: &'a str) -> Option<()> {
         let fields: Vec<[&RawValue; 3]> = serde_json::from_str(fields).ok()?;
-        let mut fields = Vec::from_iter(
-            fields
-                .into_iter()
-                .map(|field| field.map(|it| unquoted(it.get()))),
-        );
+        let mut fields =
+            Vec::from_iter(fields.into_iter().map(|field| field.map(|it| unquoted(it.get()))));
         match self.text("action") {
             Some("owner_confirm") => self.name = "owner_confirmation",
             Some("set_add") => {
@@ -180,14 +170,7 @@ impl<'a> FlatEvent<'a> {
 
     pub(super) fn write_json(&self, out: &mut Vec<u8>) {
         let (time, index) = (iso_time(self.time), self.index.to_string());
-        let head = [
-            r#"{"time":""#,
-            &time,
-            r#"","event":""#,
-            self.name,
-            r#"","index":"#,
-            &index,
-        ];
+        let head = [r#"{"time":""#, &time, r#"","event":""#, self.name, r#"","index":"#, &index];
         head.iter().for_each(|part| out.extend(part.as_bytes()));
         for (name, value) in &self.fields {
             for part in [",\"", name, "\":", value] {

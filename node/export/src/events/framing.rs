@@ -50,15 +50,8 @@ pub(super) fn write(
             body.push(b'\n');
         }
         EventFraming::Syslog => {
-            let priority = if is_warning {
-                PRIORITY_WARNING
-            } else {
-                PRIORITY_INFO
-            };
-            let head = format!(
-                "<{priority}>1 {} {host} tollbook - {name} - ",
-                iso_time(time)
-            );
+            let priority = if is_warning { PRIORITY_WARNING } else { PRIORITY_INFO };
+            let head = format!("<{priority}>1 {} {host} tollbook - {name} - ", iso_time(time));
             body.extend(format!("{} {head}", head.len() + event.len()).as_bytes());
             body.extend(event);
         }

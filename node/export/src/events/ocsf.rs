@@ -39,11 +39,8 @@ pub(super) fn of(event: &FlatEvent<'_>) -> Value {
         }
         _ => application_lifecycle(event, &mut fields),
     };
-    let (severity, severity_name) = if event.is_warning() {
-        (3, "Medium")
-    } else {
-        (1, "Informational")
-    };
+    let (severity, severity_name) =
+        if event.is_warning() { (3, "Medium") } else { (1, "Informational") };
     let common = json!({
         "time": event.time.0 / 1000,
         "category_uid": class / 1000,
@@ -88,11 +85,7 @@ fn api_activity<'a>(event: &FlatEvent<'a>, fields: &mut UnmappedFields) -> OcsfP
     };
     let operation = [fields.take("method"), fields.take("tool")];
     let operation: Vec<&str> = operation.iter().filter_map(Value::as_str).collect();
-    let operation = if operation.is_empty() {
-        method.to_owned()
-    } else {
-        operation.join(" ")
-    };
+    let operation = if operation.is_empty() { method.to_owned() } else { operation.join(" ") };
     let (is_denied, grant) = (event.is_warning(), fields.take("grant_id"));
     let (status, status_name) = match event.text("outcome") {
         Some("ok") => (1, "Success"),
@@ -105,12 +98,8 @@ fn api_activity<'a>(event: &FlatEvent<'a>, fields: &mut UnmappedFields) -> OcsfP
     };
     let address = event.text("client_address");
     let is_ip = address.is_some_and(|it| it.parse::<IpAddr>().is_ok());
-    let millis = event
-        .text("duration_ms")
-        .and_then(|it| it.split('.').next()?.parse::<u64>().ok());
-    let detail = ["cause", "rule"]
-        .into_iter()
-        .find_map(|name| fields.0.remove(name));
+    let millis = event.text("duration_ms").and_then(|it| it.split('.').next()?.parse::<u64>().ok());
+    let detail = ["cause", "rule"].into_iter().find_map(|name| fields.0.remove(name));
     let attributes = json!({
         "actor": {
             "user": {"name": fields.take("user")},
@@ -175,11 +164,7 @@ fn network_activity(event: &FlatEvent<'_>, fields: &mut UnmappedFields) -> OcsfP
         "disposition": if is_denied { "Blocked" } else { "Allowed" },
         "status_detail": fields.take("reason"),
     });
-    let activity = if is_denied {
-        (5, "Refuse")
-    } else {
-        (1, "Open")
-    };
+    let activity = if is_denied { (5, "Refuse") } else { (1, "Open") };
     ((4001, "Network Activity"), activity, attributes)
 }
 

@@ -8,26 +8,16 @@ use tollbook_audit::dir::Records;
 
 use super::*;
 
-const GOLDEN: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../../storage/audit/tests/audit/golden"
-);
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../storage/audit/tests/audit/golden");
 
 fn reader(dir: &Path, format: EventFormat, framing: EventFraming) -> ExportReader {
     let (log, node) = ("log".to_owned(), "n1".to_owned());
-    let encoding = EventEncoding {
-        format,
-        framing,
-        log,
-        node,
-    };
+    let encoding = EventEncoding { format, framing, log, node };
     ExportReader::new(dir, encoding, DeliveryPosition::default())
 }
 
 fn golden_logs() -> Vec<PathBuf> {
-    let all = std::fs::read_dir(GOLDEN)
-        .unwrap()
-        .map(|log| log.unwrap().path());
+    let all = std::fs::read_dir(GOLDEN).unwrap().map(|log| log.unwrap().path());
     let has_records = |dir: &PathBuf| {
         Records::open(dir, 0).is_ok_and(|mut it| matches!(it.next(), Some(Ok((0, _)))))
     };
@@ -40,9 +30,7 @@ fn golden_logs() -> Vec<PathBuf> {
 fn events(format: EventFormat, framing: EventFraming, records: &[Value]) -> String {
     let (mut reader, mut body) = (reader(Path::new(""), format, framing), Vec::new());
     for (index, record) in (0..).zip(records) {
-        reader
-            .add(index, record.as_str().unwrap().into(), &mut body)
-            .unwrap();
+        reader.add(index, record.as_str().unwrap().into(), &mut body).unwrap();
     }
     String::from_utf8(body).unwrap()
 }
@@ -70,10 +58,7 @@ fn outcome(status: &str) -> Value {
 fn a_call_is_one_event_and_so_is_its_late_outcome() {
     let records = [intent("pay", "allow"), outcome("unknown"), outcome("ok")];
     let lines = events(EventFormat::Flat, EventFraming::Lines, &records);
-    let all: Vec<Value> = lines
-        .lines()
-        .map(|it| serde_json::from_str(it).unwrap())
-        .collect();
+    let all: Vec<Value> = lines.lines().map(|it| serde_json::from_str(it).unwrap()).collect();
     let expected = |index: u64, outcome: &str| {
         json!({
             "time": "1970-01-01T00:00:02.500000Z", "event": "call", "index": index, "log": "log",
@@ -93,26 +78,15 @@ fn values_from_calls_and_confirmations_are_not_changes() {
         let fields = json!(fields);
         let record =
             format!(r#"{{"v":2,"k":"admin","t":1,"action":"{action}","fields":{fields}}}"#);
-        events(format, EventFraming::Lines, &[json!(record)])
-            .parse()
-            .unwrap()
+        events(format, EventFraming::Lines, &[json!(record)]).parse().unwrap()
     };
-    let added = [
-        ["call", "", CALL],
-        ["key", "", "0a"],
-        ["values", "", "0b 0c"],
-    ];
+    let added = [["call", "", CALL], ["key", "", "0a"], ["values", "", "0b 0c"]];
     let (removed, fresh) = ([["values", "0b", ""]], [["authentication", "", "fresh"]]);
     for (action, fields, name, changes) in [
         ("set_add", &added[..], "values_remembered", "values: 2"),
         ("set_add", &added[1..], "change", "values: 2"),
         ("set_remove", &removed, "change", "values: 1"),
-        (
-            "owner_confirm",
-            &fresh,
-            "owner_confirmation",
-            "authentication: fresh",
-        ),
+        ("owner_confirm", &fresh, "owner_confirmation", "authentication: fresh"),
     ] {
         let flat = event(EventFormat::Flat, action, fields);
         assert_eq!([&flat["event"], &flat["changes"]], [name, changes]);
@@ -125,18 +99,11 @@ fn values_from_calls_and_confirmations_are_not_changes() {
 #[test]
 fn a_tools_name_stays_text_in_cef_and_syslog() {
     let name = r#"a\u000a|b=c\\ \"verdict\":\"allow\" é"#;
-    let message = events(
-        EventFormat::Cef,
-        EventFraming::Syslog,
-        &[intent(name, "deny")],
-    );
+    let message = events(EventFormat::Cef, EventFraming::Syslog, &[intent(name, "deny")]);
     let (length, message) = message.split_once(' ').unwrap();
     assert_eq!(length.parse(), Ok(message.len()));
     let head = "<108>1 1970-01-01T00:00:01.000000Z n1 tollbook - call - CEF:0|Tollbook|Tollbook|";
-    assert!(
-        message.starts_with(head) && message.contains("|call:deny|call deny|6|"),
-        "{message}"
-    );
+    assert!(message.starts_with(head) && message.contains("|call:deny|call deny|6|"), "{message}");
     assert!(
         message.contains(r#" cs2=a\\u000a|b\=c\\ "verdict":"allow" é cs2Label=tool "#),
         "{message}"
@@ -145,29 +112,19 @@ fn a_tools_name_stays_text_in_cef_and_syslog() {
 
 #[test]
 fn a_call_that_may_have_run_is_no_failure_in_ocsf() {
-    for (status, id) in [
-        ("ok", 1),
-        ("tool_error", 2),
-        ("not_sent", 2),
-        ("timeout", 0),
-        ("unknown", 0),
-    ] {
+    for (status, id) in
+        [("ok", 1), ("tool_error", 2), ("not_sent", 2), ("timeout", 0), ("unknown", 0)]
+    {
         let records = [intent("pay", "allow"), outcome(status)];
         let line = events(EventFormat::Ocsf, EventFraming::Splunk, &records);
         let event: Value = serde_json::from_str(&line).unwrap();
-        assert_eq!(
-            (&event["time"], &event["event"]["status_id"]),
-            (&json!(2.5), &json!(id))
-        );
+        assert_eq!((&event["time"], &event["event"]["status_id"]), (&json!(2.5), &json!(id)));
     }
 }
 
 #[test]
 fn a_reader_that_resumes_at_any_position_sends_the_same_events() {
-    for (dir, format) in golden_logs()
-        .iter()
-        .flat_map(|dir| EventFormat::ALL.map(|it| (dir, it)))
-    {
+    for (dir, format) in golden_logs().iter().flat_map(|dir| EventFormat::ALL.map(|it| (dir, it))) {
         let mut whole = reader(dir, format, EventFraming::Lines);
         let end = Records::open(dir, 0).unwrap().flatten().count() as u64;
         let mut batches = Vec::new();
@@ -177,27 +134,18 @@ fn a_reader_that_resumes_at_any_position_sends_the_same_events() {
         for (at, batch) in batches.iter().enumerate().take(200) {
             let encoding = whole.encoding.clone();
             let mut resumed = ExportReader::new(dir, encoding, batch.position);
-            let rest = batches[at + 1..]
-                .iter()
-                .flat_map(|batch| batch.body.clone());
+            let rest = batches[at + 1..].iter().flat_map(|batch| batch.body.clone());
             let [rest, again] = [rest.collect(), resumed.batch(end, usize::MAX).unwrap().body];
             // The intent of a late outcome is not read again.
             let lines = |body: Vec<u8>| {
                 let text = String::from_utf8(body).unwrap();
                 let is_kept =
                     |line: &&str| format == EventFormat::Raw || !line.contains(r#""late":true"#);
-                (
-                    text.lines().count(),
-                    text.lines().filter(is_kept).collect::<String>(),
-                )
+                (text.lines().count(), text.lines().filter(is_kept).collect::<String>())
             };
             let (rest, again) = (lines(rest), lines(again));
             assert_eq!(rest.0, again.0, "{} at {at}", dir.display());
-            assert!(
-                format == EventFormat::Cef || rest.1 == again.1,
-                "{} at {at}",
-                dir.display()
-            );
+            assert!(format == EventFormat::Cef || rest.1 == again.1, "{} at {at}", dir.display());
         }
     }
 }
@@ -248,20 +196,12 @@ fn cef_has_one_key_for_each_field_of_every_kind_of_event() {
 #[test]
 fn a_hook_call_is_one_call_event_and_no_failure_without_its_result() {
     let of = |format, pointers: [&str; 2]| {
-        let mut reader = reader(
-            &Path::new(GOLDEN).join("hooks"),
-            format,
-            EventFraming::Lines,
-        );
+        let mut reader = reader(&Path::new(GOLDEN).join("hooks"), format, EventFraming::Lines);
         let body = String::from_utf8(reader.batch(1000, usize::MAX).unwrap().body).unwrap();
-        let lines = body
-            .lines()
-            .filter(|line| line.contains(r#""reported":"hook""#));
+        let lines = body.lines().filter(|line| line.contains(r#""reported":"hook""#));
         Vec::from_iter(lines.map(|line| {
             let event: Value = line.parse().unwrap();
-            pointers
-                .map(|at| event.pointer(at).unwrap().as_str().unwrap())
-                .join(" ")
+            pointers.map(|at| event.pointer(at).unwrap().as_str().unwrap()).join(" ")
         }))
     };
     let flat = of(EventFormat::Flat, ["/event", "/outcome"]);
@@ -275,22 +215,13 @@ fn a_hook_call_is_one_call_event_and_no_failure_without_its_result() {
 #[test]
 fn connections_and_version_changes_are_events_in_every_format() {
     let event = |format, text: &str| {
-        let mut reader = reader(
-            &Path::new(GOLDEN).join("sandbox"),
-            format,
-            EventFraming::Lines,
-        );
+        let mut reader = reader(&Path::new(GOLDEN).join("sandbox"), format, EventFraming::Lines);
         let body = String::from_utf8(reader.batch(1000, usize::MAX).unwrap().body).unwrap();
-        body.lines()
-            .find(|line| line.contains(text))
-            .unwrap()
-            .to_owned()
+        body.lines().find(|line| line.contains(text)).unwrap().to_owned()
     };
     let values = |line: String, pointers: &str| {
         let event: Value = line.parse().unwrap();
-        let values = pointers
-            .split(' ')
-            .map(|at| event.pointer(at).unwrap().to_string());
+        let values = pointers.split(' ').map(|at| event.pointer(at).unwrap().to_string());
         Vec::from_iter(values).join(" ").replace('"', "")
     };
     assert_eq!(

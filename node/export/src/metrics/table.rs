@@ -182,37 +182,21 @@ have their own `server` label, and all further ones share `(other)`. The values 
         let kind = metric.kind.as_str();
         let total = if kind == "counter" { "_total" } else { "" };
         let labels = format!("{{{}}}", metric.labels.join(",")).replace("{}", "");
-        format!(
-            "| `{}{total}{labels}` | {kind} | {} |\n",
-            metric.name, metric.help
-        )
+        format!("| `{}{total}{labels}` | {kind} | {} |\n", metric.name, metric.help)
     }
 
     #[test]
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a generated file needs no durability"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "a generated file needs no durability")]
     fn the_stored_metrics_page_is_the_generated_one() {
         let mut page = HEAD.to_owned();
         for (title, metrics) in SECTIONS {
-            page.extend([
-                "\n## ",
-                title,
-                "\n\n| Name | Type | Description |\n|---|---|---|\n",
-            ]);
+            page.extend(["\n## ", title, "\n\n| Name | Type | Description |\n|---|---|---|\n"]);
             page.extend(metrics.iter().copied().map(row));
         }
-        let path = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../../docs/reference/metrics.md"
-        );
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
         if env::var_os("TOLLBOOK_BLESS").is_some() {
             fs::write(path, &page).unwrap();
         }
-        assert!(
-            fs::read_to_string(path).unwrap() == page,
-            "run `make generated`"
-        );
+        assert!(fs::read_to_string(path).unwrap() == page, "run `make generated`");
     }
 }

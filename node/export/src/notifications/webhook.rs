@@ -45,12 +45,7 @@ impl Webhook<'_> {
     ) -> Result<(), DeliveryError> {
         let (body, mut headers) = (self.body(notification).to_string(), HeaderMap::new());
         let url = if self.settings.kind == DestinationKind::Webhook {
-            let name = format!(
-                "{} {} {}",
-                self.log,
-                kind_name(notification),
-                notification.key
-            );
+            let name = format!("{} {} {}", self.log, kind_name(notification), notification.key);
             let id = digest::digest(&digest::SHA256, name.as_bytes());
             let id = format!("msg_{}", hex(id.as_ref().get(..16).unwrap_or_default()));
             let seconds = (client.clock.wall().0 / 1_000_000).to_string();
@@ -82,9 +77,8 @@ impl Webhook<'_> {
         let mut links = vec![(OPEN_CONSOLE, &*link)];
         links.extend(confirmation.map(|url| (OPEN_CONFIRMATION, url)));
         let (title, fields) = (notification.title, &notification.fields);
-        let lines = fields
-            .iter()
-            .map(|(name, value)| format!("{}: {value}", name.replace('_', " ")));
+        let lines =
+            fields.iter().map(|(name, value)| format!("{}: {value}", name.replace('_', " ")));
         if self.settings.kind == DestinationKind::Slack {
             slack(title, &lines.collect::<Vec<_>>(), &links)
         } else if self.settings.kind == DestinationKind::Teams {
@@ -117,9 +111,7 @@ fn slack(title: &str, lines: &[String], links: &[(&str, &str)]) -> Value {
     const SECTION_CHARS_MAX: usize = 3000;
     let plain = |text: &str| json!({"type": "plain_text", "text": text, "emoji": false});
     let text: String = lines.join("\n").chars().take(SECTION_CHARS_MAX).collect();
-    let links = links
-        .iter()
-        .map(|(label, url)| format!("<{}|{label}>", url.replace('&', "&amp;")));
+    let links = links.iter().map(|(label, url)| format!("<{}|{label}>", url.replace('&', "&amp;")));
     let links = Vec::from_iter(links).join("\n");
     json!({
         "text": format!("Tollbook: {title}"),

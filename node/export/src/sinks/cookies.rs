@@ -28,11 +28,7 @@ impl fmt::Debug for CookieJar {
 impl CookieJar {
     /// Stores the cookies that a response sets, and forgets those that it deletes.
     pub(super) fn store(&mut self, response: &HeaderMap, now: Micros) -> Result<(), DeliveryError> {
-        for line in response
-            .get_all(SET_COOKIE)
-            .iter()
-            .flat_map(|it| it.to_str())
-        {
+        for line in response.get_all(SET_COOKIE).iter().flat_map(|it| it.to_str()) {
             let (pair, attributes) = line.split_once(';').unwrap_or((line, ""));
             let Some((name, value)) = split_pair(pair) else {
                 continue;
@@ -62,8 +58,7 @@ impl CookieJar {
 }
 
 fn split_pair(pair: &str) -> Option<(&str, &str)> {
-    pair.split_once('=')
-        .map(|(name, value)| (name.trim(), value.trim()))
+    pair.split_once('=').map(|(name, value)| (name.trim(), value.trim()))
 }
 
 fn has_expired(attributes: &str, now: Micros) -> bool {
@@ -76,7 +71,5 @@ fn has_expired(attributes: &str, now: Micros) -> bool {
     }
     // Cookies often have dates such as `01-Jan-1970`.
     let parse = |date: &str| parse_date(date).or_else(|| parse_date(&date.replace('-', " ")));
-    attribute("expires")
-        .and_then(parse)
-        .is_some_and(|end| end < now.0 / 1_000_000)
+    attribute("expires").and_then(parse).is_some_and(|end| end < now.0 / 1_000_000)
 }

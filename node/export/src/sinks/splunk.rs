@@ -87,16 +87,11 @@ impl SplunkSink {
         body: Vec<u8>,
         position: DeliveryPosition,
     ) -> Result<Option<DeliveryPosition>, DeliveryError> {
-        let ack_id = if body.is_empty() {
-            None
-        } else {
-            self.submit(client, token, body.into()).await?
-        };
+        let ack_id =
+            if body.is_empty() { None } else { self.submit(client, token, body.into()).await? };
         let now = client.clock.moment();
         match (ack_id, self.pending.back_mut()) {
-            (Some(id), _) => self
-                .pending
-                .push_back((id, position, now.after(ACK_TIMEOUT))),
+            (Some(id), _) => self.pending.push_back((id, position, now.after(ACK_TIMEOUT))),
             (None, Some((_, last, _))) => *last = position,
             (None, None) => return Ok(Some(position)),
         }
@@ -120,10 +115,7 @@ impl SplunkSink {
         }
         let response = self.post(client, |sink| &sink.events, token, body).await?;
         // A proxy or a sign-in page can respond with 200, too.
-        if !response
-            .code
-            .is_some_and(|code| ACCEPTED_CODES.contains(&code))
-        {
+        if !response.code.is_some_and(|code| ACCEPTED_CODES.contains(&code)) {
             let message = "the response is not that of an HTTP Event Collector; check the URL";
             return Err(DeliveryError::new(message));
         }
@@ -145,14 +137,9 @@ impl SplunkSink {
         token: &[u8],
     ) -> Result<Option<DeliveryPosition>, DeliveryError> {
         let ids = self.pending.iter().map(|(id, ..)| *id);
-        let ids: Vec<u64> = ids
-            .filter(|id| !self.acknowledged.contains_key(id))
-            .collect();
+        let ids: Vec<u64> = ids.filter(|id| !self.acknowledged.contains_key(id)).collect();
         let request = json!({ "acks": ids }).to_string().into();
-        let mut acks = self
-            .post(client, |sink| &sink.acks, token, request)
-            .await?
-            .acks;
+        let mut acks = self.post(client, |sink| &sink.acks, token, request).await?.acks;
         acks.retain(|id, is_indexed| *is_indexed && ids.contains(id));
         self.acknowledged.append(&mut acks);
         let mut confirmed = None;

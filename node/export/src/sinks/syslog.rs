@@ -164,18 +164,14 @@ impl SyslogConnection {
     async fn close(&mut self) -> io::Result<()> {
         // A syslog receiver sends nothing, so a read that completes now means a closed connection.
         if let Ok(read) = timeout(Duration::ZERO, self.stream.read(&mut [0])).await {
-            return Err(read
-                .err()
-                .unwrap_or_else(|| ErrorKind::ConnectionAborted.into()));
+            return Err(read.err().unwrap_or_else(|| ErrorKind::ConnectionAborted.into()));
         }
         self.stream.shutdown().await?;
         match self.stream.read(&mut [0]).await {
             Ok(0) => Ok(()),
             // Many receivers close the socket without a TLS alert.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
-            Ok(_) => Err(io::Error::other(
-                "it sent data, so it is no syslog receiver",
-            )),
+            Ok(_) => Err(io::Error::other("it sent data, so it is no syslog receiver")),
             Err(error) => Err(error),
         }
     }
@@ -200,9 +196,9 @@ fn refused(error: &io::Error) -> DeliveryError {
         Some(rustls::Error::InvalidMessage(_)) => {
             DeliveryError::new("the port does not speak TLS; turn on TLS in the syslog server")
         }
-        Some(rustls::Error::AlertReceived(_)) => DeliveryError::new(format!(
-            "the TLS handshake failed: {error}; {CHECK_CERTIFICATE}"
-        )),
+        Some(rustls::Error::AlertReceived(_)) => {
+            DeliveryError::new(format!("the TLS handshake failed: {error}; {CHECK_CERTIFICATE}"))
+        }
         Some(_) | None => handshake_failed(error),
     }
 }

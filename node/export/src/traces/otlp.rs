@@ -40,17 +40,11 @@ impl SpanNames {
         let mut names = Self::default();
         for call in calls {
             if let Some(grant) = state.grant(&call.grant) {
-                names
-                    .grants
-                    .entry(grant.id)
-                    .or_insert_with(|| grant.label.clone());
+                names.grants.entry(grant.id).or_insert_with(|| grant.label.clone());
             }
             if let Some(server) = state.server(&call.server) {
                 names.servers.entry(server.id).or_insert_with(|| {
-                    let target = server
-                        .upstream
-                        .url()
-                        .and_then(|url| Target::parse(url).ok());
+                    let target = server.upstream.url().and_then(|url| Target::parse(url).ok());
                     SpanServer {
                         name: server.name.clone(),
                         address: target.map(|target| (target.host(), target.port())),
@@ -120,10 +114,7 @@ impl Serialize for OtlpAttributes<'_> {
 }
 
 /// OTLP writes 64-bit integers as strings.
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    reason = "serde passes a reference"
-)]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn nanoseconds<S: Serializer>(micros: &u64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&format_args!("{micros}000"))
 }
@@ -203,10 +194,7 @@ fn shared_attributes(call: &TracedCall) -> [(&'static str, Option<OtlpValue<'_>>
 fn write_spans(call: &TracedCall, names: &SpanNames, out: &mut Vec<u8>) -> serde_json::Result<()> {
     let text = |text: Option<_>| text.map(OtlpValue::Text);
     let (server, tool) = (names.servers.get(&call.server), call.tool.as_deref());
-    let name = tool.map_or_else(
-        || call.method.clone(),
-        |tool| [&call.method, tool].join(" "),
-    );
+    let name = tool.map_or_else(|| call.method.clone(), |tool| [&call.method, tool].join(" "));
     let (call_id, mut buffer) = (Uuid::from_bytes(call.call.0), Uuid::encode_buffer());
     // The second half of a call ID is unique, and never zero.
     let (_, id) = call_id.as_u64_pair();
@@ -215,23 +203,14 @@ fn write_spans(call: &TracedCall, names: &SpanNames, out: &mut Vec<u8>) -> serde
     let parent = parent.map(|id| hex(&id));
     let client = call.client.map(|ip| ip.to_string());
     let shared = shared_attributes(call);
-    let failure = call
-        .upstream
-        .map(|it| it.status)
-        .filter(|status| *status != "ok");
+    let failure = call.upstream.map(|it| it.status).filter(|status| *status != "ok");
     let error = call.rejection.or(failure);
     let own = [
         ("network.transport", text(Some("tcp"))),
         ("client.address", text(client.as_deref())),
         ("error.type", text(error)),
-        (
-            "tollbook.call_id",
-            text(Some(call_id.hyphenated().encode_lower(&mut buffer))),
-        ),
-        (
-            "tollbook.grant",
-            text(names.grants.get(&call.grant).map(|it| &**it)),
-        ),
+        ("tollbook.call_id", text(Some(call_id.hyphenated().encode_lower(&mut buffer)))),
+        ("tollbook.grant", text(names.grants.get(&call.grant).map(|it| &**it))),
         ("tollbook.server", text(server.map(|it| &*it.name))),
         ("tollbook.decision", text(call.decision)),
     ];
@@ -253,15 +232,9 @@ fn write_spans(call: &TracedCall, names: &SpanNames, out: &mut Vec<u8>) -> serde
     };
     let address = server.and_then(|server| server.address.as_ref());
     let own = [
-        (
-            "network.transport",
-            text(server.map(|_| address.map_or("pipe", |_| "tcp"))),
-        ),
+        ("network.transport", text(server.map(|_| address.map_or("pipe", |_| "tcp")))),
         ("server.address", text(address.map(|(host, _)| &**host))),
-        (
-            "server.port",
-            address.map(|(_, port)| OtlpValue::Integer(*port)),
-        ),
+        ("server.port", address.map(|(_, port)| OtlpValue::Integer(*port))),
         ("error.type", text(failure)),
     ];
     (span.span_id, span.parent_span_id, span.kind) = (&*upstream_id, Some(&*own_id), KIND_CLIENT);

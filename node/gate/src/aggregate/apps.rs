@@ -22,13 +22,10 @@ pub(super) fn is_for_model(definition: &str) -> bool {
 }
 
 fn accepted(client: &AggregateClient, part: &GrantPart, tool: &str) -> Option<String> {
-    client.gateway.replica.read(|state| {
-        state
-            .pin_for(part.grant.server, tool, &part.grant.id)
-            .1?
-            .text
-            .clone()
-    })
+    client
+        .gateway
+        .replica
+        .read(|state| state.pin_for(part.grant.server, tool, &part.grant.id).1?.text.clone())
 }
 
 /// Whether the model may run a tool through `tools_call`, which the host cannot check.
@@ -37,13 +34,7 @@ pub(super) async fn model_may_call(client: &AggregateClient, part: &GrantPart, t
         return is_for_model(&definition);
     }
     // The server may not have listed its tools yet.
-    tool_lists::refresh(
-        client,
-        std::slice::from_ref(part),
-        LIST_FRESH_FOR,
-        FIRST_LIST_WAIT,
-    )
-    .await;
+    tool_lists::refresh(client, std::slice::from_ref(part), LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
     accepted(client, part, tool).is_none_or(|definition| is_for_model(&definition))
 }
 

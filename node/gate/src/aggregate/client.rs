@@ -89,10 +89,7 @@ impl AggregateClient {
     /// Stores the requester of `call`, and finds the call's session or builds it again.
     pub(super) fn enter(&mut self, call: &Call) -> Result<(), Refusal> {
         self.asker = call.asker();
-        self.hello = call
-            .hello
-            .clone()
-            .or_else(|| call.message().map(ClientHello::of));
+        self.hello = call.hello.clone().or_else(|| call.message().map(ClientHello::of));
         let read = call.message().filter(|_| call.method() == "resources/read");
         let uri = read.and_then(|message| message.params()?.get("uri")?.as_str());
         self.reads_qualified = uri.is_some_and(|uri| split_uri(&uri).is_some());
@@ -103,20 +100,13 @@ impl AggregateClient {
         if sessions.hold(grant, own).is_deleted.load(Ordering::Relaxed) {
             return Err(Refusal::SessionUnknown);
         }
-        self.session = sessions
-            .merged
-            .find(grant, &own.upstream_id, now)
-            .or_else(|| {
-                let greeting = self
-                    .hello
-                    .clone()
-                    .unwrap_or_default()
-                    .greeting(&own.protocol);
-                let session = ClientSession::new(grant, own.clone(), greeting, now);
-                // The tools may have changed meanwhile, so the client is told to list them again.
-                session.state.lock().listed = Some(0);
-                Some(sessions.merged.insert(session))
-            });
+        self.session = sessions.merged.find(grant, &own.upstream_id, now).or_else(|| {
+            let greeting = self.hello.clone().unwrap_or_default().greeting(&own.protocol);
+            let session = ClientSession::new(grant, own.clone(), greeting, now);
+            // The tools may have changed meanwhile, so the client is told to list them again.
+            session.state.lock().listed = Some(0);
+            Some(sessions.merged.insert(session))
+        });
         Ok(())
     }
 
@@ -124,10 +114,7 @@ impl AggregateClient {
     pub(super) fn end_session(&self) {
         if let Some(session) = &self.session {
             let sessions = &self.gateway.sessions;
-            sessions
-                .hold(session.grant, &session.own)
-                .is_deleted
-                .store(true, Ordering::Relaxed);
+            sessions.hold(session.grant, &session.own).is_deleted.store(true, Ordering::Relaxed);
             sessions.merged.remove(session);
         }
     }
@@ -138,10 +125,7 @@ impl AggregateClient {
     }
 
     pub(super) fn capabilities(&self) -> ClientCapabilities {
-        self.hello
-            .as_ref()
-            .map(|hello| hello.capabilities())
-            .unwrap_or_default()
+        self.hello.as_ref().map(|hello| hello.capabilities()).unwrap_or_default()
     }
 
     pub(super) const fn era(&self) -> Era {
@@ -149,12 +133,7 @@ impl AggregateClient {
     }
 
     pub(super) const fn facts<'h>(&self, headers: &'h HeaderMap, era: Era) -> RequestFacts<'h> {
-        RequestFacts {
-            headers,
-            era,
-            from: self.from,
-            received: self.received,
-        }
+        RequestFacts { headers, era, from: self.from, received: self.received }
     }
 
     /// Returns the grant's parts if this node is in contact with a quorum and the grant is active.
@@ -178,12 +157,8 @@ impl AggregateClient {
     pub(super) fn passed(&self, part: &GrantPart) -> HeaderMap {
         let named = part.grant.upstream.passed();
         let is_passed = |name: &str| named.iter().any(|it| it.eq_ignore_ascii_case(name));
-        let all = self
-            .headers
-            .iter()
-            .filter(|(name, _)| is_passed(name.as_str()));
-        all.map(|(name, value)| (name.clone(), value.clone()))
-            .collect()
+        let all = self.headers.iter().filter(|(name, _)| is_passed(name.as_str()));
+        all.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
     /// A hash of the passed headers. It distinguishes the callers of one grant as far as the server
@@ -218,10 +193,7 @@ impl AggregateClient {
     /// Builds the call for a message that is certain to be rejected, without opening an upstream
     /// session.
     pub(super) async fn unopened(&self, part: GrantPart, text: &str) -> Result<Rewritten, Refusal> {
-        let (facts, message) = (
-            self.facts(&self.headers, self.era()),
-            (text.to_owned(), None),
-        );
+        let (facts, message) = (self.facts(&self.headers, self.era()), (text.to_owned(), None));
         let mut call = read::rewritten(&self.gateway, &part.grant, facts, message).await?;
         call.unsendable = Some(Box::new(Refusal::Stale));
         call.hello.clone_from(&self.hello);
@@ -249,8 +221,5 @@ impl AggregateClient {
 
 /// An "invalid params" error, such as for an unknown name.
 pub(super) fn invalid(text: impl Into<String>) -> Refusal {
-    Refusal::UnknownName {
-        code: INVALID_PARAMS,
-        text: text.into(),
-    }
+    Refusal::UnknownName { code: INVALID_PARAMS, text: text.into() }
 }

@@ -44,13 +44,8 @@ pub(super) async fn initialize(
     message: &Message,
 ) -> Result<Reply, Refusal> {
     let (gateway, whole, params) = (&client.gateway, &client.whole, stored_params(message)?);
-    let asked = message
-        .initialize_version()
-        .and_then(|name| Version::of(&name));
-    let version = asked
-        .filter(|it| it.era() == Era::Legacy)
-        .unwrap_or(Version::V2025_11_25)
-        .name();
+    let asked = message.initialize_version().and_then(|name| Version::of(&name));
+    let version = asked.filter(|it| it.era() == Era::Legacy).unwrap_or(Version::V2025_11_25).name();
     let described = describe(client).await?;
     let mut greeting = JsonEdits::of(params);
     greeting.change(&["protocolVersion"], |_| quoted(version));
@@ -60,25 +55,18 @@ pub(super) async fn initialize(
         owner: Some(gateway.sessions.node),
     };
     let hello = ClientHello::of(message);
-    let id = gateway.sessions.key.seal(
-        (&own, gateway.sealable(Some(&hello))),
-        whole.id,
-        whole.server,
-    );
+    let id =
+        gateway.sessions.key.seal((&own, gateway.sealable(Some(&hello))), whole.id, whole.server);
     gateway.sessions.hold(whole.id, &own);
-    let id = id
-        .and_then(|id| HeaderValue::try_from(id).ok())
-        .ok_or(Refusal::Busy)?;
+    let id = id.and_then(|id| HeaderValue::try_from(id).ok()).ok_or(Refusal::Busy)?;
     gateway.sessions.merged.insert(ClientSession::new(
         whole.id,
         own,
         greeting.finish(),
         gateway.clock.moment(),
     ));
-    let members = format!(
-        r#""protocolVersion":"{version}","serverInfo":{},{described}"#,
-        own_info()
-    );
+    let members =
+        format!(r#""protocolVersion":"{version}","serverInfo":{},{described}"#, own_info());
     Ok(client.result(&members, None).with(SESSION_ID, id))
 }
 
@@ -89,27 +77,20 @@ async fn prefers_sessions(client: &AggregateClient) -> Result<bool, Refusal> {
     let mut parts = client.check_active()?;
     parts.retain(|part| part.grant.policy.is_some());
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, SERVERS_WAIT).await;
-    let lists = || {
-        known
-            .iter()
-            .map(|known| known.list.as_ref().map(|(list, _)| list))
-    };
+    let lists = || known.iter().map(|known| known.list.as_ref().map(|(list, _)| list));
     if lists().flatten().any(|list| list.era == Era::Modern) {
         return Ok(false);
     }
-    let are_older = parts
-        .iter()
-        .zip(lists())
-        .map(async |(part, list)| match list {
-            Some(list) => {
-                list.has_sessions
-                    && timeout(SERVERS_WAIT, servers::speaks_modern(client, part)).await != Ok(true)
-            }
-            None => {
-                let (catalog, grant) = (&client.gateway.sessions.catalog, &part.grant);
-                catalog.era(grant.server, grant.server_revision) != Some(Era::Modern)
-            }
-        });
+    let are_older = parts.iter().zip(lists()).map(async |(part, list)| match list {
+        Some(list) => {
+            list.has_sessions
+                && timeout(SERVERS_WAIT, servers::speaks_modern(client, part)).await != Ok(true)
+        }
+        None => {
+            let (catalog, grant) = (&client.gateway.sessions.catalog, &part.grant);
+            catalog.era(grant.server, grant.server_revision) != Some(Era::Modern)
+        }
+    });
     Ok(join_all(Vec::from_iter(are_older)).await.contains(&true))
 }
 
@@ -121,15 +102,11 @@ pub(super) async fn discover(client: &AggregateClient) -> Result<Reply, Refusal>
             text: "Bad Request: some of these servers need a session; send `initialize`",
         });
     }
-    let (versions, described) = (
-        json!(MODERN_VERSIONS.map(Version::name)),
-        describe(client).await?,
-    );
+    let (versions, described) =
+        (json!(MODERN_VERSIONS.map(Version::name)), describe(client).await?);
     let meta = json!({"io.modelcontextprotocol/serverInfo": own_info()});
-    Ok(client.result(
-        &format!(r#""supportedVersions":{versions},"_meta":{meta},{described}"#),
-        Some(0),
-    ))
+    Ok(client
+        .result(&format!(r#""supportedVersions":{versions},"_meta":{meta},{described}"#), Some(0)))
 }
 
 /// Stores the log level for upstream sessions that open later, and sends it to the open ones.
@@ -139,56 +116,33 @@ pub(super) async fn set_level(
 ) -> Result<Reply, Refusal> {
     client.check_active()?;
     let params = stored_params(message)?;
-    client
-        .session
-        .iter()
-        .for_each(|it| it.state.lock().log_level = Some(params.to_owned()));
-    servers::tell_all(client, ("logging/setLevel", Some(params)), |it| {
-        it.has_logging
-    })
-    .await;
+    client.session.iter().for_each(|it| it.state.lock().log_level = Some(params.to_owned()));
+    servers::tell_all(client, ("logging/setLevel", Some(params)), |it| it.has_logging).await;
     Ok(client.result("", None))
 }
 
 /// The JSON fields `capabilities` and `instructions`.
 async fn describe(client: &AggregateClient) -> Result<String, Refusal> {
     let parts = client.check_active()?;
-    let (capabilities, instructions) = (
-        capabilities(client, &parts).await,
-        instructions(client, &parts).await,
-    );
+    let (capabilities, instructions) =
+        (capabilities(client, &parts).await, instructions(client, &parts).await);
     let instructions =
         (!instructions.is_empty()).then(|| format!(r#","instructions":{}"#, quoted(&instructions)));
-    Ok(format!(
-        r#""capabilities":{capabilities}{}"#,
-        instructions.unwrap_or_default()
-    ))
+    Ok(format!(r#""capabilities":{capabilities}{}"#, instructions.unwrap_or_default()))
 }
 
 /// Capabilities depend only on the policies, so they do not change when a server is down.
 async fn capabilities(client: &AggregateClient, parts: &[GrantPart]) -> Value {
     let tasks = match client.era() {
-        Era::Legacy => (
-            "tasks",
-            json!({"cancel": {}, "requests": {"tools": {"call": {}}}}),
-        ),
+        Era::Legacy => ("tasks", json!({"cancel": {}, "requests": {"tools": {"call": {}}}})),
         Era::Modern => ("extensions", json!({"io.modelcontextprotocol/tasks": {}})),
     };
-    let subscribes = !client
-        .allowing(parts, tollbook_mcp::methods::LISTEN)
-        .await
-        .is_empty();
+    let subscribes = !client.allowing(parts, tollbook_mcp::methods::LISTEN).await.is_empty();
     let optional = [
-        (
-            &["prompts/list", "prompts/get"][..],
-            ("prompts", json!({"listChanged": true})),
-        ),
+        (&["prompts/list", "prompts/get"][..], ("prompts", json!({"listChanged": true}))),
         (
             &["resources/list", "resources/read"],
-            (
-                "resources",
-                json!({"listChanged": true, "subscribe": subscribes}),
-            ),
+            ("resources", json!({"listChanged": true, "subscribe": subscribes})),
         ),
         (&["completion/complete"], ("completions", json!({}))),
         (&[TASKS_GET], tasks),
@@ -218,26 +172,18 @@ async fn capabilities(client: &AggregateClient, parts: &[GrantPart]) -> Value {
 async fn instructions(client: &AggregateClient, parts: &[GrantPart]) -> String {
     if client.is_searching {
         tool_lists::refresh(client, parts, LIST_FRESH_FOR, Duration::ZERO).await;
-        return format!(
-            "Find a tool with {}, then run it with {}.",
-            search::FIND,
-            search::CALL
-        );
+        return format!("Find a tool with {}, then run it with {}.", search::FIND, search::CALL);
     }
     let known = tool_lists::refresh(client, parts, LIST_FRESH_FOR, SERVERS_WAIT).await;
     let mut lines = Vec::new();
-    for (part, (list, _)) in parts
-        .iter()
-        .zip(known)
-        .filter_map(|(part, known)| Some((part, known.list?)))
+    for (part, (list, _)) in
+        parts.iter().zip(known).filter_map(|(part, known)| Some((part, known.list?)))
     {
         let Some(policy) = client.policy(part).await else {
             continue;
         };
         let filtered = policy.filter_unrecorded_response(&list.greeting);
-        let greeting = filtered
-            .as_deref()
-            .or_else(|| str::from_utf8(&list.greeting).ok());
+        let greeting = filtered.as_deref().or_else(|| str::from_utf8(&list.greeting).ok());
         let text = greeting.and_then(|it| edit::string(it, &["result", "instructions"]));
         // Remove line breaks, so that no server can forge another server's line.
         let words: Vec<&str> = text.iter().flat_map(|it| it.split_whitespace()).collect();

@@ -17,17 +17,12 @@ use crate::grants::{self, Grant, GrantPart};
 
 fn is_web_link(uri: &str) -> bool {
     uri.split_once("://").is_some_and(|(scheme, _)| {
-        ["http", "https"]
-            .iter()
-            .any(|web| web.eq_ignore_ascii_case(scheme))
+        ["http", "https"].iter().any(|web| web.eq_ignore_ascii_case(scheme))
     })
 }
 
 fn may_offer_resources(gateway: &Gateway, GrantPart { grant, .. }: &GrantPart) -> bool {
-    let known = gateway
-        .sessions
-        .catalog
-        .known_to(grant.server, grant.server_revision, grant.id);
+    let known = gateway.sessions.catalog.known_to(grant.server, grant.server_revision, grant.id);
     known.list.and_then(|(list, _)| list.declares("resources")) != Some(false)
 }
 
@@ -94,7 +89,5 @@ pub(super) fn tie_to_server<'t>(
         .contents
         .into_iter()
         .filter(|json| reads_qualified || split_uri(&uri_in(json)).is_some());
-    contents
-        .chain(found.pages)
-        .for_each(|json| qualify(edits, prefix, json));
+    contents.chain(found.pages).for_each(|json| qualify(edits, prefix, json));
 }

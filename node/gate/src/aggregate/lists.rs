@@ -32,18 +32,10 @@ pub(super) struct MergedList {
 }
 
 impl MergedList {
-    pub(super) const PROMPTS: Self = Self {
-        method: "prompts/list",
-        array: "prompts",
-        key: "name",
-        capability: "prompts",
-    };
-    pub(super) const RESOURCES: Self = Self {
-        method: "resources/list",
-        array: "resources",
-        key: "uri",
-        capability: "resources",
-    };
+    pub(super) const PROMPTS: Self =
+        Self { method: "prompts/list", array: "prompts", key: "name", capability: "prompts" };
+    pub(super) const RESOURCES: Self =
+        Self { method: "resources/list", array: "resources", key: "uri", capability: "resources" };
     pub(super) const TEMPLATES: Self = Self {
         method: "resources/templates/list",
         array: "resourceTemplates",
@@ -58,12 +50,8 @@ impl MergedList {
 
     /// Whether a server offers this kind of list. `None` if the server has not responded yet.
     pub(super) fn is_offered(self, client: &AggregateClient, part: &GrantPart) -> Option<bool> {
-        let (list, _) = client
-            .gateway
-            .sessions
-            .catalog
-            .known(&tool_lists::key(client, part))
-            .list?;
+        let (list, _) =
+            client.gateway.sessions.catalog.known(&tool_lists::key(client, part)).list?;
         Some(list.declares(self.capability)? && list.era <= client.era())
     }
 }
@@ -82,9 +70,7 @@ pub(super) async fn merged(
         .and_then(|it| it.get("cursor"))
         .is_some_and(|it| !it.is_null() && !it.is_str(""))
     {
-        return Err(invalid(
-            "this list has only one page, so it takes no cursor",
-        ));
+        return Err(invalid("this list has only one page, so it takes no cursor"));
     }
     let lists = fetch_all(client, list, parts).await;
     client.check_active()?;
@@ -97,11 +83,7 @@ pub(super) async fn merged(
         let size: usize = entries.iter().flatten().map(|(_, json)| json.len()).sum();
         if entries.is_none() || bytes + size > client.gateway.limits.reply_bytes {
             let reason = entries.as_ref().map_or("list_failed", |_| "too_large");
-            client
-                .gateway
-                .sessions
-                .catalog
-                .count_left_out(part.grant.server, reason);
+            client.gateway.sessions.catalog.count_left_out(part.grant.server, reason);
             continue;
         }
         bytes += size;
@@ -132,23 +114,11 @@ pub(super) async fn names(
     list: MergedList,
     parts: &[GrantPart],
 ) -> Vec<Arc<[String]>> {
-    let known = |part: &GrantPart| {
-        client
-            .gateway
-            .sessions
-            .catalog
-            .names(part.grant.id, list.method)
-    };
-    let unknown: Vec<_> = parts
-        .iter()
-        .filter(|part| known(part).is_none())
-        .cloned()
-        .collect();
+    let known =
+        |part: &GrantPart| client.gateway.sessions.catalog.names(part.grant.id, list.method);
+    let unknown: Vec<_> = parts.iter().filter(|part| known(part).is_none()).cloned().collect();
     fetch_all(client, list, &client.allowing(&unknown, list.method).await).await;
-    parts
-        .iter()
-        .map(|part| known(part).map(|it| it.names).unwrap_or_default())
-        .collect()
+    parts.iter().map(|part| known(part).map(|it| it.names).unwrap_or_default()).collect()
 }
 
 /// Queries all servers concurrently. Skips a server that has failed recently.
@@ -163,38 +133,25 @@ async fn fetch_all(
         if list.is_offered(client, part) == Some(false) {
             return Some(Vec::new());
         }
-        let has_failed = catalog
-            .known(&tool_lists::key(client, part))
-            .failure
-            .is_some();
+        let has_failed = catalog.known(&tool_lists::key(client, part)).failure.is_some();
         let skipped_until = catalog.names(key.0, key.1).and_then(|it| it.skipped_until);
         if has_failed || Some(now) < skipped_until {
             return None;
         }
         // Spawned, so that the call runs to its outcome even if the wait times out.
-        let (place, own, part) = (
-            gateway.take_slot_for(&client.whole)?,
-            client.clone(),
-            part.clone(),
-        );
+        let (place, own, part) =
+            (gateway.take_slot_for(&client.whole)?, client.clone(), part.clone());
         let fetched = async move {
             let entries = Box::pin(fetch(&own, list, &part)).await;
-            let names = entries
-                .as_ref()
-                .map(|all| all.iter().map(|(key, _)| key.clone()).collect());
-            own.gateway
-                .sessions
-                .catalog
-                .put_names(key, names, own.gateway.clock.moment());
+            let names =
+                entries.as_ref().map(|all| all.iter().map(|(key, _)| key.clone()).collect());
+            own.gateway.sessions.catalog.put_names(key, names, own.gateway.clock.moment());
             drop(place);
             entries
         };
         let fetched = gateway.tasks.spawn_on(fetched, &gateway.places.elsewhere);
         let fetched = tokio::time::timeout(FIRST_LIST_WAIT, fetched).await;
-        fetched
-            .inspect_err(|_| catalog.put_names(key, None, gateway.clock.moment()))
-            .ok()?
-            .ok()?
+        fetched.inspect_err(|_| catalog.put_names(key, None, gateway.clock.moment())).ok()?.ok()?
     });
     join_all(each.collect::<Vec<_>>()).await
 }
@@ -223,10 +180,7 @@ async fn fetch(
             page.filter_map(|json| Some((edit::string(json, &[list.key])?, json.to_owned())))
                 .filter(|(key, _)| seen.insert(key.clone())),
         );
-        match cursors.next(
-            edit::string(result, &["nextCursor"]).map(Into::into),
-            client.era(),
-        ) {
+        match cursors.next(edit::string(result, &["nextCursor"]).map(Into::into), client.era()) {
             Some(cursor) => params = json!({"cursor": cursor}),
             None => return Some(entries),
         }

@@ -23,11 +23,7 @@ pub(super) async fn route(
 ) -> Result<Rewritten, Refusal> {
     let text = message.json().text();
     let mut edits = JsonEdits::of(text);
-    let open: Vec<_> = client
-        .session
-        .iter()
-        .flat_map(|it| it.open_servers())
-        .collect();
+    let open: Vec<_> = client.session.iter().flat_map(|it| it.open_servers()).collect();
     // Puts the server's own ID or token back, and finds that server.
     let mut restore = |path: &[&'static str]| {
         let given = edit::string(text, path)?;
@@ -55,14 +51,9 @@ pub(super) async fn route(
 
 /// Whether the request that the message cancels is in flight at this server.
 fn has_call(client: &AggregateClient, server: &Arc<ServerSession>, message: &Message) -> bool {
-    let session = server
-        .opened
-        .get()
-        .and_then(|opened| opened.session.as_ref());
-    session
-        .zip(message.cancelled())
-        .is_some_and(|(session, id)| {
-            let key = RequestKey::new(server.part.grant.id, session, id.meaning());
-            client.gateway.sessions.called_off.find(&key).is_some()
-        })
+    let session = server.opened.get().and_then(|opened| opened.session.as_ref());
+    session.zip(message.cancelled()).is_some_and(|(session, id)| {
+        let key = RequestKey::new(server.part.grant.id, session, id.meaning());
+        client.gateway.sessions.called_off.find(&key).is_some()
+    })
 }

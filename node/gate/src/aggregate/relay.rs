@@ -121,10 +121,7 @@ impl PartRelay {
         }
         // Only a call's own stream can be resumed, and only in a client's own session.
         let resumes = self.merged.is_none() && self.era == Era::Legacy;
-        Some(sse::with_id_prefix(
-            &raw,
-            resumes.then(|| prefixed(&self.prefix, "")).as_deref(),
-        ))
+        Some(sse::with_id_prefix(&raw, resumes.then(|| prefixed(&self.prefix, "")).as_deref()))
     }
 
     /// The edits for one message. `None` drops the message.
@@ -169,17 +166,13 @@ impl PartRelay {
             ("notifications/message", Some(bridged)) if bridged.wants_logs => {}
             (_, Some(_)) => return None,
             ("notifications/cancelled", None) => {
-                edits.change(&["params", "requestId"], |id| {
-                    quoted(&prefixed(&self.prefix, id))
-                });
+                edits.change(&["params", "requestId"], |id| quoted(&prefixed(&self.prefix, id)));
             }
             ("notifications/resources/updated", None) => {
                 let own = edit::string(text, &["params", "uri"])?;
                 let uri = qualified_uri(&self.prefix, &own);
-                let in_session = self
-                    .sessions
-                    .iter()
-                    .any(|(it, _)| it.state.lock().qualified.contains(&uri));
+                let in_session =
+                    self.sessions.iter().any(|(it, _)| it.state.lock().qualified.contains(&uri));
                 if in_session || self.qualified.contains(&uri) || split_uri(&own).is_some() {
                     edits.change(&["params", "uri"], |_| quoted(&uri));
                 }
@@ -217,10 +210,7 @@ impl PartRelay {
         match stream.filter(|stream| !stream.ended.is_cancelled()) {
             Some(stream) => {
                 // For tools, that stream itself detects whether the client's list differs.
-                stream
-                    .changed
-                    .lock()
-                    .extend((notice != TOOLS_CHANGED).then_some(notice));
+                stream.changed.lock().extend((notice != TOOLS_CHANGED).then_some(notice));
                 false
             }
             None => self.bridged.is_none() && !self.has_told_change.swap(true, Ordering::Relaxed),
@@ -260,11 +250,8 @@ impl PartRelay {
         }
         if let Some((bridged, id)) = self.bridged.as_ref().zip(self.id.as_ref()) {
             edits.change(&["id"], |_| id.token().to_owned());
-            let all = [
-                ("resultType", r#""complete""#),
-                ("ttlMs", "0"),
-                ("cacheScope", r#""private""#),
-            ];
+            let all =
+                [("resultType", r#""complete""#), ("ttlMs", "0"), ("cacheScope", r#""private""#)];
             let (members, _) = all.split_at(if bridged.is_cacheable { 3 } else { 1 });
             edit::field(text, &["result"]).inspect(|result| edits.add_missing(result, members));
         }
@@ -282,10 +269,7 @@ impl PartRelay {
             );
         }
         let is_gone = matches!(reply.status.as_u16(), 401 | 404)
-            && matches!(
-                grants::part(&self.gateway.replica, &self.whole, &self.prefix),
-                Ok(None)
-            );
+            && matches!(grants::part(&self.gateway.replica, &self.whole, &self.prefix), Ok(None));
         is_gone.then_some("this server was removed from the grant")
     }
 
@@ -318,10 +302,8 @@ impl AggregateResponseFilter for PartRelay {
         if has_begun || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
             let mut events = self.events(&reply.body);
             // This client cannot resume a stream that its server has broken off.
-            if let Some(id) = self
-                .id
-                .as_ref()
-                .filter(|_| self.bridged.is_some() && events.is_empty())
+            if let Some(id) =
+                self.id.as_ref().filter(|_| self.bridged.is_some() && events.is_empty())
             {
                 events = sse::frame(&reply::outcome_unknown(id).body).into();
             }

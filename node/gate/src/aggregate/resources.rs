@@ -45,12 +45,8 @@ pub(super) async fn prompt<'t>(
     path: &[&'static str],
 ) -> Result<RoutedRequest<'t>, Refusal> {
     let shown = edit::string(text, path).unwrap_or_default();
-    let unknown = || {
-        invalid(format!(
-            "Unknown prompt: {}",
-            shown.chars().take(256).collect::<String>()
-        ))
-    };
+    let unknown =
+        || invalid(format!("Unknown prompt: {}", shown.chars().take(256).collect::<String>()));
     let (prefix, rest) = split_name(&shown).ok_or_else(unknown)?;
     let part = client.part(prefix)?.ok_or_else(unknown)?;
     let mut own = rest.to_owned();
@@ -101,9 +97,7 @@ pub(super) async fn owner_of_uri(
     uri: &str,
 ) -> Result<(GrantPart, String), Refusal> {
     if let Some((prefix, own)) = split_uri(uri) {
-        let part = client
-            .part(prefix)?
-            .ok_or_else(|| not_found(client, uri, &[]))?;
+        let part = client.part(prefix)?.ok_or_else(|| not_found(client, uri, &[]))?;
         return Ok((part, own));
     }
     let mut parts = parts.to_vec();
@@ -117,10 +111,7 @@ pub(super) async fn owner_of_uri(
                 name == uri || list == MergedList::TEMPLATES && fits_template(name, uri)
             };
             let names = lists::names(client, list, &parts).await;
-            let listing = parts
-                .iter()
-                .zip(names)
-                .filter(|(_, names)| names.iter().any(fits));
+            let listing = parts.iter().zip(names).filter(|(_, names)| names.iter().any(fits));
             let listing: Vec<_> = listing.map(|(part, _)| part.clone()).collect();
             if !listing.is_empty() {
                 parts = listing;
@@ -134,19 +125,12 @@ pub(super) async fn owner_of_uri(
 
 fn not_found(client: &AggregateClient, uri: &str, candidates: &[GrantPart]) -> Refusal {
     let uri: String = uri.chars().take(256).collect();
-    let forms: Vec<_> = candidates
-        .iter()
-        .take(8)
-        .map(|it| qualified_uri(&it.prefix, &uri))
-        .collect();
+    let forms: Vec<_> =
+        candidates.iter().take(8).map(|it| qualified_uri(&it.prefix, &uri)).collect();
     let advice =
         (!forms.is_empty()).then(|| format!("; name its server, as in {}", forms.join(" or ")));
     Refusal::UnknownName {
-        code: if client.era() == Era::Legacy {
-            NOT_FOUND
-        } else {
-            INVALID_PARAMS
-        },
+        code: if client.era() == Era::Legacy { NOT_FOUND } else { INVALID_PARAMS },
         text: format!("Resource not found: {uri}{}", advice.unwrap_or_default()),
     }
 }
@@ -160,12 +144,7 @@ pub(super) async fn owner_of_task(
     let (replica, task) = (&client.gateway.replica, handle(task));
     let find = || {
         replica.read(|state| {
-            only(
-                parts
-                    .iter()
-                    .filter(|it| state.owns_handle(&it.grant.id, &task)),
-            )
-            .cloned()
+            only(parts.iter().filter(|it| state.owns_handle(&it.grant.id, &task))).cloned()
         })
     };
     if let Some(part) = find() {

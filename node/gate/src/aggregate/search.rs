@@ -30,10 +30,7 @@ const QUERY_BYTES_MAX: usize = 1024;
 /// The definitions of the two tools, each with its name.
 pub(super) fn definitions(parts: &[GrantPart]) -> [(String, String); 2] {
     let servers = parts.iter().filter(|part| part.grant.policy.is_some());
-    let servers = servers
-        .map(|part| &*part.prefix)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let servers = servers.map(|part| &*part.prefix).collect::<Vec<_>>().join(", ");
     let find = json!({
         "name": FIND,
         "description": format!(
@@ -113,9 +110,7 @@ pub(super) async fn find(
     arguments: Option<Value<'_>>,
 ) -> Result<Reply, Refusal> {
     let argument = |key| arguments.and_then(|all| all.get(key));
-    let query = argument("query")
-        .and_then(Value::as_str)
-        .filter(|it| it.len() <= QUERY_BYTES_MAX);
+    let query = argument("query").and_then(Value::as_str).filter(|it| it.len() <= QUERY_BYTES_MAX);
     let Some(query) = query.map(String::from) else {
         let text = "`query` must be a string of at most 1,024 bytes";
         return Ok(client.own(|id| reply::tool_error(client.era(), id, text)));
@@ -130,33 +125,17 @@ pub(super) async fn find(
     let ranked = tokio::task::spawn_blocking(move || (ranking(&views, &query), views)).await;
     let (ranking, views) = ranked.map_err(|_panicked| Refusal::ListUnreadable)?;
     drop(turn);
-    let all: Vec<_> = views
-        .iter()
-        .flat_map(|view| view.tools.iter().map(move |tool| (view, tool)))
-        .collect();
-    let mut found: Vec<_> = ranking
-        .order
-        .iter()
-        .take(limit + MORE_NAMES)
-        .filter_map(|at| all.get(*at))
-        .collect();
-    let named = views
-        .iter()
-        .filter(|view| found.iter().any(|(of, _)| std::ptr::eq(*of, *view)));
+    let all: Vec<_> =
+        views.iter().flat_map(|view| view.tools.iter().map(move |tool| (view, tool))).collect();
+    let mut found: Vec<_> =
+        ranking.order.iter().take(limit + MORE_NAMES).filter_map(|at| all.get(*at)).collect();
+    let named = views.iter().filter(|view| found.iter().any(|(of, _)| std::ptr::eq(*of, *view)));
     let recorded = tool_lists::record(client, named.collect()).await?;
     found.retain(|(view, _)| recorded.iter().any(|it| std::ptr::eq(*it, *view)));
     let tools = fitting(found.iter().map(|(_, tool)| *tool), limit);
-    let more: Vec<&str> = found
-        .iter()
-        .skip(tools.len())
-        .map(|(_, tool)| &*tool.name)
-        .collect();
+    let more: Vec<&str> = found.iter().skip(tools.len()).map(|(_, tool)| &*tool.name).collect();
     let unavailable = left_out.iter().map(|(part, reason)| {
-        client
-            .gateway
-            .sessions
-            .catalog
-            .count_left_out(part.grant.server, reason);
+        client.gateway.sessions.catalog.count_left_out(part.grant.server, reason);
         match *reason {
             "no_token" => format!("{0}: run {0}_connect_account", part.prefix),
             _ => part.prefix.to_string(),
@@ -169,10 +148,7 @@ pub(super) async fn find(
         json!(ranking.unmatched),
         json!(unavailable.collect::<Vec<_>>()),
     );
-    Ok(client.result(
-        &format!(r#""content":[{{"type":"text","text":{}}}]"#, quoted(&text)),
-        None,
-    ))
+    Ok(client.result(&format!(r#""content":[{{"type":"text","text":{}}}]"#, quoted(&text)), None))
 }
 
 fn ranking(views: &[ServerView], query: &str) -> ToolRanking {

@@ -143,12 +143,8 @@ pub(super) async fn prepare(
 fn rejects_session(reply: &Reply) -> bool {
     let text = str::from_utf8(&reply.body).unwrap_or_default();
     let code = edit::field(text, &["error", "code"]).and_then(|code| code.parse().ok());
-    let message = edit::string(text, &["error", "message"])
-        .unwrap_or_default()
-        .to_lowercase();
-    ["session", "initializ"]
-        .iter()
-        .any(|word| message.contains(word))
+    let message = edit::string(text, &["error", "message"]).unwrap_or_default().to_lowercase();
+    ["session", "initializ"].iter().any(|word| message.contains(word))
         || (!reply.status.is_success() && code != Some(METHOD_NOT_FOUND))
 }
 
@@ -158,12 +154,7 @@ async fn is_forgotten(client: &AggregateClient, part: &GrantPart, server: &Serve
     // A stdio server is started again by itself.
     let is_remote =
         |opened: &&OpenedSession| opened.session.as_ref().is_some_and(|it| it.owner.is_none());
-    let ping = pass(
-        client,
-        &part.grant,
-        ("ping", own_request("ping", "{}")),
-        server.opened.get(),
-    );
+    let ping = pass(client, &part.grant, ("ping", own_request("ping", "{}")), server.opened.get());
     let answer = match server.opened.get().filter(is_remote) {
         Some(_) => tokio::time::timeout(STREAM_WITHIN, ping).await.ok(),
         None => None,
@@ -192,16 +183,10 @@ pub(super) async fn ask(
     method: &'static str,
     mut params: Value,
 ) -> Result<Reply, Refusal> {
-    if let Some(params) = params
-        .as_object_mut()
-        .filter(|_| client.era() == Era::Modern)
-    {
+    if let Some(params) = params.as_object_mut().filter(|_| client.era() == Era::Modern) {
         params.insert("_meta".to_owned(), own_meta());
     }
-    let (body, headers) = (
-        own_request(method, &params.to_string()),
-        own_headers(client, method),
-    );
+    let (body, headers) = (own_request(method, &params.to_string()), own_headers(client, method));
     let (call, relay) = prepare(client, part, body, Cow::Owned(headers)).await?;
     let (mut answer, _pending) = ResponseSender::pair();
     let reply = (client.steps)(&client.gateway, &part.grant, call, &mut answer).await;
@@ -216,11 +201,7 @@ async fn pass(
     opened: Option<&OpenedSession>,
 ) -> Result<Reply, Refusal> {
     let (gateway, mut headers) = (&client.gateway, Cow::Owned(own_headers(client, method)));
-    let era = if method == "server/discover" {
-        Era::Modern
-    } else {
-        Era::Legacy
-    };
+    let era = if method == "server/discover" { Era::Modern } else { Era::Legacy };
     if era == Era::Legacy {
         set_version(&mut headers, opened.and_then(|it| it.version.as_ref()));
     }
@@ -228,10 +209,8 @@ async fn pass(
     let mut call = read::rewritten(gateway, grant, client.facts(&headers, era), message).await?;
     call.keeps_status = method == "ping";
     gateway.health.check_quorum()?;
-    let (grant, (mut answer, _pending)) = (
-        grants::refresh(&gateway.replica, grant)?,
-        ResponseSender::pair(),
-    );
+    let (grant, (mut answer, _pending)) =
+        (grants::refresh(&gateway.replica, grant)?, ResponseSender::pair());
     Box::pin(forward::pass(gateway, &grant, call, &mut answer)).await
 }
 
@@ -259,15 +238,9 @@ async fn open(
     session: &Arc<ClientSession>,
     server: &Arc<ServerSession>,
 ) -> Result<(), Refusal> {
-    let opened = server
-        .opened
-        .get_or_try_init(|| initialize(client, session, &part.grant));
-    let late = Refusal::Unsent {
-        why: "it did not answer `initialize` within 30 seconds",
-    };
-    tokio::time::timeout(OPEN_WITHIN, opened)
-        .await
-        .map_err(|_| late)??;
+    let opened = server.opened.get_or_try_init(|| initialize(client, session, &part.grant));
+    let late = Refusal::Unsent { why: "it did not answer `initialize` within 30 seconds" };
+    tokio::time::timeout(OPEN_WITHIN, opened).await.map_err(|_| late)??;
     drop(tokio::time::timeout(STREAM_WITHIN, listen(client, session, server)).await);
     Ok(())
 }
@@ -280,14 +253,9 @@ async fn initialize(
     let request = ("initialize", own_request("initialize", &session.greeting));
     let reply = pass(client, grant, request, None).await?;
     let text = str::from_utf8(&reply.body).unwrap_or_default();
-    let rejected = Refusal::Unsent {
-        why: "it does not accept this client's protocol version",
-    };
+    let rejected = Refusal::Unsent { why: "it does not accept this client's protocol version" };
     let version = edit::string(text, &["result", "protocolVersion"]).ok_or(rejected)?;
-    let sealed = reply
-        .headers
-        .get(SESSION_ID)
-        .and_then(|id| id.to_str().ok());
+    let sealed = reply.headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
     let opened = OpenedSession {
         session: sealed.and_then(|id| client.gateway.sessions.key.open(id, grant.id, grant.server)),
         version: Version::of(&version).map(|known| HeaderValue::from_static(known.name())),
@@ -332,10 +300,7 @@ async fn find_era(client: &AggregateClient, part: &GrantPart) -> Option<Era> {
     }
     let session = shared_session(client, part);
     let server = session.server(part, client.gateway.clock.moment());
-    open(client, part, &session, &server)
-        .await
-        .ok()
-        .map(|()| Era::Legacy)
+    open(client, part, &session, &server).await.ok().map(|()| Era::Legacy)
 }
 
 fn shared_id(client: &AggregateClient, part: &GrantPart) -> String {
@@ -351,10 +316,7 @@ pub(super) fn known_session(
     match client.era() {
         Era::Legacy => client.session.clone(),
         Era::Modern => {
-            gateway
-                .sessions
-                .merged
-                .find(grant, &shared_id(client, part), gateway.clock.moment())
+            gateway.sessions.merged.find(grant, &shared_id(client, part), gateway.clock.moment())
         }
     }
 }
@@ -362,25 +324,13 @@ pub(super) fn known_session(
 /// The session with older servers. A grant's clients share it unless they pass different headers.
 fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSession> {
     let id = shared_id(client, part);
-    let (all, now) = (
-        &client.gateway.sessions.merged,
-        client.gateway.clock.moment(),
-    );
+    let (all, now) = (&client.gateway.sessions.merged, client.gateway.clock.moment());
     all.find(client.whole.id, &id, now).unwrap_or_else(|| {
         let protocol = SHARED_VERSION.name().to_owned();
         let greeting =
             json!({"protocolVersion": protocol, "capabilities": {}, "clientInfo": own_info()});
-        let own = Session {
-            upstream_id: id.clone(),
-            protocol,
-            owner: None,
-        };
-        all.insert(ClientSession::new(
-            client.whole.id,
-            own,
-            greeting.to_string(),
-            now,
-        ))
+        let own = Session { upstream_id: id.clone(), protocol, owner: None };
+        all.insert(ClientSession::new(client.whole.id, own, greeting.to_string(), now))
     })
 }
 
@@ -391,22 +341,15 @@ fn for_older_server(
     body: String,
 ) -> Result<(String, Option<BridgedRequest>), Refusal> {
     let read = |body: String| {
-        let message = gateway
-            .readers
-            .with_reader(|reader| reader.read(body.into_bytes()));
+        let message = gateway.readers.with_reader(|reader| reader.read(body.into_bytes()));
         message.map_err(|refused| Refusal::Malformed(refused.malformed))
     };
     let message: Message = read(body)?;
     let (id, text) = (own_id(), message.json().text());
     let mut edits = JsonEdits::of(text);
     edits.change(&["id"], |_| id.clone());
-    let is_of_era = |key: &str| {
-        key.strip_prefix(META)
-            .is_some_and(|name| name != "clientInfo")
-    };
-    message
-        .meta()
-        .inspect(|meta| edits.remove(*meta, is_of_era));
+    let is_of_era = |key: &str| key.strip_prefix(META).is_some_and(|name| name != "clientInfo");
+    message.meta().inspect(|meta| edits.remove(*meta, is_of_era));
     let bridged = BridgedRequest {
         progress_token: message.progress_token().map(str::to_owned),
         is_cacheable: message.method() == Some("resources/read"),
@@ -437,12 +380,8 @@ pub(super) fn get(
     all.insert(ACCEPT, EVENTS);
     all.extend(last_event.map(|id| (LAST_EVENT_ID, id)));
     let (facts, session) = (client.facts(all, Era::Legacy), opened.session.clone());
-    let mut call = read::bodiless(
-        &client.gateway,
-        &server.part.grant,
-        facts,
-        (&Method::GET, session),
-    )?;
+    let mut call =
+        read::bodiless(&client.gateway, &server.part.grant, facts, (&Method::GET, session))?;
     call.hello.clone_from(&client.hello);
     Ok(call)
 }
@@ -538,10 +477,7 @@ pub(super) async fn join(
         ended(has_opened);
         drop(place);
     };
-    client
-        .gateway
-        .tasks
-        .spawn_on(both, &client.gateway.places.elsewhere);
+    client.gateway.tasks.spawn_on(both, &client.gateway.places.elsewhere);
     has_opened.await.is_ok()
 }
 
@@ -559,19 +495,8 @@ pub(super) async fn end_all(gateway: &Arc<Gateway>) {
         let call = read::bodiless(gateway, &grant, facts, (&Method::DELETE, session)).ok()?;
         let (mut answer, _pending) = ResponseSender::pair();
         let ended = Box::pin(forward::pass(gateway, &grant, call, &mut answer));
-        tokio::time::timeout(gateway.deadlines().admit, ended)
-            .await
-            .ok()
+        tokio::time::timeout(gateway.deadlines().admit, ended).await.ok()
     };
-    let ended: Vec<_> = gateway
-        .sessions
-        .merged
-        .take_ending()
-        .into_iter()
-        .map(end)
-        .collect();
-    stream::iter(ended)
-        .buffer_unordered(ENDED_AT_ONCE)
-        .count()
-        .await;
+    let ended: Vec<_> = gateway.sessions.merged.take_ending().into_iter().map(end).collect();
+    stream::iter(ended).buffer_unordered(ENDED_AT_ONCE).count().await;
 }

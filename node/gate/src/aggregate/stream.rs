@@ -48,14 +48,7 @@ const LISTS: [(&str, &str); 3] = [
 fn new_stream() -> (MergedStream, mpsc::Receiver<Bytes>) {
     let (events, received) = mpsc::channel(EVENTS_QUEUED);
     let (changed, ended) = (Arc::default(), CancellationToken::new());
-    (
-        MergedStream {
-            events,
-            changed,
-            ended,
-        },
-        received,
-    )
+    (MergedStream { events, changed, ended }, received)
 }
 
 /// Fails if a lock stops the whole grant. A lock on one server ends only that server's stream.
@@ -79,15 +72,9 @@ pub(super) async fn get(
     answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let session = client.session.as_ref().ok_or(Refusal::NO_STREAM)?;
-    let last = client
-        .headers
-        .get(LAST_EVENT_ID)
-        .and_then(|id| id.to_str().ok()?.split_once(':'));
+    let last = client.headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok()?.split_once(':'));
     if let Some((prefix, id)) = last
-        && let Some(server) = session
-            .open_servers()
-            .into_iter()
-            .find(|it| it.part.prefix == prefix)
+        && let Some(server) = session.open_servers().into_iter().find(|it| it.part.prefix == prefix)
         && let call = servers::get(client, &server, HeaderValue::try_from(id).ok())?
         && call.rest_of().is_some()
         && let Some(part) = client.current(&server)
@@ -105,13 +92,7 @@ pub(super) async fn get(
     begin(answer);
     // Some clients and proxies wait for a first byte.
     answer.chunk(Bytes::from_static(b":\n\n")).await;
-    follow(
-        client,
-        (&stream, events, &locks),
-        &LISTS.map(|(_, notice)| notice),
-        answer,
-    )
-    .await;
+    follow(client, (&stream, events, &locks), &LISTS.map(|(_, notice)| notice), answer).await;
     Ok(Rewritten::Reply(Reply::empty(StatusCode::OK)))
 }
 
@@ -124,33 +105,22 @@ pub(super) async fn listen(
     let locks = unless_locked(client)?;
     let (parts, (stream, events)) = (client.check_active()?, new_stream());
     let _ends = stream.ended.clone().drop_guard();
-    let wanted = LISTS
-        .into_iter()
-        .filter(|(key, _)| message.subscribes_to(key));
-    let mut honoured: Map<String, Value> = wanted
-        .clone()
-        .map(|(key, _)| (key.into(), true.into()))
-        .collect();
+    let wanted = LISTS.into_iter().filter(|(key, _)| message.subscribes_to(key));
+    let mut honoured: Map<String, Value> =
+        wanted.clone().map(|(key, _)| (key.into(), true.into())).collect();
     let subscriptions = subscriptions(client, &parts, message).await.into_values();
     let opened = subscriptions
         .map(|one| tokio::time::timeout(SUBSCRIBE_WITHIN, one.open(client, message, &stream)));
-    for (key, shown) in join_all(opened.collect::<Vec<_>>())
-        .await
-        .into_iter()
-        .flatten()
-        .flatten()
-        .flatten()
+    for (key, shown) in
+        join_all(opened.collect::<Vec<_>>()).await.into_iter().flatten().flatten().flatten()
     {
         if let Value::Array(all) = honoured.entry(key).or_insert_with(|| json!([])) {
             all.push(shown.into());
         }
     }
     begin(answer);
-    let acknowledged = notice(
-        client,
-        ACKNOWLEDGED,
-        &format!(r#""notifications":{},"#, Value::from(honoured)),
-    );
+    let acknowledged =
+        notice(client, ACKNOWLEDGED, &format!(r#""notifications":{},"#, Value::from(honoured)));
     answer.chunk(acknowledged).await;
     follow(
         client,
@@ -176,18 +146,9 @@ async fn subscriptions(
 ) -> BTreeMap<String, PartSubscription> {
     let (allowing, mut all) = (client.allowing(parts, LISTEN).await, BTreeMap::new());
     for key in ["resourceSubscriptions", "taskIds"] {
-        let named = message
-            .params()
-            .and_then(|params| params.get("notifications")?.get(key));
-        let named = named
-            .into_iter()
-            .flat_map(|it| it.elements())
-            .filter_map(|it| it.as_str());
-        for shown in named
-            .take(SUBSCRIBED_MAX)
-            .map(String::from)
-            .collect::<Vec<_>>()
-        {
+        let named = message.params().and_then(|params| params.get("notifications")?.get(key));
+        let named = named.into_iter().flat_map(|it| it.elements()).filter_map(|it| it.as_str());
+        for shown in named.take(SUBSCRIBED_MAX).map(String::from).collect::<Vec<_>>() {
             let owner = match key {
                 "taskIds" => resources::owner_of_task(client, parts, &shown)
                     .await
@@ -196,10 +157,7 @@ async fn subscriptions(
             };
             if let Ok((part, own)) = owner {
                 let entry = all.entry(part.prefix.to_string());
-                let new = || PartSubscription {
-                    part,
-                    items: Vec::new(),
-                };
+                let new = || PartSubscription { part, items: Vec::new() };
                 entry.or_insert_with(new).items.push((key, shown, own));
             }
         }
@@ -224,18 +182,10 @@ impl PartSubscription {
         }
         let mut edits = JsonEdits::of(message.json().text());
         edits.change(&["params", "notifications"], |_| json!(wanted).to_string());
-        let prepared = servers::prepare(
-            client,
-            &self.part,
-            edits.finish(),
-            Cow::Borrowed(&client.headers),
-        );
+        let prepared =
+            servers::prepare(client, &self.part, edits.finish(), Cow::Borrowed(&client.headers));
         let (call, mut relay) = prepared.await.ok()?;
-        relay.qualified = self
-            .items
-            .iter()
-            .map(|(_, shown, _)| shown.clone())
-            .collect();
+        relay.qualified = self.items.iter().map(|(_, shown, _)| shown.clone()).collect();
         // The client learns of a lost subscription only by the end of its stream.
         let all = stream.ended.clone();
         let ended = move |has_opened: bool| {
@@ -243,20 +193,9 @@ impl PartSubscription {
                 all.cancel();
             }
         };
-        let has_opened = servers::join(
-            client,
-            &self.part.grant,
-            (call, relay),
-            stream.clone(),
-            ended,
-        )
-        .await;
-        has_opened.then(|| {
-            self.items
-                .into_iter()
-                .map(|(key, shown, _)| (key, shown))
-                .collect()
-        })
+        let has_opened =
+            servers::join(client, &self.part.grant, (call, relay), stream.clone(), ended).await;
+        has_opened.then(|| self.items.into_iter().map(|(key, shown, _)| (key, shown)).collect())
     }
 }
 
@@ -268,10 +207,8 @@ fn notice(client: &AggregateClient, method: &str, members: &str) -> Bytes {
             r#","params":{{{members}"_meta":{{"io.modelcontextprotocol/subscriptionId":{id}}}}}"#
         )
     });
-    let message = format!(
-        r#"{{"jsonrpc":"2.0","method":"{method}"{}}}"#,
-        params.unwrap_or_default()
-    );
+    let message =
+        format!(r#"{{"jsonrpc":"2.0","method":"{method}"{}}}"#, params.unwrap_or_default());
     sse::escape_extra_line_breaks(sse::frame(message.as_bytes())).into()
 }
 
@@ -335,16 +272,11 @@ impl ListWatch {
             return None;
         }
         let servers = tool_lists::digest(gateway, &parts, &[]);
-        if self
-            .servers
-            .replace(servers)
-            .is_some_and(|told| told != servers)
-        {
+        if self.servers.replace(servers).is_some_and(|told| told != servers) {
             stream.changed.lock().insert(TOOLS_CHANGED);
-            for (method, notice) in [
-                ("prompts/list", PROMPTS_CHANGED),
-                ("resources/list", RESOURCES_CHANGED),
-            ] {
+            for (method, notice) in
+                [("prompts/list", PROMPTS_CHANGED), ("resources/list", RESOURCES_CHANGED)]
+            {
                 let is_allowed = !client.allowing(&parts, method).await.is_empty();
                 stream.changed.lock().extend(is_allowed.then_some(notice));
             }
@@ -356,24 +288,16 @@ impl ListWatch {
                     .await;
             let tools = tool_lists::digest(gateway, &parts, &known);
             let told = match &client.session {
-                Some(session) => session
-                    .state
-                    .lock()
-                    .listed
-                    .as_mut()
-                    .map(|it| std::mem::replace(it, tools)),
+                Some(session) => {
+                    session.state.lock().listed.as_mut().map(|it| std::mem::replace(it, tools))
+                }
                 None => self.tools.replace(tools),
             };
-            stream
-                .changed
-                .lock()
-                .extend(told.filter(|told| *told != tools).map(|_| TOOLS_CHANGED));
+            stream.changed.lock().extend(told.filter(|told| *told != tools).map(|_| TOOLS_CHANGED));
         }
         if let Some(session) = &client.session {
             let open = session.open_servers();
-            let listening = open
-                .iter()
-                .map(|server| servers::listen(client, session, server));
+            let listening = open.iter().map(|server| servers::listen(client, session, server));
             drop(tokio::time::timeout(CHECK_EVERY, join_all(listening.collect::<Vec<_>>())).await);
         }
         Some(())

@@ -40,10 +40,7 @@ pub struct ListStatus {
 /// The status of the list from which a grant's part is served.
 pub fn list_status(gateway: &Gateway, state: &State, part: &tollbook_state::Grant) -> ListStatus {
     let revision = state.server(&part.server).map_or(0, |it| it.revision);
-    let known = gateway
-        .sessions
-        .catalog
-        .known_to(part.server, revision, part.id);
+    let known = gateway.sessions.catalog.known_to(part.server, revision, part.id);
     let age = |at| gateway.clock.moment().left(at);
     ListStatus {
         list: known.list.map(|(list, at)| (list.tools.len(), age(at))),
@@ -55,29 +52,14 @@ pub fn list_status(gateway: &Gateway, state: &State, part: &tollbook_state::Gran
 pub(super) fn key(client: &AggregateClient, part: &GrantPart) -> CatalogKey {
     let grant = &part.grant;
     let is_personal = !grant.upstream.passed().is_empty()
-        || client
-            .gateway
-            .replica
-            .read(|state| inventory::is_personal(state, grant.server));
+        || client.gateway.replica.read(|state| inventory::is_personal(state, grant.server));
     let caller = is_personal.then(|| (grant.id, client.passed_hash(part)));
     // An older server cannot send requests to a client of 2026-07-28.
-    let era = client
-        .gateway
-        .sessions
-        .catalog
-        .era(grant.server, grant.server_revision);
+    let era = client.gateway.sessions.catalog.era(grant.server, grant.server_revision);
     let is_bridged = client.era() == Era::Modern && era == Some(Era::Legacy);
-    let capabilities = if is_bridged {
-        ClientCapabilities::default()
-    } else {
-        client.capabilities()
-    };
-    CatalogKey {
-        server: grant.server,
-        revision: grant.server_revision,
-        caller,
-        capabilities,
-    }
+    let capabilities =
+        if is_bridged { ClientCapabilities::default() } else { client.capabilities() };
+    CatalogKey { server: grant.server, revision: grant.server_revision, caller, capabilities }
 }
 
 /// The client's session with a server that has changed its tools there, and that session's key.
@@ -87,22 +69,13 @@ fn own_list(
     shared: CatalogKey,
 ) -> Option<(CatalogKey, (Session, Option<HeaderValue>))> {
     let server = servers::known_session(client, part)?.known_server(part)?;
-    let opened = server
-        .opened
-        .get()
-        .filter(|_| server.has_own_list.load(Ordering::Relaxed))?;
+    let opened = server.opened.get().filter(|_| server.has_own_list.load(Ordering::Relaxed))?;
     let session = opened.session.clone()?;
     let caller = Some((
         part.grant.id,
-        Sha256::new_with_prefix("session:")
-            .chain_update(&session.upstream_id)
-            .finalize()
-            .into(),
+        Sha256::new_with_prefix("session:").chain_update(&session.upstream_id).finalize().into(),
     ));
-    Some((
-        CatalogKey { caller, ..shared },
-        (session, opened.version.clone()),
-    ))
+    Some((CatalogKey { caller, ..shared }, (session, opened.version.clone())))
 }
 
 /// Concurrently refreshes the lists that are older than `age_max`. Waits at most `wait_max`, and
@@ -143,10 +116,9 @@ pub(super) async fn refresh(
                 passed: client.passed(part),
                 wants_greeting: true,
             };
-            gateway.tasks.spawn_on(
-                fetch(Arc::clone(gateway), key, terms),
-                &gateway.places.elsewhere,
-            );
+            gateway
+                .tasks
+                .spawn_on(fetch(Arc::clone(gateway), key, terms), &gateway.places.elsewhere);
         }
     }
     for (ended, until) in waits {
@@ -163,9 +135,8 @@ pub(super) async fn refresh(
 
 async fn fetch(gateway: Arc<Gateway>, key: CatalogKey, terms: ToolPollOptions) {
     // Tools that the first list lacks are quarantined later, so that list must be the widest.
-    let is_first = gateway
-        .replica
-        .read(|state| state.inventory(key.server).first_list_ends.is_none());
+    let is_first =
+        gateway.replica.read(|state| state.inventory(key.server).first_list_ends.is_none());
     if is_first && terms.caller.is_some() && terms.grant.is_own() {
         let _listed = Box::pin(tool_poll::survey(&gateway, key.server)).await;
     }
@@ -175,15 +146,9 @@ async fn fetch(gateway: Arc<Gateway>, key: CatalogKey, terms: ToolPollOptions) {
             label: "too_large",
             cause: "has more than 1,024 pages of tools, or more than `limits.reply_bytes`".into(),
         }),
-        Err(failure) => Err(ListFailure {
-            label: failure.label,
-            cause: failure.cause,
-        }),
+        Err(failure) => Err(ListFailure { label: failure.label, cause: failure.cause }),
     };
-    gateway
-        .sessions
-        .catalog
-        .finish(key, result, gateway.clock.moment());
+    gateway.sessions.catalog.finish(key, result, gateway.clock.moment());
 }
 
 fn stored(surveyed: PolledToolList) -> ServerList {
@@ -194,19 +159,13 @@ fn stored(surveyed: PolledToolList) -> ServerList {
     });
     let (tools, mut by_hash): (Vec<_>, HashMap<_, _>) = (tools.collect(), HashMap::new());
     for (at, tool) in tools.iter().enumerate() {
-        by_hash
-            .entry(name_hash(&tool.name))
-            .and_modify(|it| *it = None)
-            .or_insert(Some(at));
+        by_hash.entry(name_hash(&tool.name)).and_modify(|it| *it = None).or_insert(Some(at));
     }
     ServerList {
         hash: array_hash(tools.iter().map(|tool| &*tool.text)),
         // The search terms take about as much memory as the definitions.
         bytes: surveyed.greeting.len()
-            + tools
-                .iter()
-                .map(|it| 2 * it.text.json.len() + 256)
-                .sum::<usize>(),
+            + tools.iter().map(|it| 2 * it.text.json.len() + 256).sum::<usize>(),
         tools,
         by_hash,
         greeting: surveyed.greeting,
@@ -264,10 +223,8 @@ pub(super) async fn views(
             (Ok(Some(policy)), Some((list, _))) => lists.push((part, policy, list)),
         }
     }
-    let (turn, replica) = (
-        client.gateway.places.lists.acquire().await,
-        client.gateway.replica.clone(),
-    );
+    let (turn, replica) =
+        (client.gateway.places.lists.acquire().await, client.gateway.replica.clone());
     let views = tokio::task::spawn_blocking(move || {
         let views = lists.into_iter().map(|(part, policy, list)| {
             let mut accepted = replica.read(|state| accepted(state, &part, &policy.1, &list));
@@ -315,9 +272,7 @@ fn view(
         let is_unique = list.by_hash.get(&name_hash(own)) != Some(&None)
             || hash_in(&name).is_none()
                 && list.tools.iter().filter(|it| it.name == own).count() == 1;
-        let edited = policy
-            .changes_listed(own)
-            .then(|| policy.listed_tool(own, &text.json));
+        let edited = policy.changes_listed(own).then(|| policy.listed_tool(own, &text.json));
         let text = edited.flatten().map_or(text, ToolText::new);
         is_unique.then_some(ShownTool { name, text })
     });
@@ -332,11 +287,7 @@ fn view(
         offered_hash: list.hash,
         shown_hash: array_hash(tools.iter().map(|tool| &*tool.text)),
     };
-    ServerView {
-        part,
-        tools,
-        listed,
-    }
+    ServerView { part, tools, listed }
 }
 
 /// Commits a `list` record for each view, and drops those whose part has changed meanwhile.
@@ -345,9 +296,7 @@ pub(super) async fn record<'v>(
     views: Vec<&'v ServerView>,
 ) -> Result<Vec<&'v ServerView>, Refusal> {
     let ledger = &client.gateway.ledger;
-    let records = views
-        .iter()
-        .map(|view| ledger.record_list(&view.part.grant, &view.listed));
+    let records = views.iter().map(|view| ledger.record_list(&view.part.grant, &view.listed));
     let results = futures_util::future::join_all(records.collect::<Vec<_>>()).await;
     client.check_active()?;
     let mut recorded = Vec::new();
@@ -355,11 +304,7 @@ pub(super) async fn record<'v>(
         match result {
             Ok(()) => recorded.push(view),
             Err(Refusal::Stale | Refusal::Unauthenticated(_)) => {
-                client
-                    .gateway
-                    .sessions
-                    .catalog
-                    .count_left_out(view.part.grant.server, "stale");
+                client.gateway.sessions.catalog.count_left_out(view.part.grant.server, "stale");
             }
             Err(refusal) => return Err(refusal),
         }
@@ -373,18 +318,11 @@ pub(super) fn digest(gateway: &Gateway, parts: &[GrantPart], known: &[KnownList]
     let mut hasher = DefaultHasher::new();
     gateway.replica.read(|state| {
         for part in parts {
-            let policy = part
-                .grant
-                .policy
-                .as_ref()
-                .and_then(|name| state.policy(name));
+            let policy = part.grant.policy.as_ref().and_then(|name| state.policy(name));
             (&part.prefix, part.grant.id, policy.map(|it| it.digest.0)).hash(&mut hasher);
         }
         for (part, known) in parts.iter().zip(known) {
-            let list = known
-                .list
-                .as_ref()
-                .map(|(list, _)| (list.hash, list.era == Era::Modern));
+            let list = known.list.as_ref().map(|(list, _)| (list.hash, list.era == Era::Modern));
             (list, state.inventory(part.grant.server).decisions).hash(&mut hasher);
         }
     });

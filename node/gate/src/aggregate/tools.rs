@@ -35,33 +35,21 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
         .and_then(|it| it.get("cursor"))
         .is_some_and(|it| !it.is_null() && !it.is_str(""))
     {
-        return Err(invalid(
-            "this list has only one page, so it takes no cursor",
-        ));
+        return Err(invalid("this list has only one page, so it takes no cursor"));
     }
-    let mut tools = if client.is_searching {
-        search::definitions(&parts).into()
-    } else {
-        Vec::new()
-    };
+    let mut tools =
+        if client.is_searching { search::definitions(&parts).into() } else { Vec::new() };
     if !client.lists_tools() {
         return Ok(listed(client, tools, 0));
     }
     gateway.health.check_writable()?;
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
     let digest = tool_lists::digest(gateway, &parts, &known);
-    let is_wanted = if client.is_searching {
-        apps::is_of_app
-    } else {
-        |_: &str| true
-    };
+    let is_wanted = if client.is_searching { apps::is_of_app } else { |_: &str| true };
     let (mut views, mut left_out) = tool_lists::views(client, parts, known, is_wanted).await?;
     // If the response would be too large, leave out the largest lists.
     let bytes = |view: &tool_lists::ServerView| -> usize {
-        view.tools
-            .iter()
-            .map(|tool| tool.text.json.len() + tool.name.len())
-            .sum()
+        view.tools.iter().map(|tool| tool.text.json.len() + tool.name.len()).sum()
     };
     views.sort_by_cached_key(bytes);
     let mut total = 0;
@@ -80,19 +68,11 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
         );
     }
     for (part, reason) in &left_out {
-        gateway
-            .sessions
-            .catalog
-            .count_left_out(part.grant.server, reason);
+        gateway.sessions.catalog.count_left_out(part.grant.server, reason);
         tools.extend((*reason == "no_token" && !client.is_searching).then(|| connect_tool(part)));
     }
-    client
-        .session
-        .iter()
-        .for_each(|it| it.state.lock().listed = Some(digest));
-    let ttl_ms = u32::try_from(LIST_FRESH_FOR.as_millis())
-        .ok()
-        .filter(|_| is_whole);
+    client.session.iter().for_each(|it| it.state.lock().listed = Some(digest));
+    let ttl_ms = u32::try_from(LIST_FRESH_FOR.as_millis()).ok().filter(|_| is_whole);
     Ok(listed(client, tools, ttl_ms.unwrap_or(0)))
 }
 
@@ -122,9 +102,7 @@ pub(super) async fn call(
     let call = message.tool_call().ok_or(Refusal::NotRun)?;
     let wrapped = match &*call.name {
         FIND if client.is_searching => {
-            return Box::pin(search::find(client, call.arguments))
-                .await
-                .map(Rewritten::Reply);
+            return Box::pin(search::find(client, call.arguments)).await.map(Rewritten::Reply);
         }
         CALL if client.is_searching => {
             let read = |parser: &mut _| WrappedCall::read(parser, call.arguments);
@@ -161,24 +139,15 @@ pub(super) async fn call(
     let body = match &wrapped {
         Some(wrapped) => {
             if client.era() == Era::Modern {
-                Box::pin(mirror_arguments(
-                    client,
-                    &part,
-                    (&tool, wrapped),
-                    headers.to_mut(),
-                ))
-                .await;
+                Box::pin(mirror_arguments(client, &part, (&tool, wrapped), headers.to_mut())).await;
             }
             wrapped.unwrapped(message, &tool)
         }
-        None => message
-            .params()
-            .and_then(|params| params.get("name"))
-            .map(|name| {
-                let mut edits = JsonEdits::of(message.json().text());
-                edits.set(name.raw(), quoted(&tool));
-                edits.finish()
-            }),
+        None => message.params().and_then(|params| params.get("name")).map(|name| {
+            let mut edits = JsonEdits::of(message.json().text());
+            edits.set(name.raw(), quoted(&tool));
+            edits.finish()
+        }),
     };
     let body = with_own_uris(body.ok_or_else(unknown)?, &part.prefix);
     let (rewritten, mut relay) = servers::prepare(client, &part, body, headers).await?;
@@ -218,20 +187,12 @@ async fn mirror_arguments(
 ) -> Option<()> {
     let list = cached(client, part, ANY_AGE).await?;
     let text = &list.tools.iter().find(|one| one.name == tool)?.text.json;
-    let definition = text
-        .contains("x-mcp-header")
-        .then(|| ToolDefinition::read(text.clone()))??;
+    let definition =
+        text.contains("x-mcp-header").then(|| ToolDefinition::read(text.clone()))??;
     let arguments = Cow::as_ref(call.arguments.as_ref()?).as_bytes().to_vec();
-    let arguments = client
-        .gateway
-        .readers
-        .with_parser(|parser| parser.parse(arguments))
-        .ok()?;
+    let arguments = client.gateway.readers.with_parser(|parser| parser.parse(arguments)).ok()?;
     for (name, value) in ParamHeaders::of(definition.input_schema()?).mirror(arguments.root()) {
-        headers.insert(
-            HeaderName::try_from(name).ok()?,
-            HeaderValue::try_from(value).ok()?,
-        );
+        headers.insert(HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?);
     }
     Some(())
 }
@@ -245,15 +206,9 @@ async fn connect(client: &AggregateClient, part: &GrantPart) -> Option<Reply> {
     }
     let list = cached(client, part, ANY_AGE).await?;
     let is_stand_in = part.grant.is_connected && list.tools.iter().all(|tool| tool.name != CONNECT);
-    let text = quoted(&format!(
-        "{prefix}: the account is connected; list the tools again"
-    ));
-    is_stand_in.then(|| {
-        client.result(
-            &format!(r#""content":[{{"type":"text","text":{text}}}]"#),
-            None,
-        )
-    })
+    let text = quoted(&format!("{prefix}: the account is connected; list the tools again"));
+    is_stand_in
+        .then(|| client.result(&format!(r#""content":[{{"type":"text","text":{text}}}]"#), None))
 }
 
 /// The server's name for the tool that is `shown`, of which `rest` follows the prefix.
@@ -271,8 +226,5 @@ async fn own_name(
 }
 
 fn unknown_tool(shown: &str) -> Refusal {
-    invalid(format!(
-        "Unknown tool: {}",
-        shown.chars().take(256).collect::<String>()
-    ))
+    invalid(format!("Unknown tool: {}", shown.chars().take(256).collect::<String>()))
 }

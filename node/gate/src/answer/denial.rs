@@ -24,10 +24,7 @@ pub(crate) const VOID: &str = "void";
 /// The first text of a denial: the rule's message or name, and the state of any approval.
 pub(crate) fn told(denial: &Denial) -> String {
     // Generated policies may have an empty string in place of a missing message.
-    let message = denial
-        .message
-        .as_ref()
-        .filter(|text| !text.trim().is_empty());
+    let message = denial.message.as_ref().filter(|text| !text.trim().is_empty());
     let message = message.unwrap_or(&denial.rule);
     let more = match (denial.reason, &denial.request) {
         _ if matches!(denial.by, DeniedBy::Policy(Cause::NotCaptured(_))) => {
@@ -125,19 +122,12 @@ pub(crate) fn advice(
     } else {
         "The call did not run."
     };
-    format!(
-        "{ran} {advice} Call ID: {}",
-        Uuid::from_bytes(denial.call.0)
-    )
+    format!("{ran} {advice} Call ID: {}", Uuid::from_bytes(denial.call.0))
 }
 
 /// Formats a time, with its date if it is a day or more away.
 fn clock_time(time: Micros, now: Micros) -> String {
-    let format = if time.0.saturating_sub(now.0) < DAY_US {
-        "%H:%M"
-    } else {
-        "%F %H:%M"
-    };
+    let format = if time.0.saturating_sub(now.0) < DAY_US { "%H:%M" } else { "%F %H:%M" };
     let time = Timestamp::from_microsecond(time.0.cast_signed()).unwrap_or(Timestamp::MAX);
     time.strftime(format).to_string()
 }

@@ -31,9 +31,7 @@ pub(crate) async fn for_client(
         Vec::from_iter(texts.iter().filter_map(|it| it.get("text")?.as_str())).join(" ")
     } else {
         let message = json.pointer("/error/message").and_then(Value::as_str);
-        let message = message
-            .or_else(|| str::from_utf8(&body).ok())
-            .filter(|it| !it.is_empty());
+        let message = message.or_else(|| str::from_utf8(&body).ok()).filter(|it| !it.is_empty());
         let message = message.map_or("the gateway is busy or not ready; try again", str::trim);
         format!("Tollbook blocked this call: {message}")
     };

@@ -76,11 +76,7 @@ impl ReceiptDraft {
         Self {
             is_taken: AtomicBool::new(true),
             request_sha256: self.request_sha256.clone(),
-            ..Self::new(
-                Arc::clone(&self.key),
-                Arc::clone(&self.issuer),
-                self.seconds,
-            )
+            ..Self::new(Arc::clone(&self.key), Arc::clone(&self.issuer), self.seconds)
         }
     }
 
@@ -101,9 +97,7 @@ impl ReceiptDraft {
         };
         match token {
             Some(token) if has_begun => {
-                *body = [format!(": {RECEIPT} {token}\n\n").as_bytes(), body]
-                    .concat()
-                    .into();
+                *body = [format!(": {RECEIPT} {token}\n\n").as_bytes(), body].concat().into();
             }
             Some(token) => headers.extend(HeaderValue::try_from(token).map(|it| (RECEIPT, it))),
             None => {}

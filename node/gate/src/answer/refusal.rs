@@ -53,20 +53,13 @@ pub(crate) enum Refusal {
     /// The node is full or overloaded, or the user or the server has its share of it.
     Busy,
     /// A lock denies this `tools/call`.
-    CallLocked {
-        advice: String,
-        position: Option<Box<Position>>,
-    },
+    CallLocked { advice: String, position: Option<Box<Position>> },
     /// The client has cancelled the request, and expects no response.
     Cancelled,
     /// The wall clock jumped relative to the monotonic clock.
     ClockJumped,
     /// The policy, or a limit, denies this `tools/call`.
-    Denied {
-        message: String,
-        advice: String,
-        position: Option<Box<Position>>,
-    },
+    Denied { message: String, advice: String, position: Option<Box<Position>> },
     /// Free disk space is below the reserve.
     DiskFull,
     /// This node is stopping.
@@ -169,24 +162,16 @@ pub(crate) struct RequesterInfo {
 
 impl RequesterInfo {
     /// For a request of which nothing could be parsed.
-    pub(crate) const UNREAD: Self = Self {
-        id: None,
-        era: Era::Legacy,
-        waits: true,
-    };
+    pub(crate) const UNREAD: Self = Self { id: None, era: Era::Legacy, waits: true };
 }
 
 impl Refusal {
     /// An HTTP method that the endpoint does not support in the legacy era.
-    pub(crate) const NOT_IN_LEGACY: Self = Self::MethodNotAllowed {
-        allow: "GET, POST, DELETE",
-    };
+    pub(crate) const NOT_IN_LEGACY: Self = Self::MethodNotAllowed { allow: "GET, POST, DELETE" };
     /// The modern era supports only POST.
     pub(crate) const NOT_IN_MODERN: Self = Self::MethodNotAllowed { allow: "POST" };
     /// A GET for which the policy allows no event stream.
-    pub(crate) const NO_STREAM: Self = Self::MethodNotAllowed {
-        allow: "POST, DELETE",
-    };
+    pub(crate) const NO_STREAM: Self = Self::MethodNotAllowed { allow: "POST, DELETE" };
 
     /// The response that the client receives.
     pub(crate) fn reply(&self, asker: &RequesterInfo) -> Reply {
@@ -197,10 +182,7 @@ impl Refusal {
             Era::Legacy | Era::Modern => return reply,
         }
         match (&asker.id, asker.waits) {
-            (Some(_), _) => Reply {
-                status: StatusCode::OK,
-                ..reply
-            },
+            (Some(_), _) => Reply { status: StatusCode::OK, ..reply },
             // The client reads no response to this, but an error status would end its session.
             (None, false) => Reply::empty(StatusCode::ACCEPTED),
             (None, true) => reply,
@@ -216,16 +198,10 @@ impl Refusal {
 
     /// Whether the request is too broken to tell which protocol version applies.
     fn is_of_no_revision(&self) -> bool {
-        matches!(
-            self,
-            Self::HeaderFault(HeaderFault::VersionUnknown) | Self::LengthTwofold
-        )
+        matches!(self, Self::HeaderFault(HeaderFault::VersionUnknown) | Self::LengthTwofold)
     }
 
-    #[expect(
-        clippy::too_many_lines,
-        reason = "the one table of what a client is shown"
-    )]
+    #[expect(clippy::too_many_lines, reason = "the one table of what a client is shown")]
     fn shown(&self, asker: &RequesterInfo) -> Reply {
         let id = asker.id.as_ref();
         let later = |why| reply::unavailable(id, why, RETRY_AFTER_S).into();
@@ -243,11 +219,7 @@ impl Refusal {
             Self::ClockJumped => {
                 later("this node's clock jumped, and the node is waiting for it to stabilize")
             }
-            Self::Denied {
-                message,
-                advice,
-                position,
-            } => match id {
+            Self::Denied { message, advice, position } => match id {
                 Some(id) => denied(asker.era, id, [message, advice], position.as_deref()),
                 None => plain(StatusCode::FORBIDDEN),
             },
@@ -265,27 +237,17 @@ impl Refusal {
             Self::HookTokenNeeded => Reply::text(StatusCode::FORBIDDEN, HOOK_TOKEN_NEEDED),
             Self::HostUnknown => Reply::text(StatusCode::FORBIDDEN, HOST_UNKNOWN),
             Self::LengthTwofold => {
-                let reply: Reply = invalid(
-                    400,
-                    "the request specifies its body length in more than one way",
-                );
+                let reply: Reply =
+                    invalid(400, "the request specifies its body length in more than one way");
                 reply.with(CONNECTION, HeaderValue::from_static("close"))
             }
-            Self::ListUnreadable => upstream(
-                id,
-                "its tool list cannot be parsed, so it was not passed on",
-            ),
+            Self::ListUnreadable => {
+                upstream(id, "its tool list cannot be parsed, so it was not passed on")
+            }
             // A client that is denied its stream with 405 would not open it after the lock.
             Self::Locked | Self::LockedOverBudget => {
                 let text = format!("{} {}", denial::LOCKED, denial::LOCKED_ADVICE);
-                reply::error(
-                    id.map_or(503, |_| 200),
-                    id,
-                    reply::METHOD_DENIED,
-                    &text,
-                    None,
-                )
-                .into()
+                reply::error(id.map_or(503, |_| 200), id, reply::METHOD_DENIED, &text, None).into()
             }
             Self::LockedInFlight => {
                 let text = format!(
@@ -443,10 +405,8 @@ impl Refusal {
 
     /// Whether this counts against the grant's budget of rejected requests.
     pub(crate) fn is_charged(&self) -> bool {
-        matches!(
-            self,
-            Self::Denied { .. } | Self::Hidden { .. } | Self::MethodDenied { .. }
-        ) || self.is_malformed()
+        matches!(self, Self::Denied { .. } | Self::Hidden { .. } | Self::MethodDenied { .. })
+            || self.is_malformed()
     }
 
     /// Whether the message itself was invalid. Such rejections are recorded as counts, not one by
@@ -503,23 +463,13 @@ fn told(asker: &RequesterInfo, trouble: &UpstreamFailure, status: u16, said: (i3
     let shown = trouble.shown_status().filter(|_| asker.era == Era::Modern);
     let made = reply::error(shown.unwrap_or(status), id, code, text, None);
     let retry_after_s = trouble.retry_after_s();
-    let made = reply::JsonReply {
-        retry_after_s,
-        ..made
-    };
+    let made = reply::JsonReply { retry_after_s, ..made };
     made.into()
 }
 
 /// The error response for a server failure in which nothing ran.
 fn upstream(id: Option<&Id>, why: &str) -> Reply {
-    reply::error(
-        502,
-        id,
-        reply::UPSTREAM,
-        &format!("the server: {why}"),
-        None,
-    )
-    .into()
+    reply::error(502, id, reply::UPSTREAM, &format!("the server: {why}"), None).into()
 }
 
 impl From<reply::JsonReply> for Reply {
@@ -540,8 +490,5 @@ pub(crate) fn no_oauth() -> Reply {
 
 /// Adds the headers that every response has.
 pub(crate) fn common_headers(headers: &mut HeaderMap) {
-    headers.insert(
-        http::header::X_CONTENT_TYPE_OPTIONS,
-        HeaderValue::from_static("nosniff"),
-    );
+    headers.insert(http::header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 }

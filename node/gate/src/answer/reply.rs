@@ -45,19 +45,13 @@ pub(crate) struct Reply {
 impl Reply {
     /// A response without a body.
     pub(crate) fn empty(status: StatusCode) -> Self {
-        Self {
-            status,
-            headers: HeaderMap::new(),
-            body: Bytes::new(),
-        }
+        Self { status, headers: HeaderMap::new(), body: Bytes::new() }
     }
 
     /// A plain-text response.
     pub(crate) fn text(status: StatusCode, text: &str) -> Self {
         let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-        Self::empty(status)
-            .with(CONTENT_TYPE, plain)
-            .body(format!("{text}\n"))
+        Self::empty(status).with(CONTENT_TYPE, plain).body(format!("{text}\n"))
     }
 
     /// A JSON response.
@@ -296,11 +290,7 @@ impl KeepAliveTimer {
 impl From<Reply> for Response<AnswerBody> {
     fn from(reply: Reply) -> Self {
         let whole = Some(reply.body).filter(|body| !body.is_empty());
-        let mut response = Self::new(AnswerBody {
-            whole,
-            chunks: None,
-            signs: None,
-        });
+        let mut response = Self::new(AnswerBody { whole, chunks: None, signs: None });
         *response.status_mut() = reply.status;
         *response.headers_mut() = reply.headers;
         response
@@ -386,11 +376,7 @@ mod tests {
             let quiet = Instant::now();
             assert_eq!(next(&mut body).await, comment, "{said}");
             // Timers have millisecond resolution.
-            assert_eq!(
-                quiet.elapsed().as_secs(),
-                KEEP_ALIVE_EVERY.as_secs(),
-                "{said}"
-            );
+            assert_eq!(quiet.elapsed().as_secs(), KEEP_ALIVE_EVERY.as_secs(), "{said}");
         }
         // No comment may be inserted in the middle of a line.
         assert!(answer.chunk("data: ha".into()).await);

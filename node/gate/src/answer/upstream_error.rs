@@ -89,11 +89,7 @@ impl UpstreamFailure {
 
     /// The response exceeds `limits.reply_bytes`.
     pub(crate) fn too_large(limit: usize, bytes: u64) -> Self {
-        Self::TooLarge {
-            limit,
-            bytes,
-            setting: "limits.reply_bytes",
-        }
+        Self::TooLarge { limit, bytes, setting: "limits.reply_bytes" }
     }
 
     /// The response is not the expected message. `what` describes it.
@@ -106,13 +102,9 @@ impl UpstreamFailure {
         match self {
             // RFC 9110, 15.4.8 and 15.4.9: the same request is to be sent elsewhere. With 303, the
             // request has run and its response is elsewhere.
-            Self::Moved {
-                status: 307 | 308, ..
-            } => ExecutionCertainty::No,
+            Self::Moved { status: 307 | 308, .. } => ExecutionCertainty::No,
             // This is only the server's claim, so it is no reason to refund quota.
-            Self::Failed {
-                status: TOO_MANY, ..
-            } => ExecutionCertainty::No,
+            Self::Failed { status: TOO_MANY, .. } => ExecutionCertainty::No,
             Self::Moved { status: 303, .. } | Self::SessionId { .. } | Self::TooLarge { .. } => {
                 ExecutionCertainty::Yes
             }
@@ -213,36 +205,23 @@ impl fmt::Display for UpstreamFailure {
                 "responded with an encoding that the gateway did not request (`{encoding}`)"
             ),
             Self::Ended => f.write_str("ended without sending a response"),
-            Self::Failed {
-                status: status @ TOO_MANY,
-                retry_after_s,
-            } => {
+            Self::Failed { status: status @ TOO_MANY, retry_after_s } => {
                 write!(f, "is rate limiting requests (status {status})")?;
                 match retry_after_s {
                     Some(seconds) => write!(f, "; retry in {seconds} s"),
                     None => Ok(()),
                 }
             }
-            Self::Failed {
-                status: status @ (404 | 405),
-                ..
-            } => write!(
-                f,
-                "has no MCP endpoint at its URL (status {status}); check the URL"
-            ),
+            Self::Failed { status: status @ (404 | 405), .. } => {
+                write!(f, "has no MCP endpoint at its URL (status {status}); check the URL")
+            }
             Self::Failed { status, .. } => write!(
                 f,
                 "or a proxy in front of it responded with status {status} and no MCP message"
             ),
-            Self::Late {
-                after,
-                setting: CALL_MAX,
-            } => {
+            Self::Late { after, setting: CALL_MAX } => {
                 let after = write_duration(*after);
-                write!(
-                    f,
-                    "timed out: no response within {after} (`timeouts.call_max`)"
-                )
+                write!(f, "timed out: no response within {after} (`timeouts.call_max`)")
             }
             Self::Late { after, .. } => {
                 let after = write_duration(*after);

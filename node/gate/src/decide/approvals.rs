@@ -47,11 +47,7 @@ impl fmt::Debug for DigestKey {
 
 impl Approvals {
     pub(crate) fn new(replica: Replica, sealer: Arc<dyn Sealer>, key: &SessionKey) -> Self {
-        Self {
-            replica,
-            sealer,
-            digest_key: DigestKey(key.for_call_digests()),
-        }
+        Self { replica, sealer, digest_key: DigestKey(key.for_call_digests()) }
     }
 
     /// Attaches a call's encrypted arguments only if an `ask` rule matches under this node's label
@@ -83,9 +79,7 @@ impl Approvals {
         let Some(parts) = shown_parts(params, &headers, new) else {
             return Ok(ExactCall::TooLarge);
         };
-        let parts = (0..)
-            .zip(&parts)
-            .map(|(at, text)| self.sealer.seal_part(call.id(), at, text));
+        let parts = (0..).zip(&parts).map(|(at, text)| self.sealer.seal_part(call.id(), at, text));
         let parts = parts.collect::<Result<_, _>>().map_err(|error| {
             tracing::warn!(%error, "cannot store a call for approval; see `tollbook seal status`");
             Refusal::NoQuorum
@@ -100,10 +94,7 @@ impl Approvals {
         for (name, value) in passed_headers(grant, call) {
             named.extend([name.as_bytes(), b":", value, b"\n"].concat());
         }
-        Some(tollbook_audit::commitment::commit(
-            &self.digest_key.0,
-            &named,
-        ))
+        Some(tollbook_audit::commitment::commit(&self.digest_key.0, &named))
     }
 }
 
@@ -128,20 +119,13 @@ pub(crate) fn shown_parts(
     headers: &[(&str, &[u8])],
     new: &[NewValue],
 ) -> Option<Vec<String>> {
-    let is_other = |key: Value<'_>| {
-        !["name", "arguments", "_meta"]
-            .iter()
-            .any(|name| key.is_str(name))
-    };
+    let is_other =
+        |key: Value<'_>| !["name", "arguments", "_meta"].iter().any(|name| key.is_str(name));
     let others = params.entries().filter(|(key, _)| is_other(*key));
     let others: Vec<_> = others
         .map(|(key, value)| format!("{}:{}", key.raw(), value.raw()))
         .chain(headers.iter().map(|(name, value)| {
-            let shown = if is_secret_name(name) {
-                &b"***"[..]
-            } else {
-                value
-            };
+            let shown = if is_secret_name(name) { &b"***"[..] } else { value };
             let shown = serde_json::Value::from(String::from_utf8_lossy(shown));
             format!(r#""header {name}":{shown}"#)
         }))
@@ -153,8 +137,5 @@ pub(crate) fn shown_parts(
     if !new.is_empty() {
         parts.push(NewValue::encode(new, VALUE_BYTES_MAX)?);
     }
-    parts
-        .iter()
-        .all(|part| part.len() <= VALUE_BYTES_MAX)
-        .then_some(parts)
+    parts.iter().all(|part| part.len() <= VALUE_BYTES_MAX).then_some(parts)
 }

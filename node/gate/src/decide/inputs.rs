@@ -40,20 +40,14 @@ impl InputSources<'_> {
         call: CallId,
         tool: &ToolCall<'_>,
     ) -> Option<Box<ResolvedInputs>> {
-        policy
-            .reads_inputs()
-            .then(|| Box::new(self.look_up(policy, call, tool)))
+        policy.reads_inputs().then(|| Box::new(self.look_up(policy, call, tool)))
     }
 
     /// An input that is too large for the record is unknown, because the decision could not be
     /// repeated.
     #[inline(never)]
     fn look_up(self, policy: &Policy, call: CallId, tool: &ToolCall<'_>) -> ResolvedInputs {
-        let Self {
-            replica,
-            broker,
-            grant,
-        } = self;
+        let Self { replica, broker, grant } = self;
         let needed = policy.needed_inputs(&tool.name);
         let mut is_asserted = false;
         let (owner, all_groups, are_current) = replica.read(|state| {

@@ -23,27 +23,15 @@ pub(crate) fn app_tools(replica: &Replica, grant: &Grant) -> Vec<AppTool> {
         let all = state.tools_of(grant.server).filter_map(|tool| {
             let (pin, accepted) = state.pin_for(grant.server, &tool.name, &grant.id);
             let accepted = accepted.filter(|_| !pin.is_held())?;
-            let text = accepted
-                .text
-                .as_ref()
-                .filter(|text| text.contains("\"ui:"))?;
+            let text = accepted.text.as_ref().filter(|text| text.contains("\"ui:"))?;
             Some((tool.name.clone(), accepted.hash, text.clone()))
         });
         Vec::from_iter(all)
     };
-    let tools = replica
-        .read(candidates)
-        .into_iter()
-        .map(|(name, hash, text)| {
-            let pages = pages_of(&text)
-                .into_iter()
-                .filter_map(|page| serde_json::from_str(page).ok());
-            AppTool {
-                name,
-                hash,
-                pages: pages.collect(),
-            }
-        });
+    let tools = replica.read(candidates).into_iter().map(|(name, hash, text)| {
+        let pages = pages_of(&text).into_iter().filter_map(|page| serde_json::from_str(page).ok());
+        AppTool { name, hash, pages: pages.collect() }
+    });
     tools.filter(|tool| !tool.pages.is_empty()).collect()
 }
 
@@ -57,9 +45,7 @@ pub(super) fn evaluate(
     let uri = call.message()?.params()?.get("uri")?.as_str();
     let uri = uri.filter(|uri| call.method() == "resources/read" && is_page(uri))?;
     let tools = app_tools(replica, grant);
-    let mut naming = tools
-        .iter()
-        .filter(|tool| tool.pages.iter().any(|page| *page == uri));
+    let mut naming = tools.iter().filter(|tool| tool.pages.iter().any(|page| *page == uri));
     naming.find_map(|tool| {
         let MethodDecision::Allow(permit) = policy.page(&tool.name) else {
             return None;

@@ -106,9 +106,7 @@ impl BatchDecision {
             return Vec::new();
         }
         let rulings = self.rulings.iter_mut();
-        rulings
-            .map(|it| *it.unrecorded.take().unwrap_or_default())
-            .collect()
+        rulings.map(|it| *it.unrecorded.take().unwrap_or_default()).collect()
     }
 
     /// Whether no call is denied.
@@ -176,11 +174,7 @@ impl Policies {
             Some(Err((digest, text))) => Box::pin(self.load(digest, text)).await,
             compiled => compiled.and_then(Result::ok),
         };
-        let caller = InputSources {
-            replica: &self.replica,
-            broker: &self.broker,
-            grant,
-        };
+        let caller = InputSources { replica: &self.replica, broker: &self.broker, grant };
         let shadowed = |call: &Call, pin: Pin<'_>| {
             let is_known = |test: &_| self.keys.knows_all(&grant.id, test);
             let policies = (shadow.as_deref()?, &**policy?);
@@ -205,9 +199,7 @@ impl Policies {
                     let mut both = [rules, shadow.as_deref()].into_iter().flatten();
                     let needs_schema = both.any(|rules| rules.needs_schema(&tool.name));
                     let ids = (grant.server, grant.id);
-                    let pinned = self
-                        .tools
-                        .pinned(&self.replica, ids, &tool.name, needs_schema);
+                    let pinned = self.tools.pinned(&self.replica, ids, &tool.name, needs_schema);
                     let pinned = pinned.await?;
                     decided.shadows.extend(shadowed(call, pinned.pin()));
                     let used = rules.and_then(|rules| caller.resolve(rules, call.id(), tool));
@@ -220,9 +212,7 @@ impl Policies {
                 }
             };
             if let Some((policy, tool)) = policy.zip(tool.as_ref()) {
-                decided
-                    .auto_locks
-                    .extend(ruled.auto_locks(policy, call.id(), &tool.name));
+                decided.auto_locks.extend(ruled.auto_locks(policy, call.id(), &tool.name));
             }
             decided.rulings.push(ruled);
             if let Some(policy) = policy.filter(|policy| policy.controls_tools()) {
@@ -247,18 +237,12 @@ impl Policies {
             }
             let origin = self.replica.read(|state| {
                 let origin = state.task_origin(grant.id, *call.handles().first()?)?;
-                Some((
-                    origin.clone(),
-                    state.task_policy(&origin.policy).map(str::to_owned),
-                ))
+                Some((origin.clone(), state.task_policy(&origin.policy).map(str::to_owned)))
             });
             if let Some((origin, text)) = origin {
                 let policy =
                     Box::pin(self.compile(origin.policy, text.ok_or(Refusal::NotHanded)?)).await?;
-                decided.inspect(
-                    at,
-                    Inspector::new(&policy, origin.tool.as_deref(), call.asker()),
-                );
+                decided.inspect(at, Inspector::new(&policy, origin.tool.as_deref(), call.asker()));
             }
         }
         Ok(())
@@ -270,14 +254,9 @@ impl Policies {
         drop(self.compile_all().await);
         self.replica.read(|state| {
             let others = state.policies().filter(|policy| policy.name != name);
-            let others: Vec<_> = others
-                .filter_map(|policy| self.compiled(&policy.digest))
-                .collect();
-            others
-                .iter()
-                .flat_map(|policy| policy.labels())
-                .map(str::to_owned)
-                .collect()
+            let others: Vec<_> =
+                others.filter_map(|policy| self.compiled(&policy.digest)).collect();
+            others.iter().flat_map(|policy| policy.labels()).map(str::to_owned).collect()
         })
     }
 
@@ -325,9 +304,7 @@ impl Policies {
         let missing: Vec<_> = self.replica.read(|state| {
             let policies = state.policies();
             let missing = policies.filter(|policy| self.compiled(&policy.digest).is_none());
-            missing
-                .map(|policy| (policy.digest, policy.text.clone()))
-                .collect()
+            missing.map(|policy| (policy.digest, policy.text.clone())).collect()
         });
         let mut all = Ok(());
         for (digest, text) in missing {
@@ -363,8 +340,7 @@ impl Policies {
         }
         let checked = tokio::task::spawn_blocking(move || tollbook_policy::load(&text)).await;
         let policy = Arc::new(checked.ok()?.ok().filter(|it| it.digest() == digest.0)?);
-        self.any_learns
-            .fetch_or(!policy.learned_kinds().is_empty(), Ordering::Release);
+        self.any_learns.fetch_or(!policy.learned_kinds().is_empty(), Ordering::Release);
         let mut compiled = self.compiled.lock();
         if compiled.len() >= COMPILED_MAX {
             compiled.clear();
@@ -393,10 +369,7 @@ fn evaluate_tool(
         && call.wire().era.mirrors_headers()
     {
         let header = |name: &str| Some(call.headers().get(name)?.as_bytes());
-        compiled
-            .headers
-            .check(tool.arguments, header)
-            .map_err(Refusal::HeaderFault)?;
+        compiled.headers.check(tool.arguments, header).map_err(Refusal::HeaderFault)?;
     }
     Ok(ruled)
 }
@@ -458,10 +431,7 @@ fn tables(policy: &Policy) -> (Vec<RuleRow>, Vec<LimitRow>) {
         },
         max: row.max,
     };
-    (
-        policy.rules().iter().map(rule).collect(),
-        policy.limits().iter().map(limit).collect(),
-    )
+    (policy.rules().iter().map(rule).collect(), policy.limits().iter().map(limit).collect())
 }
 
 /// Builds the command that applies a validated policy.

@@ -87,18 +87,12 @@ impl CallDecision {
                 ruled.unrecorded.get_or_insert_default().hint =
                     policy.argument_hint(cause, tool, arguments);
                 let message = || policy.explain_call(cause, tool, arguments, pin).message;
-                if let policy::Cause::Schema {
-                    misfit: Some(misfit),
-                    ..
-                } = cause
-                {
+                if let policy::Cause::Schema { misfit: Some(misfit), .. } = cause {
                     let recorded = misfit.recorded_message(pin.schema(), arguments);
                     ruled.controls().message = Some(recorded);
                     ruled.unrecorded.get_or_insert_default().message = message();
-                } else if matches!(
-                    cause,
-                    policy::Cause::Pin { .. } | policy::Cause::Schema { .. }
-                ) {
+                } else if matches!(cause, policy::Cause::Pin { .. } | policy::Cause::Schema { .. })
+                {
                     ruled.controls().message = message();
                 }
                 ruled
@@ -112,13 +106,11 @@ impl CallDecision {
     }
 
     pub(crate) fn allow(permit: &Permit) -> Self {
-        let charges = permit.charges().iter().map(|charge| Charge {
-            limit: charge.limit,
-            amount: charge.amount,
-        });
-        let mut ruled = Self::new(Decision::Allow {
-            charges: charges.collect(),
-        });
+        let charges = permit
+            .charges()
+            .iter()
+            .map(|charge| Charge { limit: charge.limit, amount: charge.amount });
+        let mut ruled = Self::new(Decision::Allow { charges: charges.collect() });
         for rule in permit.deferred() {
             let mut seen = SmallVec::new();
             for (label, least) in &*rule.seen {
@@ -134,11 +126,7 @@ impl CallDecision {
                 ruled.details.get_or_insert_default().options.push(options);
             }
             if let Some(test) = &rule.values {
-                ruled
-                    .details
-                    .get_or_insert_default()
-                    .tests
-                    .push((rule.rule, (**test).clone()));
+                ruled.details.get_or_insert_default().tests.push((rule.rule, (**test).clone()));
             }
         }
         ruled
@@ -162,10 +150,8 @@ impl CallDecision {
         };
         let digest = LazyCell::new(digest);
         let decided = state.requests_of(grant).find(|request| {
-            matches!(
-                request.status,
-                ApprovalStatus::Approved | ApprovalStatus::Refused
-            ) && now < request.until
+            matches!(request.status, ApprovalStatus::Approved | ApprovalStatus::Refused)
+                && now < request.until
                 && !request.is_in_use()
                 && Some(request.digest) == *digest
         });
@@ -183,34 +169,25 @@ impl CallDecision {
     pub(crate) fn asks(&self, state: &State, grant: &GrantId) -> Option<Vec<NewValue>> {
         let mut matching = state.matching_rules(grant, &self.controls.as_ref()?.open, &[]);
         matching.retain(|rule| {
-            let limit = self
-                .options()
-                .find(|it| it.rule == rule.rule)
-                .and_then(|it| it.limit);
+            let limit = self.options().find(|it| it.rule == rule.rule).and_then(|it| it.limit);
             rule.ask.is_some()
                 && limit
                     .zip(state.grant(grant))
                     .is_none_or(|(row, grant)| state.exceeds_limit(grant, &self.decision, row))
         });
         matching.first()?;
-        let tests = self
-            .value_tests()
-            .iter()
-            .filter(|(row, _)| matching.iter().any(|it| it.rule == *row));
+        let tests =
+            self.value_tests().iter().filter(|(row, _)| matching.iter().any(|it| it.rule == *row));
         Some(tests.flat_map(|(_, test)| NewValue::all_of(test)).collect())
     }
 
     fn options(&self) -> impl Iterator<Item = &RuleOptions> {
-        self.details
-            .as_ref()
-            .map_or(&[][..], |details| &details.options)
-            .iter()
+        self.details.as_ref().map_or(&[][..], |details| &details.options).iter()
     }
 
     /// The intent's fields for the options of this call's rules.
     pub(crate) fn option_fields(&self, call: CallId) -> impl Iterator<Item = IntentField> {
-        self.options()
-            .map(move |options| IntentField::Rule(call, *options))
+        self.options().map(move |options| IntentField::Rule(call, *options))
     }
 
     pub(crate) fn deny(cause: policy::Cause) -> Self {
@@ -220,13 +197,7 @@ impl CallDecision {
             policy::Cause::Method { listed } => Cause::Method { listed },
             policy::Cause::NoPolicy => Cause::NoPolicy,
             policy::Cause::Pin { changed } => Cause::Pin { changed },
-            policy::Cause::Rule {
-                rule,
-                indeterminate,
-            } => Cause::Rule {
-                rule,
-                indeterminate,
-            },
+            policy::Cause::Rule { rule, indeterminate } => Cause::Rule { rule, indeterminate },
             policy::Cause::Schema { rule, misfit } => {
                 misfit.map_or(Cause::NoSchema(rule), |misfit| Cause::Rule {
                     rule,
@@ -256,10 +227,7 @@ impl CallDecision {
             let is_deferred = self.controls.as_ref().is_some_and(|it| !it.open.is_empty());
             let threshold = match rule.trigger {
                 LockTrigger::Denials { count, seconds } if is_deferred || !self.allows() => {
-                    Some(DenialThreshold {
-                        denials: count,
-                        seconds,
-                    })
+                    Some(DenialThreshold { denials: count, seconds })
                 }
                 LockTrigger::Tools(_) if rule.names(tool) => None,
                 LockTrigger::Denials { .. } | LockTrigger::Tools(_) => return None,
@@ -275,13 +243,7 @@ impl CallDecision {
     }
 
     fn new(decision: Decision) -> Self {
-        Self {
-            decision,
-            definition: None,
-            controls: None,
-            unrecorded: None,
-            details: None,
-        }
+        Self { decision, definition: None, controls: None, unrecorded: None, details: None }
     }
 
     pub(crate) fn controls(&mut self) -> &mut AdmissionControls {

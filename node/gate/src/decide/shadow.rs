@@ -23,12 +23,7 @@ pub(super) fn evaluate(
     let verdict = match &tool {
         Some(tool) => {
             let used = caller.resolve(shadow, call.id(), tool);
-            shadow.decide_with(
-                &tool.name,
-                tool.arguments,
-                pin,
-                inputs::values(used.as_deref()),
-            )
+            shadow.decide_with(&tool.name, tool.arguments, pin, inputs::values(used.as_deref()))
         }
         None => match shadow.method(call.method()) {
             MethodDecision::Allow(permit) => Verdict::Allow(permit),
@@ -43,20 +38,11 @@ pub(super) fn evaluate(
         Verdict::Allow(permit) => open_rules(shadow, active, &permit, name, is_known),
         Verdict::Deny(cause) => vec![denial(shadow.explain(cause, name).rule)],
     };
-    ShadowRuling {
-        call: call.id(),
-        digest: PolicyDigest(shadow.digest()),
-        rules,
-    }
+    ShadowRuling { call: call.id(), digest: PolicyDigest(shadow.digest()), rules }
 }
 
 const fn denial(rule: String) -> ShadowRule {
-    ShadowRule {
-        rule,
-        asks: false,
-        seen: Vec::new(),
-        has_uncounted_label: false,
-    }
+    ShadowRule { rule, asks: false, seen: Vec::new(), has_uncounted_label: false }
 }
 
 /// The rules that the label counters decide, and a limit whose amount cannot be read.
@@ -69,19 +55,12 @@ fn open_rules(
 ) -> Vec<ShadowRule> {
     let assigns = |policy: &Policy, label: &str| policy.labels().any(|own| own == label);
     let open = |rule: &Deferred| {
-        let cause = Cause::Rule {
-            rule: rule.rule,
-            indeterminate: rule.indeterminate,
-        };
+        let cause = Cause::Rule { rule: rule.rule, indeterminate: rule.indeterminate };
         let mut labels = rule.seen.iter().map(|(label, _)| label);
         ShadowRule {
             rule: shadow.explain(cause, tool).rule,
             asks: rule.ask.is_some() && !rule.indeterminate,
-            seen: Vec::from_iter(
-                rule.seen
-                    .iter()
-                    .map(|(label, least)| (label.into(), *least)),
-            ),
+            seen: Vec::from_iter(rule.seen.iter().map(|(label, least)| (label.into(), *least))),
             has_uncounted_label: labels.any(|it| assigns(shadow, it) && !assigns(active, it)),
         }
     };

@@ -45,18 +45,12 @@ pub(crate) struct CompiledTools {
 impl PinnedTool {
     pub(crate) fn pin(&self) -> Pin<'_> {
         if self.state.is_held() {
-            return Pin::Held {
-                changed: self.state == ToolState::Changed,
-            };
+            return Pin::Held { changed: self.state == ToolState::Changed };
         }
         if self.state == ToolState::Unlisted {
             return Pin::Unlisted;
         }
-        Pin::Free(
-            self.compiled
-                .as_ref()
-                .and_then(|compiled| compiled.schema.as_ref()),
-        )
+        Pin::Free(self.compiled.as_ref().and_then(|compiled| compiled.schema.as_ref()))
     }
 }
 
@@ -86,17 +80,9 @@ impl CompiledTools {
             let (state, accepted) = state.pin_for(server, tool, &grant);
             let needed = accepted.filter(|accepted| needs_schema || accepted.has_headers);
             let compiled = needed.and_then(|accepted| self.find(&accepted.hash));
-            let missing = needed
-                .filter(|_| compiled.is_none())
-                .and_then(|accepted| accepted.text.clone());
-            (
-                PinnedTool {
-                    state,
-                    hash: accepted.map(|accepted| accepted.hash),
-                    compiled,
-                },
-                missing,
-            )
+            let missing =
+                needed.filter(|_| compiled.is_none()).and_then(|accepted| accepted.text.clone());
+            (PinnedTool { state, hash: accepted.map(|accepted| accepted.hash), compiled }, missing)
         });
         if let Some((text, hash)) = missing.zip(pinned.hash) {
             pinned.compiled = Some(Box::pin(self.compile(hash, text)).await?);

@@ -34,16 +34,11 @@ pub(crate) fn learned_kinds(
     mut add_kinds_of: impl FnMut(&str, &mut BTreeSet<ValueKind>),
 ) -> BTreeSet<ValueKind> {
     let mut kinds = BTreeSet::new();
-    let holder = state
-        .holder_of(grant)
-        .filter(|_| state.version() >= KNOWN_VALUES);
+    let holder = state.holder_of(grant).filter(|_| state.version() >= KNOWN_VALUES);
     let mut grants = holder.into_iter().flat_map(|it| state.grants_of_holder(it));
     let is_active = |grant: &&StoredGrant| grant.revoked_at.is_none();
-    for name in grants
-        .by_ref()
-        .take(GRANTS_READ_MAX)
-        .filter(is_active)
-        .filter_map(|it| it.policy.as_ref())
+    for name in
+        grants.by_ref().take(GRANTS_READ_MAX).filter(is_active).filter_map(|it| it.policy.as_ref())
     {
         add_kinds_of(name, &mut kinds);
     }
@@ -67,10 +62,7 @@ impl Policies {
             }
             let sets = ruled.value_tests().iter().flat_map(|(_, test)| &*test.sets);
             let lookup = self.keys.lookup(&grant.id, sets)?;
-            let (used, now) = (
-                decided.values.get_or_insert_default(),
-                self.keys.replica.now(),
-            );
+            let (used, now) = (decided.values.get_or_insert_default(), self.keys.replica.now());
             let digest = || self.approvals.digest(grant, call);
             self.keys
                 .replica
@@ -110,10 +102,8 @@ impl Policies {
                 .await
                 .map_err(|_late| Refusal::PastAdmit)??,
         };
-        let params = calls
-            .iter()
-            .filter_map(|call| call.message()?.params())
-            .flat_map(|it| it.entries());
+        let params =
+            calls.iter().filter_map(|call| call.message()?.params()).flat_map(|it| it.entries());
         let params = params.filter(|(name, _)| !name.is_str("_meta") && !name.is_str("name"));
         let mut new = key.supplied(&kinds, params.map(|(_, value)| value));
         replica.read(|state| new.retain(|it| !state.is_supplied(holder, *it)));

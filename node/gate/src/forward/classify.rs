@@ -122,9 +122,7 @@ pub(super) fn classify_buffered(
             let evidence = exchange.commit(&body);
             let classified = classify_ending(exchange.end(response, body, evidence));
             return ClassifiedResponse {
-                reply: classified
-                    .reply
-                    .map(|reply| form(exchange, head, reply.body)),
+                reply: classified.reply.map(|reply| form(exchange, head, reply.body)),
                 ..classified
             };
         }
@@ -159,10 +157,7 @@ fn classify_rejected(
     let Some((answer, body)) = refusing(id, body) else {
         let pause = retry_after(&head.headers, exchange.gateway.clock.wall());
         let retry_after_s = pause.and_then(|pause| pause.as_secs().try_into().ok());
-        let trouble = exchange.note(UpstreamFailure::Failed {
-            status,
-            retry_after_s,
-        });
+        let trouble = exchange.note(UpstreamFailure::Failed { status, retry_after_s });
         let classified = ClassifiedResponse::from(trouble);
         return if is_forgotten {
             ClassifiedResponse {
@@ -176,10 +171,7 @@ fn classify_rejected(
     };
     let evidence = exchange.commit(&body);
     let classified = classify_ending(exchange.end(answer, body, evidence));
-    let head = Reply {
-        status: shown,
-        ..head
-    };
+    let head = Reply { status: shown, ..head };
     let head = head.with(CONTENT_TYPE, JSON);
     ClassifiedResponse {
         never_reached: is_forgotten && exchange.is_of_call,
@@ -205,10 +197,7 @@ fn refusing(ours: &Id, body: &[u8]) -> Option<(RpcResponse, Vec<u8>)> {
     }
     let (id, error) = (ours.token(), envelope.error.get());
     let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"error":{error}}}"#);
-    let answer = RpcResponse {
-        id: Some(ours.clone()),
-        ..answer
-    };
+    let answer = RpcResponse { id: Some(ours.clone()), ..answer };
     Some((answer, body.into_bytes()))
 }
 
@@ -225,10 +214,7 @@ fn no_stream(exchange: &Exchange<'_>, status: StatusCode) -> Reply {
 
 /// Wraps a message as JSON or as an event, whichever the client accepts.
 pub(super) fn form(exchange: &Exchange<'_>, head: Reply, message: Bytes) -> Reply {
-    let head = Reply {
-        status: StatusCode::OK,
-        ..head
-    };
+    let head = Reply { status: StatusCode::OK, ..head };
     match exchange.forms() {
         AcceptedFormats::Events => head.with(CONTENT_TYPE, EVENTS).body(sse::frame(&message)),
         AcceptedFormats::Both | AcceptedFormats::Json => {
@@ -243,19 +229,13 @@ pub(super) fn as_event(ending: Ending) -> Ending {
         return ending;
     };
     let event = sse::frame(&reply.body);
-    Ending::Withheld {
-        reply: reply.body(event),
-    }
+    Ending::Withheld { reply: reply.body(event) }
 }
 
 /// Classifies the end of a stream or of a message.
 pub(super) fn classify_ending(ending: Ending) -> ClassifiedResponse {
     match ending {
-        Ending::Final {
-            answer,
-            raw,
-            evidence,
-        } => {
+        Ending::Final { answer, raw, evidence } => {
             let status = status_of(answer.class);
             ClassifiedResponse {
                 handed: IssuedHandles::of(&answer),

@@ -124,10 +124,7 @@ impl<'a> Exchange<'a> {
             call.headers().get(USER_AGENT).cloned()
         };
         let now = gateway.clock.moment();
-        let asker = RequesterInfo {
-            era: call.wire().era,
-            ..call.asker()
-        };
+        let asker = RequesterInfo { era: call.wire().era, ..call.asker() };
         let open = call.session().zip(asker.id.as_ref());
         let open = open.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
         let open = open.map(|key| Cancellable::new(gateway, key));
@@ -200,15 +197,9 @@ impl<'a> Exchange<'a> {
         if let Some(denied) = self.denied(&answer.asks) {
             // On a stream other than the call's own, only the response has the ID.
             let id = answer.id.as_ref().or(self.asker.id.as_ref());
-            return Ending::Withheld {
-                reply: reply::answer_denied(id, denied).into(),
-            };
+            return Ending::Withheld { reply: reply::answer_denied(id, denied).into() };
         }
-        Ending::Final {
-            answer,
-            raw: raw.into(),
-            evidence,
-        }
+        Ending::Final { answer, raw: raw.into(), evidence }
     }
 
     /// The data that the outcome records about the call's response.
@@ -268,31 +259,16 @@ impl<'a> Exchange<'a> {
         send_by: Moment,
         answer: &ResponseSender,
     ) -> Result<ReceivedResponse, ClassifiedResponse> {
-        if self
-            .grant
-            .is_locked(&self.gateway.replica, self.sent.tool.as_deref())
-        {
-            return Err(ClassifiedResponse::unsent(
-                Status::NotSent,
-                LOCKED,
-                Refusal::Locked,
-            ));
+        if self.grant.is_locked(&self.gateway.replica, self.sent.tool.as_deref()) {
+            return Err(ClassifiedResponse::unsent(Status::NotSent, LOCKED, Refusal::Locked));
         }
         if let Some(refusal) = call.unsendable.take() {
-            return Err(ClassifiedResponse::unsent(
-                Status::UpstreamDown,
-                "no_session",
-                *refusal,
-            ));
+            return Err(ClassifiedResponse::unsent(Status::UpstreamDown, "no_session", *refusal));
         }
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&mut call);
         let (method, body) = self.sent.take_body(call, &self.gateway.readers);
-        let outgoing = Outgoing {
-            method,
-            headers,
-            body,
-        };
+        let outgoing = Outgoing { method, headers, body };
         // Pinned here, because `select!` would move it.
         let exchange = pin!(self.round_trip(outgoing, send_by));
         tokio::select! {
@@ -313,10 +289,7 @@ impl<'a> Exchange<'a> {
         if call.is_get() {
             headers.insert(ACCEPT, EVENTS);
             // Resuming a call that this node does not know would bypass its tool's rules.
-            let inspects = self
-                .policy
-                .as_ref()
-                .is_some_and(|policy| policy.controls_tools());
+            let inspects = self.policy.as_ref().is_some_and(|policy| policy.controls_tools());
             if inspects && !self.is_of_call {
                 headers.remove(headers::LAST_EVENT_ID);
             }
@@ -373,11 +346,7 @@ impl<'a> Exchange<'a> {
         let session = parts.headers.get(SESSION_ID);
         let session = session.and_then(|id| id.to_str().ok());
         let head = |headers| ReplyHead {
-            reply: Reply {
-                status,
-                headers,
-                body: Bytes::new(),
-            },
+            reply: Reply { status, headers, body: Bytes::new() },
             session: session.map(str::to_owned),
         };
         if is_stream && (is_get || self.asker.id.is_some()) {
@@ -436,10 +405,7 @@ impl<'a> Exchange<'a> {
 
     /// Writes the failure of a sent request to the process log, and returns it.
     pub(super) fn note(&self, trouble: UpstreamFailure) -> UpstreamFailure {
-        tracing::warn!(
-            server = self.server(),
-            "cannot forward the server's response: {trouble}"
-        );
+        tracing::warn!(server = self.server(), "cannot forward the server's response: {trouble}");
         trouble
     }
 
@@ -512,10 +478,9 @@ impl<'a> Exchange<'a> {
             NotSent::NoStream => lacks("no_stream", "it does not open an event stream"),
             NotSent::NoToken(why) => not_sent("no_token", Refusal::NoToken(why.clone())),
             NotSent::Stdio(_) => not_sent("program", Refusal::UpstreamDown),
-            NotSent::Secret(_) => lacks(
-                "no_credential",
-                "the gateway is missing a credential for it",
-            ),
+            NotSent::Secret(_) => {
+                lacks("no_credential", "the gateway is missing a credential for it")
+            }
         }
     }
 }
@@ -523,15 +488,8 @@ impl<'a> Exchange<'a> {
 impl<'a> Cancellable<'a> {
     fn new(gateway: &'a Gateway, key: RequestKey) -> Self {
         let called_off = CancellationToken::new();
-        gateway
-            .sessions
-            .called_off
-            .put(key.clone(), called_off.clone());
-        Self {
-            gateway,
-            key,
-            called_off,
-        }
+        gateway.sessions.called_off.put(key.clone(), called_off.clone());
+        Self { gateway, key, called_off }
     }
 }
 

@@ -51,10 +51,7 @@ impl Subscriptions {
     pub(super) fn by(gateway: &Gateway, grant: &Grant, call: &Call) -> Self {
         let message = call.message();
         let wants = |list: &&ListKind| message.is_none_or(|m| m.subscribes_to(list.wanted));
-        Self {
-            lists: LISTS.iter().filter(wants).collect(),
-            decisions: decisions(gateway, grant),
-        }
+        Self { lists: LISTS.iter().filter(wants).collect(), decisions: decisions(gateway, grant) }
     }
 
     /// The last events to send if the stream must end because the grant, its policy or the accepted
@@ -102,10 +99,7 @@ pub(super) fn announced(exchange: &Exchange<'_>, answer: &[u8]) -> Option<Vec<u8
 /// as `tools/list` does.
 fn is_silent(policy: &Policy) -> bool {
     let verdict = policy.method(LISTEN);
-    matches!(
-        verdict,
-        MethodDecision::Deny(Cause::Method { listed: false })
-    )
+    matches!(verdict, MethodDecision::Deny(Cause::Method { listed: false }))
 }
 
 /// Whether a listen request opens an unrecorded stream that carries only list change notifications.
@@ -141,7 +135,5 @@ fn notice(exchange: &Exchange<'_>, method: &str) -> String {
 }
 
 fn decisions(gateway: &Gateway, grant: &Grant) -> u64 {
-    gateway
-        .replica
-        .read(|state| state.inventory(grant.server).decisions)
+    gateway.replica.read(|state| state.inventory(grant.server).decisions)
 }

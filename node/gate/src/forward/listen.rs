@@ -76,12 +76,7 @@ pub(crate) async fn open<'a>(
         ),
         Ok(ReceivedResponse::Whole { head, body }) => {
             let classified = classify_buffered(&exchange, head.reply, &body);
-            (
-                classified.status,
-                false,
-                classified.cause,
-                StreamOrReply::Not(classified.reply),
-            )
+            (classified.status, false, classified.cause, StreamOrReply::Not(classified.reply))
         }
         Ok(ReceivedResponse::Stream { head, body }) => {
             let stream = StreamOrReply::Stream(Box::new(exchange), head, body);
@@ -98,11 +93,7 @@ pub(crate) async fn open<'a>(
         evidence: ReplyEvidence::default(),
         credentials,
     };
-    OpenedStream {
-        outcome,
-        wanted,
-        came,
-    }
+    OpenedStream { outcome, wanted, came }
 }
 
 impl OpenedStream<'_> {
@@ -311,14 +302,8 @@ async fn late(
     (ending, bytes): (Ending, u64),
 ) -> Vec<u8> {
     let gateway = exchange.gateway;
-    let ClassifiedResponse {
-        status,
-        cause,
-        handed,
-        evidence,
-        reply,
-        ..
-    } = classify_ending(as_event(ending));
+    let ClassifiedResponse { status, cause, handed, evidence, reply, .. } =
+        classify_ending(as_event(ending));
     let mut ended = CallOutcome {
         status,
         never_reached: false,
@@ -331,12 +316,7 @@ async fn late(
     };
     let recorded = gateway
         .ledger
-        .record_late(
-            exchange.grant,
-            debt.call,
-            &mut ended,
-            debt.inspector.as_deref(),
-        )
+        .record_late(exchange.grant, debt.call, &mut ended, debt.inspector.as_deref())
         .await;
     debt.settle(recorded.is_ok().then_some(status));
     match recorded.and(reply) {

@@ -42,10 +42,7 @@ pub(crate) async fn list(
     let exchange = Exchange::new(gateway, grant, &call).await;
     let from_first = call.message().and_then(Message::params);
     let from_first = from_first.is_none_or(|params| params.get("cursor").is_none());
-    let hello = call
-        .hello
-        .clone()
-        .or_else(|| call.message().map(ClientHello::of));
+    let hello = call.hello.clone().or_else(|| call.message().map(ClientHello::of));
     let has_apps = hello.is_some_and(|hello| hello.capabilities().has_apps());
     // A list is buffered in full, so no response is streamed before it.
     let (unused, _pending) = ResponseSender::pair();
@@ -86,9 +83,9 @@ pub(crate) async fn list(
         ListReply::Error { bytes } => {
             let reply = match before {
                 Some(before) => head.body([before, bytes].concat()),
-                None => classify_buffered(&exchange, head, &bytes.into())
-                    .reply
-                    .map_err(unrecorded)?,
+                None => {
+                    classify_buffered(&exchange, head, &bytes.into()).reply.map_err(unrecorded)?
+                }
             };
             return Ok(unlisted(digest, reply));
         }
@@ -126,34 +123,21 @@ async fn compare_and_filter(
     let ListReply::Tools(page) = &mut filtered else {
         return Ok((filtered, false));
     };
-    let extent = PageExtent {
-        is_first,
-        is_last: !page.has_next,
-    };
+    let extent = PageExtent { is_first, is_last: !page.has_next };
     let definitions = std::mem::take(&mut page.definitions);
     let edits = policy.filter(|policy| page.shown_names.iter().any(|n| policy.changes_listed(n)));
     let edits = edits.map(|policy| (policy, definitions.clone()));
     let caller = (exchange.grant.server, Some(exchange.grant.id), has_apps);
-    let ComparedList {
-        mut entries,
-        needs_survey,
-        ..
-    } = inventory::compare(exchange.gateway, caller, definitions, extent).await?;
+    let ComparedList { mut entries, needs_survey, .. } =
+        inventory::compare(exchange.gateway, caller, definitions, extent).await?;
     if let Some((policy, definitions)) = edits {
         edit(policy, &definitions, &mut entries);
     }
-    if page
-        .shown_names
-        .iter()
-        .all(|name| entries.get(name) == Some(&ListEntry::AsListed))
-    {
+    if page.shown_names.iter().all(|name| entries.get(name) == Some(&ListEntry::AsListed)) {
         return Ok((filtered, needs_survey));
     }
     let filtered = filter(exchange, came, |tool| {
-        entries
-            .remove(tool)
-            .filter(|_| shows(tool))
-            .unwrap_or(ListEntry::Absent)
+        entries.remove(tool).filter(|_| shows(tool)).unwrap_or(ListEntry::Absent)
     })?;
     Ok((filtered, needs_survey))
 }
@@ -195,9 +179,9 @@ fn filter(
         Filtered::Event(event) => {
             let filtered = list::filter_event(parser, event, id, exchange.era(), shows);
             filtered.map(|reply| match reply {
-                ListReply::Error { bytes } => ListReply::Error {
-                    bytes: sse::escape_extra_line_breaks(bytes),
-                },
+                ListReply::Error { bytes } => {
+                    ListReply::Error { bytes: sse::escape_extra_line_breaks(bytes) }
+                }
                 ListReply::Tools(page) => ListReply::Tools(list::Page {
                     bytes: sse::escape_extra_line_breaks(page.bytes),
                     ..page

@@ -33,16 +33,12 @@ pub(crate) async fn reopen(
         return Ok(());
     };
     let held = gateway.sessions.hold(grant.id, session);
-    held.is_deleted
-        .fetch_or(call.ends_session(), Ordering::Relaxed);
+    held.is_deleted.fetch_or(call.ends_session(), Ordering::Relaxed);
     let _turn = held.reopening.lock().await;
     if held.is_deleted.load(Ordering::Relaxed) {
         return Ok(());
     }
-    if gateway
-        .servers
-        .has_session(&route, grant.holder(), &session.upstream_id)
-    {
+    if gateway.servers.has_session(&route, grant.holder(), &session.upstream_id) {
         return Ok(());
     }
     gateway.health.check_quorum()?;
@@ -56,26 +52,12 @@ pub(crate) async fn reopen(
         from: call.from(),
         received: call.received(),
     };
-    let hello = call
-        .hello
-        .clone()
-        .filter(|_| call.takes_requests)
-        .unwrap_or_default();
-    let begun = initialize(
-        gateway,
-        grant,
-        facts,
-        (session, hello.greeting(&session.protocol)),
-    )
-    .await;
+    let hello = call.hello.clone().filter(|_| call.takes_requests).unwrap_or_default();
+    let begun =
+        initialize(gateway, grant, facts, (session, hello.greeting(&session.protocol))).await;
     if begun.is_err() {
         // A process that is not initialized would reject all further calls.
-        let end = read::bodiless(
-            gateway,
-            grant,
-            facts,
-            (&Method::DELETE, Some(session.clone())),
-        )?;
+        let end = read::bodiless(gateway, grant, facts, (&Method::DELETE, Some(session.clone())))?;
         drop(pass(gateway, grant, end, &mut ResponseSender::pair().0).await);
     }
     begun

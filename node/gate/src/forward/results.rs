@@ -52,9 +52,8 @@ impl Forwarded {
             None => std::mem::take(&mut reply.body),
             Some(Some(event)) => event.data.clone().unwrap_or_default().into(),
             Some(None) => {
-                return self.reply = Err(Refusal::Unanswered(UpstreamFailure::unreadable(
-                    "a malformed event",
-                )));
+                return self.reply =
+                    Err(Refusal::Unanswered(UpstreamFailure::unreadable("a malformed event")));
             }
         };
         let (key, position) = (admitted.committer(), admitted.position());
@@ -62,10 +61,7 @@ impl Forwarded {
         self.outcome.evidence = delivered.evidence;
         if delivered.is_withheld {
             let task = self.outcome.handed.task;
-            self.outcome.handed = IssuedHandles {
-                task,
-                ..IssuedHandles::default()
-            };
+            self.outcome.handed = IssuedHandles { task, ..IssuedHandles::default() };
         }
         reply.body = match event.flatten() {
             Some(event) => holding(event, delivered.message.into()).raw.into(),
@@ -199,9 +195,7 @@ impl Exchange<'_> {
     /// The filtered response to a request that is not a call, if the rules of `*` change it.
     pub(super) fn described(&self, response: &[u8]) -> Option<Vec<u8>> {
         let policy = self.policy().filter(|_| !self.is_of_call)?;
-        policy
-            .filter_unrecorded_response(response)
-            .map(String::into_bytes)
+        policy.filter_unrecorded_response(response).map(String::into_bytes)
     }
 
     /// Whether a notification might escape the rules of its own tool. A log or progress
@@ -213,9 +207,6 @@ impl Exchange<'_> {
             "notifications/progress" => !self.is_of_call,
             _ => false,
         };
-        is_unplaced
-            && self
-                .policy()
-                .is_some_and(|policy| policy.inspects_named_tools())
+        is_unplaced && self.policy().is_some_and(|policy| policy.inspects_named_tools())
     }
 }

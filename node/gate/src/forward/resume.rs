@@ -13,13 +13,8 @@ impl Exchange<'_> {
     pub(super) fn owe(&mut self, admitted: &Admitted, began: Moment) {
         if self.session().is_some() {
             let (key, position) = (admitted.committer(), admitted.position());
-            let mut debt = ResumableCall::new(
-                admitted.call(),
-                began,
-                key,
-                position,
-                self.inspector.clone(),
-            );
+            let mut debt =
+                ResumableCall::new(admitted.call(), began, key, position, self.inspector.clone());
             debt.tool.clone_from(&self.sent.tool);
             self.follows = Some(Arc::new(debt).follow());
         }

@@ -35,11 +35,7 @@ pub(super) fn authorize(
         return Ok(None);
     }
     let url = grant.upstream.url().unwrap_or_default();
-    let bearer = gateway
-        .servers
-        .broker
-        .bearer(grant.id, url)
-        .map_err(NotSent::NoToken)?;
+    let bearer = gateway.servers.broker.bearer(grant.id, url).map_err(NotSent::NoToken)?;
     outgoing.headers.insert(AUTHORIZATION, bearer.value.clone());
     Ok(Some(bearer))
 }
@@ -63,11 +59,7 @@ async fn sign(
     let assertion = Assertion {
         iss: &signer.issuer,
         aud: url.split('?').next()?,
-        sub: if grant.is_own() {
-            GATEWAY_ACTOR
-        } else {
-            str::from_utf8(&grant.id.0).ok()?
-        },
+        sub: if grant.is_own() { GATEWAY_ACTOR } else { str::from_utf8(&grant.id.0).ok()? },
         grant: name.as_deref(),
         user: user.as_ref().and_then(Option::as_deref),
         call: call.as_deref(),
@@ -97,9 +89,7 @@ pub(super) async fn send(
         ServerRequestFilter::nothing()
     };
     let holder = (grant.holder(), may_ask);
-    let sent = gateway
-        .servers
-        .send(route, holder, outgoing, send_by, carried);
+    let sent = gateway.servers.send(route, holder, outgoing, send_by, carried);
     sent.await
 }
 
@@ -107,11 +97,8 @@ pub(super) async fn send(
 /// time spent waiting for a token issuer.
 pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<Duration, Refusal> {
     // A locked grant gets no token renewed, and no advice to try again.
-    let check_unlocked = || {
-        (!grant.is_locked(&gateway.replica, None))
-            .then_some(())
-            .ok_or(Refusal::Locked)
-    };
+    let check_unlocked =
+        || (!grant.is_locked(&gateway.replica, None)).then_some(()).ok_or(Refusal::Locked);
     let mut waited = Duration::ZERO;
     // An invalid server definition is reported when the call is sent.
     let Ok(route) = route(gateway, grant) else {
@@ -132,9 +119,7 @@ pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<
         return Err(Refusal::NoCredential);
     }
     if grant.upstream.signs_requests() {
-        Box::pin(gateway.signer().active())
-            .await
-            .ok_or(Refusal::NoSigningKey)?;
+        Box::pin(gateway.signer().active()).await.ok_or(Refusal::NoSigningKey)?;
     }
     Ok(waited)
 }

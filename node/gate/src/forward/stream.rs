@@ -29,11 +29,7 @@ pub(super) enum Ending {
     /// The node is stopping, and the drain period has ended.
     Cut,
     /// The call's response: a body, or an event's raw bytes.
-    Final {
-        answer: RpcResponse,
-        raw: Bytes,
-        evidence: ReplyEvidence,
-    },
+    Final { answer: RpcResponse, raw: Bytes, evidence: ReplyEvidence },
     /// A lock interrupted the call.
     Locked,
     /// The stream ended after an event ID, so the server may deliver the rest on another stream.
@@ -293,19 +289,16 @@ fn late(exchange: &Exchange<'_>, until: Moment) -> UpstreamFailure {
 
 fn unreadable(exchange: &Exchange<'_>, error: SseError, bytes: usize) -> Ending {
     match error {
-        SseError::ByteOrderMark => Ending::Trouble(UpstreamFailure::unreadable(
-            "a byte order mark inside its stream",
-        )),
+        SseError::ByteOrderMark => {
+            Ending::Trouble(UpstreamFailure::unreadable("a byte order mark inside its stream"))
+        }
         SseError::EventTooLarge { .. } => too_large(exchange, bytes),
     }
 }
 
 fn too_large(exchange: &Exchange<'_>, bytes: usize) -> Ending {
     let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-    Ending::Trouble(UpstreamFailure::too_large(
-        exchange.gateway.limits.reply_bytes,
-        bytes,
-    ))
+    Ending::Trouble(UpstreamFailure::too_large(exchange.gateway.limits.reply_bytes, bytes))
 }
 
 fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAction {
@@ -319,11 +312,7 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAc
     let fits = event.raw.len() <= limit;
     let left_out = |what: &str| {
         let server = exchange.server();
-        tracing::warn!(
-            server,
-            limit,
-            "dropped {what} larger than `limits.event_bytes`"
-        );
+        tracing::warn!(server, limit, "dropped {what} larger than `limits.event_bytes`");
         EventAction::Drop
     };
     match inspect(data) {
@@ -340,11 +329,7 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAc
                 return EventAction::Report(event.raw);
             }
             exchange.answer_server(&id, &method);
-            if fits {
-                EventAction::Drop
-            } else {
-                left_out("a request")
-            }
+            if fits { EventAction::Drop } else { left_out("a request") }
         }
         ServerMessage::Response(response) if exchange.answers(&response) => {
             EventAction::End(event, response)

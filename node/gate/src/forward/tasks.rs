@@ -19,9 +19,7 @@ use crate::record::ledger::{Admitted, CallOutcome, IssuedHandles};
 /// Decides what to do with a task status notification.
 pub(super) async fn evaluate(exchange: &Exchange<'_>, event: Event) -> EventAction {
     // Boxed, because the future is as large as a whole call's, and few streams need it.
-    Box::pin(passed(exchange, &event))
-        .await
-        .map_or(EventAction::Drop, EventAction::Pass)
+    Box::pin(passed(exchange, &event)).await.map_or(EventAction::Drop, EventAction::Pass)
 }
 
 /// The event that the client gets for a task notification. It is recorded before this returns.
@@ -36,10 +34,7 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
         return None;
     };
     if exchange.denied(&answer.asks).is_some() {
-        tracing::info!(
-            server = exchange.server(),
-            "a task requests input that the policy denies"
-        );
+        tracing::info!(server = exchange.server(), "a task requests input that the policy denies");
         return None;
     }
     let gateway = exchange.gateway;
@@ -68,16 +63,11 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
         cause: None,
         bytes: u64::try_from(message.len()).unwrap_or(u64::MAX),
         duration_us: gateway.clock.moment().micros_since(began),
-        handed: IssuedHandles {
-            asks: false,
-            ..IssuedHandles::of(&answer)
-        },
+        handed: IssuedHandles { asks: false, ..IssuedHandles::of(&answer) },
         evidence: ReplyEvidence::of(admitted.committer().as_ref(), message),
         credentials: Vec::new(),
     };
-    let recorded = gateway
-        .ledger
-        .record_outcome(&grant, admitted, &mut outcome);
+    let recorded = gateway.ledger.record_outcome(&grant, admitted, &mut outcome);
     recorded.await.ok().and(given).map(|given| given.raw)
 }
 

@@ -84,9 +84,7 @@ impl RequestBody {
             }
             Ok(())
         };
-        tokio::time::timeout(time, read)
-            .await
-            .map_err(|_late| Refusal::BodyLate)??;
+        tokio::time::timeout(time, read).await.map_err(|_late| Refusal::BodyLate)??;
         Ok(body.freeze())
     }
 
@@ -105,11 +103,7 @@ impl RequestBody {
             }
             None => RequestIdScanner::default(),
         };
-        RequesterInfo {
-            id: glimpse.id(),
-            era: self.era,
-            waits: glimpse.waits(),
-        }
+        RequesterInfo { id: glimpse.id(), era: self.era, waits: glimpse.waits() }
     }
 
     /// The response that rejects a request whose message was not parsed.

@@ -94,9 +94,7 @@ fn why(refusal: &Refusal, head: &Parts, names: &AllowedNames, base_url: &str) ->
 
 /// Sanitizes untrusted input for the process log.
 fn shown(text: &str) -> String {
-    let visible = text
-        .chars()
-        .filter(|c| c.is_ascii_graphic() && !"\"`\\".contains(*c));
+    let visible = text.chars().filter(|c| c.is_ascii_graphic() && !"\"`\\".contains(*c));
     visible.take(REPEATED).collect()
 }
 
@@ -122,41 +120,26 @@ mod tests {
     fn a_warning_names_the_setting_and_the_value_to_use() {
         let host = Request::post("/mcp/x").header("Host", "mcp.shelf.example:8443");
         let line = told(&Refusal::HostUnknown, host);
-        assert!(
-            line.contains("http.allowed_hosts = [\"mcp.shelf.example\"]"),
-            "{line}"
-        );
+        assert!(line.contains("http.allowed_hosts = [\"mcp.shelf.example\"]"), "{line}");
         let target = Request::post("http://other.example:1/").header("Host", "localhost");
         let line = told(&Refusal::HostUnknown, target);
-        assert!(
-            line.contains("allowed_hosts = [\"other.example\"]"),
-            "{line}"
-        );
+        assert!(line.contains("allowed_hosts = [\"other.example\"]"), "{line}");
         let page = Request::post("/").header("Origin", "https://a.example:1");
         let line = told(&Refusal::OriginForbidden, page);
-        assert!(
-            line.contains("http.allowed_origins = [\"https://a.example:1\"]"),
-            "{line}"
-        );
+        assert!(line.contains("http.allowed_origins = [\"https://a.example:1\"]"), "{line}");
         // Every sandboxed page on the internet has this origin.
         let page = Request::post("/").header("Origin", "null");
         assert!(!told(&Refusal::OriginForbidden, page).contains("allowed_origins"));
         let line = told(&Refusal::VersionUnsupported, Request::post("/"));
         assert!(line.contains("proxy_http_version 1.1;"), "{line}");
         let line = told(&Refusal::PathUnknown, Request::get("/sse"));
-        assert!(
-            line.contains("`/sse`") && line.contains("http://localhost:7300/mcp/"),
-            "{line}"
-        );
+        assert!(line.contains("`/sse`") && line.contains("http://localhost:7300/mcp/"), "{line}");
     }
 
     #[test]
     fn untrusted_input_is_sanitized_and_truncated() {
         let host = format!("a\"]`\tb{}", "x".repeat(10_000));
-        let line = told(
-            &Refusal::HostUnknown,
-            Request::post("/").header("Host", host),
-        );
+        let line = told(&Refusal::HostUnknown, Request::post("/").header("Host", host));
         assert!(line.contains("`a]bxxx"), "{line}");
         assert!(line.len() < 500 && !line.contains('\t'), "{line}");
     }

@@ -71,10 +71,7 @@ impl Examiner {
         Self {
             neighbours: Neighbour::all(state, server),
             by_key: HashMap::new(),
-            own_names: state
-                .tools_of(server)
-                .map(|tool| tool.name.clone())
-                .collect(),
+            own_names: state.tools_of(server).map(|tool| tool.name.clone()).collect(),
             takes_notes: state.takes_notes(),
             room: state.definition_limits(),
             schema_bytes: 0,
@@ -152,10 +149,7 @@ impl Examiner {
                 && !is_coincidence
         };
         match self.alike(&tool.name).find(is_imitated) {
-            Some(other) => Some(format!(
-                "similar_name: it can be taken for {}",
-                other.shown()
-            )),
+            Some(other) => Some(format!("similar_name: it can be taken for {}", other.shown())),
             None => tool.definition.has_disguised_name().then(|| {
                 "similar_name: its name has characters that only look like ASCII".to_owned()
             }),
@@ -189,9 +183,7 @@ impl Examiner {
         let is_foreign = |word: &str| foreign(word).is_some();
         let word = tool.definition.steered_tool(&is_foreign, &is_own)?;
         let other = foreign(&word)?.shown();
-        Some(format!(
-            "names_tool: its text tells agents how to use {other}"
-        ))
+        Some(format!("names_tool: its text tells agents how to use {other}"))
     }
 
     /// Notes on the parts of this tool's schema that a policy's `schema` rule does not check.

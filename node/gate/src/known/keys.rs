@@ -43,10 +43,8 @@ impl ValueKeys {
     pub fn open(&self, holder: SetHolder) -> Result<Option<ValueKey>, ValueKeyError> {
         let stored = self.replica.read(|state| state.holder_key(holder));
         let open = |stored: HolderKey| {
-            let secret = self
-                .secrets
-                .secret(stored.sealed.generation)
-                .ok_or(ValueKeyError::Sealed)?;
+            let secret =
+                self.secrets.secret(stored.sealed.generation).ok_or(ValueKeyError::Sealed)?;
             Ok(ValueKey::derive(holder, stored, secret))
         };
         stored.map(open).transpose()
@@ -58,9 +56,8 @@ impl ValueKeys {
             return Ok(key);
         }
         let generation = self.secrets.create().await;
-        let secret = generation
-            .and_then(|it| self.secrets.secret(it))
-            .ok_or(ValueKeyError::Sealed)?;
+        let secret =
+            generation.and_then(|it| self.secrets.secret(it)).ok_or(ValueKeyError::Sealed)?;
         let mut bytes = [0; 32];
         getrandom::fill(&mut bytes).map_err(|_no_randomness| ValueKeyError::NotStored)?;
         let put = KnownCommand::KeyPut(holder, ValueKey::new(holder, secret, bytes).stored);
@@ -88,18 +85,8 @@ impl fmt::Debug for ValueKey {
 
 impl ValueKey {
     pub(crate) fn new(holder: SetHolder, secret: PayloadSecret, bytes: [u8; 32]) -> Self {
-        let sealed = SealedDayKey {
-            generation: secret.generation,
-            bytes,
-        };
-        let mut key = Self::derive(
-            holder,
-            HolderKey {
-                id: [0; 16],
-                sealed,
-            },
-            secret,
-        );
+        let sealed = SealedDayKey { generation: secret.generation, bytes };
+        let mut key = Self::derive(holder, HolderKey { id: [0; 16], sealed }, secret);
         key.stored.id = value_key_id(&key.hashing);
         key
     }
@@ -107,12 +94,7 @@ impl ValueKey {
     /// `secret` must have the generation that the stored key names.
     pub fn derive(holder: SetHolder, stored: HolderKey, secret: PayloadSecret) -> Self {
         let hashing = keyed_hash(&secret.key, &[PURPOSE, &stored.sealed.bytes].concat());
-        Self {
-            holder,
-            stored,
-            secret,
-            hashing: Zeroizing::new(hashing),
-        }
+        Self { holder, stored, secret, hashing: Zeroizing::new(hashing) }
     }
 
     /// The key of the hashes in the audit log, for auditors. It decrypts nothing.
@@ -135,12 +117,7 @@ impl ValueKey {
         let cipher = self.cipher();
         let seal = |value: &str| {
             let hash = self.hash(kind, value);
-            Some((
-                hash,
-                cipher
-                    .encrypt(VALUE_PATH, &padded(&hash), value.as_bytes())?
-                    .0,
-            ))
+            Some((hash, cipher.encrypt(VALUE_PATH, &padded(&hash), value.as_bytes())?.0))
         };
         SealedValues {
             holder: self.holder,
@@ -155,19 +132,11 @@ impl ValueKey {
 
     /// `None` unless this key encrypted a value with this hash.
     pub fn decrypt(&self, hash: &ValueHash, sealed: &[u8]) -> Option<String> {
-        String::from_utf8(
-            self.cipher()
-                .decrypt(VALUE_PATH, &padded(hash), sealed.to_vec())?,
-        )
-        .ok()
+        String::from_utf8(self.cipher().decrypt(VALUE_PATH, &padded(hash), sealed.to_vec())?).ok()
     }
 
     fn cipher(&self) -> PayloadCipher {
-        PayloadCipher::new(
-            &self.secret,
-            &DayKey(self.stored.sealed.bytes),
-            CallId([0; 16]),
-        )
+        PayloadCipher::new(&self.secret, &DayKey(self.stored.sealed.bytes), CallId([0; 16]))
     }
 }
 

@@ -65,10 +65,8 @@ impl TrustedResponse {
         }
         let fields = fields.into_iter().map(|(set, values)| {
             let values = values.into_iter().map(|value| {
-                let (hash, fingerprint) = (
-                    key.hash(set.kind, &value),
-                    key.fingerprint(set.kind, &value),
-                );
+                let (hash, fingerprint) =
+                    (key.hash(set.kind, &value), key.fingerprint(set.kind, &value));
                 (value, hash, fingerprint)
             });
             FieldValues {
@@ -96,10 +94,8 @@ impl FieldValues {
             !state.is_known(key.holder, &set.name, hash, now)
                 && !state.is_supplied(key.holder, *fingerprint)
         });
-        let (values, fingerprints): (Vec<_>, Vec<_>) = new
-            .take(room.min(LEARNED_MAX))
-            .map(|(value, _, it)| (&**value, *it))
-            .unzip();
+        let (values, fingerprints): (Vec<_>, Vec<_>) =
+            new.take(room.min(LEARNED_MAX)).map(|(value, _, it)| (&**value, *it)).unzip();
         values.first()?;
         let values = key.seal(
             (&set.name, set.kind),
@@ -107,16 +103,7 @@ impl FieldValues {
             set.max,
             values,
         );
-        Some(
-            KnownCommand::Learn {
-                grant,
-                call,
-                policy: self.policy,
-                values,
-                fingerprints,
-            }
-            .into(),
-        )
+        Some(KnownCommand::Learn { grant, call, policy: self.policy, values, fingerprints }.into())
     }
 }
 
@@ -135,9 +122,8 @@ impl ValueKeys {
         let read = move || (response.fields(&key, owner.as_deref()), key);
         let (fields, key) = tokio::task::spawn_blocking(read).await.ok()?;
         for field in fields {
-            if let Some(command) = self
-                .replica
-                .read(|state| field.command(state, &key, grant, call))
+            if let Some(command) =
+                self.replica.read(|state| field.command(state, &key, grant, call))
                 && let Err(error) = self.replica.commit(&command).await
             {
                 tracing::warn!(%error, "the values of a trusted field were not committed");

@@ -26,21 +26,15 @@ impl ValueKeys {
         });
         let open = |holder: Option<SetHolder>| holder.map_or(Ok(None), |holder| self.open(holder));
         Ok(SetLookup {
-            own: open(
-                self.replica
-                    .read(|state| state.holder_of(grant))
-                    .filter(|_| own),
-            )?,
+            own: open(self.replica.read(|state| state.holder_of(grant)).filter(|_| own))?,
             shared: open(shared.then_some(SetHolder::Shared))?,
         })
     }
 
     /// Whether all of a test's values are in their sets now, for decisions that are not enforced.
     pub(crate) fn knows_all(&self, grant: &GrantId, test: &ValueTest) -> bool {
-        let (lookup, mut test) = (
-            self.lookup(grant, test.sets.iter()).unwrap_or_default(),
-            test.clone(),
-        );
+        let (lookup, mut test) =
+            (self.lookup(grant, test.sets.iter()).unwrap_or_default(), test.clone());
         let now = self.replica.now();
         self.replica
             .read(|state| lookup.remove_known(state, &mut test, now, &mut ValueUse::default()));
@@ -58,12 +52,7 @@ impl SetLookup {
         used: &mut ValueUse,
     ) {
         let find = |set: &SetDefinition, value: &str| {
-            let key = if set.is_shared {
-                &self.shared
-            } else {
-                &self.own
-            }
-            .as_ref()?;
+            let key = if set.is_shared { &self.shared } else { &self.own }.as_ref()?;
             let hash = key.hash(set.kind, value);
             let is_known = state.is_known(key.holder, &set.name, &hash, now.max(state.now()));
             is_known.then(|| (key.holder, set.name.as_str().into(), hash))

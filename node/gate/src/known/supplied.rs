@@ -37,10 +37,7 @@ impl ValueKey {
         let [high, low, positions @ ..] = value_hash(self.hashing_key(), "supplied", loose);
         ValueFingerprint {
             word: u16::from_be_bytes([high, low]) % SUPPLIED_WORDS,
-            bits: positions
-                .iter()
-                .take(5)
-                .fold(0, |bits, at| bits | 1 << (at % 64)),
+            bits: positions.iter().take(5).fold(0, |bits, at| bits | 1 << (at % 64)),
         }
     }
 
@@ -55,16 +52,12 @@ impl ValueKey {
         for text in params.flat_map(|it| it.strings().chain(it.numbers().map(whole_number))) {
             let decoded = from_base64(&text);
             // The pieces of an encoded file would soon fill the filter.
-            let lines = decoded
-                .as_ref()
-                .filter(|_| text.len() > KNOWN_VALUE_BYTES)
-                .map(|_| {
-                    Vec::from_iter(
-                        text.split_ascii_whitespace()
-                            .filter(|it| it.len() < BASE64_LINE_BYTES),
-                    )
-                    .join(" ")
-                });
+            let lines = decoded.as_ref().filter(|_| text.len() > KNOWN_VALUE_BYTES).map(|_| {
+                Vec::from_iter(
+                    text.split_ascii_whitespace().filter(|it| it.len() < BASE64_LINE_BYTES),
+                )
+                .join(" ")
+            });
             let texts = [lines.as_deref().or(Some(&text)), decoded.as_deref()];
             for text in texts.into_iter().flatten().flat_map(readings).flatten() {
                 for kind in kinds {
@@ -80,10 +73,7 @@ impl ValueKey {
         for ValueFingerprint { word, bits } in values.iter().map(|it| self.fingerprint_of(it)) {
             *words.entry(word).or_default() |= bits;
         }
-        words
-            .into_iter()
-            .map(|(word, bits)| ValueFingerprint { word, bits })
-            .collect()
+        words.into_iter().map(|(word, bits)| ValueFingerprint { word, bits }).collect()
     }
 }
 
@@ -96,11 +86,7 @@ fn whole_number(text: &str) -> Cow<'_, str> {
 }
 
 fn lowered(text: &str) -> String {
-    if text.is_ascii() {
-        text.to_ascii_lowercase()
-    } else {
-        folded(text).replace('。', ".")
-    }
+    if text.is_ascii() { text.to_ascii_lowercase() } else { folded(text).replace('。', ".") }
 }
 
 /// The text in lower case, and what a server may make of it: without percent-encoding, and without
@@ -127,18 +113,14 @@ fn readings(text: &str) -> [Option<String>; 3] {
 fn from_base64(text: &str) -> Option<String> {
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/-_= \t\r\n".contains(&byte);
     (text.len() >= BASE64_BYTES_MIN && text.bytes().all(is_base64)).then_some(())?;
-    let mut standard = text
-        .replace(['=', ' ', '\t', '\r', '\n'], "")
-        .replace('-', "+")
-        .replace('_', "/");
+    let mut standard =
+        text.replace(['=', ' ', '\t', '\r', '\n'], "").replace('-', "+").replace('_', "/");
     // Lenient decoders accept any length, and any unused bits at the end.
     let bytes = standard.len() * 3 / 4;
     standard.extend(std::iter::repeat_n('A', standard.len().wrapping_neg() % 4));
     let decoded = Base64Unpadded::decode_vec(&standard).ok()?;
     let runs = decoded.get(..bytes)?.utf8_chunks().flat_map(|chunk| {
-        chunk
-            .valid()
-            .split(|c: char| c.is_control() && !c.is_ascii_whitespace())
+        chunk.valid().split(|c: char| c.is_control() && !c.is_ascii_whitespace())
     });
     let runs = runs.filter(|run| {
         run.len() >= TEXT_RUN_BYTES_MIN.min(bytes) || (run.contains('@') && run.contains(": "))
@@ -154,15 +136,12 @@ fn candidates(kind: ValueKind, text: &str, visit: &mut dyn FnMut(&str)) {
     let items = text.split([',', ';', '\n', '"', '<', '>']).map(str::trim);
     match kind {
         ValueKind::Email if text.contains('@') => {
-            words("._+-'@")
-                .chain(items)
-                .filter(|it| it.contains('@'))
-                .for_each(visit);
+            words("._+-'@").chain(items).filter(|it| it.contains('@')).for_each(visit);
         }
         ValueKind::Email => {}
-        ValueKind::Host => words(".-")
-            .filter(|it| it.trim_matches('.').contains('.'))
-            .for_each(visit),
+        ValueKind::Host => {
+            words(".-").filter(|it| it.trim_matches('.').contains('.')).for_each(visit)
+        }
         ValueKind::Account | ValueKind::Id => {
             // Every word and clause of a long text would soon fill the filter.
             let is_short = text.len() <= KNOWN_VALUE_BYTES;
@@ -173,15 +152,8 @@ fn candidates(kind: ValueKind, text: &str, visit: &mut dyn FnMut(&str)) {
                 return visit(text);
             }
             // An ID can be two parts of a path, such as an owner and a repository.
-            let most = if kind == ValueKind::Id {
-                2
-            } else {
-                JOINED_WORDS_MAX
-            };
-            for run in (2..=most)
-                .filter(|_| is_short)
-                .flat_map(|count| words.windows(count))
-            {
+            let most = if kind == ValueKind::Id { 2 } else { JOINED_WORDS_MAX };
+            for run in (2..=most).filter(|_| is_short).flat_map(|count| words.windows(count)) {
                 if run.first().is_some_and(has_digit) || text.contains('/') {
                     visit(&run.concat());
                 }
@@ -222,17 +194,12 @@ mod tests {
     fn an_attachment_adds_almost_nothing_to_the_filter() {
         let file =
             Vec::from_iter((0..10_000).flat_map(|at| value_hash(&[0; 32], "", &at.to_string())));
-        let json = parse(
-            format!("\"{}\"", Base64Unpadded::encode_string(&file)),
-            &ProfileLimits::CALL,
-        )
-        .unwrap();
+        let json =
+            parse(format!("\"{}\"", Base64Unpadded::encode_string(&file)), &ProfileLimits::CALL)
+                .unwrap();
         let key = ValueKey::new(
             SetHolder::Shared,
-            PayloadSecret {
-                generation: 1,
-                key: [0; 32].into(),
-            },
+            PayloadSecret { generation: 1, key: [0; 32].into() },
             [0; 32],
         );
         let supplied = key.supplied(&ValueKind::ALL.into(), [json.root()].into_iter());

@@ -55,10 +55,7 @@ pub(crate) fn answer(asked: &HeaderMap) -> Reply {
         }
     }
     let mut reply = Reply::empty(StatusCode::NO_CONTENT)
-        .with(
-            ACCESS_CONTROL_ALLOW_METHODS,
-            HeaderValue::from_static("GET, POST, DELETE"),
-        )
+        .with(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, DELETE"))
         .with(ACCESS_CONTROL_MAX_AGE, KEPT_S);
     if let Ok(sent) = HeaderValue::try_from(sent) {
         reply = reply.with(ACCESS_CONTROL_ALLOW_HEADERS, sent);

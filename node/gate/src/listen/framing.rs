@@ -41,12 +41,7 @@ struct HeadProgress {
 
 impl Default for Framing {
     fn default() -> Self {
-        Self {
-            part: RequestPart::Head,
-            line: Vec::new(),
-            heads: 0,
-            head: HeadProgress::default(),
-        }
+        Self { part: RequestPart::Head, line: Vec::new(), heads: 0, head: HeadProgress::default() }
     }
 }
 
@@ -74,8 +69,7 @@ impl Framing {
                         None => (bytes, &[][..]),
                     };
                     let room = LINE.saturating_sub(self.line.len()).min(here.len());
-                    self.line
-                        .extend_from_slice(here.get(..room).unwrap_or_default());
+                    self.line.extend_from_slice(here.get(..room).unwrap_or_default());
                     bytes = rest;
                     if end.is_some() {
                         let is_twofold = self.end_line();
@@ -116,10 +110,7 @@ impl Framing {
                 self.part = match head.length {
                     _ if head.codings > 0 => RequestPart::Size,
                     None | Some(0) => RequestPart::Head,
-                    Some(left) => RequestPart::Bytes {
-                        left,
-                        chunked: false,
-                    },
+                    Some(left) => RequestPart::Bytes { left, chunked: false },
                 };
                 head.codings > 1 || (head.codings > 0 && head.length.is_some())
             }
@@ -128,10 +119,9 @@ impl Framing {
                     None => RequestPart::Lost,
                     Some(0) => RequestPart::Trailer,
                     // Include the CRLF that follows a chunk.
-                    Some(size) => RequestPart::Bytes {
-                        left: size.saturating_add(2),
-                        chunked: true,
-                    },
+                    Some(size) => {
+                        RequestPart::Bytes { left: size.saturating_add(2), chunked: true }
+                    }
                 };
                 false
             }
@@ -197,10 +187,7 @@ mod tests {
         assert_eq!((found, framing.heads()), (None, 4));
         assert!(framing.is_between());
         for part in [1, 20, PLAIN.len() - 1] {
-            assert!(
-                !twofold(PLAIN.get(..part).unwrap()).1.is_between(),
-                "{part}"
-            );
+            assert!(!twofold(PLAIN.get(..part).unwrap()).1.is_between(), "{part}");
         }
     }
 

@@ -29,12 +29,7 @@ pub(super) struct ShutdownSocket<S> {
 
 impl<S> ShutdownSocket<S> {
     pub(super) fn new(stream: S, stopping: CancellationToken, told: Arc<AtomicBool>) -> Self {
-        Self {
-            io: TokioIo::new(stream),
-            stopping,
-            told,
-            left: WORD,
-        }
+        Self { io: TokioIo::new(stream), stopping, told, left: WORD }
     }
 
     fn is_due(&self) -> bool {

@@ -204,9 +204,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         let read = buffer.filled().get(before..).unwrap_or_default();
         if !read.is_empty() {
-            self.findings
-                .opening
-                .get_or_init(|| SpokenProtocol::of(read));
+            self.findings.opening.get_or_init(|| SpokenProtocol::of(read));
         }
         if let Some(number) = self.framing.follow(read) {
             // Only the first such request matters, because it ends the connection.
@@ -228,9 +226,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
         if self.instead.is_none() {
             self.instead = self.instead(bytes).map(|text| (text, bytes.len()));
         }
-        let Self {
-            stream, instead, ..
-        } = &mut *self;
+        let Self { stream, instead, .. } = &mut *self;
         let Some((left, length)) = instead else {
             return Pin::new(stream).poll_write(context, bytes);
         };

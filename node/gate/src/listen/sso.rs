@@ -74,9 +74,7 @@ impl SsoEndpoint {
             RequestPath::Aggregate(_) => ALL_SERVERS,
             RequestPath::Server(_) | RequestPath::Named => {
                 let name = last_segment(uri.path()).unwrap_or_default();
-                let server = gateway
-                    .replica
-                    .read(|state| Some(state.server_by_name(name)?.id.0));
+                let server = gateway.replica.read(|state| Some(state.server_by_name(name)?.id.0));
                 // No server has the nil UUID, so an unauthenticated client cannot probe for names.
                 let path = format!("/mcp/{}", Uuid::from_bytes(server.unwrap_or_default()));
                 let mut parts = uri.clone().into_parts();
@@ -96,9 +94,7 @@ impl SsoEndpoint {
             let headers = response.headers_mut();
             let own = headers.insert(WWW_AUTHENTICATE, challenge);
             let own = own.filter(|own| own.as_bytes().starts_with(b"DPoP"));
-            let offer = self
-                .requires_proof
-                .then(|| HeaderValue::from_static("DPoP"));
+            let offer = self.requires_proof.then(|| HeaderValue::from_static("DPoP"));
             if let Some(of_proof) = own.or(offer) {
                 headers.append(WWW_AUTHENTICATE, of_proof);
             }
@@ -150,11 +146,7 @@ impl SsoEndpoint {
             return None;
         }
         let metadata = format!("{}/.well-known/oauth-protected-resource{path}", self.url);
-        let error = if has_token {
-            r#", error="invalid_token""#
-        } else {
-            ""
-        };
+        let error = if has_token { r#", error="invalid_token""# } else { "" };
         // The second scope names the server for clients that send no `resource`.
         let scope = format!("mcp mcp:{name}");
         let challenge = format!(r#"Bearer resource_metadata="{metadata}", scope="{scope}"{error}"#);
@@ -173,15 +165,9 @@ impl SsoEndpoint {
         } else if page.is_some() && cors::is_preflight(&head) {
             cors::answer(&head.headers)
         } else {
-            let task = gateway
-                .tasks
-                .spawn_on((self.routes)(head, body), &gateway.places.elsewhere);
+            let task = gateway.tasks.spawn_on((self.routes)(head, body), &gateway.places.elsewhere);
             match task.await.map(Response::into_parts) {
-                Ok((head, body)) => Reply {
-                    status: head.status,
-                    headers: head.headers,
-                    body,
-                },
+                Ok((head, body)) => Reply { status: head.status, headers: head.headers, body },
                 Err(_panicked) => Reply::empty(StatusCode::INTERNAL_SERVER_ERROR),
             }
         };

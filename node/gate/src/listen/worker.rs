@@ -23,13 +23,8 @@ impl ConnectionThread {
         let thread = runtime.handle().clone();
         let end = CancellationToken::new();
         let ended = end.clone().cancelled_owned();
-        thread::Builder::new()
-            .name("calls".into())
-            .spawn(move || runtime.block_on(ended))?;
-        Ok(Self {
-            thread,
-            _end: Some(end.drop_guard()),
-        })
+        thread::Builder::new().name("calls".into()).spawn(move || runtime.block_on(ended))?;
+        Ok(Self { thread, _end: Some(end.drop_guard()) })
     }
 
     /// Uses an existing runtime thread.

@@ -265,9 +265,7 @@ impl Ledger {
         inspector: Option<Arc<Inspector>>,
         send_by: Moment,
     ) -> Admitted {
-        let AdmittedCall {
-            call, index, frame, ..
-        } = admitted;
+        let AdmittedCall { call, index, frame, .. } = admitted;
         of.note_record(index, frame);
         Admitted {
             receipt: of.receipt.clone(),
@@ -282,12 +280,7 @@ impl Ledger {
     }
 
     fn position(&self, call: CallId, index: u64, frame: [u8; 32]) -> Option<Position> {
-        Some(Position {
-            log: self.told.clone()?,
-            call,
-            index,
-            frame,
-        })
+        Some(Position { log: self.told.clone()?, call, index, frame })
     }
 
     /// Commits the intent: the decisions, reservations and records of all its calls, as one entry.
@@ -310,9 +303,7 @@ impl Ledger {
         if !decided.inputs.is_empty() {
             Box::pin(self.encrypt_claims(grant, &mut decided, admit_by)).await?;
         }
-        let known = self
-            .replica
-            .read(|state| (state.version(), grant.evidence(state)));
+        let known = self.replica.read(|state| (state.version(), grant.evidence(state)));
         let (command, missing) =
             intents::command(known, grant, (calls, &committers, kept), decided);
         let mut commit = self.replica.commit(&command);
@@ -335,10 +326,7 @@ impl Ledger {
         self.count_uncaptured(result.as_ref().ok(), missing);
         let refusal = match result {
             Ok(CommandResult::Admitted(admitted)) => {
-                let admitted = admitted
-                    .into_iter()
-                    .zip(calls.iter().copied())
-                    .zip(committers);
+                let admitted = admitted.into_iter().zip(calls.iter().copied()).zip(committers);
                 let admitted = admitted.map(|(call, committer)| {
                     self.admitted(call, committer, inspectors.next().flatten(), admit_by)
                 });
@@ -433,11 +421,7 @@ impl Ledger {
         if self.replica.catch_up().await.is_err() {
             return Err(Refusal::NoQuorum);
         }
-        if all_theirs() {
-            Ok(())
-        } else {
-            Err(Refusal::NotHanded)
-        }
+        if all_theirs() { Ok(()) } else { Err(Refusal::NotHanded) }
     }
 
     /// Commits the record of a filtered list, which must precede the response. If the server's
@@ -464,9 +448,9 @@ impl Ledger {
         match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
             Ok(Ok(CommandResult::Stale)) => Err(Refusal::Stale),
-            Ok(Ok(CommandResult::Unauthorised(reason))) => Err(Refusal::Unauthenticated(
-                Unauthenticated::of(reason, grant.id),
-            )),
+            Ok(Ok(CommandResult::Unauthorised(reason))) => {
+                Err(Refusal::Unauthenticated(Unauthenticated::of(reason, grant.id)))
+            }
             Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::NoQuorum),
         }
     }
@@ -512,9 +496,7 @@ impl Ledger {
 
     /// Denies a locked call without a record of its own if its agent is looping, and counts it.
     pub(crate) fn check_lock_budget(&self, grant: &Grant, calls: &[&Call]) -> Result<(), Refusal> {
-        if self
-            .refusals
-            .is_over_lock_budget(grant.id, self.clock.moment())
+        if self.refusals.is_over_lock_budget(grant.id, self.clock.moment())
             && grant.has_locked_call(&self.replica, calls)
         {
             self.count_refusal(grant, Refusal::LockedOverBudget.label());

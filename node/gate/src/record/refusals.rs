@@ -70,11 +70,7 @@ impl Refusals {
         if self.filled(budget, now) >= 1_000 {
             return Ok(());
         }
-        count(
-            &mut counted.grants,
-            (grant, Refusal::OverBudget.label()),
-            GRANTS_MAX,
-        );
+        count(&mut counted.grants, (grant, Refusal::OverBudget.label()), GRANTS_MAX);
         Err(Refusal::OverBudget)
     }
 
@@ -101,14 +97,9 @@ impl Refusals {
         };
         if counted.budgets.len() >= BUDGETS_MAX {
             let full = u64::from(self.burst).saturating_mul(1_000);
-            counted
-                .budgets
-                .retain(|_, budget| self.filled(*budget, now) < full);
+            counted.budgets.retain(|_, budget| self.filled(*budget, now) < full);
         }
-        let full = Budget {
-            milli: u64::from(self.burst).saturating_mul(1_000),
-            since: now,
-        };
+        let full = Budget { milli: u64::from(self.burst).saturating_mul(1_000), since: now };
         let budget = counted.budgets.get(&key).copied().unwrap_or(full);
         let milli = self.filled(budget, now).saturating_sub(1_000);
         counted.budgets.insert(key, Budget { milli, since: now });
@@ -157,10 +148,7 @@ impl Refusals {
     fn filled(&self, budget: Budget, now: Moment) -> u64 {
         let passed_ms = now.micros_since(budget.since) / 1_000;
         let more = passed_ms.saturating_mul(u64::from(self.per_second));
-        budget
-            .milli
-            .saturating_add(more)
-            .min(u64::from(self.burst).saturating_mul(1_000))
+        budget.milli.saturating_add(more).min(u64::from(self.burst).saturating_mul(1_000))
     }
 }
 
@@ -198,22 +186,14 @@ mod tests {
     use tollbook_base::clock::Clock;
 
     fn refusals() -> (Refusals, Moment) {
-        let limits = Limits {
-            refusals_burst: 3,
-            refusals_per_second: 2,
-            ..Limits::default()
-        };
+        let limits = Limits { refusals_burst: 3, refusals_per_second: 2, ..Limits::default() };
         (Refusals::new(&limits), Clock::default().moment())
     }
 
     const GRANT: GrantId = GrantId(*b"abcdefghijkl");
 
     fn denied() -> Refusal {
-        Refusal::Denied {
-            message: "no".to_owned(),
-            advice: String::new(),
-            position: None,
-        }
+        Refusal::Denied { message: "no".to_owned(), advice: String::new(), position: None }
     }
 
     #[test]
@@ -256,25 +236,16 @@ mod tests {
 
     #[test]
     fn unauthenticated_sources_beyond_the_limit_share_a_bucket() {
-        let limits = Limits {
-            sources: 2,
-            ..Limits::default()
-        };
+        let limits = Limits { sources: 2, ..Limits::default() };
         let refusals = Refusals::new(&limits);
         for last in 0..5_u8 {
             let source = IpAddr::from([10, 0, last, 1]);
             refusals.note_unauthenticated(source, Unauthenticated::Unknown);
         }
         let taken = refusals.take().unwrap();
-        let rows: Vec<_> = taken
-            .strangers
-            .iter()
-            .map(|(source, _, _, sum)| (source.as_str(), *sum))
-            .collect();
+        let rows: Vec<_> =
+            taken.strangers.iter().map(|(source, _, _, sum)| (source.as_str(), *sum)).collect();
         assert_eq!(rows, [("10.0.0.0/24", 1), ("10.0.1.0/24", 1), ("other", 3)]);
-        assert_eq!(
-            network("2001:db8:1:2::3".parse().unwrap()),
-            "2001:db8:1::/48"
-        );
+        assert_eq!(network("2001:db8:1:2::3".parse().unwrap()), "2001:db8:1::/48");
     }
 }

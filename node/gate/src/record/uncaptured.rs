@@ -22,11 +22,7 @@ pub(super) const fn why_missing(payload: &Captured) -> Option<NotCaptured> {
 impl UncapturedPayloads {
     /// The series exist from the start, so that the first payload is an increase.
     pub(super) fn new() -> Self {
-        let reasons = [
-            NotCaptured::NoKey,
-            NotCaptured::OverBudget,
-            NotCaptured::TooLarge,
-        ];
+        let reasons = [NotCaptured::NoKey, NotCaptured::OverBudget, NotCaptured::TooLarge];
         Self(Mutex::new(reasons.map(|it| (it.name(), (0, None))).into()))
     }
 
@@ -38,8 +34,7 @@ impl UncapturedPayloads {
 
     pub(crate) fn last_times(&self) -> BTreeMap<String, u64> {
         let all = self.0.lock().clone().into_iter();
-        all.filter_map(|(reason, (_, last))| Some((reason.to_owned(), last?.0)))
-            .collect()
+        all.filter_map(|(reason, (_, last))| Some((reason.to_owned(), last?.0))).collect()
     }
 
     pub(crate) fn scrape(&self, scrape: &mut Scrape) {

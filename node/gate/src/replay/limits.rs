@@ -67,11 +67,7 @@ fn name_of<'p>(limit: &'p LimitRow, call: &RecordedCall) -> CounterName<'p> {
 
 impl<'p> LimitReplay<'p> {
     pub(super) fn new(draft: &'p Policy) -> Self {
-        Self {
-            limits: draft.limits(),
-            counters: BTreeMap::new(),
-            open: HashMap::new(),
-        }
+        Self { limits: draft.limits(), counters: BTreeMap::new(), open: HashMap::new() }
     }
 
     pub(super) fn begins(&self, since: Micros) -> Micros {
@@ -83,9 +79,7 @@ impl<'p> LimitReplay<'p> {
 
     /// A call that continues another one is not charged again.
     fn limit_of(&self, call: &RecordedCall, charge: &Charge) -> Option<&'p LimitRow> {
-        self.limits
-            .get(charge.limit as usize)
-            .filter(|_| call.resumes.is_none())
+        self.limits.get(charge.limit as usize).filter(|_| call.resumes.is_none())
     }
 
     pub(super) fn room(&self, call: &RecordedCall, charges: &[Charge]) -> Room {
@@ -94,15 +88,9 @@ impl<'p> LimitReplay<'p> {
             let Some(limit) = self.limit_of(call, charge) else {
                 continue;
             };
-            let used = self
-                .counters
-                .get(&name_of(limit, call))
-                .copied()
-                .unwrap_or_default();
+            let used = self.counters.get(&name_of(limit, call)).copied().unwrap_or_default();
             let fits = |used: u64| {
-                charge
-                    .amount
-                    .is_some_and(|amount| used.saturating_add(amount) <= limit.max)
+                charge.amount.is_some_and(|amount| used.saturating_add(amount) <= limit.max)
             };
             if !fits(used.least) && limit.asks && charge.amount.is_some() {
                 room = Room::Ask(charge.limit);
@@ -119,24 +107,13 @@ impl<'p> LimitReplay<'p> {
         for charge in charges {
             if let Some(limit) = self.limit_of(call, charge) {
                 let most = charge.amount.unwrap_or(limit.max);
-                self.add(
-                    call,
-                    limit,
-                    UsedRange {
-                        least: if is_sure { most } else { 0 },
-                        most,
-                    },
-                );
+                self.add(call, limit, UsedRange { least: if is_sure { most } else { 0 }, most });
             }
         }
     }
 
     fn add(&mut self, call: &RecordedCall, limit: &'p LimitRow, amount: UsedRange) {
-        while self
-            .counters
-            .first_key_value()
-            .is_some_and(|((end, ..), _)| end.0 <= call.t)
-        {
+        while self.counters.first_key_value().is_some_and(|((end, ..), _)| end.0 <= call.t) {
             self.counters.pop_first();
         }
         let name = name_of(limit, call);
@@ -145,33 +122,19 @@ impl<'p> LimitReplay<'p> {
         used.most = used.most.saturating_add(amount.most);
         // A call that was denied at the time has no outcome.
         if call.rule.is_none() {
-            self.open
-                .entry(call.call.clone())
-                .or_default()
-                .push((name, amount));
+            self.open.entry(call.call.clone()).or_default().push((name, amount));
         }
     }
 
     pub(super) fn observe(&mut self, record: &RecordedCall) {
-        for held in record
-            .reservations
-            .iter()
-            .filter(|held| held.scope != Scope::Policy.name())
-        {
+        for held in record.reservations.iter().filter(|held| held.scope != Scope::Policy.name()) {
             let is_same = |limit: &&LimitRow| {
                 limit.counter == held.counter
                     && limit.window.name() == held.window
                     && limit.scope.name() == held.scope
             };
             if let Some(limit) = self.limits.iter().find(is_same) {
-                self.add(
-                    record,
-                    limit,
-                    UsedRange {
-                        least: held.amount,
-                        most: held.amount,
-                    },
-                );
+                self.add(record, limit, UsedRange { least: held.amount, most: held.amount });
             }
         }
         let Some(status) = record.status.as_deref() else {

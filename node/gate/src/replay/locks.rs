@@ -56,10 +56,7 @@ impl LockReplay {
 
     fn active(&self, call: &RecordedCall) -> Option<String> {
         let locks = [true, false].map(|locks_user| self.locks.get(&party(call, locks_user)));
-        let active = locks
-            .into_iter()
-            .flatten()
-            .find(|(until, _)| call.t < *until);
+        let active = locks.into_iter().flatten().find(|(until, _)| call.t < *until);
         active.map(|(_, rule)| rule.clone())
     }
 

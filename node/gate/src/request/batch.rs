@@ -144,11 +144,7 @@ async fn one(
             let Ok(data) = frame.into_data() else {
                 continue;
             };
-            let event = if events {
-                data
-            } else {
-                sse::frame(&data).into()
-            };
+            let event = if events { data } else { sse::frame(&data).into() };
             pass(gateway, answer, event).await;
         }
     };

@@ -73,9 +73,7 @@ async fn authenticate(
         let rejected = |fault| Refusal::Unauthenticated(Unauthenticated::Jwt(fault));
         verified = Some(match gateway.issuers.cached(jwt) {
             Some(cached) => cached,
-            None => Box::pin(gateway.issuers.verify_bearer(jwt))
-                .await
-                .map_err(rejected)?,
+            None => Box::pin(gateway.issuers.verify_bearer(jwt)).await.map_err(rejected)?,
         });
     } else if let Some(token) = client_tokens::presented(inbound) {
         let key = gateway.sessions.key.for_client_tokens();
@@ -86,14 +84,9 @@ async fn authenticate(
     if let Ok(Some(proof)) = inbound.proof {
         Box::pin(gateway.ledger.use_proof(&grant, proof)).await?;
     }
-    if inbound
-        .header(&RECEIPT)
-        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    {
+    if inbound.header(&RECEIPT).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         let signer = gateway.signer();
-        let key = Box::pin(signer.active())
-            .await
-            .ok_or(Refusal::NoSigningKey)?;
+        let key = Box::pin(signer.active()).await.ok_or(Refusal::NoSigningKey)?;
         let draft = ReceiptDraft::new(key, Arc::clone(&signer.issuer), signer.seconds());
         inbound.receipt = Some(Arc::new(draft));
         answer.receipt.clone_from(&inbound.receipt);
@@ -139,10 +132,7 @@ pub(super) async fn respond(
     }
     prepare_session(gateway, grant, &mut call).await;
     let is_evaluated = call.kind() == CallKind::Evaluated;
-    call.receipt = answer
-        .receipt
-        .clone()
-        .filter(|draft| is_evaluated && draft.take());
+    call.receipt = answer.receipt.clone().filter(|draft| is_evaluated && draft.take());
     let trace = OpenTrace::begin(gateway, grant, &call);
     // Boxed, because the future of the whole pipeline is large.
     let reply = Box::pin(carry_out(gateway, grant, call, answer)).await;
@@ -151,9 +141,7 @@ pub(super) async fn respond(
 
 /// Starts the server of a session again if it runs on this node, and has ended.
 pub(super) async fn prepare_session(gateway: &Arc<Gateway>, grant: &Grant, call: &mut Call) {
-    if call
-        .session()
-        .is_some_and(|session| session.owner.is_some())
+    if call.session().is_some_and(|session| session.owner.is_some())
         && call.kind() != CallKind::Dropped
         && call.method() != "initialize"
         && let Err(refusal) = Box::pin(reopen(gateway, grant, call)).await

@@ -133,12 +133,7 @@ impl<'a> HeldCall<'a> {
             &request.0,
             answer.is_relayed,
         )?;
-        Some(Self {
-            gateway,
-            grant,
-            slot,
-            request,
-        })
+        Some(Self { gateway, grant, slot, request })
     }
 
     /// Returns `Ok` once the call may use its approval.
@@ -153,10 +148,7 @@ impl<'a> HeldCall<'a> {
         let until = gateway.clock.moment().after(time);
         loop {
             let is_approved = self.check(call.id(), answer)?;
-            gateway
-                .health
-                .check_open()
-                .map_err(|_| WaitEnd::Undecided)?;
+            gateway.health.check_open().map_err(|_| WaitEnd::Undecided)?;
             if is_approved && self.slot.is_first() {
                 return Ok(());
             }
@@ -184,20 +176,13 @@ impl<'a> HeldCall<'a> {
         let ((id, until), grant) = (&self.request, self.grant);
         let Some(request) = state.request(id) else {
             // A request is removed when its approval is used up, or after it has expired.
-            return Err(if now < *until {
-                WaitEnd::Duplicate
-            } else {
-                WaitEnd::Void
-            });
+            return Err(if now < *until { WaitEnd::Duplicate } else { WaitEnd::Void });
         };
         if let Some(lock) = state.lock_on(grant.server, Some(&grant.id), Some(&request.tool), now) {
             return Err(WaitEnd::Locked(DeniedBy::Lock(lock.terms.id)));
         }
         let terms = request.terms.as_ref();
-        if terms
-            .and_then(|it| it.used_by)
-            .is_some_and(|call| call != attempt)
-        {
+        if terms.and_then(|it| it.used_by).is_some_and(|call| call != attempt) {
             return Err(WaitEnd::Duplicate);
         }
         match state.status_now(request) {
@@ -232,9 +217,7 @@ impl<'a> HeldCall<'a> {
         };
         if let Ok((grant, all)) = admitted {
             let mut outcome = CallOutcome::new(Status::NotSent, "wait_ended");
-            let recorded = gateway
-                .ledger
-                .record_outcome(&grant, enter::only(all)?, &mut outcome);
+            let recorded = gateway.ledger.record_outcome(&grant, enter::only(all)?, &mut outcome);
             // Nothing was sent, whether or not that can be recorded.
             drop(recorded.await);
         }

@@ -45,13 +45,7 @@ pub(super) async fn handle(
         let event = HookEvent::parse(client, &body)
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
         drop(body);
-        let request = HookRequest {
-            gateway,
-            grant,
-            inbound: &inbound,
-            client,
-            event,
-        };
+        let request = HookRequest { gateway, grant, inbound: &inbound, client, event };
         match (request.handle(&mut answer).await, request.event.phase) {
             // The call has run, so a failure to record its end must not look like a denial.
             (Err(refusal), HookPhase::After(_)) => {
@@ -78,31 +72,18 @@ pub(super) async fn release(
 ) -> Result<Reply, Refusal> {
     let after_us = gateway.clock.moment().micros_since(call.received());
     gateway.metrics.admitted(grant.server, after_us);
-    gateway
-        .ledger
-        .leave_to_client(grant, admitted, *identity)
-        .await?;
+    gateway.ledger.leave_to_client(grant, admitted, *identity).await?;
     Ok(pass())
 }
 
 impl HookRequest<'_> {
     async fn handle(&self, answer: &mut ResponseSender) -> Result<Reply, Refusal> {
-        let Self {
-            gateway,
-            grant,
-            event,
-            ..
-        } = self;
+        let Self { gateway, grant, event, .. } = self;
         gateway.health.check_writable()?;
-        let managed = self
-            .inbound
-            .header(&HeaderName::from_static(MANAGED_SERVER_HEADER));
+        let managed = self.inbound.header(&HeaderName::from_static(MANAGED_SERVER_HEADER));
         let is_skipped = managed.is_some_and(|server| event.is_managed_mcp(server));
-        let key = HookKey::new(
-            HookFactKind::Call,
-            SetHolder::Grant(grant.id),
-            &event.pairing_key(),
-        );
+        let key =
+            HookKey::new(HookFactKind::Call, SetHolder::Grant(grant.id), &event.pairing_key());
         match event.phase {
             HookPhase::Before if is_skipped => self.announce_conversation().await?,
             HookPhase::After(_) if is_skipped => {}
@@ -134,10 +115,7 @@ impl HookRequest<'_> {
                 };
                 let policy = gateway.policies.active_policy(grant).await?;
                 let rules = (policy.as_ref().map(|(_, policy)| &**policy), event.tool());
-                gateway
-                    .ledger
-                    .record_reported(grant, key, rules, (status, event.result()))
-                    .await?;
+                gateway.ledger.record_reported(grant, key, rules, (status, event.result())).await?;
             }
         }
         Ok(pass())
@@ -168,19 +146,13 @@ impl HookRequest<'_> {
     /// Claude Code names the conversation in its hooks, but not in its MCP calls.
     async fn announce_conversation(&self) -> Result<(), Refusal> {
         let context = self.call("{}")?.context().unwrap_or_default();
-        let holder = self
-            .gateway
-            .replica
-            .read(|state| state.holder_of(&self.grant.id));
+        let holder = self.gateway.replica.read(|state| state.holder_of(&self.grant.id));
         let (HookClient::ClaudeCode, Some(holder), Some(id), Some(conversation)) =
             (self.client, holder, context.tool_call, context.conversation)
         else {
             return Ok(());
         };
         let key = HookKey::new(HookFactKind::Conversation, holder, id.as_bytes());
-        self.gateway
-            .ledger
-            .put_fact(key, Some(HookFact::Conversation(conversation)))
-            .await
+        self.gateway.ledger.put_fact(key, Some(HookFact::Conversation(conversation))).await
     }
 }

@@ -19,9 +19,6 @@ pub(super) async fn run(
 ) -> Result<Reply, Refusal> {
     let opened = forward::open(gateway, grant, admitted.send_by(), call, answer);
     let mut opened = Box::pin(opened).await;
-    gateway
-        .ledger
-        .record_outcome(grant, admitted, &mut opened.outcome)
-        .await?;
+    gateway.ledger.record_outcome(grant, admitted, &mut opened.outcome).await?;
     Box::pin(opened.follow(answer)).await
 }

@@ -16,10 +16,7 @@ use crate::payload::PayloadSecret;
 
 impl ScenarioGateway {
     fn key(&mut self, holder: SetHolder) -> ValueKey {
-        let secret = PayloadSecret {
-            generation: 1,
-            key: [0; 32].into(),
-        };
+        let secret = PayloadSecret { generation: 1, key: [0; 32].into() };
         let key = ValueKey::new(holder, secret, [0; 32]);
         if self.state.holder_key(holder).is_none() {
             self.change(KnownCommand::KeyPut(holder, key.stored));
@@ -34,18 +31,11 @@ impl ScenarioGateway {
     /// An administrator adds a value to a set of a grant's policy. The error says what is wrong.
     pub fn add_value(&mut self, grant: &str, set: &str, value: &str) -> Result<Effect, String> {
         let grant = GrantId(id_of(grant));
-        let policy = self
-            .state
-            .grant(&grant)
-            .and_then(|it| self.policies.get(it.policy.as_ref()?));
+        let policy = self.state.grant(&grant).and_then(|it| self.policies.get(it.policy.as_ref()?));
         let set = policy.and_then(|policy| policy.sets().iter().find(|it| it.name == set));
-        let set = set
-            .ok_or("the grant's policy has no set with this name")?
-            .clone();
-        let value = set
-            .kind
-            .normalize(value)
-            .ok_or_else(|| format!("expected {}", set.kind.expected()))?;
+        let set = set.ok_or("the grant's policy has no set with this name")?.clone();
+        let value =
+            set.kind.normalize(value).ok_or_else(|| format!("expected {}", set.kind.expected()))?;
         let own = self.state.holder_of(&grant).filter(|_| !set.is_shared);
         let values = self.key(own.unwrap_or(SetHolder::Shared)).seal(
             (&set.name, set.kind),
@@ -68,28 +58,15 @@ impl ScenarioGateway {
         arguments: Option<Value<'_>>,
         digest: [u8; 32],
     ) -> ValueUse {
-        let lookup = SetLookup {
-            own: self.key_of(&grant),
-            shared: Some(self.key(SetHolder::Shared)),
-        };
+        let lookup =
+            SetLookup { own: self.key_of(&grant), shared: Some(self.key(SetHolder::Shared)) };
         let mut used = ValueUse::default();
-        ruled.look_up(
-            (&self.state, self.now),
-            (grant, &lookup),
-            || Some(digest),
-            &mut used,
-        );
+        ruled.look_up((&self.state, self.now), (grant, &lookup), || Some(digest), &mut used);
         let kinds = learned_kinds(&self.state, &grant, |name, kinds| {
-            kinds.extend(
-                self.policies
-                    .get(name)
-                    .into_iter()
-                    .flat_map(|it| it.learned_kinds()),
-            );
+            kinds.extend(self.policies.get(name).into_iter().flat_map(|it| it.learned_kinds()));
         });
-        used.supplied = lookup
-            .own
-            .map(|key| (key.stored.id, key.supplied(&kinds, arguments.into_iter())));
+        used.supplied =
+            lookup.own.map(|key| (key.stored.id, key.supplied(&kinds, arguments.into_iter())));
         used
     }
 

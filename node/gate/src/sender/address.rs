@@ -14,12 +14,8 @@ pub fn parse_network(text: &str) -> Option<IpNet> {
     // Addresses such as `::ffff:10.0.0.1` are compared as IPv4.
     let address = network.addr().to_canonical();
     let host_bits = network.max_prefix_len() - network.prefix_len();
-    let length = IpNet::from(address)
-        .max_prefix_len()
-        .checked_sub(host_bits)?;
-    IpNet::new(address, length)
-        .ok()
-        .filter(|network| network.trunc() == *network)
+    let length = IpNet::from(address).max_prefix_len().checked_sub(host_bits)?;
+    IpNet::new(address, length).ok().filter(|network| network.trunc() == *network)
 }
 
 /// The last address that is no trusted proxy's, going back from the connection through
@@ -74,11 +70,7 @@ mod tests {
             ("10.0.0.1", &[], Some("10.0.0.1")),
             ("::ffff:10.0.0.1", &["192.0.2.1"], Some("192.0.2.1")),
             ("10.0.0.1", &["198.51.100.1, 192.0.2.1"], Some("192.0.2.1")),
-            (
-                "10.0.0.1",
-                &["198.51.100.1", "192.0.2.1,10.0.0.2"],
-                Some("192.0.2.1"),
-            ),
+            ("10.0.0.1", &["198.51.100.1", "192.0.2.1,10.0.0.2"], Some("192.0.2.1")),
             ("10.0.0.1", &["forged, 192.0.2.1:4711"], Some("192.0.2.1")),
             ("2001:db8::1", &["[2001:db8::2]:80"], Some("2001:db8::2")),
             ("10.0.0.1", &["192.0.2.1, unknown"], None),
@@ -89,11 +81,7 @@ mod tests {
                 headers.append("x-forwarded-for", line.parse().unwrap());
             }
             let found = client_address(peer.parse().unwrap(), &headers, &proxies);
-            assert_eq!(
-                found.map(|it| it.to_string()).as_deref(),
-                wanted,
-                "{lines:?}"
-            );
+            assert_eq!(found.map(|it| it.to_string()).as_deref(), wanted, "{lines:?}");
         }
     }
 }

@@ -36,9 +36,7 @@ impl ClientCertificate {
         let only = uris.next().filter(|_| uris.next().is_none());
         Some(Self {
             subject: signed.subject().to_string(),
-            spiffe_id: only
-                .filter(|uri| uri.starts_with(SPIFFE))
-                .map(str::to_owned),
+            spiffe_id: only.filter(|uri| uri.starts_with(SPIFFE)).map(str::to_owned),
             not_after: signed.validity().not_after.to_unix_duration().as_secs(),
         })
     }
@@ -55,9 +53,7 @@ impl ClientCertificate {
     /// The identity to record: the one that its grant is bound to, or else the most specific.
     pub(super) fn name(&self, bound: Option<&str>) -> &str {
         let spiffe_id = self.spiffe_id.as_deref();
-        spiffe_id
-            .filter(|_| bound != Some(&self.subject))
-            .unwrap_or(&self.subject)
+        spiffe_id.filter(|_| bound != Some(&self.subject)).unwrap_or(&self.subject)
     }
 }
 
@@ -84,11 +80,7 @@ pub fn canonical_identity(text: &str) -> Option<String> {
     }
     let parts = parts.into_iter().map(|part| {
         let (kind, value) = part.split_once('=')?;
-        let value = if value.ends_with("\\ ") {
-            value.trim_start()
-        } else {
-            value.trim()
-        };
+        let value = if value.ends_with("\\ ") { value.trim_start() } else { value.trim() };
         (!value.is_empty()).then(|| format!("{}={value}", kind.trim()))
     });
     let plain = parts.collect::<Option<Vec<_>>>()?.join(",");

@@ -52,11 +52,8 @@ impl CatalogKey {
     /// The keys of all of a grant's callers at this server.
     fn of_grant(self, grant: GrantId) -> RangeInclusive<Self> {
         let [least, most] = ClientCapabilities::BOUNDS;
-        let key = |byte, capabilities| Self {
-            caller: Some((grant, [byte; 32])),
-            capabilities,
-            ..self
-        };
+        let key =
+            |byte, capabilities| Self { caller: Some((grant, [byte; 32])), capabilities, ..self };
         key(0, least)..=key(u8::MAX, most)
     }
 }
@@ -108,10 +105,7 @@ pub(crate) struct ServerList {
 impl ServerList {
     /// Whether the server's handshake declared this capability.
     pub(crate) fn declares(&self, capability: &'static str) -> Option<bool> {
-        let all = field(
-            str::from_utf8(&self.greeting).ok()?,
-            &["result", "capabilities"],
-        )?;
+        let all = field(str::from_utf8(&self.greeting).ok()?, &["result", "capabilities"])?;
         Some(field(all, &[capability]).is_some())
     }
 }
@@ -154,15 +148,10 @@ struct CatalogEntry {
 /// Drops the idlest list of the key's grant at its server if it has too many, and otherwise the
 /// idlest of all if the catalog is full.
 fn make_room(entries: &mut BTreeMap<CatalogKey, CatalogEntry>, key: CatalogKey) {
-    let own = key
-        .caller
-        .map(|(grant, _)| entries.range(key.of_grant(grant)));
+    let own = key.caller.map(|(grant, _)| entries.range(key.of_grant(grant)));
     let own = own.filter(|own| own.clone().count() >= ENTRIES_OF_GRANT_MAX);
     let full = own.or_else(|| (entries.len() >= ENTRIES_MAX).then(|| entries.range(..)));
-    let idle = full
-        .into_iter()
-        .flatten()
-        .filter(|(_, it)| it.attempt.is_none());
+    let idle = full.into_iter().flatten().filter(|(_, it)| it.attempt.is_none());
     if let Some(idlest) = idle.min_by_key(|(_, it)| it.used).map(|(key, _)| *key) {
         entries.remove(&idlest);
     }
@@ -272,10 +261,8 @@ impl Catalog {
             |entry: &CatalogEntry| entry.known.list.as_ref().map_or(0, |(list, _)| list.bytes);
         let mut bytes: usize = entries.values().map(size).sum();
         while bytes > CATALOG_BYTES_MAX
-            && let Some(idlest) = entries
-                .values_mut()
-                .filter(|it| size(it) > 0)
-                .min_by_key(|it| it.used)
+            && let Some(idlest) =
+                entries.values_mut().filter(|it| size(it) > 0).min_by_key(|it| it.used)
         {
             bytes -= size(idlest);
             idlest.known.list = None;
@@ -284,10 +271,7 @@ impl Catalog {
 
     pub(crate) fn known(&self, key: &CatalogKey) -> KnownList {
         let entries = self.entries.lock();
-        entries
-            .get(key)
-            .map(|entry| entry.known.clone())
-            .unwrap_or_default()
+        entries.get(key).map(|entry| entry.known.clone()).unwrap_or_default()
     }
 
     /// Like `known`, for a grant, whatever headers its clients have passed on.
@@ -299,9 +283,7 @@ impl Catalog {
             caller,
             capabilities,
         });
-        let all = entries
-            .range(least.of_grant(grant))
-            .chain(entries.range(least..=most));
+        let all = entries.range(least.of_grant(grant)).chain(entries.range(least..=most));
         let newest = all.map(|(_, entry)| entry).max_by_key(|entry| entry.used);
         newest.map(|entry| entry.known.clone()).unwrap_or_default()
     }
@@ -327,10 +309,7 @@ impl Catalog {
             capabilities: ClientCapabilities::default(),
         };
         let mut entries = self.entries.lock();
-        for (_, entry) in entries
-            .range_mut(first..)
-            .take_while(|(key, _)| key.server == server)
-        {
+        for (_, entry) in entries.range_mut(first..).take_while(|(key, _)| key.server == server) {
             entry.is_outdated = true;
         }
     }
@@ -356,21 +335,12 @@ impl Catalog {
             all.clear();
             *bytes = size(&names);
         }
-        all.insert(
-            key,
-            ListedNames {
-                names,
-                fetched: now,
-                skipped_until,
-            },
-        );
+        all.insert(key, ListedNames { names, fetched: now, skipped_until });
     }
 
     pub(crate) fn era(&self, server: ServerId, revision: u64) -> Option<Era> {
         let found = self.eras.lock().get(&server).copied();
-        found
-            .filter(|(of, ..)| *of == revision)
-            .map(|(_, era, _)| era)
+        found.filter(|(of, ..)| *of == revision).map(|(_, era, _)| era)
     }
 
     pub(crate) fn put_era(&self, server: ServerId, revision: u64, era: Era, now: Moment) {
@@ -388,24 +358,15 @@ impl Catalog {
     /// Drops unused entries. Eras expire too, because a server may have been upgraded.
     pub(crate) fn sweep(&self, now: Moment) {
         let is_recent = |at: Moment| now < at.after(UNUSED_FOR);
-        self.entries
-            .lock()
-            .retain(|_, it| is_recent(it.used) || it.attempt.is_some());
-        self.names
-            .lock()
-            .0
-            .retain(|_, names| is_recent(names.fetched));
-        self.eras
-            .lock()
-            .retain(|_, (.., at)| now < at.after(UNUSED_FOR / 6));
+        self.entries.lock().retain(|_, it| is_recent(it.used) || it.attempt.is_some());
+        self.names.lock().0.retain(|_, names| is_recent(names.fetched));
+        self.eras.lock().retain(|_, (.., at)| now < at.after(UNUSED_FOR / 6));
     }
 
     pub(crate) fn scrape(&self, state: &State, now: Moment, scrape: &mut Scrape) {
         let mut ages = BTreeMap::<&str, u64>::new();
         for (key, entry) in &*self.entries.lock() {
-            let server = state
-                .server(&key.server)
-                .filter(|it| it.revision == key.revision);
+            let server = state.server(&key.server).filter(|it| it.revision == key.revision);
             if let Some((server, (_, at))) = server.zip(entry.known.list.as_ref()) {
                 let age = ages.entry(&server.name).or_default();
                 *age = now.micros_since(*at).max(*age);

@@ -34,9 +34,7 @@ impl ClientHello {
             }
             short => short.to_owned(),
         };
-        let id = (message.method() == Some("initialize"))
-            .then(|| getrandom::u64().ok())
-            .flatten();
+        let id = (message.method() == Some("initialize")).then(|| getrandom::u64().ok()).flatten();
         Arc::new(Self {
             id: id.map(u64::to_be_bytes),
             label: message.client_label(),
@@ -46,9 +44,7 @@ impl ClientHello {
     }
 
     pub(crate) fn capabilities(&self) -> ClientCapabilities {
-        *self
-            .known
-            .get_or_init(|| ClientCapabilities::of(&self.capabilities))
+        *self.known.get_or_init(|| ClientCapabilities::of(&self.capabilities))
     }
 
     /// Stands in for the conversation of a client that names none.
@@ -84,9 +80,8 @@ impl ClientHello {
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Arc<Self>> {
         let (id, rest) = bytes.split_first_chunk()?;
         let (length, rest) = rest.split_first()?;
-        let (label, capabilities) = str::from_utf8(rest)
-            .ok()?
-            .split_at_checked(usize::from(*length))?;
+        let (label, capabilities) =
+            str::from_utf8(rest).ok()?.split_at_checked(usize::from(*length))?;
         Some(Arc::new(Self {
             id: Some(*id),
             label: (!label.is_empty()).then(|| label.to_owned()),

@@ -104,12 +104,7 @@ impl ClientSession {
             listed: None,
             qualified: BTreeSet::new(),
         });
-        Arc::new(Self {
-            grant,
-            own,
-            greeting,
-            state,
-        })
+        Arc::new(Self { grant, own, greeting, state })
     }
 
     /// Its session with a server, which may still have to be opened.
@@ -143,10 +138,7 @@ impl ClientSession {
 
     /// Drops a session that its server has ended, so that the next call opens another.
     pub(crate) fn forget(&self, server: &Arc<ServerSession>) {
-        self.state
-            .lock()
-            .servers
-            .retain(|_, it| !Arc::ptr_eq(it, server));
+        self.state.lock().servers.retain(|_, it| !Arc::ptr_eq(it, server));
     }
 }
 
@@ -171,13 +163,9 @@ impl SessionTable {
             all.remove(&session.own.upstream_id);
         }
         let mut state = session.state.lock();
-        state
-            .listener
-            .take()
-            .inspect(|stream| stream.ended.cancel());
+        state.listener.take().inspect(|stream| stream.ended.cancel());
         let room = SESSIONS_MAX.saturating_sub(self.ending.len());
-        self.ending
-            .extend(std::mem::take(&mut state.servers).into_values().take(room));
+        self.ending.extend(std::mem::take(&mut state.servers).into_values().take(room));
     }
 }
 
@@ -195,10 +183,8 @@ impl MergedSessions {
     /// Adds a session, unless one of this ID exists. Returns the one that is stored.
     pub(crate) fn insert(&self, session: Arc<ClientSession>) -> Arc<ClientSession> {
         let mut table = self.0.lock();
-        let own = table
-            .by_grant
-            .get(&session.grant)
-            .filter(|all| all.len() >= SESSIONS_OF_GRANT_MAX);
+        let own =
+            table.by_grant.get(&session.grant).filter(|all| all.len() >= SESSIONS_OF_GRANT_MAX);
         // When the node is full, the grant with the most sessions gives one up.
         let largest = || table.by_grant.values().max_by_key(|all| all.len());
         let full = own.or_else(|| (table.len() >= SESSIONS_MAX).then(largest).flatten());
@@ -207,10 +193,7 @@ impl MergedSessions {
             table.remove(&idlest);
         }
         let own = table.by_grant.entry(session.grant).or_default();
-        Arc::clone(
-            own.entry(session.own.upstream_id.clone())
-                .or_insert(session),
-        )
+        Arc::clone(own.entry(session.own.upstream_id.clone()).or_insert(session))
     }
 
     pub(crate) fn remove(&self, session: &ClientSession) {
@@ -226,24 +209,14 @@ impl MergedSessions {
     /// references, and stays.
     pub(crate) fn sweep(&self, now: Moment) {
         let mut table = self.0.lock();
-        let all: Vec<_> = table
-            .by_grant
-            .values()
-            .flat_map(BTreeMap::values)
-            .cloned()
-            .collect();
+        let all: Vec<_> = table.by_grant.values().flat_map(BTreeMap::values).cloned().collect();
         for session in all {
             let mut state = session.state.lock();
             let is_idle = |_: &GrantId, it: &mut Arc<ServerSession>| {
                 Arc::strong_count(it) == 1 && it.used.lock().after(SERVER_IDLE_MAX) < now
             };
-            table
-                .ending
-                .extend(state.servers.extract_if(.., is_idle).map(|(_, it)| it));
-            let is_listening = state
-                .listener
-                .as_ref()
-                .is_some_and(|it| !it.ended.is_cancelled());
+            table.ending.extend(state.servers.extract_if(.., is_idle).map(|(_, it)| it));
+            let is_listening = state.listener.as_ref().is_some_and(|it| !it.ended.is_cancelled());
             if !is_listening && state.used.after(CLIENT_IDLE_MAX) < now {
                 drop(state);
                 table.remove(&session);

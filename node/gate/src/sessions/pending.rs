@@ -41,26 +41,15 @@ pub(crate) struct RequestKey {
 impl RequestKey {
     /// The key for an ID in a grant's session.
     pub(crate) fn new(grant: GrantId, session: &Session, id: impl Into<Vec<u8>>) -> Self {
-        Self {
-            grant,
-            session: session.hash(),
-            id: id.into(),
-        }
+        Self { grant, session: session.hash(), id: id.into() }
     }
 }
 
 impl<T> RecentRequests<T> {
     /// Creates a table that holds at most `max` entries.
     pub(crate) fn up_to(max: usize) -> Self {
-        let open = OpenQuestions {
-            next: 0,
-            by_age: BTreeMap::new(),
-            known: BTreeMap::new(),
-        };
-        Self {
-            open: Mutex::new(open),
-            max,
-        }
+        let open = OpenQuestions { next: 0, by_age: BTreeMap::new(), known: BTreeMap::new() };
+        Self { open: Mutex::new(open), max }
     }
 
     /// Inserts a request, and evicts the oldest if the table is full.
@@ -98,11 +87,7 @@ impl<T: Clone> RecentRequests<T> {
         T: Default,
     {
         let mut open = self.open.lock();
-        let known = open
-            .known
-            .get(&key)
-            .map(|(_, known)| known.clone())
-            .unwrap_or_default();
+        let known = open.known.get(&key).map(|(_, known)| known.clone()).unwrap_or_default();
         self.insert(&mut open, key, known.clone());
         known
     }
@@ -131,15 +116,9 @@ mod tests {
         }
         assert_eq!(asked.take(&key("b")), None, "older than the second `a`");
         assert_eq!(asked.find(&key("a")), Some("a"));
-        let other = RequestKey {
-            session: [8; 16],
-            ..key("a")
-        };
+        let other = RequestKey { session: [8; 16], ..key("a") };
         assert_eq!(asked.take(&other), None);
-        assert_eq!(
-            (asked.take(&key("a")), asked.take(&key("a"))),
-            (Some("a"), None)
-        );
+        assert_eq!((asked.take(&key("a")), asked.take(&key("a"))), (Some("a"), None));
         assert_eq!(asked.take(&key("c")), Some("c"));
     }
 }

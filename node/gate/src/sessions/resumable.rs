@@ -82,10 +82,7 @@ pub(crate) struct ResumableReader {
 
 impl Default for Owed {
     fn default() -> Self {
-        Self {
-            calls: RecentRequests::up_to(CALLS_MAX),
-            events: RecentRequests::up_to(EVENTS_MAX),
-        }
+        Self { calls: RecentRequests::up_to(CALLS_MAX), events: RecentRequests::up_to(EVENTS_MAX) }
     }
 }
 
@@ -119,8 +116,7 @@ impl Owed {
         session: &Session,
         id: &Id,
     ) -> Option<Arc<ResumableCall>> {
-        self.calls
-            .find(&RequestKey::new(grant, session, id.meaning()))
+        self.calls.find(&RequestKey::new(grant, session, id.meaning()))
     }
 }
 

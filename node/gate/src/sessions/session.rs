@@ -57,10 +57,7 @@ pub(crate) struct PresentedSession {
 
 impl From<Option<Session>> for PresentedSession {
     fn from(upstream: Option<Session>) -> Self {
-        Self {
-            upstream,
-            hello: None,
-        }
+        Self { upstream, hello: None }
     }
 }
 
@@ -81,11 +78,7 @@ impl SessionKey {
     /// From the 32 bytes in `keys/session.key`.
     pub fn new(key: &[u8; 32]) -> Self {
         let derived = tollbook_audit::commitment::commit(key, b"tollbook call digests v1");
-        Self(
-            XChaCha20Poly1305::new(key.into()),
-            derived,
-            ClientTokenKey::new(key),
-        )
+        Self(XChaCha20Poly1305::new(key.into()), derived, ClientTokenKey::new(key))
     }
 
     /// A second key that all nodes share, derived from this one.
@@ -123,10 +116,7 @@ impl SessionKey {
         plain.extend_from_slice(session.upstream_id.as_bytes());
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).ok()?;
-        let payload = Payload {
-            msg: &plain,
-            aad: CONTEXT,
-        };
+        let payload = Payload { msg: &plain, aad: CONTEXT };
         let sealed = self.0.encrypt(&XNonce::from(nonce), payload).ok()?;
         let mut bytes = nonce.to_vec();
         bytes.extend_from_slice(&sealed);
@@ -148,10 +138,7 @@ impl SessionKey {
         let bytes = Base64UrlUnpadded::decode_vec(text).ok()?;
         let (nonce, sealed) = bytes.split_at_checked(NONCE_BYTES)?;
         let nonce: [u8; NONCE_BYTES] = nonce.try_into().ok()?;
-        let payload = Payload {
-            msg: sealed,
-            aad: CONTEXT,
-        };
+        let payload = Payload { msg: sealed, aad: CONTEXT };
         let plain = self.0.decrypt(&XNonce::from(nonce), payload).ok()?;
         let (version @ (1 | 2), rest) = plain.split_first()? else {
             return None;

@@ -44,10 +44,7 @@ pub(crate) struct WaitingSlot<'a> {
 
 impl WaitingCalls {
     pub(crate) fn new() -> Self {
-        Self {
-            calls: Mutex::default(),
-            cancelled: RecentRequests::up_to(PENDING_REQUESTS_MAX),
-        }
+        Self { calls: Mutex::default(), cancelled: RecentRequests::up_to(PENDING_REQUESTS_MAX) }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -110,9 +107,6 @@ impl WaitingSlot<'_> {
 
 impl Drop for WaitingSlot<'_> {
     fn drop(&mut self) {
-        self.all
-            .calls
-            .lock()
-            .retain(|it| !Arc::ptr_eq(it, &self.call));
+        self.all.calls.lock().retain(|it| !Arc::ptr_eq(it, &self.call));
     }
 }

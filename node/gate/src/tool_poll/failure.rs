@@ -31,10 +31,7 @@ pub(super) fn explained(refusal: &Refusal) -> String {
                 certificate without its key; see `tollbook credential list`"
             .to_owned();
     }
-    let asker = RequesterInfo {
-        era: Era::Modern,
-        ..RequesterInfo::UNREAD
-    };
+    let asker = RequesterInfo { era: Era::Modern, ..RequesterInfo::UNREAD };
     let told = rpc_error(&refusal.reply(&asker).body);
     told.map_or_else(|| refusal.label().to_owned(), |(_, message)| message)
 }

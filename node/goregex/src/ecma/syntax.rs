@@ -77,16 +77,10 @@ impl ClassAtom {
 /// Returns `None` for invalid syntax or a back-reference. Adds the size of Unicode classes to
 /// `made`.
 pub(super) fn parse(pattern: &str, made: &mut usize) -> Option<EcmaSyntax> {
-    let mut parser = EcmaParser {
-        cursor: PatternCursor::new(pattern),
-        lookarounds: Vec::new(),
-        made,
-    };
+    let mut parser =
+        EcmaParser { cursor: PatternCursor::new(pattern), lookarounds: Vec::new(), made };
     let whole = parser.alternatives(ScanDirection::Forward, 0)?;
-    parser.cursor.rest().is_empty().then_some(EcmaSyntax {
-        whole,
-        lookarounds: parser.lookarounds,
-    })
+    parser.cursor.rest().is_empty().then_some(EcmaSyntax { whole, lookarounds: parser.lookarounds })
 }
 
 fn set_of(ranges: &[(u32, u32)]) -> RuneSet {
@@ -137,14 +131,8 @@ impl EcmaParser<'_> {
         };
         // Whether a text matches does not depend on greed.
         self.cursor.eat("?");
-        max.is_none_or(|max| min <= max).then(|| {
-            Hir::repetition(Repetition {
-                min,
-                max,
-                greedy: true,
-                sub: Box::new(atom),
-            })
-        })
+        max.is_none_or(|max| min <= max)
+            .then(|| Hir::repetition(Repetition { min, max, greedy: true, sub: Box::new(atom) }))
     }
 
     /// Reads a quantifier, or consumes nothing if there is none.
@@ -156,11 +144,7 @@ impl EcmaParser<'_> {
             '?' => (0, Some(1)),
             '{' => {
                 let min = number(&mut ahead, 10)?;
-                let max = if ahead.eat(",") {
-                    number(&mut ahead, 10)
-                } else {
-                    Some(min)
-                };
+                let max = if ahead.eat(",") { number(&mut ahead, 10) } else { Some(min) };
                 ahead.eat("}").then_some((min, max))?
             }
             _ => return None,
@@ -192,19 +176,10 @@ impl EcmaParser<'_> {
             return self.cursor.eat(")").then_some(body);
         };
         let body = self.alternatives(direction, depth)?;
-        self.lookarounds.push(Lookaround {
-            body,
-            direction,
-            is_negative,
-        });
+        self.lookarounds.push(Lookaround { body, direction, is_negative });
         let index = u32::try_from(self.lookarounds.len()).ok()?;
-        (self.cursor.eat(")") && self.lookarounds.len() <= LOOKAROUNDS_MAX).then(|| {
-            Hir::capture(Capture {
-                index,
-                name: None,
-                sub: Box::new(Hir::empty()),
-            })
-        })
+        (self.cursor.eat(")") && self.lookarounds.len() <= LOOKAROUNDS_MAX)
+            .then(|| Hir::capture(Capture { index, name: None, sub: Box::new(Hir::empty()) }))
     }
 
     /// Reads what follows a `[`.
@@ -298,9 +273,7 @@ impl EcmaParser<'_> {
         let class = regex_syntax::parse(&format!("\\p{{{name}}}")).ok()?;
         let ranges: Vec<(u32, u32)> = if let HirKind::Class(Class::Unicode(class)) = class.kind() {
             let ranges = class.iter();
-            ranges
-                .map(|range| (range.start().into(), range.end().into()))
-                .collect()
+            ranges.map(|range| (range.start().into(), range.end().into())).collect()
         } else {
             // A class of one character has become a literal.
             return None;

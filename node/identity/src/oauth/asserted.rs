@@ -30,10 +30,7 @@ impl TokenBroker {
         claims: &Claims,
     ) -> Result<AssertedAccount, OAuthError> {
         let (given, claims) = (&provider.rules.provider, UserClaims(vec![claims.clone()]));
-        let subject = Subject {
-            issuer: given.issuer.clone(),
-            id: id.to_owned(),
-        };
+        let subject = Subject { issuer: given.issuer.clone(), id: id.to_owned() };
         let name_of = |state: &State| state.user_of_account(&subject)?.names.last().cloned();
         let known_name = self.store.replica.read(name_of);
         let is_trusted =
@@ -48,9 +45,7 @@ impl TokenBroker {
             subject: stored.unwrap_or(subject),
             claimed_name: claimed_name.map(str::to_owned),
             known_name,
-            groups: groups
-                .flatten()
-                .map(|groups| AssertedGroups { groups, issued }),
+            groups: groups.flatten().map(|groups| AssertedGroups { groups, issued }),
         })
     }
 

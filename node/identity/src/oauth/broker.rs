@@ -55,9 +55,8 @@ pub struct TokenBroker {
 
 /// Parses the OAuth client settings that a connector stores.
 pub fn settings(connector: &Connector) -> Result<ClientSettings, OAuthError> {
-    serde_json::from_str(&connector.settings).map_err(|_| OAuthError::Unreadable {
-        what: "server's OAuth settings",
-    })
+    serde_json::from_str(&connector.settings)
+        .map_err(|_| OAuthError::Unreadable { what: "server's OAuth settings" })
 }
 
 impl TokenBroker {
@@ -91,8 +90,7 @@ impl TokenBroker {
     /// The origin of the SSO listener, as a browser sends it.
     pub fn origin(&self) -> String {
         let url = Url::parse(&self.url(""));
-        url.map(|url| url.origin().ascii_serialization())
-            .unwrap_or_default()
+        url.map(|url| url.origin().ascii_serialization()).unwrap_or_default()
     }
 
     /// The active SSO rules, with their identity provider.
@@ -100,19 +98,12 @@ impl TokenBroker {
         let mut known = self.provider.lock();
         let revision = known.as_ref().map(|known| known.revision);
         let newer = self.store.replica.read(|state| {
-            state
-                .sign_in_rules()
-                .filter(|rules| Some(rules.revision) != revision)
-                .cloned()
+            state.sign_in_rules().filter(|rules| Some(rules.revision) != revision).cloned()
         });
         if let Some(row) = newer {
             let rules = Rules::parse(&row.text)
                 .map_err(|_| OAuthError::Unreadable { what: "SSO rules" })?;
-            *known = Some(Arc::new(Provider::new(
-                rules,
-                row.revision,
-                &self.provider_fetcher,
-            )));
+            *known = Some(Arc::new(Provider::new(rules, row.revision, &self.provider_fetcher)));
         }
         known.clone().ok_or(OAuthError::NoRules)
     }
@@ -121,11 +112,9 @@ impl TokenBroker {
     pub async fn provider_client(&self, provider: &Provider) -> Result<IssuerClient, OAuthError> {
         let secret = match provider.rules.provider.client_secret.clone() {
             None => None,
-            Some(reference) if reference.is_kept() => Some(
-                self.store
-                    .secret(&reference)?
-                    .ok_or(SecretError::Missing { reference })?,
-            ),
+            Some(reference) if reference.is_kept() => {
+                Some(self.store.secret(&reference)?.ok_or(SecretError::Missing { reference })?)
+            }
             Some(reference) => {
                 let value = self.secrets.fetch(&reference).await?;
                 Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
@@ -139,33 +128,18 @@ impl TokenBroker {
         &self,
         server: &ServerId,
     ) -> Result<(IssuerClient, Connector), OAuthError> {
-        let read = || {
-            self.store
-                .replica
-                .read(|state| state.connector(server).cloned())
-        };
+        let read = || self.store.replica.read(|state| state.connector(server).cloned());
         let connector = read().ok_or(OAuthError::Changed)?;
-        let secret = self
-            .store
-            .secret(&Reference::Stored(client_secret(server)))?;
+        let secret = self.store.secret(&Reference::Stored(client_secret(server)))?;
         // If the connector was replaced meanwhile, the new secret must not be sent to the old
         // issuer.
         if read().as_ref() != Some(&connector) {
             return Err(OAuthError::Changed);
         }
         let upstream = |state: &State| Some(state.server(server)?.upstream.clone());
-        let route = self
-            .store
-            .replica
-            .read(upstream)
-            .and_then(|of| Route::new(&of).ok());
-        let fetcher = self
-            .fetcher
-            .for_server(route.and_then(|route| route.target().cloned()));
-        Ok((
-            IssuerClient::new(&fetcher, settings(&connector)?, secret),
-            connector,
-        ))
+        let route = self.store.replica.read(upstream).and_then(|of| Route::new(&of).ok());
+        let fetcher = self.fetcher.for_server(route.and_then(|route| route.target().cloned()));
+        Ok((IssuerClient::new(&fetcher, settings(&connector)?, secret), connector))
     }
 
     pub fn server_name(&self, server: &ServerId) -> String {

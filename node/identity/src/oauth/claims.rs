@@ -33,18 +33,13 @@ impl UserClaims {
 
     /// The groups in the claim `name`; `None` if no source has that claim.
     pub(super) fn groups(&self, name: &str) -> Result<Option<Vec<String>>, OAuthError> {
-        let unreadable = |why| OAuthError::Groups {
-            claim: name.to_owned(),
-            why,
-        };
+        let unreadable = |why| OAuthError::Groups { claim: name.to_owned(), why };
         let no_list = || unreadable("it is not a list of strings; correct `provider.groups`");
         // Entra uses either of these two markers when the groups do not fit into a token.
         let is_elsewhere = |claims: &Claims| {
             let names = claims.get("_claim_names").and_then(Value::as_object);
             names.is_some_and(|names| {
-                names
-                    .keys()
-                    .any(|key| name == key || name.starts_with(&format!("{key}.")))
+                names.keys().any(|key| name == key || name.starts_with(&format!("{key}.")))
             }) || (name == "groups" && claims.get("hasgroups").is_some_and(is_true))
         };
         match self.find(name) {
@@ -68,10 +63,7 @@ impl UserClaims {
                 && self
                     .text("email")
                     .is_none_or(|email| email.to_lowercase() == value.to_lowercase()));
-        let mut said = self
-            .0
-            .iter()
-            .filter_map(|claims| claims.get("email_verified"));
+        let mut said = self.0.iter().filter_map(|claims| claims.get("email_verified"));
         is_email && said.any(|said| !said.is_null() && !is_true(said))
     }
 }
@@ -79,9 +71,7 @@ impl UserClaims {
 fn is_true(value: &Value) -> bool {
     *value == true
         || *value == 1
-        || value
-            .as_str()
-            .is_some_and(|text| text.eq_ignore_ascii_case("true"))
+        || value.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"))
 }
 
 /// The claim with exactly this name, or else the one at this path, such as `realm_access.roles`. A
@@ -94,10 +84,8 @@ fn nested<'a>(claims: &'a Claims, name: &str) -> Result<Option<&'a Value>, &'a V
     for (at, _) in name.match_indices('.') {
         let (key, rest) = name.split_at(at);
         if let Some(outer) = present(key)
-            && let Some(value) = nested(
-                outer.as_object().ok_or(outer)?,
-                rest.trim_start_matches('.'),
-            )?
+            && let Some(value) =
+                nested(outer.as_object().ok_or(outer)?, rest.trim_start_matches('.'))?
         {
             return Ok(Some(value));
         }

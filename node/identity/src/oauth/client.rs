@@ -54,9 +54,7 @@ const ENTRA_DOMAINS: [&str; 7] = [
     "login.chinacloudapi.cn",
     "login.windows.net",
 ];
-const UNREADABLE: OAuthError = OAuthError::Unreadable {
-    what: "issuer's token response",
-};
+const UNREADABLE: OAuthError = OAuthError::Unreadable { what: "issuer's token response" };
 
 /// Where a request carries the client secret (RFC 6749, section 2.3.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,10 +172,7 @@ impl Tokens {
         if !is_bound && !matches!(kind.as_deref(), None | Some("bearer" | "bot" | "user")) {
             return Err(OAuthError::TokenType);
         }
-        let (access, refresh) = (
-            text("access_token").ok_or(UNREADABLE)?,
-            text("refresh_token"),
-        );
+        let (access, refresh) = (text("access_token").ok_or(UNREADABLE)?, text("refresh_token"));
         let is_plain = |text: &String| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         if !is_plain(&access) || !refresh.iter().all(is_plain) {
             return Err(UNREADABLE);
@@ -203,9 +198,7 @@ impl Tokens {
 
     /// Whether the groups that are stored with these tokens are those of this claim.
     pub(super) fn has_groups_of(&self, claim: &str) -> bool {
-        self.groups_source
-            .as_ref()
-            .is_none_or(|source| source.claim == claim)
+        self.groups_source.as_ref().is_none_or(|source| source.claim == claim)
     }
 
     /// Whether the tokens can be renewed without a browser.
@@ -226,9 +219,7 @@ impl Tokens {
 
     /// How long the access token still lasts.
     pub(super) fn left(&self, now: Micros) -> Duration {
-        self.life_s
-            .map_or(Duration::MAX, Duration::from_secs)
-            .saturating_sub(self.age(now))
+        self.life_s.map_or(Duration::MAX, Duration::from_secs).saturating_sub(self.age(now))
     }
 
     /// Whether four fifths of the access token's lifetime have passed, and at most a minute is
@@ -256,20 +247,14 @@ impl AuthorizationAttempt {
     /// Generates a random state, nonce and PKCE verifier.
     pub fn draw() -> Self {
         let (_, verifier) = PkceCodeChallenge::new_random_sha256();
-        Self {
-            state: random_text(),
-            nonce: random_text(),
-            verifier,
-        }
+        Self { state: random_text(), nonce: random_text(), verifier }
     }
 }
 
 /// Rejects parameters that the gateway itself sets in the authorization URL.
 pub(super) fn check_parameters(parameters: &BTreeMap<String, String>) -> Result<(), OAuthError> {
     match OURS.into_iter().find(|name| parameters.contains_key(*name)) {
-        Some(name) => Err(OAuthError::Parameter {
-            name: name.to_owned(),
-        }),
+        Some(name) => Err(OAuthError::Parameter { name: name.to_owned() }),
         None => Ok(()),
     }
 }
@@ -302,11 +287,7 @@ impl IssuerClient {
 
     /// Whether the issuer can bind tokens to a key of ours.
     pub fn offers_dpop(&self) -> bool {
-        let algorithms = self
-            .settings
-            .metadata
-            .dpop_signing_alg_values_supported
-            .as_deref();
+        let algorithms = self.settings.metadata.dpop_signing_alg_values_supported.as_deref();
         lists(algorithms, "ES256") == Some(true)
     }
 
@@ -332,20 +313,12 @@ impl IssuerClient {
         ours.extend(prompt.as_deref().map(|prompt| ("prompt", prompt)));
         ours.extend(self.resource());
         ours.extend(is_openid.then_some(("nonce", &*attempt.nonce)));
-        ours.extend(
-            settings
-                .parameters
-                .iter()
-                .map(|(name, value)| (&**name, &**value)),
-        );
+        ours.extend(settings.parameters.iter().map(|(name, value)| (&**name, &**value)));
         // Some endpoints come with parameters of their own, and none may be sent twice.
         let mut theirs: Vec<(String, String)> = url.query_pairs().into_owned().collect();
         theirs.retain(|(name, _)| ours.iter().all(|(own, _)| own != name));
         ours.retain(|pair| *pair != ("prompt", ""));
-        url.query_pairs_mut()
-            .clear()
-            .extend_pairs(theirs)
-            .extend_pairs(ours);
+        url.query_pairs_mut().clear().extend_pairs(theirs).extend_pairs(ours);
         Ok(url.into())
     }
 
@@ -365,10 +338,7 @@ impl IssuerClient {
         }
         // Compare the issuer exactly, before trusting even `error` (RFC 9207, section 2.4).
         let metadata = &self.settings.metadata;
-        match (
-            answer.get("iss"),
-            metadata.authorization_response_iss_parameter_supported,
-        ) {
+        match (answer.get("iss"), metadata.authorization_response_iss_parameter_supported) {
             (Some(found), _) if found != metadata.issuer => {
                 return Err(wrong(
                     "comes from a different issuer: its `iss` is not exactly the name in the \
@@ -380,10 +350,7 @@ impl IssuerClient {
         }
         if let Some(code) = answer.get("error") {
             let description = answer.get("error_description").unwrap_or(code);
-            return Err(OAuthError::refused(
-                code,
-                IssuerReason::new(description, &[]),
-            ));
+            return Err(OAuthError::refused(code, IssuerReason::new(description, &[])));
         }
         let code = answer.get("code").ok_or_else(|| wrong("has no code"))?;
         self.ask_for_tokens(&[
@@ -416,19 +383,13 @@ impl IssuerClient {
         // An API may need extra parameters here. For example, Auth0 needs `audience`.
         let more = self.settings.parameters.iter();
         form.extend(more.map(|(name, value)| (&**name, &**value)));
-        Ok(Tokens {
-            refresh: None,
-            of_client: true,
-            ..self.ask_for_tokens(&form).await?
-        })
+        Ok(Tokens { refresh: None, of_client: true, ..self.ask_for_tokens(&form).await? })
     }
 
     /// Whether the issuer still knows this client. Sends a bogus code, because issuers check the
     /// client first.
     pub(super) async fn is_known(&self) -> Result<bool, OAuthError> {
-        let AuthorizationAttempt {
-            state, verifier, ..
-        } = AuthorizationAttempt::draw();
+        let AuthorizationAttempt { state, verifier, .. } = AuthorizationAttempt::draw();
         let form = [
             ("grant_type", "authorization_code"),
             ("code", &state),
@@ -443,16 +404,9 @@ impl IssuerClient {
 
     /// Sends a token request with any grant type.
     pub(super) async fn ask_for_tokens(&self, form: &[(&str, &str)]) -> Result<Tokens, OAuthError> {
-        let (url, asked) = (
-            &self.settings.metadata.token_endpoint,
-            self.fetcher.clock.wall(),
-        );
+        let (url, asked) = (&self.settings.metadata.token_endpoint, self.fetcher.clock.wall());
         let form: Vec<_> = form.iter().copied().chain(self.resource()).collect();
-        Tokens::read(
-            &Box::pin(self.post(url, &form)).await?,
-            asked,
-            self.proof_key.is_some(),
-        )
+        Tokens::read(&Box::pin(self.post(url, &form)).await?, asked, self.proof_key.is_some())
     }
 
     /// Revokes these tokens (RFC 7009). Returns false if the issuer has no revocation endpoint.
@@ -463,10 +417,7 @@ impl IssuerClient {
         // Revoking the refresh token also invalidates the access token (section 2.1).
         let form = match &tokens.refresh {
             Some(refresh) => [("token", &**refresh), ("token_type_hint", "refresh_token")],
-            None => [
-                ("token", &*tokens.access),
-                ("token_type_hint", "access_token"),
-            ],
+            None => [("token", &*tokens.access), ("token_type_hint", "access_token")],
         };
         Box::pin(self.post(url, &form)).await?;
         Ok(true)
@@ -517,16 +468,12 @@ impl IssuerClient {
         if let (Some(secret), None) = (secret, in_header) {
             body.append_pair("client_secret", secret);
         }
-        let mut outgoing = post(
-            HeaderValue::from_static("application/x-www-form-urlencoded"),
-            body.finish(),
-        );
+        let mut outgoing =
+            post(HeaderValue::from_static("application/x-www-form-urlencoded"), body.finish());
         if let Some(secret) = in_header {
             let both = [id, secret].map(|text| byte_serialize(text.as_bytes()).collect::<String>());
             let basic = Base64::encode_string(both.join(":").as_bytes());
-            outgoing
-                .headers
-                .insert(AUTHORIZATION, sensitive(format!("Basic {basic}")));
+            outgoing.headers.insert(AUTHORIZATION, sensitive(format!("Basic {basic}")));
         }
         outgoing
     }

@@ -73,10 +73,7 @@ impl ClientSettings {
 /// Whether the metadata says that the issuer does not accept the secret in `Authorization`, which
 /// is the default.
 pub(super) fn takes_secret_in_body(metadata: &IssuerMetadata) -> bool {
-    lists(
-        metadata.token_endpoint_auth_methods_supported.as_deref(),
-        IN_HEADER,
-    ) == Some(false)
+    lists(metadata.token_endpoint_auth_methods_supported.as_deref(), IN_HEADER) == Some(false)
 }
 
 /// Discovers a server's issuer, and sets up a client for it.
@@ -152,9 +149,7 @@ fn resource(
         (Some(given), _) => Ok(Some(given.clone()).filter(|given| given != "none")),
         (None, Some(named)) if covers(named, server) => Ok(Some(named.clone())),
         // A server must not obtain tokens that are valid for another server.
-        (None, Some(named)) => Err(OAuthError::Resource {
-            found: shown(named),
-        }),
+        (None, Some(named)) => Err(OAuthError::Resource { found: shown(named) }),
         (None, None) => Ok(Some(server.to_string())),
     }
 }
@@ -163,9 +158,7 @@ fn resource(
 fn check_grant_type(metadata: &IssuerMetadata, options: &ConnectOptions) -> Result<(), OAuthError> {
     if options.client_credentials {
         let has_app = options.client_id.is_some() && options.client_secret.is_some();
-        return (has_app && !options.each_owner)
-            .then_some(())
-            .ok_or(OAuthError::ServiceAccount);
+        return (has_app && !options.each_owner).then_some(()).ok_or(OAuthError::ServiceAccount);
     }
     let offers = |kind| lists(metadata.grant_types_supported.as_deref(), kind) == Some(true);
     if metadata.authorization_endpoint.is_empty()
@@ -176,10 +169,7 @@ fn check_grant_type(metadata: &IssuerMetadata, options: &ConnectOptions) -> Resu
         return Err(OAuthError::NoBrowser);
     }
     let has_pkce = lists(metadata.code_challenge_methods_supported.as_deref(), "S256");
-    has_pkce
-        .unwrap_or(options.assume_pkce)
-        .then_some(())
-        .ok_or(OAuthError::NoPkce)
+    has_pkce.unwrap_or(options.assume_pkce).then_some(()).ok_or(OAuthError::NoPkce)
 }
 
 /// Whether a resource is the server's URL, or a path prefix of it at the same origin.
@@ -196,19 +186,15 @@ async fn issuer(
     published: &ResourceMetadata,
     given: Option<&String>,
 ) -> Result<IssuerMetadata, OAuthError> {
-    let named = published
-        .authorization_servers
-        .as_deref()
-        .unwrap_or_default();
+    let named = published.authorization_servers.as_deref().unwrap_or_default();
     // In MCP 2025-03-26, a server was its own issuer.
     let origin = server.origin().ascii_serialization();
     let name = given.or_else(|| named.first()).unwrap_or(&origin);
     let mut places = Vec::new();
     // An issuer may publish under a path that its name lacks, but only at its own origin.
     let origin_of = |url: &str| Url::parse(url).ok().map(|url| url.origin());
-    if let Some(first) = named
-        .first()
-        .filter(|first| !named.contains(name) && origin_of(first) == origin_of(name))
+    if let Some(first) =
+        named.first().filter(|first| !named.contains(name) && origin_of(first) == origin_of(name))
     {
         places = discovery::places(fetcher, first)?;
     }

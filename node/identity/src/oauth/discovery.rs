@@ -43,15 +43,7 @@ pub(super) fn lists(list: Option<&[String]>, word: &str) -> Option<bool> {
 /// Whether two names identify the same issuer. A trailing slash is ignored: both forms have their
 /// metadata at the same URLs, so one party controls both.
 pub(crate) fn is_same_issuer(one: &str, other: &str) -> bool {
-    let normal = |name| {
-        Some(
-            Url::parse(name)
-                .ok()?
-                .as_str()
-                .trim_end_matches('/')
-                .to_owned(),
-        )
-    };
+    let normal = |name| Some(Url::parse(name).ok()?.as_str().trim_end_matches('/').to_owned());
     normal(one).is_some_and(|one| Some(one) == normal(other))
 }
 
@@ -97,18 +89,14 @@ pub(super) async fn resource(
     let mut found = ResourceMetadata::default();
     for place in said("resource_metadata").into_iter().chain(places) {
         // An administrator chose the server's own origin, so it needs no further permission.
-        let target = server
-            .beside(&place)
-            .map_or_else(|| fetcher.target(&place), Ok)?;
+        let target = server.beside(&place).map_or_else(|| fetcher.target(&place), Ok)?;
         if let Some(mut json) = fetcher.object(&target, HeaderMap::new()).await? {
             let what = "server's OAuth metadata";
             // GitLab has published a list here. The server's own address is the one that matters.
             if let Some(resource) = json.get_mut("resource")
                 && let Some(all) = resource.as_array()
-                && let Some(one) = all
-                    .iter()
-                    .find(|one| **one == server.to_string())
-                    .or_else(|| all.first())
+                && let Some(one) =
+                    all.iter().find(|one| **one == server.to_string()).or_else(|| all.first())
             {
                 *resource = one.clone();
             }
@@ -131,17 +119,12 @@ async fn refusal(fetcher: &Fetcher, server: &Target) -> Result<HeaderMap, OAuthE
         "io.modelcontextprotocol/protocolVersion": MODERN,
         "io.modelcontextprotocol/clientCapabilities": {},
     });
-    for (version, params) in [
-        (MODERN, json!({ "_meta": meta })),
-        ("2025-11-25", json!({})),
-    ] {
+    for (version, params) in [(MODERN, json!({ "_meta": meta })), ("2025-11-25", json!({}))] {
         let list = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list", "params": params });
         let mut list = post(JSON, list.to_string());
         list.headers.insert(ACCEPT, BOTH_FORMS);
-        list.headers
-            .insert("mcp-protocol-version", HeaderValue::from_static(version));
-        list.headers
-            .insert("mcp-method", HeaderValue::from_static("tools/list"));
+        list.headers.insert("mcp-protocol-version", HeaderValue::from_static(version));
+        list.headers.insert("mcp-method", HeaderValue::from_static("tools/list"));
         let (head, _body) = fetcher.send(server, list).await?.into_parts();
         if head.status == StatusCode::UNAUTHORIZED {
             return Ok(head.headers);
@@ -155,10 +138,7 @@ async fn refusal(fetcher: &Fetcher, server: &Target) -> Result<HeaderMap, OAuthE
 pub(super) fn places(fetcher: &Fetcher, issuer: &str) -> Result<Vec<String>, OAuthError> {
     fetcher.target(issuer)?;
     let url = Url::parse(issuer).map_err(|_| OAuthError::Address { url: shown(issuer) })?;
-    let (origin, path) = (
-        url.origin().ascii_serialization(),
-        url.path().trim_end_matches('/'),
-    );
+    let (origin, path) = (url.origin().ascii_serialization(), url.path().trim_end_matches('/'));
     let mut places = vec![
         format!("{origin}/.well-known/oauth-authorization-server{path}"),
         format!("{origin}/.well-known/openid-configuration{path}"),
@@ -191,10 +171,7 @@ pub(super) async fn issuer(
             continue;
         };
         if !is_same_issuer(found, name) {
-            other_name = Some(OAuthError::IssuerName {
-                found: shown(found),
-                wanted: shown(name),
-            });
+            other_name = Some(OAuthError::IssuerName { found: shown(found), wanted: shown(name) });
             continue;
         }
         let what = "issuer's metadata";
@@ -206,8 +183,5 @@ pub(super) async fn issuer(
         fetcher.target(&metadata.token_endpoint)?;
         return Ok(metadata);
     }
-    Err(other_name.unwrap_or_else(|| OAuthError::NoMetadata {
-        url: shown(name),
-        refusal,
-    }))
+    Err(other_name.unwrap_or_else(|| OAuthError::NoMetadata { url: shown(name), refusal }))
 }

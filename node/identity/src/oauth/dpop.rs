@@ -15,9 +15,8 @@ use super::id_token::install_verifiers;
 use super::random::random_text;
 
 /// The signature algorithms that a client can use.
-pub(crate) const ALGORITHMS: [&str; 9] = [
-    "ES256", "ES384", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512",
-];
+pub(crate) const ALGORITHMS: [&str; 9] =
+    ["ES256", "ES384", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 const PROOF_TYPE: &str = "dpop+jwt";
 /// How far a proof's time may be from the node's, in either direction.
 const WINDOW_SECONDS: u64 = 60;
@@ -60,33 +59,19 @@ pub fn verify(
 ) -> Result<VerifiedProof, SenderFault> {
     let mut all = headers.get_all(DPOP).iter();
     let value = all.next().ok_or(SenderFault::ProofMissing)?;
-    let text = value
-        .to_str()
-        .ok()
-        .filter(|text| text.len() <= PROOF_BYTES_MAX && all.next().is_none());
-    let (key, claims) = text
-        .and_then(signed_claims)
-        .ok_or(SenderFault::ProofInvalid)?;
+    let text =
+        value.to_str().ok().filter(|text| text.len() <= PROOF_BYTES_MAX && all.next().is_none());
+    let (key, claims) = text.and_then(signed_claims).ok_or(SenderFault::ProofInvalid)?;
     let is_for_url = without_query(&claims.htu).is_some_and(|it| Some(it) == without_query(url));
     let is_for_token = token.is_none_or(|it| claims.ath == Some(sha256_base64(it.as_bytes())));
     if claims.htm != method.as_str() || !is_for_url || !is_for_token {
         return Err(SenderFault::ProofTarget);
     }
     // `iat` may have a fraction.
-    let made = claims
-        .iat
-        .to_string()
-        .split('.')
-        .next()
-        .and_then(|whole| whole.parse::<u64>().ok());
+    let made = claims.iat.to_string().split('.').next().and_then(|whole| whole.parse::<u64>().ok());
     let made = made.filter(|made| made.abs_diff(now.0 / 1_000_000) < WINDOW_SECONDS);
-    let until = made
-        .ok_or(SenderFault::ProofExpired)?
-        .saturating_add(WINDOW_SECONDS);
-    let digest = Sha256::new()
-        .chain_update(&key)
-        .chain_update(&claims.jti)
-        .finalize();
+    let until = made.ok_or(SenderFault::ProofExpired)?.saturating_add(WINDOW_SECONDS);
+    let digest = Sha256::new().chain_update(&key).chain_update(&claims.jti).finalize();
     let used = UsedProof {
         until: Micros(until.saturating_mul(1_000_000)),
         hash: *digest.first_chunk().ok_or(SenderFault::ProofInvalid)?,
@@ -98,9 +83,7 @@ pub fn verify(
 fn signed_claims(proof: &str) -> Option<(String, ProofClaims)> {
     install_verifiers();
     let header = jsonwebtoken::decode_header(proof).ok()?;
-    let jwk = header
-        .jwk
-        .filter(|_| header.typ.as_deref() == Some(PROOF_TYPE))?;
+    let jwk = header.jwk.filter(|_| header.typ.as_deref() == Some(PROOF_TYPE))?;
     let mut checks = Validation::new(header.alg);
     checks.required_spec_claims.clear();
     checks.validate_aud = false;
@@ -130,26 +113,11 @@ mod tests {
         let key = JwsKey::parse(&JwsKey::generate().unwrap()).unwrap();
         let proof = prove(&key, (&Method::POST, URL), Some("t"), NOW).unwrap();
         let mut headers = HeaderMap::from_iter([(DPOP, proof.clone())]);
-        let (target, expired) = (
-            Err(SenderFault::ProofTarget),
-            Err(SenderFault::ProofExpired),
-        );
+        let (target, expired) = (Err(SenderFault::ProofTarget), Err(SenderFault::ProofExpired));
         for (method, url, token, seconds, wanted) in [
-            (
-                Method::POST,
-                "https://GATE.example:443/mcp/shop?a",
-                "t",
-                59,
-                Ok(key.id()),
-            ),
+            (Method::POST, "https://GATE.example:443/mcp/shop?a", "t", 59, Ok(key.id())),
             (Method::GET, URL, "t", 0, target),
-            (
-                Method::POST,
-                "https://gate.example/mcp/other",
-                "t",
-                0,
-                target,
-            ),
+            (Method::POST, "https://gate.example/mcp/other", "t", 0, target),
             (Method::POST, "http://gate.example/mcp/shop", "t", 0, target),
             (Method::POST, URL, "other", 0, target),
             (Method::POST, URL, "t", 60, expired),
@@ -157,11 +125,7 @@ mod tests {
         ] {
             let now = Micros(NOW.0.strict_add_signed(seconds * 1_000_000));
             let found = verify(&headers, (&method, url), Some(token), now).map(|it| it.key);
-            assert_eq!(
-                found,
-                wanted.map(str::to_owned),
-                "{method} {url} {token} {seconds}"
-            );
+            assert_eq!(found, wanted.map(str::to_owned), "{method} {url} {token} {seconds}");
         }
         let check = |headers: &HeaderMap| verify(headers, (&Method::POST, URL), None, NOW).err();
         headers.append(DPOP, proof.clone());

@@ -45,10 +45,7 @@ pub enum OAuthError {
     #[error("this user is suspended, because the identity provider has deactivated the account")]
     Suspended,
     #[error("`{url}` sent an incomplete response")]
-    Broken {
-        url: String,
-        source: ResponseReadError,
-    },
+    Broken { url: String, source: ResponseReadError },
     #[error("the gateway's settings changed in the meantime; start again")]
     Changed,
     #[error("the cluster did not confirm the change; try again")]
@@ -164,11 +161,7 @@ impl OAuthError {
 
     /// Whether the refresh token is no longer valid. GitHub and Slack use their own error codes.
     pub fn is_invalid_grant(&self) -> bool {
-        let words = [
-            "invalid_grant",
-            "bad_refresh_token",
-            "invalid_refresh_token",
-        ];
+        let words = ["invalid_grant", "bad_refresh_token", "invalid_refresh_token"];
         matches!(self, Self::Refused { code, .. } if words.contains(&code.as_str()))
     }
 
@@ -253,10 +246,7 @@ impl OAuthError {
                 | Self::Commit(_)
                 | Self::Full(_)
                 | Self::Late
-                | Self::Status {
-                    status: 408 | 429 | 500..,
-                    ..
-                }
+                | Self::Status { status: 408 | 429 | 500.., .. }
                 | Self::Unconfirmed
                 | Self::Unreached { .. }
                 | Self::Vault(_)
@@ -283,10 +273,5 @@ pub(crate) fn shown(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let host = authority.rsplit('@').next().unwrap_or_default();
-    [scheme, host, path]
-        .concat()
-        .chars()
-        .filter(char::is_ascii_graphic)
-        .take(256)
-        .collect()
+    [scheme, host, path].concat().chars().filter(char::is_ascii_graphic).take(256).collect()
 }

@@ -25,10 +25,8 @@ use super::reason::{IssuerReason, secrets};
 /// A provider may put all of a user's groups into each of three tokens.
 const ANSWER_BYTES_MAX: usize = 512 << 10;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-const THIS_MACHINE: [IpAddr; 2] = [
-    IpAddr::V4(Ipv4Addr::LOCALHOST),
-    IpAddr::V6(Ipv6Addr::LOCALHOST),
-];
+const THIS_MACHINE: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 /// The HTTP client for issuers. Clones share a connection pool.
 #[derive(Clone, Debug)]
@@ -51,54 +49,28 @@ impl Fetcher {
     pub fn new(trust: &ServerTrust, ways: ConnectRules, clock: Clock) -> Self {
         // Keep idle connections only briefly. A refresh token that is sent on a closing connection
         // might be consumed without a response.
-        let limits = PoolLimits {
-            idle: Duration::from_millis(500),
-            ways,
-            ..PoolLimits::default()
-        };
-        let pool = Pool::new(
-            limits,
-            std::sync::Arc::clone(&trust.config),
-            TaskTracker::new(),
-            clock,
-        );
-        Self {
-            pool,
-            clock,
-            networks: Vec::new(),
-            deadline: None,
-            server: None,
-        }
+        let limits = PoolLimits { idle: Duration::from_millis(500), ways, ..PoolLimits::default() };
+        let pool =
+            Pool::new(limits, std::sync::Arc::clone(&trust.config), TaskTracker::new(), clock);
+        Self { pool, clock, networks: Vec::new(), deadline: None, server: None }
     }
 
     /// A copy that may also connect to these networks.
     #[must_use]
     pub fn reaching(&self, networks: &[String]) -> Self {
-        let networks = networks
-            .iter()
-            .filter_map(|text| text.parse().ok())
-            .collect();
-        Self {
-            networks,
-            ..self.clone()
-        }
+        let networks = networks.iter().filter_map(|text| text.parse().ok()).collect();
+        Self { networks, ..self.clone() }
     }
 
     /// A copy that uses the private CA of `server` for that server's own host and port.
     #[must_use]
     pub fn for_server(&self, server: Option<Target>) -> Self {
-        Self {
-            server,
-            ..self.clone()
-        }
+        Self { server, ..self.clone() }
     }
 
     /// A copy that sends nothing and accepts no response after `deadline`.
     pub(super) fn until(&self, deadline: Moment) -> Self {
-        Self {
-            deadline: Some(deadline),
-            ..self.clone()
-        }
+        Self { deadline: Some(deadline), ..self.clone() }
     }
 
     /// Parses a URL, and checks that it may be requested or that a browser may be sent to it.
@@ -109,11 +81,7 @@ impl Fetcher {
             Some(server) => target.with_ca_of(server),
             None => target,
         };
-        let is_named = |address| {
-            self.networks
-                .iter()
-                .any(|network| network.contains(address))
-        };
+        let is_named = |address| self.networks.iter().any(|network| network.contains(address));
         if target.is_loopback() && THIS_MACHINE.iter().any(is_named) {
             // `localhost` has both addresses, whichever one was named.
             let mut networks = self.networks.clone();
@@ -127,8 +95,7 @@ impl Fetcher {
     }
 
     fn deadline(&self) -> Moment {
-        self.deadline
-            .unwrap_or_else(|| self.clock.moment().after(ANSWER_WITHIN))
+        self.deadline.unwrap_or_else(|| self.clock.moment().after(ANSWER_WITHIN))
     }
 
     /// Sends a request, and returns once the response headers are read.
@@ -139,14 +106,11 @@ impl Fetcher {
     ) -> Result<Response<ReplyBody>, OAuthError> {
         let (deadline, url) = (self.deadline(), shown(&target.to_string()));
         outgoing.headers.entry(ACCEPT).or_insert(JSON);
-        outgoing
-            .headers
-            .insert(USER_AGENT, HeaderValue::from_static("tollbook"));
+        outgoing.headers.insert(USER_AGENT, HeaderValue::from_static("tollbook"));
         match Box::pin(self.pool.send(target, outgoing, deadline)).await {
-            Ok(sent) => sent
-                .response(deadline)
-                .await
-                .map_err(|source| OAuthError::Broken { url, source }),
+            Ok(sent) => {
+                sent.response(deadline).await.map_err(|source| OAuthError::Broken { url, source })
+            }
             Err(NotSent::Connect(ConnectFailure::AddressForbidden { .. })) => {
                 Err(OAuthError::Private { url })
             }
@@ -170,15 +134,8 @@ impl Fetcher {
     ) -> Result<(Value, HeaderMap), OAuthError> {
         let (deadline, url) = (self.deadline(), shown(&target.to_string()));
         let secrets = secrets(&outgoing);
-        let (head, body) = self
-            .until(deadline)
-            .send(target, outgoing)
-            .await?
-            .into_parts();
-        let (status, body) = (
-            head.status.as_u16(),
-            body.whole(ANSWER_BYTES_MAX, deadline).await,
-        );
+        let (head, body) = self.until(deadline).send(target, outgoing).await?.into_parts();
+        let (status, body) = (head.status.as_u16(), body.whole(ANSWER_BYTES_MAX, deadline).await);
         let json: Value = match body {
             Ok(body) => read_body(&text_files::plain(&body)),
             Err(source) if status < 300 => return Err(OAuthError::Broken { url, source }),
@@ -190,21 +147,14 @@ impl Fetcher {
         let code = json.get("error").and_then(Value::as_str);
         // A proxy in front of the issuer repeats the status in words, which is not an OAuth error.
         let code = code.filter(|code| {
-            !matches!(
-                (status, *code),
-                (_, "") | (401, "Unauthorized") | (403, "Forbidden")
-            )
+            !matches!((status, *code), (_, "") | (401, "Unauthorized") | (403, "Forbidden"))
         });
         match (status, code) {
             (200..300 | 400..404, Some(code)) | (404..500, Some(code @ "invalid_grant")) => {
                 Err(OAuthError::refused(code, reason()))
             }
             (200..300, None) => Ok((json, head.headers)),
-            _ => Err(OAuthError::Status {
-                url,
-                status,
-                reason: reason(),
-            }),
+            _ => Err(OAuthError::Status { url, status, reason: reason() }),
         }
     }
 
@@ -250,11 +200,7 @@ fn if_present<T>(result: Result<T, OAuthError>) -> Result<Option<T>, OAuthError>
 }
 
 const fn get(headers: HeaderMap) -> Outgoing {
-    Outgoing {
-        method: Method::GET,
-        headers,
-        body: Bytes::new(),
-    }
+    Outgoing { method: Method::GET, headers, body: Bytes::new() }
 }
 
 /// Parses JSON, or the form encoding that some issuers use for token responses. Null if it is
@@ -262,25 +208,14 @@ const fn get(headers: HeaderMap) -> Outgoing {
 fn read_body(body: &[u8]) -> Value {
     serde_json::from_slice(body).unwrap_or_else(|_| {
         let form: Value = url::form_urlencoded::parse(body.trim_ascii()).collect();
-        let is_answer = form
-            .get("access_token")
-            .or_else(|| form.get("error"))
-            .is_some();
+        let is_answer = form.get("access_token").or_else(|| form.get("error")).is_some();
         let is_form = body.trim_ascii().iter().all(u8::is_ascii_graphic);
-        if is_answer && is_form {
-            form
-        } else {
-            Value::Null
-        }
+        if is_answer && is_form { form } else { Value::Null }
     })
 }
 
 /// Builds a POST request with this content type and body.
 pub(super) fn post(kind: HeaderValue, body: String) -> Outgoing {
     let headers = HeaderMap::from_iter([(http::header::CONTENT_TYPE, kind)]);
-    Outgoing {
-        method: Method::POST,
-        headers,
-        body: body.into(),
-    }
+    Outgoing { method: Method::POST, headers, body: body.into() }
 }

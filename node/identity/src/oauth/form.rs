@@ -24,9 +24,8 @@ impl Parameters {
             return Self::parse(bytes);
         };
         Self::of(all.iter().flat_map(|(name, value)| {
-            let values = value
-                .as_array()
-                .map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
+            let values =
+                value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
             let texts = values.iter().filter_map(Value::as_str);
             texts.map(|text| (name.clone(), text.to_owned()))
         }))
@@ -37,9 +36,8 @@ impl Parameters {
         for (name, value) in pairs.filter(|(_, value)| !value.is_empty()) {
             all.entry(name).or_default().insert(value);
         }
-        let is_clear = all
-            .iter()
-            .all(|(name, values)| values.len() == 1 || LISTS.contains(&name.as_str()));
+        let is_clear =
+            all.iter().all(|(name, values)| values.len() == 1 || LISTS.contains(&name.as_str()));
         is_clear.then_some(Self(all))
     }
 

@@ -28,12 +28,8 @@ pub(super) fn cache_lifetime(headers: &HeaderMap, now: Micros) -> Duration {
         let sent = headers.get(DATE).and_then(unix_seconds);
         Some(expires.saturating_sub(sent.unwrap_or(now.0 / 1_000_000)))
     });
-    let age = headers
-        .get(AGE)
-        .and_then(|age| age.to_str().ok()?.parse().ok());
-    let left = lifetime
-        .unwrap_or(u64::MAX)
-        .saturating_sub(age.unwrap_or(0));
+    let age = headers.get(AGE).and_then(|age| age.to_str().ok()?.parse().ok());
+    let left = lifetime.unwrap_or(u64::MAX).saturating_sub(age.unwrap_or(0));
     Duration::from_secs(left.min(LIFETIME_SECONDS_MAX))
 }
 

@@ -40,17 +40,9 @@ pub(super) fn verify(
     let Some(claims) = signed.map_err(|why| OAuthError::IdToken { why })? else {
         return Ok(None);
     };
-    let has_others = claims
-        .get("aud")
-        .and_then(Value::as_array)
-        .is_some_and(|all| all.len() > 1);
-    if claims
-        .get("azp")
-        .map_or(has_others, |party| party != client)
-    {
-        return Err(OAuthError::IdToken {
-            why: "it was issued to another client",
-        });
+    let has_others = claims.get("aud").and_then(Value::as_array).is_some_and(|all| all.len() > 1);
+    if claims.get("azp").map_or(has_others, |party| party != client) {
+        return Err(OAuthError::IdToken { why: "it was issued to another client" });
     }
     Ok(Some(claims))
 }
@@ -63,9 +55,7 @@ pub(crate) fn signed_claims(
     checks: &Validation,
 ) -> Result<Option<Claims>, &'static str> {
     install_verifiers();
-    let named = keys
-        .iter()
-        .filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
+    let named = keys.iter().filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
     let signing = named.filter(|key| key.common.public_key_use != Some(PublicKeyUse::Encryption));
     for key in signing.filter_map(|key| DecodingKey::from_jwk(key).ok()) {
         match jsonwebtoken::decode(token, &key, checks) {

@@ -24,13 +24,8 @@ impl KeyFetcher for Fetcher {
         Box::pin(async move {
             let explained = |error: OAuthError| error.explained();
             let fetcher = self.reaching(&settings.networks);
-            let ca = settings
-                .ca
-                .as_ref()
-                .map(|pem| PrivateCa::parse(pem.as_bytes()));
-            let ca = ca
-                .transpose()
-                .map_err(|_| "the issuer's `ca` is not usable")?;
+            let ca = settings.ca.as_ref().map(|pem| PrivateCa::parse(pem.as_bytes()));
+            let ca = ca.transpose().map_err(|_| "the issuer's `ca` is not usable")?;
             let target = fetcher.target(url).map_err(explained)?.issued_by(ca);
             let headers = HeaderMap::from_iter([(ACCEPT, JSON_OR_KEYS)]);
             fetcher.get(&target, headers).await.map_err(explained)

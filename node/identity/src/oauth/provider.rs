@@ -69,12 +69,7 @@ pub(super) enum RefreshedGroups {
 impl Provider {
     pub fn new(rules: Rules, revision: u64, fetcher: &Fetcher) -> Self {
         let fetcher = fetcher.reaching(&rules.provider.networks);
-        Self {
-            rules,
-            revision,
-            fetcher,
-            published: Mutex::default(),
-        }
+        Self { rules, revision, fetcher, published: Mutex::default() }
     }
 
     async fn published(&self) -> Result<Arc<ProviderMetadataAndKeys>, OAuthError> {
@@ -103,15 +98,9 @@ impl Provider {
         if lists(metadata.code_challenge_methods_supported.as_deref(), "S256") == Some(false) {
             return Err(OAuthError::NoPkce);
         }
-        let unreadable = || OAuthError::Unreadable {
-            what: "identity provider's key set",
-        };
+        let unreadable = || OAuthError::Unreadable { what: "identity provider's key set" };
         let url = metadata.jwks_uri.as_ref().ok_or_else(unreadable)?;
-        let set = Box::pin(
-            self.fetcher
-                .get(&self.fetcher.target(url)?, HeaderMap::new()),
-        )
-        .await?;
+        let set = Box::pin(self.fetcher.get(&self.fetcher.target(url)?, HeaderMap::new())).await?;
         let keys = id_token::key_set(&set).ok_or_else(unreadable)?;
         let published = Arc::new(ProviderMetadataAndKeys { metadata, keys });
         let until = self.fetcher.clock.moment().after(BELIEVED_FOR);
@@ -124,22 +113,14 @@ impl Provider {
         redirect: String,
         secret: Option<String>,
     ) -> Result<IssuerClient, OAuthError> {
-        let (metadata, given) = (
-            self.published().await?.metadata.clone(),
-            &self.rules.provider,
-        );
+        let (metadata, given) = (self.published().await?.metadata.clone(), &self.rules.provider);
         let mut parameters = given.parameters.clone();
         // Google issues a refresh token for this parameter, and rejects `offline_access`.
         if is_same_issuer(&given.issuer, GOOGLE) {
-            parameters
-                .entry("access_type".to_owned())
-                .or_insert_with(|| "offline".to_owned());
+            parameters.entry("access_type".to_owned()).or_insert_with(|| "offline".to_owned());
         }
         let settings = ClientSettings {
-            scopes: given
-                .scopes
-                .clone()
-                .unwrap_or_else(|| self.default_scopes(&metadata)),
+            scopes: given.scopes.clone().unwrap_or_else(|| self.default_scopes(&metadata)),
             secret_in_body: takes_secret_in_body(&metadata),
             metadata,
             client_id: given.client_id.clone(),
@@ -158,22 +139,14 @@ impl Provider {
     fn default_scopes(&self, metadata: &IssuerMetadata) -> Vec<String> {
         let given = &self.rules.provider;
         let listed = |scope| lists(metadata.scopes_supported.as_deref(), scope);
-        let is_of_profile = matches!(
-            &*given.owner,
-            "name" | "nickname" | "oid" | "preferred_username" | "upn"
-        );
+        let is_of_profile =
+            matches!(&*given.owner, "name" | "nickname" | "oid" | "preferred_username" | "upn");
         let all = [
             ("openid", true),
-            (
-                "email",
-                given.owner == "email" || listed("email") != Some(false),
-            ),
+            ("email", given.owner == "email" || listed("email") != Some(false)),
             ("offline_access", listed("offline_access") != Some(false)),
             ("profile", is_of_profile && listed("profile") == Some(true)),
-            (
-                "groups",
-                given.groups.is_some() && listed("groups") == Some(true),
-            ),
+            ("groups", given.groups.is_some() && listed("groups") == Some(true)),
         ];
         let wanted = all.into_iter().filter(|(_, is_wanted)| *is_wanted);
         wanted.map(|(scope, _)| scope.to_owned()).collect()
@@ -187,18 +160,12 @@ impl Provider {
         attempt: &AuthorizationAttempt,
     ) -> Result<IdentifiedUser, OAuthError> {
         let (given, refused) = (&self.rules.provider, |why| OAuthError::IdToken { why });
-        let token = tokens
-            .id_token
-            .as_ref()
-            .ok_or_else(|| refused("it is missing"))?;
+        let token = tokens.id_token.as_ref().ok_or_else(|| refused("it is missing"))?;
         let mut claims = UserClaims(vec![self.verify(token).await?]);
         if claims.text("nonce") != Some(&attempt.nonce) {
             return Err(refused("its nonce belongs to another sign-in"));
         }
-        let id = claims
-            .text("sub")
-            .ok_or_else(|| refused("it names no account"))?
-            .to_owned();
+        let id = claims.text("sub").ok_or_else(|| refused("it names no account"))?.to_owned();
         let [auth_time, issued_at] = ["auth_time", "iat"].map(|name| claims.seconds(name));
         tokens.claims = self.chosen_claims(&claims);
         let lacks_groups = self.lacks_groups(&claims);
@@ -232,10 +199,7 @@ impl Provider {
         });
         Ok(IdentifiedUser {
             owner: owner.to_owned(),
-            subject: Subject {
-                issuer: given.issuer.clone(),
-                id,
-            },
+            subject: Subject { issuer: given.issuer.clone(), id },
             groups: groups.unwrap_or_default(),
             auth_time,
             issued_at,
@@ -260,9 +224,7 @@ impl Provider {
         if let Some(token) = &tokens.id_token {
             claims.0.push(self.verify(token).await?);
             if claims.text("sub") != Some(&subject.id) {
-                return Err(OAuthError::IdToken {
-                    why: "it belongs to another account",
-                });
+                return Err(OAuthError::IdToken { why: "it belongs to another account" });
             }
             tokens.claims = self.chosen_claims(&claims);
         }
@@ -277,13 +239,8 @@ impl Provider {
                 return Ok(RefreshedGroups::Missing);
             }
         }
-        let listed = |groups| RefreshedGroups::Listed {
-            groups,
-            in_id_token,
-        };
-        Ok(self
-            .groups(&claims)?
-            .map_or(RefreshedGroups::Missing, listed))
+        let listed = |groups| RefreshedGroups::Listed { groups, in_id_token };
+        Ok(self.groups(&claims)?.map_or(RefreshedGroups::Missing, listed))
     }
 
     async fn verify(&self, token: &str) -> Result<Claims, OAuthError> {
@@ -295,9 +252,8 @@ impl Provider {
             return Ok(claims);
         }
         // The provider may have a new key.
-        by(self.discover().await?)?.ok_or(OAuthError::IdToken {
-            why: "it is not signed by any of the provider's keys",
-        })
+        by(self.discover().await?)?
+            .ok_or(OAuthError::IdToken { why: "it is not signed by any of the provider's keys" })
     }
 
     /// The claim that lists a user's groups; empty if the rules name none.
@@ -309,11 +265,7 @@ impl Provider {
     fn lacks_groups(&self, claims: &UserClaims) -> bool {
         let given = &self.rules.provider;
         let is_settled = given.missing_groups == Some(MissingGroups::Empty) && !claims.0.is_empty();
-        !is_settled
-            && given
-                .groups
-                .as_ref()
-                .is_some_and(|name| claims.find(name).is_none())
+        !is_settled && given.groups.as_ref().is_some_and(|name| claims.find(name).is_none())
     }
 
     /// The userinfo endpoint's claims for this account; `None` if the provider has no such
@@ -399,10 +351,7 @@ impl Provider {
                 ("scope", &scope),
             ],
             ExchangeForm::Rfc8693 => &[
-                (
-                    "grant_type",
-                    "urn:ietf:params:oauth:grant-type:token-exchange",
-                ),
+                ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),
                 ("subject_token", &own.access),
                 ("subject_token_type", ACCESS),
                 ("requested_token_type", ACCESS),

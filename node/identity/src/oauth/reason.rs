@@ -29,14 +29,8 @@ const SECRET_PARAMETERS: [&str; 7] = [
     "token",
 ];
 /// Where responses have the description: the standard field, then those of known issuers.
-const FIELDS: [&str; 6] = [
-    "/error_description",
-    "/error/message",
-    "/errorSummary",
-    "/message",
-    "/detail",
-    "/error",
-];
+const FIELDS: [&str; 6] =
+    ["/error_description", "/error/message", "/errorSummary", "/message", "/detail", "/error"];
 
 /// An issuer's error description, with secrets redacted. It is only used as an error's source, so
 /// users and their clients do not see it.
@@ -62,9 +56,7 @@ impl IssuerReason {
         for secret in secrets {
             hide(secret.len().min(PIECE_CHARS), &|part| secret.contains(part));
         }
-        hide(TOKEN_CHARS_MIN, &|part| {
-            part.bytes().all(|byte| byte.is_ascii_alphanumeric())
-        });
+        hide(TOKEN_CHARS_MIN, &|part| part.bytes().all(|byte| byte.is_ascii_alphanumeric()));
         let (mut shown, mut was_hidden) = (String::new(), false);
         for (at, c) in text.char_indices().take(REASON_CHARS_MAX) {
             let is_hidden = hidden.get(at) == Some(&true);
@@ -85,9 +77,7 @@ impl IssuerReason {
         headers: &HeaderMap,
         secrets: &[String],
     ) -> Option<Self> {
-        let in_body = FIELDS
-            .into_iter()
-            .filter_map(|at| body.pointer(at)?.as_str());
+        let in_body = FIELDS.into_iter().filter_map(|at| body.pointer(at)?.as_str());
         let in_header = ["error_description", "error"]
             .into_iter()
             .filter_map(|name| challenge_parameter(headers.get_all(WWW_AUTHENTICATE), name));

@@ -27,8 +27,5 @@ pub(crate) fn allows(entry: &str, url: &Url) -> bool {
     };
     // A query could tell the target page to forward the code.
     (url.scheme(), url.authority(), url.query()) == (prefix.scheme(), prefix.authority(), None)
-        && url
-            .path()
-            .strip_prefix(prefix.path())
-            .is_some_and(stays_inside)
+        && url.path().strip_prefix(prefix.path()).is_some_and(stays_inside)
 }

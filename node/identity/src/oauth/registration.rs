@@ -41,11 +41,7 @@ pub(super) async fn register(client: IssuerClient) -> Result<IssuerClient, OAuth
 
 async fn register_for(mut client: IssuerClient, method: &str) -> Result<IssuerClient, OAuthError> {
     let settings = &mut client.settings;
-    let url = settings
-        .metadata
-        .registration_endpoint
-        .as_ref()
-        .ok_or(OAuthError::NoClient(None))?;
+    let url = settings.metadata.registration_endpoint.as_ref().ok_or(OAuthError::NoClient(None))?;
     let is_local = settings.redirect.starts_with("http://");
     let mut wish = json!({
         "client_name": "Tollbook",
@@ -60,23 +56,14 @@ async fn register_for(mut client: IssuerClient, method: &str) -> Result<IssuerCl
     }
     let (target, wish) = (client.fetcher.target(url)?, post(JSON, wish.to_string()));
     let made = match client.fetcher.json(&target, wish).await {
-        Err(
-            error @ (OAuthError::Refused { .. }
-            | OAuthError::Status {
-                status: 400..429, ..
-            }),
-        ) => return Err(OAuthError::NoClient(Some(error.into()))),
+        Err(error @ (OAuthError::Refused { .. } | OAuthError::Status { status: 400..429, .. })) => {
+            return Err(OAuthError::NoClient(Some(error.into())));
+        }
         made => made?,
     };
-    let text = |name| {
-        made.get(name)
-            .and_then(Value::as_str)
-            .filter(|text| !text.is_empty())
-    };
+    let text = |name| made.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     let what = "issuer's registration";
-    settings.client_id = text("client_id")
-        .ok_or(OAuthError::Unreadable { what })?
-        .to_owned();
+    settings.client_id = text("client_id").ok_or(OAuthError::Unreadable { what })?.to_owned();
     let granted = text("token_endpoint_auth_method");
     settings.secret_in_body = granted.unwrap_or(method) == IN_BODY;
     settings.registered = true;

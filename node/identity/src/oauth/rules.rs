@@ -165,9 +165,7 @@ impl Rules {
         let mut rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
         rules.has_roles_field = serde_json::from_str::<Value>(text)?.get("roles").is_some();
         let check = |holds: bool, member, wanted| {
-            holds
-                .then_some(())
-                .ok_or(RulesError::Value { member, wanted })
+            holds.then_some(()).ok_or(RulesError::Value { member, wanted })
         };
         let provider = &rules.provider;
         check(rules.version == "1", "version", "be \"1\"")?;
@@ -182,11 +180,7 @@ impl Rules {
             "be from `access` to `366d`",
         )?;
         check(rules.grace <= hours::<168>(), "grace", "be `7d` at most")?;
-        check(
-            !provider.client_id.is_empty(),
-            "provider.client_id",
-            "not be empty",
-        )?;
+        check(!provider.client_id.is_empty(), "provider.client_id", "not be empty")?;
         check(
             lists(provider.scopes.as_deref(), "openid").unwrap_or(true),
             "provider.scopes",
@@ -221,10 +215,7 @@ impl Rules {
             "be absolute URLs without a fragment, using `https` or an application's own scheme",
         )?;
         check(
-            rules
-                .client_documents
-                .iter()
-                .all(|host| url::Host::parse(host).is_ok()),
+            rules.client_documents.iter().all(|host| url::Host::parse(host).is_ok()),
             "client_documents",
             "be host names, like `claude.ai`",
         )?;
@@ -247,10 +238,7 @@ impl Rules {
 
     /// Additional checks for a new document. One that an earlier release stored need not pass them.
     pub fn check_new(&self) -> Result<(), RulesError> {
-        let can_match = self
-            .redirects
-            .iter()
-            .all(|entry| redirects::can_match(entry));
+        let can_match = self.redirects.iter().all(|entry| redirects::can_match(entry));
         can_match.then_some(()).ok_or(RulesError::Value {
             member: "redirects",
             wanted: "have `*` only at the end of a path, as in `https://app.example/oauth/*`",
@@ -302,10 +290,7 @@ impl RoleRule {
         } else {
             return Ok(());
         };
-        Err(RulesError::Value {
-            member: "roles",
-            wanted,
-        })
+        Err(RulesError::Value { member: "roles", wanted })
     }
 }
 
@@ -322,24 +307,12 @@ impl GrantRule {
     fn matches(&self, is_user: impl Fn(&str) -> bool, groups: &[String]) -> bool {
         (self.groups.is_none() && self.owners.is_none())
             || self.owners.iter().flatten().any(|named| is_user(named))
-            || self
-                .groups
-                .iter()
-                .flatten()
-                .any(|named| groups.contains(named))
+            || self.groups.iter().flatten().any(|named| groups.contains(named))
     }
 }
 
 fn is_redirect(text: &str) -> bool {
-    let never = [
-        "about",
-        "blob",
-        "data",
-        "file",
-        "http",
-        "javascript",
-        "vbscript",
-    ];
+    let never = ["about", "blob", "data", "file", "http", "javascript", "vbscript"];
     Url::parse(text).is_ok_and(|url| url.fragment().is_none() && !never.contains(&url.scheme()))
 }
 
@@ -385,10 +358,7 @@ mod tests {
     fn comments_and_code_fences_are_named() {
         for (text, ending) in [
             ("// rules\n{}", "remove the comment"),
-            (
-                "{\r\n  \"version\": \"1\", /* one */\r\n}",
-                "remove the comment",
-            ),
+            ("{\r\n  \"version\": \"1\", /* one */\r\n}", "remove the comment"),
             ("```json\n{}\n```", "code fence; remove it"),
             ("{\"version\": 1}", "cannot be read"),
             ("", "cannot be read"),

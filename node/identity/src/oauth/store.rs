@@ -71,33 +71,21 @@ impl TokenStore {
     /// `None` if no account was connected, or the issuer has invalidated the tokens.
     pub(crate) fn tokens(&self, slot: &TokenSlot) -> Result<Option<StoredTokens>, OAuthError> {
         let reference = Reference::Stored(slot.name());
-        let found = self.vault.open(&reference, |state| {
-            state.credential(slot.owner(), reference.name())
-        })?;
+        let found = self
+            .vault
+            .open(&reference, |state| state.credential(slot.owner(), reference.name()))?;
         let Some((id, kept)) = found else {
             return Ok(None);
         };
         let tokens = serde_json::from_slice(kept.value.as_bytes());
-        let tokens = tokens.map_err(|_| OAuthError::Unreadable {
-            what: "stored tokens",
-        })?;
-        Ok(Some(StoredTokens {
-            at: CredentialVersion {
-                id,
-                version: kept.version,
-            },
-            tokens,
-        }))
+        let tokens = tokens.map_err(|_| OAuthError::Unreadable { what: "stored tokens" })?;
+        Ok(Some(StoredTokens { at: CredentialVersion { id, version: kept.version }, tokens }))
     }
 
     /// The value of a shared credential.
     pub(super) fn secret(&self, reference: &Reference) -> Result<Option<String>, OAuthError> {
-        let found = self
-            .vault
-            .open(reference, |state| state.credential(None, reference.name()))?;
-        let line = found
-            .map(|(_, kept)| kept.value.into_line(reference))
-            .transpose()?;
+        let found = self.vault.open(reference, |state| state.credential(None, reference.name()))?;
+        let line = found.map(|(_, kept)| kept.value.into_line(reference)).transpose()?;
         Ok(line.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned()))
     }
 
@@ -112,13 +100,9 @@ impl TokenStore {
         if json.len() > limits::TOKENS_BYTES {
             return Err(OAuthError::TokensTooLarge);
         }
-        let put = self
-            .vault
-            .seal(GATEWAY_ACTOR, &slot.name(), slot.owner(), &json, after)?;
+        let put = self.vault.seal(GATEWAY_ACTOR, &slot.name(), slot.owner(), &json, after)?;
         let most = self.replica.read(|state| state.sealed_bytes_max(&put.name));
-        (put.sealed.len() <= most)
-            .then_some(put)
-            .ok_or(OAuthError::TokensTooLarge)
+        (put.sealed.len() <= most).then_some(put).ok_or(OAuthError::TokensTooLarge)
     }
 
     /// Encrypts tokens from a browser sign-in, to replace any that are stored now.
@@ -160,10 +144,7 @@ impl TokenStore {
 }
 
 /// Returns false after a conflict with another change. The command can then be rebuilt and retried.
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "any other result is a refusal"
-)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "any other result is a refusal")]
 pub(crate) fn is_applied(result: &CommandResult) -> Result<bool, OAuthError> {
     match result {
         CommandResult::Put { .. } | CommandResult::Recorded { .. } => Ok(true),

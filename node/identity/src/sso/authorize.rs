@@ -92,16 +92,12 @@ impl AuthorizationServer {
         let flow = Flow {
             step: FlowStep::Consent,
             attempt: AuthorizationAttempt::draw(),
-            server: only
-                .and_then(|name| self.server_id(name))
-                .unwrap_or(NO_SERVER),
+            server: only.and_then(|name| self.server_id(name)).unwrap_or(NO_SERVER),
             client: Some(waiting),
             own: None,
         };
-        let mut facts = vec![
-            ("Client name (unverified)", &*client.name),
-            ("Access goes to", &place),
-        ];
+        let mut facts =
+            vec![("Client name (unverified)", &*client.name), ("Access goes to", &place)];
         let document = asked.get("client_id").and_then(|id| Url::parse(id).ok());
         let publisher = document.as_ref().and_then(Url::host_str);
         facts.extend(publisher.map(|host| ("Client published by", host)));
@@ -114,13 +110,7 @@ impl AuthorizationServer {
         self.begin(
             &flow,
             headers,
-            page::consent(
-                &title,
-                &facts,
-                &choices,
-                &flow.attempt.state,
-                &self.prefix(),
-            ),
+            page::consent(&title, &facts, &choices, &flow.attempt.state, &self.prefix()),
         )
     }
 
@@ -153,9 +143,7 @@ impl AuthorizationServer {
             }
         }
         if found.is_empty() {
-            return Err(Rejected::denied(
-                "no rule gives access to a server; ask an administrator",
-            ));
+            return Err(Rejected::denied("no rule gives access to a server; ask an administrator"));
         }
         Ok(found)
     }
@@ -206,12 +194,7 @@ impl AuthorizationServer {
     pub(super) fn server_id(&self, name: &str) -> Option<ServerId> {
         self.broker.store.replica.read(|state| match name {
             EVERY_SERVER => (state.version() >= GRANT_PARTS).then_some(ServerId::ALL),
-            _ => Some(
-                state
-                    .server_by_name(name)
-                    .filter(|it| !it.upstream.is_hooks())?
-                    .id,
-            ),
+            _ => Some(state.server_by_name(name).filter(|it| !it.upstream.is_hooks())?.id),
         })
     }
 
@@ -219,13 +202,8 @@ impl AuthorizationServer {
     /// behalf.
     pub(super) fn connect(&self, name: &str, headers: &HeaderMap) -> SsoRouteResult {
         self.broker.provider()?;
-        let unknown = || {
-            Rejected::new(
-                StatusCode::NOT_FOUND,
-                "not_found",
-                "this gateway has no such server",
-            )
-        };
+        let unknown =
+            || Rejected::new(StatusCode::NOT_FOUND, "not_found", "this gateway has no such server");
         let flow = Flow {
             step: FlowStep::Consent,
             attempt: AuthorizationAttempt::draw(),
@@ -233,10 +211,7 @@ impl AuthorizationServer {
             client: None,
             own: None,
         };
-        let facts = [
-            ("Access goes to", "this gateway, for your calls"),
-            ("Server", name),
-        ];
+        let facts = [("Access goes to", "this gateway, for your calls"), ("Server", name)];
         let title = format!("Connect your account at {name}?");
         self.begin(
             &flow,

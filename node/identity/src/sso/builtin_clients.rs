@@ -32,10 +32,7 @@ pub(super) const LOGIN_CODE: &str = "/login-code";
 /// Anyone can link to this page, so it echoes only a well-formed code.
 pub(super) fn code_page(answer: &Parameters) -> Response<Bytes> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    match answer
-        .get("code")
-        .filter(|code| code.len() <= 64 && code.bytes().all(is_plain))
-    {
+    match answer.get("code").filter(|code| code.len() <= 64 && code.bytes().all(is_plain)) {
         Some(code) => {
             let text = format!(
                 "Paste `{code}` into the terminal where you ran `tollbook login`, and give it to \
@@ -56,10 +53,7 @@ impl AuthorizationServer {
             .call(Request::from_parts(head.clone(), Body::from(body)))
             .await;
         let (head, body) = response.into_parts();
-        Ok(Response::from_parts(
-            head,
-            to_bytes(body, usize::MAX).await.map_err(|_| lost())?,
-        ))
+        Ok(Response::from_parts(head, to_bytes(body, usize::MAX).await.map_err(|_| lost())?))
     }
 
     /// Starts a built-in client's sign-in, with the same consent page as for any other client.
@@ -69,17 +63,11 @@ impl AuthorizationServer {
         asked: &Parameters,
         headers: &HeaderMap,
     ) -> SsoRouteResult {
-        let (provider, text) = (
-            self.broker.provider()?,
-            asked.get("redirect_uri").unwrap_or_default(),
-        );
+        let (provider, text) =
+            (self.broker.provider()?, asked.get("redirect_uri").unwrap_or_default());
         if self.broker.store.replica.read(|state| {
             state.version()
-                < if matches!(own, BuiltinClient::Login) {
-                    CHANGE_SETS
-                } else {
-                    CONSOLE
-                }
+                < if matches!(own, BuiltinClient::Login) { CHANGE_SETS } else { CONSOLE }
         }) {
             return Err(Rejected::request(
                 "a node runs a version that is too old for this; upgrade all nodes",
@@ -101,9 +89,8 @@ impl AuthorizationServer {
         let challenge = asked
             .get("code_challenge")
             .filter(|text| !text.is_empty() && asked.get("code_challenge_method") == Some("S256"));
-        let challenge = challenge
-            .ok_or_else(|| Rejected::request("PKCE with `S256` is required"))?
-            .to_owned();
+        let challenge =
+            challenge.ok_or_else(|| Rejected::request("PKCE with `S256` is required"))?.to_owned();
         let client = WaitingClient {
             id: [0; 32],
             name: String::new(),
@@ -144,32 +131,24 @@ impl AuthorizationServer {
         user: &IdentifiedUser,
     ) -> Result<(), Rejected> {
         let owner = &user.owner;
-        let has_rule = provider
-            .rules
-            .role_of(self.broker.is_user(owner), &user.groups)
-            .is_some();
+        let has_rule = provider.rules.role_of(self.broker.is_user(owner), &user.groups).is_some();
         let (has_it, lacks) = self.broker.store.replica.read(|state| match own {
             BuiltinClient::Access => (
-                state
-                    .grants()
-                    .any(|grant| state.is_owned_by(grant.owner.as_deref(), owner)),
+                state.grants().any(|grant| state.is_owned_by(grant.owner.as_deref(), owner)),
                 "no grant yet",
             ),
             BuiltinClient::Console => (
                 has_rule || state.role_assignment_of(owner).is_some(),
                 "no role, and the console needs the role `reader`",
             ),
-            BuiltinClient::Login => (
-                has_rule || state.role_assignment_of(owner).is_some(),
-                "no role",
-            ),
+            BuiltinClient::Login => {
+                (has_rule || state.role_assignment_of(owner).is_some(), "no role")
+            }
         });
         if has_it {
             Ok(())
         } else {
-            Err(Rejected::denied(&format!(
-                "`{owner}` has {lacks}; ask an administrator"
-            )))
+            Err(Rejected::denied(&format!("`{owner}` has {lacks}; ask an administrator")))
         }
     }
 
@@ -199,14 +178,10 @@ impl AuthorizationServer {
     ) -> SsoRouteResult {
         let store = &self.broker.store;
         let (code, ticket) = purpose.draw(TicketHolder::User(owner), store.now(), life);
-        let Ok(CommandResult::Put { .. }) = store
-            .replica
-            .commit(&ConsoleCommand::TicketPut(ticket).into())
-            .await
+        let Ok(CommandResult::Put { .. }) =
+            store.replica.commit(&ConsoleCommand::TicketPut(ticket).into()).await
         else {
-            return Err(Rejected::request(
-                "the cluster did not confirm the sign-in; try again",
-            ));
+            return Err(Rejected::request("the cluster did not confirm the sign-in; try again"));
         };
         self.probe.wait_until_applied().await;
         Ok(self.send_back(client, &[("code", &code)]))

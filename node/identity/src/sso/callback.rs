@@ -126,17 +126,11 @@ impl AuthorizationServer {
                 })
             })
         };
-        let allowed = self
-            .broker
-            .allowed(provider, flow.server, (owner, &sso_user.groups));
+        let allowed = self.broker.allowed(provider, flow.server, (owner, &sso_user.groups));
         if !allowed.is_empty() || (flow.client.is_none() && has_grant()) {
             return Ok(());
         }
-        tracing::info!(
-            owner,
-            server = name,
-            "a user signed in, but no SSO rule gives them access"
-        );
+        tracing::info!(owner, server = name, "a user signed in, but no SSO rule gives them access");
         let server = if flow.server == ServerId::ALL {
             "any server".to_owned()
         } else {
@@ -155,21 +149,16 @@ impl AuthorizationServer {
         sso_user: &IdentifiedUser,
     ) -> Result<Option<(AuthorizationCode, Response<Bytes>)>, Rejected> {
         let (store, owner) = (&self.broker.store, sso_user.owner.clone());
-        let each_owner = store.replica.read(|state| {
-            state
-                .connector(&flow.server)
-                .is_some_and(|one| one.each_owner)
-        });
+        let each_owner = store
+            .replica
+            .read(|state| state.connector(&flow.server).is_some_and(|one| one.each_owner));
         let slot = TokenSlot::Server(flow.server, Some(owner.clone()));
         if !each_owner || (flow.client.is_some() && store.tokens(&slot)?.is_some()) {
             return Ok(None);
         }
         let (client, connector) = self.broker.server_client(&flow.server)?;
         let id = SignInId(random_id()?);
-        let next = flow.next(FlowStep::Issuer {
-            ticket: id,
-            connector: connector.id,
-        });
+        let next = flow.next(FlowStep::Issuer { ticket: id, connector: connector.id });
         let ticket = AuthorizationCode {
             id,
             proof: next.proof(),
@@ -213,9 +202,7 @@ impl AuthorizationServer {
             .await?;
         let (code, response) = self.finish(flow, owner)?;
         if let Some(code) = code {
-            store
-                .apply(|| Ok(OAuthCommand::CodePut(code.clone())))
-                .await?;
+            store.apply(|| Ok(OAuthCommand::CodePut(code.clone()))).await?;
         }
         self.probe.wait_until_applied().await;
         Ok(response)

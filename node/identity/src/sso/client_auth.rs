@@ -96,9 +96,7 @@ impl AuthorizationServer {
             return Err(rejected(&format!("its type must be `{ASSERTION_TYPE}`")));
         }
         let named = Self::named_client(form, headers);
-        self.authenticate(assertion, named.as_deref())
-            .await
-            .map(Some)
+        self.authenticate(assertion, named.as_deref()).await.map(Some)
     }
 
     /// Whether an administrator has registered this client ID as a trusted issuer.
@@ -113,20 +111,16 @@ impl AuthorizationServer {
     /// list could use the JWT here.
     pub(super) fn is_only_audience(&self, claims: &Claims, paths: &[&str]) -> bool {
         let audience =
-            claims
-                .get("aud")
-                .and_then(|named| match named.as_array().map(Vec::as_slice) {
-                    Some([only]) => only.as_str(),
-                    _ => named.as_str(),
-                });
+            claims.get("aud").and_then(|named| match named.as_array().map(Vec::as_slice) {
+                Some([only]) => only.as_str(),
+                _ => named.as_str(),
+            });
         audience.is_some_and(|url| self.is_own_url(url, paths))
     }
 
     async fn authenticate_trusted(&self, assertion: &str) -> Result<VerifiedJwt, Rejected> {
         let issuers = &self.probe.gateway.issuers;
-        let verified = issuers
-            .verify(assertion.as_bytes(), IssuerUse::Client)
-            .await;
+        let verified = issuers.verify(assertion.as_bytes(), IssuerUse::Client).await;
         let verified = verified.map_err(|fault| jwt_rejected(fault, rejected))?;
         let (id, claims) = (&verified.proof.subject, &verified.claims);
         if claims.get("iss").is_none_or(|issuer| issuer != id) {
@@ -180,11 +174,7 @@ impl AuthorizationServer {
         let id = unverified.claims.get("sub").and_then(Value::as_str);
         let id = id.filter(|id| named.is_none_or(|named| named == *id));
         let id = id.ok_or_else(|| rejected("its `sub` must be the client ID"))?;
-        let client = |trusted| TokenClient {
-            id: id.to_owned(),
-            is_confidential: true,
-            trusted,
-        };
+        let client = |trusted| TokenClient { id: id.to_owned(), is_confidential: true, trusted };
         if self.is_trusted_client(id) {
             return Ok(client(Some(self.authenticate_trusted(assertion).await?)));
         }
@@ -231,10 +221,8 @@ impl AuthorizationServer {
         let both = claims.get("jti").zip(expires.filter(|it| *it <= latest));
         let (jti, expires) =
             both.ok_or_else(|| rejected("it needs a `jti`, and an `exp` within one hour"))?;
-        let mut used = UsedProof {
-            until: Micros((expires + CLOCK_SKEW_SECONDS) * 1_000_000),
-            hash: [0; 16],
-        };
+        let mut used =
+            UsedProof { until: Micros((expires + CLOCK_SKEW_SECONDS) * 1_000_000), hash: [0; 16] };
         blake3::Hasher::new()
             .update(json!([id, jti]).to_string().as_bytes())
             .finalize_xof()

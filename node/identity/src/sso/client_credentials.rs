@@ -69,9 +69,7 @@ impl AuthorizationServer {
         let key = self.proven_key(headers, None).await?;
         let server = self.requested_server(form)?.unwrap_or(ServerId::ALL);
         let (store, now) = (&self.broker.store, self.broker.store.now());
-        let expires = store
-            .replica
-            .read(|state| check_grant(state, grant, server, now))?;
+        let expires = store.replica.read(|state| check_grant(state, grant, server, now))?;
         let until = after(now, ACCESS_FOR.min(self.broker.sso.access_max));
         let until = expires.map_or(until, |expires| expires.min(until));
         let token = ClientToken {
@@ -105,9 +103,7 @@ impl AuthorizationServer {
             _ => None,
         };
         let why = "`scope` must name one server of this gateway as `mcp:NAME`, or all as `mcp:*`";
-        server
-            .map(Some)
-            .ok_or_else(|| Rejected::bad("invalid_scope", why))
+        server.map(Some).ok_or_else(|| Rejected::bad("invalid_scope", why))
     }
 
     /// A token response without a refresh token. `is_bound` is true for a `DPoP` token.

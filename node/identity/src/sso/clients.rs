@@ -68,10 +68,7 @@ impl ClientMetadata {
                 && is_loopback(&named)
                 && (named.path(), named.query()) == (url.path(), url.query())
         };
-        let mut named = self
-            .redirect_uris
-            .iter()
-            .filter_map(|text| Url::parse(text).ok());
+        let mut named = self.redirect_uris.iter().filter_map(|text| Url::parse(text).ok());
         if named.any(|named| named == url || is_alike(named)) {
             return Ok(url);
         }
@@ -95,9 +92,7 @@ fn allowed(text: &str, rules: &Rules) -> Option<Url> {
     let url = Url::parse(text).ok()?;
     let is_bare = url.username().is_empty() && url.password().is_none() && url.fragment().is_none();
     let added = rules.redirects.iter().map(String::as_str);
-    let is_listed = added
-        .chain(KNOWN_REDIRECTS)
-        .any(|entry| allows(entry, &url));
+    let is_listed = added.chain(KNOWN_REDIRECTS).any(|entry| allows(entry, &url));
     (is_bare && (is_listed || is_loopback(&url))).then_some(url)
 }
 
@@ -133,19 +128,13 @@ impl AuthorizationServer {
         let refused = refused.iter().take(NAMED_MAX);
         let reasons: Vec<_> = refused.map(|address| not_allowed(&name, address)).collect();
         if addresses.is_empty() {
-            let why = reasons
-                .first()
-                .map_or("`redirect_uris` is empty", |why| why);
+            let why = reasons.first().map_or("`redirect_uris` is empty", |why| why);
             return Err(Rejected::bad("invalid_redirect_uri", why));
         }
-        let id = ID_PREFIX.to_owned()
-            + &self
-                .keys
-                .sign(json!([name, addresses]).to_string().as_bytes());
+        let id =
+            ID_PREFIX.to_owned() + &self.keys.sign(json!([name, addresses]).to_string().as_bytes());
         if id.len() > ID_BYTES_MAX {
-            return Err(wrong(
-                "the name and redirect addresses together exceed 3,000 bytes",
-            ));
+            return Err(wrong("the name and redirect addresses together exceed 3,000 bytes"));
         }
         let registered = json!({
             "client_id": id,
@@ -163,16 +152,10 @@ impl AuthorizationServer {
         if id.len() <= ID_BYTES_MAX && Url::parse(id).is_ok() {
             return Ok(None);
         }
-        let signed = id
-            .strip_prefix(ID_PREFIX)
-            .and_then(|signed| self.keys.verify(signed));
+        let signed = id.strip_prefix(ID_PREFIX).and_then(|signed| self.keys.verify(signed));
         let said = signed.and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let (client_name, redirect_uris) = said
             .ok_or_else(|| invalid("this client is not registered here; have it register again"))?;
-        Ok(Some(ClientMetadata {
-            client_name,
-            redirect_uris,
-            keys: None,
-        }))
+        Ok(Some(ClientMetadata { client_name, redirect_uris, keys: None }))
     }
 }

@@ -55,9 +55,7 @@ fn check_host(url: &str, what: &str, provider: &Provider) -> Result<(), Rejected
     if allowed.any(|named| named.eq_ignore_ascii_case(host)) {
         return Ok(());
     }
-    Err(invalid(&format!(
-        "the host of this client's {what} is not in `client_documents`"
-    )))
+    Err(invalid(&format!("the host of this client's {what} is not in `client_documents`")))
 }
 
 /// A client, and how long it may be cached.
@@ -92,9 +90,9 @@ fn is_confidential(document: &Value) -> Result<bool, Rejected> {
         Some(Some("none")) if !has_secret => Ok(false),
         Some(Some("private_key_jwt")) if !has_secret => Ok(true),
         None if !has_secret => Ok(match field("token_endpoint_auth_methods_supported") {
-            Some(methods) => methods
-                .as_array()
-                .is_none_or(|all| all.iter().all(|one| one != "none")),
+            Some(methods) => {
+                methods.as_array().is_none_or(|all| all.iter().all(|one| one != "none"))
+            }
             None => field("jwks").is_some() || field("jwks_uri").is_some(),
         }),
         Some(_) | None => Err(invalid(

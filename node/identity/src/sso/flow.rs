@@ -129,26 +129,19 @@ impl AuthorizationServer {
         life: Duration,
     ) -> Option<()> {
         let until = after(self.broker.store.now(), life);
-        let sealed = self
-            .keys
-            .seal(&serde_json::to_vec(&(until.0, flow)).ok()?)?;
+        let sealed = self.keys.seal(&serde_json::to_vec(&(until.0, flow)).ok()?)?;
         if sealed.len() > PARTS_MAX * COOKIE_BYTES_MAX {
             return None;
         }
         let ((prefix, secure), life) = (self.cookie_form(), life.as_secs());
         for (number, part) in sealed.as_bytes().chunks(COOKIE_BYTES_MAX).enumerate() {
             let name = part_name(&flow.attempt.state, number);
-            let value = str::from_utf8(part)
-                .ok()
-                .filter(|_| life > 0)
-                .unwrap_or_default();
+            let value = str::from_utf8(part).ok().filter(|_| life > 0).unwrap_or_default();
             // With `Strict`, the cookie would be missing when the provider sends the browser back.
             let cookie = format!(
                 "{prefix}{name}={value}; Max-Age={life}; Path=/; HttpOnly; SameSite=Lax{secure}"
             );
-            response
-                .headers_mut()
-                .append(SET_COOKIE, cookie.parse().ok()?);
+            response.headers_mut().append(SET_COOKIE, cookie.parse().ok()?);
         }
         Some(())
     }
@@ -159,12 +152,7 @@ impl AuthorizationServer {
         let lines = headers.get_all(COOKIE).iter();
         let cookies: BTreeMap<&str, &str> = lines
             .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
-            .filter_map(|cookie| {
-                str::from_utf8(cookie)
-                    .ok()?
-                    .trim_ascii()
-                    .strip_prefix(prefix)
-            })
+            .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim_ascii().strip_prefix(prefix))
             .filter_map(|cookie| cookie.split_once('='))
             .collect();
         let open = |state: &&str| {
@@ -190,10 +178,9 @@ impl AuthorizationServer {
 
     /// Gives the browser the cookie for a step.
     pub(super) fn remember(&self, flow: &Flow, mut response: Response<Bytes>) -> SsoRouteResult {
-        self.set_cookies(&mut response, flow, STEP_WITHIN)
-            .ok_or_else(|| {
-                Rejected::request("`state` and `redirect_uri` together exceed 8,000 bytes")
-            })?;
+        self.set_cookies(&mut response, flow, STEP_WITHIN).ok_or_else(|| {
+            Rejected::request("`state` and `redirect_uri` together exceed 8,000 bytes")
+        })?;
         Ok(response)
     }
 
@@ -228,18 +215,8 @@ impl AuthorizationServer {
 
     pub(super) fn refuse(&self, client: &WaitingClient, rejected: &Rejected) -> Response<Bytes> {
         // Log the reason, because many clients do not show it to their user.
-        tracing::info!(
-            client = client.name,
-            reason = rejected.why,
-            "a sign-in was rejected"
-        );
-        self.send_back(
-            client,
-            &[
-                ("error", rejected.error),
-                ("error_description", &rejected.why),
-            ],
-        )
+        tracing::info!(client = client.name, reason = rejected.why, "a sign-in was rejected");
+        self.send_back(client, &[("error", rejected.error), ("error_description", &rejected.why)])
     }
 
     /// Redirects the browser to the client, adding `state` and `iss` (RFC 9207) to the response.

@@ -106,8 +106,7 @@ impl AuthorizationServer {
         // a copy would be as good as the original.
         if !request.client.is_confidential {
             let (id, claims) = (&request.jag.proof.issuer, &request.jag.claims);
-            self.use_assertion(&format!("id-jag {id}"), claims, rejected)
-                .await?;
+            self.use_assertion(&format!("id-jag {id}"), claims, rejected).await?;
         }
         self.begin_asserted(&provider, request, access).await
     }
@@ -126,11 +125,7 @@ impl AuthorizationServer {
         if let Some(id) = Self::named_client(form, headers).filter(has_document)
             && self.client(&id, provider).await?.keys.is_none()
         {
-            return Ok(TokenClient {
-                id,
-                is_confidential: false,
-                trusted: None,
-            });
+            return Ok(TokenClient { id, is_confidential: false, trusted: None });
         }
         Err(invalid(
             "send a `client_assertion` (`private_key_jwt`), or the URL of a public client's \
@@ -174,9 +169,7 @@ impl AuthorizationServer {
         let resources = claims.get("resource").map(|claim| {
             let all = claim.as_array();
             let all = all.map_or_else(|| std::slice::from_ref(claim), Vec::as_slice);
-            let own = all
-                .iter()
-                .filter_map(|it| self.resource_named(it.as_str()?));
+            let own = all.iter().filter_map(|it| self.resource_named(it.as_str()?));
             Vec::from_iter(own.map(|(server, _)| server))
         });
         let scoped = claims.get("scope").map(|claim| {
@@ -191,8 +184,7 @@ impl AuthorizationServer {
             }))
         });
         let allows = |all: &Option<Vec<ServerId>>, server| {
-            all.as_ref()
-                .is_none_or(|all| all.contains(&server) || all.contains(&ServerId::ALL))
+            all.as_ref().is_none_or(|all| all.contains(&server) || all.contains(&ServerId::ALL))
         };
         let mut named = resources.iter().chain(&scoped).flatten().copied();
         let server = self.requested_server(form)?;
@@ -218,26 +210,20 @@ impl AuthorizationServer {
         let account =
             broker.asserted_account(provider, (&jag.proof.subject, request.issued), &jag.claims);
         let account = account.map_err(about_user)?;
-        let owner = account
-            .known_name
-            .as_ref()
-            .or(account.claimed_name.as_ref());
+        let owner = account.known_name.as_ref().or(account.claimed_name.as_ref());
         let owner = owner.cloned().ok_or_else(|| {
             rejected(
                 "the user is not known, and the claim named by `provider.owner` is missing or is \
                  an unverified e-mail address; have the user sign in once with a browser",
             )
         })?;
-        self.check_name(&owner, &account.subject)
-            .map_err(|error| rejected(&error.why))?;
+        self.check_name(&owner, &account.subject).map_err(|error| rejected(&error.why))?;
         let (replica, now) = (&broker.store.replica, broker.store.now());
         if replica.read(|state| state.is_suspended(&owner)) {
             return Err(rejected(&OAuthError::Suspended.to_string()));
         }
         if replica.read(|state| is_locked(state, &owner, server, now)) {
-            return Err(rejected(
-                "this access is suspended by a lock; contact an administrator",
-            ));
+            return Err(rejected("this access is suspended by a lock; contact an administrator"));
         }
         let groups = match &account.groups {
             Some(claimed) => Some(claimed.groups.clone()),
@@ -257,12 +243,7 @@ impl AuthorizationServer {
         if servers.is_empty() {
             return Err(rejected("no SSO rule gives the user access to this server"));
         }
-        Ok(AssertedAccess {
-            account,
-            owner,
-            has_groups: groups.is_some(),
-            servers,
-        })
+        Ok(AssertedAccess { account, owner, has_groups: groups.is_some(), servers })
     }
 
     async fn begin_asserted(
@@ -312,11 +293,7 @@ fn command(
         if allowed == server {
             policy = name;
         } else {
-            parts.push(NewPart {
-                id: GrantId(random_id()?),
-                server: allowed,
-                policy: Some(name),
-            });
+            parts.push(NewPart { id: GrantId(random_id()?), server: allowed, policy: Some(name) });
         }
     }
     let mut client_name = client.id.clone();
@@ -336,17 +313,11 @@ fn command(
         },
         grant: GrantId(random_id()?),
         parts,
-        terms: SignInTerms {
-            policy,
-            tokens,
-            ends,
-        },
+        terms: SignInTerms { policy, tokens, ends },
         key: request.key,
         assertion: SignInAssertion {
             provider: (request.jag.proof.issuer, request.jag.proof.revision),
-            client: client
-                .trusted
-                .map(|it| (it.proof.issuer, it.proof.revision)),
+            client: client.trusted.map(|it| (it.proof.issuer, it.proof.revision)),
             has_groups: access.has_groups,
         },
     })

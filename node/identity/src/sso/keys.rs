@@ -52,9 +52,7 @@ impl SignInKeys {
         let mut nonce = [0; 24];
         getrandom::fill(&mut nonce).ok()?;
         let sealed = self.cookies.encrypt(&XNonce::from(nonce), bytes).ok()?;
-        Some(Base64UrlUnpadded::encode_string(
-            &[&nonce, &*sealed].concat(),
-        ))
+        Some(Base64UrlUnpadded::encode_string(&[&nonce, &*sealed].concat()))
     }
 
     pub(super) fn open(&self, sealed: &str) -> Option<Vec<u8>> {
@@ -85,10 +83,7 @@ impl SignInKeys {
 
     fn refresh_token(&self, id: SignInId, mut digits: [u32; 32]) -> Token {
         let (secret, rest) = digits.split_at_mut(SECRET_DIGITS);
-        let secret: Vec<u8> = secret
-            .iter()
-            .flat_map(|digit| digit.to_le_bytes())
-            .collect();
+        let secret: Vec<u8> = secret.iter().flat_map(|digit| digit.to_le_bytes()).collect();
         for (digit, mac) in rest.iter_mut().zip(self.digits(b'm', id, &secret)) {
             *digit = mac;
         }
@@ -138,8 +133,7 @@ mod tests {
             let mut secret = token.secret();
             secret[at] += 1;
             assert!(
-                keys.issued(Token::derived(TokenClass::Refresh, ID.0, secret).expose())
-                    .is_none()
+                keys.issued(Token::derived(TokenClass::Refresh, ID.0, secret).expose()).is_none()
             );
         }
         let moved = Token::derived(TokenClass::Refresh, *b"S1gn1n000002", token.secret());

@@ -17,9 +17,8 @@ pub(super) fn consent(
     state: &str,
     prefix: &str,
 ) -> Response<Bytes> {
-    let options = servers
-        .iter()
-        .map(|name| format!(r#"<option value="{0}">{0}</option>"#, escaped(name)));
+    let options =
+        servers.iter().map(|name| format!(r#"<option value="{0}">{0}</option>"#, escaped(name)));
     let select = match options.collect::<String>() {
         options if options.is_empty() => options,
         options => format!(
@@ -47,26 +46,15 @@ Next, you sign in with your identity provider.</p>
 /// A page with one sentence under a title. Text in backticks is shown as code.
 pub(super) fn message(status: StatusCode, title: &str, text: &str) -> Response<Bytes> {
     let parts = text.split('`').map(escaped).enumerate();
-    let parts = parts.map(|(at, part)| {
-        if at % 2 == 0 {
-            part
-        } else {
-            format!("<code>{part}</code>")
-        }
-    });
-    page(
-        status,
-        title,
-        &format!("<p>{}.</p>", parts.collect::<String>()),
-    )
+    let parts =
+        parts.map(|(at, part)| if at % 2 == 0 { part } else { format!("<code>{part}</code>") });
+    page(status, title, &format!("<p>{}.</p>", parts.collect::<String>()))
 }
 
 pub(super) fn redirect(to: &str) -> Response<Bytes> {
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = StatusCode::SEE_OTHER;
-    response
-        .headers_mut()
-        .extend(to.parse().ok().map(|to| (LOCATION, to)));
+    response.headers_mut().extend(to.parse().ok().map(|to| (LOCATION, to)));
     response
 }
 
@@ -86,21 +74,12 @@ fn page(status: StatusCode, title: &str, body: &str) -> Response<Bytes> {
     let mut response = Response::new(html.into());
     *response.status_mut() = status;
     let headers = response.headers_mut();
-    headers.insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("text/html; charset=utf-8"),
-    );
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
     headers.insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
-    headers.insert(
-        CONTENT_SECURITY_POLICY,
-        policy.parse().expect("base64 fits a header"),
-    );
+    headers.insert(CONTENT_SECURITY_POLICY, policy.parse().expect("base64 fits a header"));
     response
 }
 
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

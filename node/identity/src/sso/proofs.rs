@@ -50,11 +50,7 @@ impl AuthorizationServer {
             is_its.then_some(proof).ok_or(SenderFault::ProofKey)
         });
         let VerifiedProof { key, used } = checked.map_err(|fault| self.reject(fault))?;
-        let result = self
-            .broker
-            .store
-            .commit(SenderCommand::UseProof(used))
-            .await?;
+        let result = self.broker.store.commit(SenderCommand::UseProof(used)).await?;
         if let CommandResult::Conflict { .. } = result {
             return Err(self.reject(SenderFault::ProofReplayed));
         }

@@ -21,11 +21,7 @@ pub(super) struct RateLimit {
 
 impl RateLimit {
     pub(super) fn new(per_second: u32, clock: Clock) -> Self {
-        Self {
-            clock,
-            each: SECOND / per_second.max(1),
-            used: Mutex::new(clock.moment()),
-        }
+        Self { clock, each: SECOND / per_second.max(1), used: Mutex::new(clock.moment()) }
     }
 
     pub(super) fn take(&self) -> Result<(), Rejected> {

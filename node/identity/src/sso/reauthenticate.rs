@@ -56,9 +56,7 @@ impl AuthorizationServer {
         settings.scopes.retain(|scope| scope != "offline_access");
         settings.parameters.remove("access_type");
         for (name, value) in [("max_age", "0"), ("prompt", "login")] {
-            settings
-                .parameters
-                .insert(name.to_owned(), value.to_owned());
+            settings.parameters.insert(name.to_owned(), value.to_owned());
         }
         let state = random_text();
         let flow = Flow {
@@ -83,14 +81,8 @@ impl AuthorizationServer {
     }
 
     pub(super) async fn reauthenticated(&self, flow: &Flow, answer: &Parameters) -> SsoRouteResult {
-        let (
-            FlowStep::Reauthenticate {
-                issuer,
-                user,
-                started,
-            },
-            Some(page),
-        ) = (&flow.step, &flow.client)
+        let (FlowStep::Reauthenticate { issuer, user, started }, Some(page)) =
+            (&flow.step, &flow.client)
         else {
             return Err(lost());
         };
@@ -99,33 +91,24 @@ impl AuthorizationServer {
             return Err(lost());
         }
         let client = self.broker.provider_client(&provider).await?;
-        let mut tokens = client
-            .redeem(&flow.attempt, answer)
-            .await
-            .map_err(|error| {
-                if matches!(&error, OAuthError::Refused { code, .. } if code == "invalid_request") {
-                    not_fresh("it rejected the request with `invalid_request`")
-                } else {
-                    error.into()
-                }
-            })?;
+        let mut tokens = client.redeem(&flow.attempt, answer).await.map_err(|error| {
+            if matches!(&error, OAuthError::Refused { code, .. } if code == "invalid_request") {
+                not_fresh("it rejected the request with `invalid_request`")
+            } else {
+                error.into()
+            }
+        })?;
         let found = Box::pin(provider.identify(&mut tokens, &flow.attempt)).await?;
         if self.broker.stored_subject(user, &found.subject).is_none() {
             return Err(Rejected::denied(
                 "you authenticated with another account; use the account that owns the grant",
             ));
         }
-        let auth_time = fresh_auth_time(
-            found.auth_time,
-            found.issued_at,
-            *started,
-            self.now_seconds(),
-        );
-        self.use_authentication(user, &found.subject.id, auth_time.map_err(not_fresh)?)
-            .await?;
+        let auth_time =
+            fresh_auth_time(found.auth_time, found.issued_at, *started, self.now_seconds());
+        self.use_authentication(user, &found.subject.id, auth_time.map_err(not_fresh)?).await?;
         let purpose = TicketPurpose::Confirmation(&page.challenge);
-        self.send_code(page, purpose, user.clone(), CODE_WITHIN)
-            .await
+        self.send_code(page, purpose, user.clone(), CODE_WITHIN).await
     }
 
     /// Marks an authentication as used on all nodes, for longer than any flow could accept it.
@@ -148,9 +131,9 @@ impl AuthorizationServer {
                 "this authentication was already used for another confirmation; if you did not \
                  make that one, stop your agent and tell an administrator",
             )),
-            Ok(_) | Err(_) => Err(Rejected::request(
-                "the cluster did not store the authentication; try again",
-            )),
+            Ok(_) | Err(_) => {
+                Err(Rejected::request("the cluster did not store the authentication; try again"))
+            }
         }
     }
 

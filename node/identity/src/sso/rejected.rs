@@ -21,14 +21,8 @@ pub(super) struct Rejected {
 
 impl Rejected {
     pub(super) fn new(status: StatusCode, error: &'static str, why: &str) -> Self {
-        let why = why
-            .chars()
-            .filter(|c| matches!(c, ' '..='~') && !matches!(c, '"' | '\\'));
-        Self {
-            status,
-            error,
-            why: why.collect(),
-        }
+        let why = why.chars().filter(|c| matches!(c, ' '..='~') && !matches!(c, '"' | '\\'));
+        Self { status, error, why: why.collect() }
     }
 
     pub(super) fn bad(error: &'static str, why: &str) -> Self {
@@ -73,9 +67,7 @@ impl Rejected {
 
     fn with_retry(&self, mut response: Response<Bytes>) -> Response<Bytes> {
         if self.is_temporary() {
-            response
-                .headers_mut()
-                .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         response
     }
@@ -84,13 +76,8 @@ impl Rejected {
 impl From<OAuthError> for Rejected {
     /// The causes are only logged, because they may name internal files and addresses.
     fn from(error: OAuthError) -> Self {
-        let later = |why: &str| {
-            Self::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "temporarily_unavailable",
-                why,
-            )
-        };
+        let later =
+            |why: &str| Self::new(StatusCode::SERVICE_UNAVAILABLE, "temporarily_unavailable", why);
         if matches!(error, OAuthError::NoRules) {
             return later(&error.to_string());
         }

@@ -36,20 +36,13 @@ const TRIES: usize = 4;
 
 /// The stored hash of a code, which binds it to its client and its PKCE challenge.
 pub(super) fn proof(client: &[u8; 32], challenge: &str, code: &str) -> TokenHash {
-    let parts = [
-        b"tollbook code v1\n".as_slice(),
-        client,
-        challenge.as_bytes(),
-        code.as_bytes(),
-    ];
+    let parts = [b"tollbook code v1\n".as_slice(), client, challenge.as_bytes(), code.as_bytes()];
     TokenHash(Sha256::digest(parts.concat()).into())
 }
 
 /// A random public ID for a new sign-in or grant.
 pub(super) fn random_id() -> Result<[u8; 12], OAuthError> {
-    Ok(Token::generate(TokenClass::Access)
-        .map_err(|_| VaultError::Random)?
-        .id())
+    Ok(Token::generate(TokenClass::Access).map_err(|_| VaultError::Random)?.id())
 }
 
 fn invalid(why: &str) -> Rejected {
@@ -62,15 +55,8 @@ fn unadmitted() -> Rejected {
 
 impl AuthorizationServer {
     pub(super) async fn token(&self, form: &Parameters, headers: &HeaderMap) -> SsoRouteResult {
-        let refresh = form
-            .get("refresh_token")
-            .and_then(|text| self.keys.issued(text));
-        if refresh.is_some() {
-            &self.signed_in
-        } else {
-            &self.strangers
-        }
-        .take()?;
+        let refresh = form.get("refresh_token").and_then(|text| self.keys.issued(text));
+        if refresh.is_some() { &self.signed_in } else { &self.strangers }.take()?;
         match form.get("grant_type") {
             Some(CLIENT_CREDENTIALS) => {
                 return Box::pin(self.client_credentials(form, headers)).await;
@@ -79,9 +65,8 @@ impl AuthorizationServer {
             _ => {}
         }
         let client = Box::pin(self.client_of(form, headers)).await?;
-        let key = self
-            .proven_key(headers, refresh.as_ref().map(|token| SignInId(token.id())))
-            .await?;
+        let key =
+            self.proven_key(headers, refresh.as_ref().map(|token| SignInId(token.id()))).await?;
         for _ in 0..TRIES {
             let response = match (form.get("grant_type"), &refresh) {
                 (Some("authorization_code"), _) => {
@@ -124,42 +109,18 @@ impl AuthorizationServer {
         let code = self.code(form, client, key.as_deref()).await?;
         let store = &self.broker.store;
         let is_same = |url: Url| Sha256::digest(url.as_str()) == code.redirect;
-        if form
-            .get("redirect_uri")
-            .is_some_and(|text| !Url::parse(text).is_ok_and(is_same))
-        {
+        if form.get("redirect_uri").is_some_and(|text| !Url::parse(text).is_ok_and(is_same)) {
             return Err(invalid("the code was sent to another redirect address"));
         }
         self.check_resource(form, code.server)?;
-        let admission = self
-            .broker
-            .admit(&code.owner, code.server, store.now())
-            .await?;
+        let admission = self.broker.admit(&code.owner, code.server, store.now()).await?;
         let (id, proof, grant) = (code.id, code.proof, GrantId(random_id()?));
         let tokens = self.keys.next(id, &random_text());
         let command = |terms| match key {
-            Some(key) => SenderCommand::Redeem {
-                key,
-                id,
-                proof,
-                grant,
-                terms,
-            }
-            .into(),
-            None => Command::from(OAuthCommand::Redeem {
-                id,
-                proof,
-                grant,
-                terms,
-            }),
+            Some(key) => SenderCommand::Redeem { key, id, proof, grant, terms }.into(),
+            None => Command::from(OAuthCommand::Redeem { id, proof, grant, terms }),
         };
-        self.issue(
-            &tokens,
-            code.server,
-            admission.map_err(|_| unadmitted())?,
-            command,
-        )
-        .await
+        self.issue(&tokens, code.server, admission.map_err(|_| unadmitted())?, command).await
     }
 
     /// Finds the request's code, if it is valid for this client, verifier and proven key.
@@ -184,20 +145,14 @@ impl AuthorizationServer {
         let is_proven = |stored| stored == proof(client, &challenge, text) || Some(stored) == bound;
         self.catch_up().await?;
         let store = &self.broker.store;
-        let (code, used) = store.replica.read(|state| {
-            (
-                state.code(&id).cloned(),
-                state.sign_in(&id).map(|begun| begun.proof),
-            )
-        });
+        let (code, used) = store
+            .replica
+            .read(|state| (state.code(&id).cloned(), state.sign_in(&id).map(|begun| begun.proof)));
         if used.is_some_and(is_proven) {
             self.broker.end(id, SignInEnd::Reused).await?;
-            return Err(invalid(
-                "the code was used before, so its sign-in has ended",
-            ));
+            return Err(invalid("the code was used before, so its sign-in has ended"));
         }
-        code.filter(|code| is_proven(code.proof) && store.now() < code.until)
-            .ok_or_else(unknown)
+        code.filter(|code| is_proven(code.proof) && store.now() < code.until).ok_or_else(unknown)
     }
 
     /// Exchanges a refresh token. `None` means that a concurrent change requires a retry.
@@ -211,30 +166,17 @@ impl AuthorizationServer {
         let sign_in = self.sign_in_of(token, client).await?;
         let sign_in = sign_in
             .ok_or_else(|| invalid("this sign-in has ended or belongs to another client"))?;
-        let server = store
-            .replica
-            .read(|state| Some(state.grant(&sign_in.grant)?.server));
+        let server = store.replica.read(|state| Some(state.grant(&sign_in.grant)?.server));
         let server = server.ok_or_else(unadmitted)?;
         self.check_resource(form, server)?;
         let mut tokens = self.keys.next(id, token.expose());
-        let at = sign_in
-            .tokens
-            .iter()
-            .position(|pair| pair.refresh == presented);
+        let at = sign_in.tokens.iter().position(|pair| pair.refresh == presented);
         let overlap = self.broker.sso.refresh_overlap;
         match at.and_then(|at| sign_in.tokens.get(at + 1..)) {
             Some([]) => {
-                let admission = self
-                    .broker
-                    .admit_again(&sign_in)
-                    .await?
-                    .ok_or_else(unadmitted)?;
+                let admission = self.broker.admit_again(&sign_in).await?.ok_or_else(unadmitted)?;
                 self.issue(&tokens, server, admission, |terms| {
-                    Command::from(OAuthCommand::Refresh {
-                        id,
-                        presented,
-                        terms,
-                    })
+                    Command::from(OAuthCommand::Refresh { id, presented, terms })
                 })
                 .await
             }
@@ -243,17 +185,11 @@ impl AuthorizationServer {
                 for _ in later {
                     tokens = self.keys.next(id, tokens.refresh.expose());
                 }
-                Ok(Some(self.issued(
-                    &tokens,
-                    server,
-                    later.last().unwrap_or(next).until,
-                )))
+                Ok(Some(self.issued(&tokens, server, later.last().unwrap_or(next).until)))
             }
             Some(_) | None => {
                 self.broker.end(id, SignInEnd::Reused).await?;
-                Err(invalid(
-                    "an old refresh token was used again, so its sign-in has ended",
-                ))
+                Err(invalid("an old refresh token was used again, so its sign-in has ended"))
             }
         }
     }
@@ -266,9 +202,7 @@ impl AuthorizationServer {
     ) -> Result<Option<SignIn>, OAuthError> {
         self.catch_up().await?;
         let store = &self.broker.store;
-        let found = store
-            .replica
-            .read(|state| state.sign_in(&SignInId(token.id())).cloned());
+        let found = store.replica.read(|state| state.sign_in(&SignInId(token.id())).cloned());
         Ok(found.filter(|sign_in| {
             is_same_client(client, &sign_in.client) && store.now() < sign_in.ends
         }))
@@ -276,10 +210,9 @@ impl AuthorizationServer {
 
     fn check_resource(&self, form: &Parameters, server: ServerId) -> Result<(), Rejected> {
         match self.resource_server(form)? {
-            Some((named, _)) if named != server && server != ServerId::ALL => Err(Rejected::bad(
-                "invalid_target",
-                "the sign-in is for another server",
-            )),
+            Some((named, _)) if named != server && server != ServerId::ALL => {
+                Err(Rejected::bad("invalid_target", "the sign-in is for another server"))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -321,11 +254,7 @@ impl AuthorizationServer {
     /// changed.
     async fn set_servers(&self, admission: &Admission) -> Result<bool, Rejected> {
         let parts = admission.servers.iter().map(|(server, policy)| {
-            Ok(NewPart {
-                id: GrantId(random_id()?),
-                server: *server,
-                policy: Some(policy.clone()),
-            })
+            Ok(NewPart { id: GrantId(random_id()?), server: *server, policy: Some(policy.clone()) })
         });
         let command = PartCommand::SsoServers {
             owner: admission.owner.clone(),
@@ -342,11 +271,7 @@ impl AuthorizationServer {
 
     fn issued(&self, tokens: &NextTokens, server: ServerId, until: Micros) -> Response<Bytes> {
         let id = SignInId(tokens.access.id());
-        let is_bound = self
-            .broker
-            .store
-            .replica
-            .read(|state| state.sign_in_key(&id).is_some());
+        let is_bound = self.broker.store.replica.read(|state| state.sign_in_key(&id).is_some());
         let answer = json!({
             "access_token": tokens.access.expose(),
             "token_type": if is_bound { "DPoP" } else { "Bearer" },
@@ -360,9 +285,7 @@ impl AuthorizationServer {
     /// Revoking either token ends the whole sign-in. An unknown token is not an error (RFC 7009,
     /// 2.2).
     pub(super) async fn revoke(&self, form: &Parameters, headers: &HeaderMap) -> SsoRouteResult {
-        let text = form
-            .get("token")
-            .ok_or_else(|| Rejected::request("`token` is required"))?;
+        let text = form.get("token").ok_or_else(|| Rejected::request("`token` is required"))?;
         let client = Box::pin(self.client_of(form, headers)).await?;
         if text.starts_with(CLIENT_TOKEN_PREFIX) {
             return Err(Rejected::bad(

@@ -60,11 +60,7 @@ impl MirrorFile {
     }
 
     fn in_archive(path: &str) -> Self {
-        if path.split(['/', '\\']).any(is_hidden) {
-            Self::Unrelated
-        } else {
-            Self::by_name(path)
-        }
+        if path.split(['/', '\\']).any(is_hidden) { Self::Unrelated } else { Self::by_name(path) }
     }
 
     /// For a file that the user names, whose ending may be missing.
@@ -129,10 +125,7 @@ fn visit_file(
     let before = visitor.count();
     let size = file.metadata()?.len();
     let expansion = Expansion {
-        left: Cell::new(
-            size.saturating_mul(EXPANSION_MAX)
-                .saturating_add(2 * ADVISORY_BYTES_MAX),
-        ),
+        left: Cell::new(size.saturating_mul(EXPANSION_MAX).saturating_add(2 * ADVISORY_BYTES_MAX)),
     };
     let visited = match kind {
         MirrorFile::Advisory(syntax) => {
@@ -189,10 +182,7 @@ fn visit_entry(
             Err(error) => visitor.problem(&name, &format!("cannot read it: {error}")),
         },
         MirrorFile::Zip | MirrorFile::Tar | MirrorFile::TarGz | MirrorFile::Unsupported => {
-            visitor.problem(
-                &name,
-                "it is an archive inside an archive; extract it first",
-            );
+            visitor.problem(&name, "it is an archive inside an archive; extract it first");
         }
         MirrorFile::Unrelated => {}
     }
@@ -211,19 +201,13 @@ fn visit_zip(
     while let Some(header) = entries.next_entry().map_err(io::Error::other)? {
         count += 1;
         let path = String::from_utf8_lossy(header.file_path().as_bytes());
-        let entry = archive
-            .get_entry(header.wayfinder())
-            .map_err(io::Error::other)?;
+        let entry = archive.get_entry(header.wayfinder()).map_err(io::Error::other)?;
         // No checksum covers a name, so a damaged one would only make an advisory look unrelated.
         if MirrorFile::in_archive(&path) == MirrorFile::Unrelated {
-            let local = entry
-                .local_header(&mut local_buffer)
-                .map_err(io::Error::other)?;
+            let local = entry.local_header(&mut local_buffer).map_err(io::Error::other)?;
             let local = String::from_utf8_lossy(local.file_path().as_bytes());
             if MirrorFile::in_archive(&local) != MirrorFile::Unrelated {
-                return Err(io::Error::other(format!(
-                    "`{local}` has two different names"
-                )));
+                return Err(io::Error::other(format!("`{local}` has two different names")));
             }
         }
         visit_entry(name, &path, visitor, || {
@@ -241,17 +225,13 @@ fn visit_zip(
     // Without zip64, some programs write only the lowest 16 bits of the number.
     if count < archive.entries_hint() {
         let expected = archive.entries_hint();
-        return Err(io::Error::other(format!(
-            "it has {count} of {expected} entries"
-        )));
+        return Err(io::Error::other(format!("it has {count} of {expected} entries")));
     }
     Ok(())
 }
 
 fn visit_tar(name: &str, reader: impl Read, visitor: &mut dyn MirrorVisitor) -> io::Result<()> {
-    let headers = Expansion {
-        left: Cell::new(TAR_HEADER_BYTES_MAX),
-    };
+    let headers = Expansion { left: Cell::new(TAR_HEADER_BYTES_MAX) };
     let mut archive = tar::Archive::new(headers.limit(reader));
     for entry in archive.entries()? {
         // The library's message would quote the damaged bytes.
@@ -297,10 +277,7 @@ struct ExpansionReader<'e, R> {
 
 impl Expansion {
     fn limit<R: Read>(&self, reader: R) -> ExpansionReader<'_, R> {
-        ExpansionReader {
-            expansion: self,
-            reader,
-        }
+        ExpansionReader { expansion: self, reader }
     }
 
     fn is_used_up(&self) -> bool {
@@ -319,9 +296,7 @@ impl<R: Read> Read for ExpansionReader<'_, R> {
             return Err(too_large());
         }
         let read = self.reader.read(buffer)?;
-        self.expansion
-            .left
-            .update(|left| left.saturating_sub(read as u64));
+        self.expansion.left.update(|left| left.saturating_sub(read as u64));
         Ok(read)
     }
 }

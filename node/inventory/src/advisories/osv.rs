@@ -117,10 +117,7 @@ impl OsvAdvisory {
         let extensions = [&affected.ecosystem_specific, &self.database_specific];
         let mut extensions = extensions.into_iter().flatten();
         let rating = extensions.find_map(|it| it.severity.as_ref()?.as_str());
-        let mut scores = [&affected.severity, &self.severity]
-            .into_iter()
-            .flatten()
-            .flatten();
+        let mut scores = [&affected.severity, &self.severity].into_iter().flatten().flatten();
         (rating.map(str::to_lowercase)).or_else(|| scores.find_map(|it| it.score.clone()))
     }
 }
@@ -140,8 +137,5 @@ fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
         _ => return str::from_utf8(bytes).ok().map(Cow::Borrowed),
     };
     let units = bytes.as_chunks().0.iter().copied().map(unit);
-    char::decode_utf16(units)
-        .collect::<Result<_, _>>()
-        .ok()
-        .map(Cow::Owned)
+    char::decode_utf16(units).collect::<Result<_, _>>().ok().map(Cow::Owned)
 }

@@ -121,10 +121,7 @@ fn in_range<'a>(
             (bound, text) => events.push((parse(order, text)?, bound, text)),
         }
     }
-    if !events
-        .iter()
-        .any(|(_, bound, _)| *bound == RangeBound::Introduced)
-    {
+    if !events.iter().any(|(_, bound, _)| *bound == RangeBound::Introduced) {
         return Err("a range has no `introduced` event".to_owned());
     }
     is_unlimited |= limits.is_empty();
@@ -153,15 +150,7 @@ fn in_range<'a>(
             };
         }
     }
-    let mut fixes = events
-        .iter()
-        .filter(|(_, bound, _)| *bound == RangeBound::Fixed);
-    let fixed = fixes
-        .find(|(at, ..)| *at > version)
-        .map(|(_, _, text)| *text);
-    Ok(if is_affected {
-        Exposure::Affected { fixed }
-    } else {
-        Exposure::Unaffected
-    })
+    let mut fixes = events.iter().filter(|(_, bound, _)| *bound == RangeBound::Fixed);
+    let fixed = fixes.find(|(at, ..)| *at > version).map(|(_, _, text)| *text);
+    Ok(if is_affected { Exposure::Affected { fixed } } else { Exposure::Unaffected })
 }

@@ -85,8 +85,5 @@ pub(super) fn lock_command(server: &str, id: &str) -> String {
         }
     };
     let reason = word(&format!("advisory {id}"));
-    format!(
-        "tollbook lock add --server {} --reason {reason}",
-        word(server)
-    )
+    format!("tollbook lock add --server {} --reason {reason}", word(server))
 }

@@ -23,10 +23,7 @@ pub(super) fn from_arguments(
     // Bun and Deno have this subcommand.
     let first = operands.find(|operand| *operand != "run")?;
     let code = from_script(process, entry_point(process, first)?);
-    if code
-        .package_name()
-        .is_some_and(|name| is_among(name, SCRIPT_RUNNERS))
-    {
+    if code.package_name().is_some_and(|name| is_among(name, SCRIPT_RUNNERS)) {
         let script = operands.find_map(|operand| process.script(operand))?;
         return Some(from_script(process, script));
     }
@@ -87,12 +84,10 @@ pub(super) fn from_npx(process: &ServerProcess<'_>, arguments: &[String]) -> Opt
     };
     let path = process.folders_in("PATH").into_iter();
     let mut on_path = path.filter(|folder| folder.ends_with("node_modules/.bin"));
-    let package = on_path
-        .find_map(|folder| installed(folder.join("..")))
-        .or_else(|| {
-            let mut cached = npx_installations(process).into_iter().filter_map(installed);
-            cached.next().filter(|_| cached.next().is_none())
-        })?;
+    let package = on_path.find_map(|folder| installed(folder.join(".."))).or_else(|| {
+        let mut cached = npx_installations(process).into_iter().filter_map(installed);
+        cached.next().filter(|_| cached.next().is_none())
+    })?;
     let manifest = package.base.join("package.json");
     Some(ServerCode::Package(package, manifest))
 }

@@ -66,11 +66,8 @@ impl<'r> ServerProcess<'r> {
 
     /// The path of a command as a shell finds it, which may be a link.
     pub(super) fn which(&self, command: &str) -> Option<PathBuf> {
-        let folders = if command.contains('/') {
-            self.directories.clone()
-        } else {
-            self.folders_in("PATH")
-        };
+        let folders =
+            if command.contains('/') { self.directories.clone() } else { self.folders_in("PATH") };
         let mut paths = folders.into_iter().map(|folder| folder.join(command));
         paths.find(|path| self.code(path).is_some())
     }

@@ -34,10 +34,7 @@ pub(super) fn from_command(process: &ServerProcess<'_>, command: &[String]) -> O
             _ => {}
         }
     };
-    if code
-        .package_name()
-        .is_some_and(|name| is_among(name, SCRIPT_RUNNERS))
-    {
+    if code.package_name().is_some_and(|name| is_among(name, SCRIPT_RUNNERS)) {
         // The script may be followed by the name of an object, as in `server.py:app`.
         let mut paths = operands(rest.as_slice(), "").filter_map(|it| it.split(':').next());
         if let Some(script) = paths.find_map(|path| process.script(path)) {
@@ -62,9 +59,7 @@ pub(super) fn from_script(
         let mut all = sites.iter().flat_map(|site| distributions(process, site));
         all.find_map(|distribution| {
             let module = distribution.console_script(file_name(&script))?;
-            let mut folders = [distribution.site.clone()]
-                .into_iter()
-                .chain(distribution.sources());
+            let mut folders = [distribution.site.clone()].into_iter().chain(distribution.sources());
             let file = folders.find_map(|it| module_file(process, &it, &module, "__init__.py"));
             distribution.package(&file.unwrap_or_default())
         })
@@ -122,18 +117,12 @@ fn sites(process: &ServerProcess<'_>, commands: [Option<&Path>; 2]) -> Vec<PathB
     let prefix = |command: &Path| Some(command.parent()?.join(".."));
     let mut prefixes = Vec::from_iter(commands.into_iter().flatten().filter_map(prefix));
     // `uv run --with` combines several environments, and lists them only in `PATH`.
-    let on_path = process
-        .folders_in("PATH")
-        .into_iter()
-        .map(|it| it.join(".."));
+    let on_path = process.folders_in("PATH").into_iter().map(|it| it.join(".."));
     prefixes.extend(on_path.chain(prefix(&process.executable)));
     let mut prefixes = Vec::from_iter(prefixes.iter().filter_map(|it| process.root.real_path(it)));
     let is_virtual = |it: &PathBuf| process.root.has_file(&it.join("pyvenv.cfg"));
     let virtual_count = prefixes.iter().take_while(|it| is_virtual(it)).count();
-    let users = process
-        .folders_in("HOME")
-        .into_iter()
-        .map(|it| it.join(".local"));
+    let users = process.folders_in("HOME").into_iter().map(|it| it.join(".local"));
     prefixes.splice(virtual_count..virtual_count, users);
     if let Some(at) = prefixes.iter().position(|it| it == Path::new("/usr")) {
         prefixes.insert(at, "/usr/local".into());
@@ -148,11 +137,7 @@ fn sites(process: &ServerProcess<'_>, commands: [Option<&Path>; 2]) -> Vec<PathB
     let libraries = (prefixes.iter()).flat_map(|prefix| ["lib", "lib64"].map(|it| prefix.join(it)));
     for library in libraries.filter_map(|it| process.root.real_path(&it)) {
         let names = process.root.names(&library).unwrap_or_default();
-        for name in names
-            .iter()
-            .filter(|it| is_own(file_name(it)))
-            .take(WORDS_MAX)
-        {
+        for name in names.iter().filter(|it| is_own(file_name(it))).take(WORDS_MAX) {
             folders
                 .extend(["site-packages", "dist-packages"].map(|it| library.join(name).join(it)));
         }
@@ -170,18 +155,11 @@ fn distributions<'p>(
     process: &'p ServerProcess<'p>,
     site: &Path,
 ) -> impl Iterator<Item = Distribution<'p>> + use<'p> {
-    let (names, site) = (
-        process.root.names(site).unwrap_or_default(),
-        site.to_owned(),
-    );
+    let (names, site) = (process.root.names(site).unwrap_or_default(), site.to_owned());
     let names = names.into_iter().filter_map(|name| name.into_string().ok());
     names
         .filter(|name| name.ends_with(".dist-info") || name.ends_with(".egg-info"))
-        .map(move |folder| Distribution {
-            process,
-            site: site.clone(),
-            folder,
-        })
+        .map(move |folder| Distribution { process, site: site.clone(), folder })
 }
 
 /// The distribution in `site` that installed a file.
@@ -222,16 +200,12 @@ impl Distribution<'_> {
     fn console_script(&self, name: &str) -> Option<String> {
         let text = self.text("entry_points.txt")?;
         let lines = text.lines().map(str::trim);
-        let section = lines
-            .skip_while(|line| *line != "[console_scripts]")
-            .skip(1);
-        section
-            .take_while(|line| !line.starts_with('['))
-            .find_map(|line| {
-                let (script, target) = line.split_once('=')?;
-                let module = target.split(':').next()?.trim();
-                (script.trim() == name).then(|| module.to_owned())
-            })
+        let section = lines.skip_while(|line| *line != "[console_scripts]").skip(1);
+        section.take_while(|line| !line.starts_with('[')).find_map(|line| {
+            let (script, target) = line.split_once('=')?;
+            let module = target.split(':').next()?.trim();
+            (script.trim() == name).then(|| module.to_owned())
+        })
     }
 
     /// The source folders of an editable installation, which its `.pth` files name.
@@ -240,10 +214,7 @@ impl Distribution<'_> {
         let files = files.filter(|file| file.extension().is_some_and(|ending| ending == "pth"));
         let texts = files.filter_map(|file| self.process.root.text(&self.site.join(file)));
         let text = texts.take(1).collect::<String>();
-        let folders = text
-            .lines()
-            .filter(|line| line.starts_with('/'))
-            .take(WORDS_MAX);
+        let folders = text.lines().filter(|line| line.starts_with('/')).take(WORDS_MAX);
         (folders.filter_map(|it| self.process.root.real_path(it.as_ref()))).collect()
     }
 

@@ -12,11 +12,7 @@ pub(crate) fn entry(ecosystem: Ecosystem, name: &str, version: &str) -> Inventor
     let (name, version) = (name.to_owned(), version.to_owned());
     InventoryEntry {
         server: "files".to_owned(),
-        release: Ok(PackageRelease {
-            ecosystem,
-            name,
-            version,
-        }),
+        release: Ok(PackageRelease { ecosystem, name, version }),
     }
 }
 
@@ -34,9 +30,7 @@ pub(crate) fn advisory(id: &str, ecosystem: &str, name: &str) -> Value {
 
 /// `events` is a list such as `introduced:0 fixed:1.0.0`.
 fn range(kind: &str, events: &str) -> Value {
-    let events = events
-        .split(' ')
-        .map(|event| event.split_once(':').unwrap());
+    let events = events.split(' ').map(|event| event.split_once(':').unwrap());
     json!({"type": kind, "events": Vec::from_iter(events.map(|(key, at)| json!({key: at})))})
 }
 
@@ -47,10 +41,7 @@ pub(crate) fn check_path(inventory: &[InventoryEntry], path: &Path) -> AdvisoryR
 fn check(inventory: &[InventoryEntry], advisories: &[Value]) -> AdvisoryReport {
     let folder = tempfile::tempdir().unwrap();
     for (at, advisory) in advisories.iter().enumerate() {
-        crate::write(
-            &folder.path().join(format!("{at}.json")),
-            advisory.to_string(),
-        );
+        crate::write(&folder.path().join(format!("{at}.json")), advisory.to_string());
     }
     check_path(inventory, folder.path())
 }
@@ -76,44 +67,20 @@ fn outcomes(ecosystem: Ecosystem, ranges: &[Value], listed: &[&str], versions: &
 fn semver_ranges_follow_the_osv_algorithm() {
     for (events, versions, expected) in [
         ("introduced:0", "0.0.0-a 9.0.0 nightly", "+ + +"),
-        (
-            "introduced:0 fixed:1.10.0",
-            "0.0.0-a 1.9.0 1.10.0-rc.1",
-            "1.10.0 1.10.0 1.10.0",
-        ),
-        (
-            "introduced:0 fixed:1.10.0+b",
-            "1.10.0 1.10.0+a 2.0.0 nightly",
-            "- - - ?",
-        ),
-        (
-            "introduced:1.0.0 last_affected:1.2.0",
-            "0.9.0 1.0.0 1.2.0+x 1.2.1",
-            "- + + -",
-        ),
+        ("introduced:0 fixed:1.10.0", "0.0.0-a 1.9.0 1.10.0-rc.1", "1.10.0 1.10.0 1.10.0"),
+        ("introduced:0 fixed:1.10.0+b", "1.10.0 1.10.0+a 2.0.0 nightly", "- - - ?"),
+        ("introduced:1.0.0 last_affected:1.2.0", "0.9.0 1.0.0 1.2.0+x 1.2.1", "- + + -"),
         (
             "fixed:3.2.5 introduced:3.0.0 fixed:1.0.2 introduced:1.0.0",
             "0.1.0 1.0.1 2.0.0 3.0.0 3.2.5",
             "- 1.0.2 - 3.2.5 -",
         ),
-        (
-            "last_affected:1.0.0 introduced:1.0.0",
-            "0.9.0 1.0.0 1.0.1",
-            "- + -",
-        ),
-        (
-            "introduced:0 last_affected:1.0.0 introduced:1.0.0",
-            "1.0.0 1.0.1",
-            "+ +",
-        ),
+        ("last_affected:1.0.0 introduced:1.0.0", "0.9.0 1.0.0 1.0.1", "- + -"),
+        ("introduced:0 last_affected:1.0.0 introduced:1.0.0", "1.0.0 1.0.1", "+ +"),
         ("introduced:0 fixed:1.0.0 introduced:1.0.0", "1.0.0", "+"),
         ("introduced:0 limit:1.0.0 limit:2.0.0", "1.5.0 2.0.0", "+ -"),
         ("introduced:1.0.0 limit:2.0.0 limit:*", "3.0.0", "+"),
-        (
-            "introduced:v1.2 fixed:2025.07.01",
-            "1.1.9 1.2.0 2025.7.1",
-            "- 2025.07.01 -",
-        ),
+        ("introduced:v1.2 fixed:2025.07.01", "1.1.9 1.2.0 2025.7.1", "- 2025.07.01 -"),
         ("introduced:0 fixed:soon", "1.0.0", "?"),
         ("introduced:0 fixed:1.0.0.1", "1.0.0", "?"),
         ("introduced:0 fixd:1.0.0", "2.0.0", "?"),
@@ -133,19 +100,13 @@ fn python_versions_are_ordered_as_pep_440_says() {
     let expected = "- 1.0.post2 1.0.post2 1.0.post2 - - ?";
     assert_eq!(outcomes(PyPi, &ranges, &[], versions), expected);
     let ranges = [range("SEMVER", "introduced:0 fixed:2.0.0")];
-    assert_eq!(
-        outcomes(PyPi, &ranges, &[], "1.0 2.0.0 1.0rc1"),
-        "2.0.0 - ?"
-    );
+    assert_eq!(outcomes(PyPi, &ranges, &[], "1.0 2.0.0 1.0rc1"), "2.0.0 - ?");
 }
 
 #[test]
 fn a_list_of_versions_counts_beside_ranges() {
     let git = [range("GIT", "introduced:0 fixed:3f38f73")];
-    assert_eq!(
-        outcomes(PyPi, &git, &["1.0", "odd"], "1.0.0 odd 1.1 other"),
-        "+ + - ?"
-    );
+    assert_eq!(outcomes(PyPi, &git, &["1.0", "odd"], "1.0.0 odd 1.1 other"), "+ + - ?");
     assert_eq!(outcomes(PyPi, &git, &[], "1.0"), "?");
     let unknown = [range("CALENDAR", "introduced:0")];
     assert_eq!(outcomes(Npm, &unknown, &["1.0.0"], "1.0.0 1.0.1"), "+ ?");
@@ -163,10 +124,7 @@ fn only_python_names_are_normalized() {
             advisory("TEST-4", "Go", "a-b"),
         ],
     );
-    assert_eq!(
-        Vec::from_iter(report.matches.iter().map(|it| &it.id)),
-        ["TEST-1"]
-    );
+    assert_eq!(Vec::from_iter(report.matches.iter().map(|it| &it.id)), ["TEST-1"]);
     assert_eq!((report.advisories, report.problem_count), (4, 0));
 }
 
@@ -183,21 +141,11 @@ fn the_newest_copy_of_an_advisory_decides_whether_it_is_withdrawn() {
         ([copy(new, Some(new)), copy(old, None)], 0),
         ([copy(old, Some(old)), copy(new, None)], 1),
         ([copy(old, None), copy(old, None)], 1),
-        (
-            [copy(old, None), copy(new, Some("2999-01-01T00:00:00Z"))],
-            1,
-        ),
-        (
-            [copy(old, None), copy(new, Some("0001-01-01T00:00:00Z"))],
-            1,
-        ),
+        ([copy(old, None), copy(new, Some("2999-01-01T00:00:00Z"))], 1),
+        ([copy(old, None), copy(new, Some("0001-01-01T00:00:00Z"))], 1),
     ] {
         let report = check(&[entry(Npm, "notes", "1.0.0")], &copies);
-        assert_eq!(
-            (report.matches.len(), report.problem_count),
-            (expected, 0),
-            "{copies:?}"
-        );
+        assert_eq!((report.matches.len(), report.problem_count), (expected, 0), "{copies:?}");
     }
 }
 
@@ -233,10 +181,7 @@ fn an_advisory_controls_neither_the_terminal_nor_the_suggested_command() {
     hostile["summary"] = json!("a\u{1b}[2Jb");
     let report = check(&[entry(Npm, "notes", "1.0.0")], &[hostile]);
     assert_eq!(report.matches[0].summary.as_deref(), Some("a\u{fffd}[2Jb"));
-    let script = format!(
-        "tollbook() {{ printf '%s|' \"$@\"; }}; {}",
-        report.matches[0].lock
-    );
+    let script = format!("tollbook() {{ printf '%s|' \"$@\"; }}; {}", report.matches[0].lock);
     let output = Command::new("sh").args(["-c", &script]).output().unwrap();
     let expected = "lock|add|--server|files|--reason|advisory X'; echo $(id) '|";
     assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
@@ -250,11 +195,7 @@ fn a_mirror_of_another_ecosystem_is_a_problem() {
     let mirror = [shared, advisory("TEST-2", "PyPI", "other")];
     let report = check(&[entry(Npm, "notes", "1.0.0")], &mirror);
     assert_eq!(report.problem_count, 1);
-    assert!(
-        report.problems[0]
-            .message
-            .starts_with("the inventory has npm packages")
-    );
+    assert!(report.problems[0].message.starts_with("the inventory has npm packages"));
     assert_eq!(report.not_checked[0].reason, "the mirror lacks npm");
     assert!(report.checked.is_empty());
 }

@@ -13,8 +13,5 @@ use std::path::Path;
 /// Creates a file and its folders.
 fn write(path: &Path, content: impl AsRef<[u8]>) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
-    File::create(path)
-        .unwrap()
-        .write_all(content.as_ref())
-        .unwrap();
+    File::create(path).unwrap().write_all(content.as_ref()).unwrap();
 }

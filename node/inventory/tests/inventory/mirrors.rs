@@ -53,9 +53,7 @@ fn tar(files: &[NamedFile]) -> Vec<u8> {
     for (name, content) in files {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
-        archive
-            .append_data(&mut header, name, content.as_slice())
-            .unwrap();
+        archive.append_data(&mut header, name, content.as_slice()).unwrap();
     }
     archive.into_inner().unwrap()
 }
@@ -72,10 +70,7 @@ fn check(files: &[NamedFile], path: &str) -> AdvisoryReport {
     for (name, content) in files {
         crate::write(&folder.path().join(name), content);
     }
-    check_path(
-        &[entry(Ecosystem::Npm, "notes", "1.2.0")],
-        &folder.path().join(path),
-    )
+    check_path(&[entry(Ecosystem::Npm, "notes", "1.2.0")], &folder.path().join(path))
 }
 
 fn ids(report: &AdvisoryReport) -> Vec<&str> {
@@ -94,14 +89,8 @@ fn assert_named(report: &AdvisoryReport, name: &str, why: &str) {
 fn folders_and_archives_give_the_same_result() {
     let utf16 = format!("\u{feff}{}", json("TEST-utf16"));
     let files = [
-        file(
-            "npm/a.JSON",
-            format!("\u{feff}{}", json("TEST-bom").replace('\n', "\r\n")),
-        ),
-        file(
-            "npm/b.json",
-            Vec::from_iter(utf16.encode_utf16().flat_map(u16::to_le_bytes)),
-        ),
+        file("npm/a.JSON", format!("\u{feff}{}", json("TEST-bom").replace('\n', "\r\n"))),
+        file("npm/b.json", Vec::from_iter(utf16.encode_utf16().flat_map(u16::to_le_bytes))),
         file("vulns/notes/c.yaml", YAML),
         file("README.md", "# Mirror"),
         file("modified_id.csv", "2025,TEST-1"),
@@ -139,27 +128,16 @@ fn a_damaged_file_is_named_and_the_others_are_still_read() {
     for (name, content, why) in [
         ("cut.json", whole.get(..100).unwrap(), invalid),
         ("empty.json", "", "the file is empty"),
-        (
-            "error.json",
-            r#"{"error":"AccessDenied"}"#,
-            "missing field `id`",
-        ),
+        ("error.json", r#"{"error":"AccessDenied"}"#, "missing field `id`"),
         ("list.json", &format!("[{whole}]"), invalid),
         ("two.json", &whole.repeat(2), invalid),
         ("two.yaml", &format!("{YAML}---\n{YAML}"), invalid),
-        (
-            "time.json",
-            &whole.replace("2025-01", "2025-13"),
-            "RFC 3339",
-        ),
+        ("time.json", &whole.replace("2025-01", "2025-13"), "RFC 3339"),
         ("all.zip", "<html>Forbidden</html>", "damaged or incomplete"),
         ("all.tar.zst", "", "extract"),
     ] {
         let files = [file(name, content), file("z.json", json("TEST-1"))];
-        for report in [
-            check(&files, ""),
-            check(&[file("outer.zip", zip(&files))], ""),
-        ] {
+        for report in [check(&files, ""), check(&[file("outer.zip", zip(&files))], "")] {
             let is_nested = report.problems[0].message.contains("inside an archive");
             assert_named(&report, name, if is_nested { "extract" } else { why });
             assert_eq!((ids(&report), report.problem_count), (vec!["TEST-1"], 1));
@@ -169,16 +147,11 @@ fn a_damaged_file_is_named_and_the_others_are_still_read() {
 
 #[test]
 fn an_archive_that_is_cut_off_anywhere_is_named() {
-    let files = [
-        file("a.json", json("TEST-1")),
-        file("b.json", json("TEST-2")),
-    ];
+    let files = [file("a.json", json("TEST-1")), file("b.json", json("TEST-2"))];
     let tar = tar(&files);
-    for (name, bytes, step) in [
-        ("all.zip", zip(&files), 1),
-        ("all.tar.gz", gzip(&tar), 1),
-        ("all.tar", tar, 512),
-    ] {
+    for (name, bytes, step) in
+        [("all.zip", zip(&files), 1), ("all.tar.gz", gzip(&tar), 1), ("all.tar", tar, 512)]
+    {
         for length in (0..bytes.len()).step_by(step) {
             let report = check(&[file(name, &bytes[..length])], name);
             assert_named(&report, name, "damaged or incomplete");
@@ -188,36 +161,23 @@ fn an_archive_that_is_cut_off_anywhere_is_named() {
 
 #[test]
 fn a_changed_byte_in_an_archive_never_hides_a_match() {
-    let files = [
-        file("a.json", json("TEST-1")),
-        file("b.json", json("TEST-2")),
-    ];
+    let files = [file("a.json", json("TEST-1")), file("b.json", json("TEST-2"))];
     for (name, bytes) in [("all.zip", zip(&files)), ("all.tgz", gzip(&tar(&files)))] {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
             let report = check(&[file(name, changed)], name);
-            assert!(
-                report.problem_count > 0 || report.matches.len() == 2,
-                "{name} at {at}"
-            );
+            assert!(report.problem_count > 0 || report.matches.len() == 2, "{name} at {at}");
         }
     }
 }
 
 #[test]
 fn a_path_without_advisories_is_named() {
-    let files = [
-        file("docs/README.md", "text"),
-        file("ok/a.json", json("TEST-1")),
-    ];
+    let files = [file("docs/README.md", "text"), file("ok/a.json", json("TEST-1"))];
     assert_named(&check(&files, "docs"), "docs", "contains no advisories");
     assert_named(&check(&files, "missing"), "missing", "No such file");
-    assert_named(
-        &check(&files, "docs/README.md"),
-        "README.md",
-        "not a valid OSV advisory",
-    );
+    assert_named(&check(&files, "docs/README.md"), "README.md", "not a valid OSV advisory");
     let files = [file("all.zip", zip(&files[..1])), files[1].clone()];
     assert_named(&check(&files, ""), "all.zip", "contains no advisories");
 }
@@ -231,13 +191,7 @@ fn links_are_followed_once_and_a_fifo_is_not_opened() {
     for (target, link) in [("../elsewhere", "npm"), (".", "loop"), ("gone", "PyPI")] {
         symlink(target, path("mirror").join(link)).unwrap();
     }
-    assert!(
-        Command::new("mkfifo")
-            .arg(path("mirror/b.json"))
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(Command::new("mkfifo").arg(path("mirror/b.json")).status().unwrap().success());
     let report = check_path(&[entry(Ecosystem::Npm, "notes", "1.0.0")], &path("mirror"));
     assert_eq!((ids(&report), report.problem_count), (vec!["TEST-1"], 2));
     assert_named(&report, "b.json", "not a regular file");
@@ -247,26 +201,14 @@ fn links_are_followed_once_and_a_fifo_is_not_opened() {
 #[test]
 fn decompression_is_limited() {
     let megabyte = gzip(&vec![b' '; 1 << 20]);
-    for (name, why) in [
-        ("a.json", "larger than 32 MiB"),
-        ("README", "expands beyond"),
-    ] {
+    for (name, why) in [("a.json", "larger than 32 MiB"), ("README", "expands beyond")] {
         let mut header = tar::Header::new_gnu();
         header.set_path(name).unwrap();
         header.set_size(100 << 20);
         header.set_cksum();
-        let bomb = [
-            gzip(header.as_bytes()),
-            megabyte.repeat(100),
-            gzip(&[0; 1024]),
-        ]
-        .concat();
+        let bomb = [gzip(header.as_bytes()), megabyte.repeat(100), gzip(&[0; 1024])].concat();
         let report = check(&[file("bomb.tgz", bomb)], "");
-        assert!(
-            report.problems[0].message.contains(why),
-            "{:?}",
-            report.problems
-        );
+        assert!(report.problems[0].message.contains(why), "{:?}", report.problems);
     }
 }
 

@@ -37,16 +37,10 @@ impl Drop for Started {
 impl Started {
     /// Waits for the first line of output. `input` is for a shell without a script.
     fn new(command: &mut Command, input: &str) -> Option<Self> {
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .ok()?;
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?;
         child.stdin.as_ref()?.write_all(input.as_bytes()).unwrap();
         let mut line = String::new();
-        BufReader::new(child.stdout.as_mut()?)
-            .read_line(&mut line)
-            .unwrap();
+        BufReader::new(child.stdout.as_mut()?).read_line(&mut line).unwrap();
         Some(Self(child)).filter(|_| line == "ready\n")
     }
 
@@ -59,10 +53,7 @@ impl Started {
 impl Machine {
     fn new() -> Self {
         let machine = Self(tempfile::tempdir().unwrap());
-        machine.shell(
-            "",
-            "mkdir bin && cp /bin/sh bin/node && cp /bin/sh bin/python3.12",
-        );
+        machine.shell("", "mkdir bin && cp /bin/sh bin/node && cp /bin/sh bin/python3.12");
         machine
     }
 
@@ -76,20 +67,14 @@ impl Machine {
 
     fn shell(&self, folder: &str, script: &str) -> String {
         let mut shell = Command::new("sh");
-        let output = shell
-            .args(["-c", script])
-            .current_dir(self.path(folder))
-            .output()
-            .unwrap();
+        let output = shell.args(["-c", script]).current_dir(self.path(folder)).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
     fn command(&self, name: &str) -> Command {
         let mut command = Command::new(self.path("bin").join(name));
-        command
-            .current_dir(self.path(""))
-            .env("HOME", self.path(""));
+        command.current_dir(self.path("")).env("HOME", self.path(""));
         command
     }
 
@@ -100,9 +85,7 @@ impl Machine {
     /// Starts `python -m notes`. For a shell, `-m` is job control, so it gets no terminal.
     fn module(&self, option: &str) -> Started {
         let mut command = self.command("/usr/bin/setsid");
-        command
-            .args(["bin/python3.12", option, "notes"])
-            .stderr(Stdio::null());
+        command.args(["bin/python3.12", option, "notes"]).stderr(Stdio::null());
         Started::new(&mut command, "").unwrap()
     }
 
@@ -114,10 +97,7 @@ impl Machine {
     fn npm(&self, folder: &str, name: &str, version: &str) {
         let manifest = format!(r#"{{"name":"{name}","version":"{version}","main":"dist/index"}}"#);
         self.write(&format!("{folder}/package.json"), &manifest);
-        self.write(
-            &format!("{folder}/dist/package.json"),
-            r#"{"type":"module"}"#,
-        );
+        self.write(&format!("{folder}/dist/package.json"), r#"{"type":"module"}"#);
         self.write(&format!("{folder}/dist/index.js"), WAITS);
         self.write(&format!("{folder}/dist-notes.txt"), "sorts before dist/");
     }
@@ -156,16 +136,8 @@ fn an_npm_package_has_the_hash_that_shell_tools_give() {
     let machine = Machine::new();
     let folder = "node_modules/@acme/notes";
     machine.npm(folder, "@acme/notes", "1.2.3");
-    machine.npm(
-        &format!("{folder}/node_modules/dependency"),
-        "dependency",
-        "1.0.0",
-    );
-    symlink(
-        machine.path(folder).join("dist/index.js"),
-        machine.path("bin/notes"),
-    )
-    .unwrap();
+    machine.npm(&format!("{folder}/node_modules/dependency"), "dependency", "1.0.0");
+    symlink(machine.path(folder).join("dist/index.js"), machine.path("bin/notes")).unwrap();
     let server = machine.start("node", &["bin/notes", "--flag"]);
     let package = server.package(&[]);
     assert_eq!(label(&package), "npm @acme/notes 1.2.3");
@@ -180,12 +152,7 @@ fn an_npm_package_has_the_hash_that_shell_tools_give() {
     let other = Machine::new();
     other.npm("checkout", "@acme/notes", "1.2.3");
     other.write("checkout/.git/HEAD", "main");
-    assert_eq!(
-        other
-            .start("node", &["checkout/dist/index.js"])
-            .package(&[]),
-        package
-    );
+    assert_eq!(other.start("node", &["checkout/dist/index.js"]).package(&[]), package);
 }
 
 #[test]
@@ -205,10 +172,7 @@ fn launchers_runners_and_helpers_are_not_the_server() {
     ];
     let pids = processes.each_ref().map(|process| process.0.id());
     assert_eq!(label(&resolve(&pids, &[]).unwrap()), "npm notes 1.0.0");
-    assert_eq!(
-        label(&resolve(&pids[..3], &[]).unwrap()),
-        "executable run.sh -"
-    );
+    assert_eq!(label(&resolve(&pids[..3], &[]).unwrap()), "executable run.sh -");
     assert_eq!(resolve(&pids[..2], &[]), None);
     drop(processes);
     assert_eq!(resolve(&pids, &[]), None);
@@ -292,18 +256,11 @@ fn links_fifos_and_listed_paths_add_nothing_to_a_package() {
     for folder in ["notes-js", SITE] {
         machine.shell(folder, "mkfifo fifo");
         symlink(machine.path("private"), machine.path(folder).join("folder")).unwrap();
-        symlink(
-            machine.path("private/key"),
-            machine.path(folder).join("link"),
-        )
-        .unwrap();
+        symlink(machine.path("private/key"), machine.path(folder).join("link")).unwrap();
     }
     let key = machine.path("private/key").display().to_string();
     let paths = format!("fifo link folder/key ../../../private/key {key}");
-    machine.shell(
-        SITE,
-        &format!("printf '%s,,\\n' {paths} >> notes_mcp-1.0rc1.dist-info/RECORD"),
-    );
+    machine.shell(SITE, &format!("printf '%s,,\\n' {paths} >> notes_mcp-1.0rc1.dist-info/RECORD"));
     assert_eq!(packages(), before);
 }
 
@@ -313,17 +270,9 @@ fn a_file_that_is_not_code_is_never_taken_for_the_script() {
     machine.shell("", "echo secret > token && chmod 755 token");
     machine.write("index.js", WAITS);
     let server = machine.start("node", &["index.js"]);
-    for replace in [
-        "ln -s \"$PWD/token\" index.js",
-        "mkfifo index.js",
-        "ln -s index.js index.js",
-    ] {
+    for replace in ["ln -s \"$PWD/token\" index.js", "mkfifo index.js", "ln -s index.js index.js"] {
         machine.shell("", &format!("rm index.js && {replace}"));
-        assert_eq!(
-            label(&server.package(&[])),
-            "executable node -",
-            "{replace}"
-        );
+        assert_eq!(label(&server.package(&[])), "executable node -", "{replace}");
     }
 }
 
@@ -345,27 +294,16 @@ fn an_absolute_link_does_not_reach_what_a_mount_hides() {
     machine.npm("hidden", "hidden", "1.0.0");
     machine.write("index.js", WAITS);
     let mut command = machine.command("/usr/bin/unshare");
-    command.args([
-        "-rm",
-        "sh",
-        "-c",
-        "mount -t tmpfs none hidden && exec bin/node index.js",
-    ]);
+    command.args(["-rm", "sh", "-c", "mount -t tmpfs none hidden && exec bin/node index.js"]);
     let Some(server) = Started::new(&mut command, "") else {
         eprintln!("skipped: this system has no user namespaces");
         return;
     };
     assert_eq!(label(&server.package(&[])), "executable index.js -");
     let hidden = machine.path("hidden/dist/index.js").display().to_string();
-    for target in [
-        hidden.clone(),
-        format!("/proc/{}/root{hidden}", std::process::id()),
-    ] {
+    for target in [hidden.clone(), format!("/proc/{}/root{hidden}", std::process::id())] {
         machine.shell("", &format!("ln -sf {target} index.js"));
         let package = server.package(&[]);
-        assert_eq!(
-            (package.ecosystem, &*package.name),
-            (Ecosystem::Executable, "node")
-        );
+        assert_eq!((package.ecosystem, &*package.name), (Ecosystem::Executable, "node"));
     }
 }

@@ -45,18 +45,10 @@ impl Catalogue {
         let mut entries: Vec<Value> = serde_json::from_str(text).expect("tools.json is an array");
         entries.retain_mut(keep);
         let tools: Vec<SampleTool> = entries.iter().map(SampleTool::new).collect();
-        let by_name = tools
-            .iter()
-            .enumerate()
-            .map(|(index, tool)| (tool.name.clone(), index))
-            .collect();
+        let by_name =
+            tools.iter().enumerate().map(|(index, tool)| (tool.name.clone(), index)).collect();
         let listed = entries.into_iter().map(without_reply).collect();
-        Self {
-            tools,
-            by_name,
-            listed,
-            unknown: AtomicU64::new(0),
-        }
+        Self { tools, by_name, listed, unknown: AtomicU64::new(0) }
     }
 
     /// The list as `tools/list` shows it.
@@ -86,17 +78,14 @@ impl Catalogue {
     /// All counters that are not zero.
     pub(super) fn counters(&self) -> Value {
         let called = self.tools.iter().filter(|tool| tool.calls() > 0);
-        let tools: Map<String, Value> = called
-            .map(|tool| (tool.name.clone(), Value::from(tool.calls())))
-            .collect();
+        let tools: Map<String, Value> =
+            called.map(|tool| (tool.name.clone(), Value::from(tool.calls()))).collect();
         let unknown = self.unknown.load(Ordering::Relaxed);
         json!({ "tools": tools, "total": self.total(), "unknown": unknown })
     }
 
     fn tool(&self, name: &str) -> Option<&SampleTool> {
-        self.by_name
-            .get(name)
-            .and_then(|index| self.tools.get(*index))
+        self.by_name.get(name).and_then(|index| self.tools.get(*index))
     }
 }
 
@@ -104,9 +93,7 @@ impl SampleTool {
     fn new(entry: &Value) -> Self {
         let text = |key: &str| {
             let value = entry.get(key).and_then(Value::as_str);
-            value
-                .expect("tools.json: name and reply are strings")
-                .to_owned()
+            value.expect("tools.json: name and reply are strings").to_owned()
         };
         let name = text("name");
         let behaviour = match name.as_str() {
@@ -117,13 +104,7 @@ impl SampleTool {
             _ => SampleToolBehaviour::Answer,
         };
         let schema = entry.get("inputSchema").cloned().unwrap_or_default();
-        Self {
-            behaviour,
-            name,
-            schema,
-            reply: text("reply"),
-            calls: AtomicU64::new(0),
-        }
+        Self { behaviour, name, schema, reply: text("reply"), calls: AtomicU64::new(0) }
     }
 
     fn calls(&self) -> u64 {
@@ -177,10 +158,7 @@ impl SampleTool {
 
 /// A numeric argument's value, or `default`.
 pub(super) fn number_or(arguments: &Map<String, Value>, name: &str, default: u64) -> u64 {
-    arguments
-        .get(name)
-        .and_then(Value::as_u64)
-        .unwrap_or(default)
+    arguments.get(name).and_then(Value::as_u64).unwrap_or(default)
 }
 
 fn fits(kind: &str, value: &Value) -> bool {

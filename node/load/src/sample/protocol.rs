@@ -44,12 +44,7 @@ enum SampleResult {
     /// A single response.
     Reply(Value),
     /// A response after `steps` progress events.
-    Stream {
-        steps: u64,
-        delay: Duration,
-        token: Option<Value>,
-        last: Value,
-    },
+    Stream { steps: u64, delay: Duration, token: Option<Value>, last: Value },
 }
 
 impl LegacyVersion {
@@ -108,11 +103,7 @@ impl BodyKind {
             (Some(_), None) => Self::Silent(object),
             (Some(method), Some(id)) if id.is_string() || id.is_i64() || id.is_u64() => {
                 match object.remove("params") {
-                    None => Self::Request(SampleMessage {
-                        id,
-                        method,
-                        params: Map::new(),
-                    }),
+                    None => Self::Request(SampleMessage { id, method, params: Map::new() }),
                     Some(Value::Object(params)) => {
                         Self::Request(SampleMessage { id, method, params })
                     }
@@ -130,10 +121,7 @@ impl SampleMessage {
     }
 
     fn name(&self) -> &str {
-        self.params
-            .get("name")
-            .and_then(Value::as_str)
-            .unwrap_or_default()
+        self.params.get("name").and_then(Value::as_str).unwrap_or_default()
     }
 }
 
@@ -152,13 +140,8 @@ async fn legacy(
 }
 
 fn initialize(shared: &SampleShared, message: &SampleMessage) -> Response<SampleBody> {
-    let asked = message
-        .params
-        .get("protocolVersion")
-        .and_then(Value::as_str);
-    let version = asked
-        .and_then(LegacyVersion::from_name)
-        .unwrap_or(LegacyVersion::November2025);
+    let asked = message.params.get("protocolVersion").and_then(Value::as_str);
+    let version = asked.and_then(LegacyVersion::from_name).unwrap_or(LegacyVersion::November2025);
     let result = json!({
         "protocolVersion": version.name(),
         "capabilities": { "tools": { "listChanged": false } },
@@ -169,9 +152,7 @@ fn initialize(shared: &SampleShared, message: &SampleMessage) -> Response<Sample
     let mut response = responses::message(StatusCode::OK, &result);
     let id = shared.sessions.start(version).to_string();
     if let Ok(id) = HeaderValue::try_from(id) {
-        response
-            .headers_mut()
-            .insert(HeaderName::from_static(SESSION_ID), id);
+        response.headers_mut().insert(HeaderName::from_static(SESSION_ID), id);
     }
     response
 }
@@ -187,12 +168,7 @@ fn session(
     };
     session_id(id)
         .and_then(|id| shared.sessions.version(&id))
-        .ok_or_else(|| {
-            (
-                StatusCode::NOT_FOUND,
-                error(code::SESSION_UNKNOWN, "Session not found"),
-            )
-        })
+        .ok_or_else(|| (StatusCode::NOT_FOUND, error(code::SESSION_UNKNOWN, "Session not found")))
 }
 
 async fn batch(
@@ -221,12 +197,7 @@ async fn batch(
             BodyKind::Silent(_) => {}
             BodyKind::Invalid => {
                 let text = "a JSON-RPC message is an object with a method";
-                replies.push(responses::error(
-                    &Value::Null,
-                    code::INVALID_REQUEST,
-                    text,
-                    None,
-                ));
+                replies.push(responses::error(&Value::Null, code::INVALID_REQUEST, text, None));
             }
         }
     }
@@ -241,9 +212,7 @@ fn silent(
     headers: &HeaderMap,
     object: &Map<String, Value>,
 ) -> Response<SampleBody> {
-    let in_meta = object
-        .get("params")
-        .and_then(|params| params.get("_meta")?.get(META_VERSION));
+    let in_meta = object.get("params").and_then(|params| params.get("_meta")?.get(META_VERSION));
     if text(headers, VERSION) == Some(MODERN) || in_meta.is_some() {
         return responses::empty(StatusCode::ACCEPTED);
     }
@@ -302,11 +271,7 @@ fn objection(headers: &HeaderMap, message: &SampleMessage) -> Option<(i64, Strin
         let text = "Unsupported protocol version".to_owned();
         return Some((code::VERSION_UNSUPPORTED, text, Some(data)));
     }
-    if message
-        .meta(META_CAPABILITIES)
-        .and_then(Value::as_object)
-        .is_none()
-    {
+    if message.meta(META_CAPABILITIES).and_then(Value::as_object).is_none() {
         return params("_meta lacks io.modelcontextprotocol/clientCapabilities");
     }
     None
@@ -314,9 +279,7 @@ fn objection(headers: &HeaderMap, message: &SampleMessage) -> Option<(i64, Strin
 
 /// A mirrored header's value, which is encoded where it is not plain visible ASCII.
 fn decoded(text: &str) -> Option<String> {
-    let inside = text
-        .strip_prefix("=?base64?")
-        .and_then(|rest| rest.strip_suffix("?="));
+    let inside = text.strip_prefix("=?base64?").and_then(|rest| rest.strip_suffix("?="));
     match inside {
         Some(inside) => String::from_utf8(Base64::decode_vec(inside).ok()?).ok(),
         None => Some(text.to_owned()),
@@ -357,16 +320,10 @@ async fn call(shared: &SampleShared, mut message: SampleMessage, era: SampleEra)
     if let Some(complaint) = tool.complaint(&arguments) {
         return SampleResult::Reply(responses::tool_result(&id, &complaint, true, era));
     }
-    let token = message
-        .params
-        .get("_meta")
-        .and_then(|meta| meta.get("progressToken"))
-        .cloned();
-    run(shared, tool, &arguments, |text, is_error| {
-        responses::tool_result(&id, text, is_error, era)
-    })
-    .await
-    .with_token(token)
+    let token = message.params.get("_meta").and_then(|meta| meta.get("progressToken")).cloned();
+    run(shared, tool, &arguments, |text, is_error| responses::tool_result(&id, text, is_error, era))
+        .await
+        .with_token(token)
 }
 
 async fn run(
@@ -400,17 +357,9 @@ async fn run(
 impl SampleResult {
     fn with_token(self, given: Option<Value>) -> Self {
         match self {
-            Self::Stream {
-                steps,
-                delay,
-                token: _,
-                last,
-            } => Self::Stream {
-                steps,
-                delay,
-                token: given,
-                last,
-            },
+            Self::Stream { steps, delay, token: _, last } => {
+                Self::Stream { steps, delay, token: given, last }
+            }
             Self::Crash | Self::Reply(_) => self,
         }
     }
@@ -420,12 +369,9 @@ fn respond(done: SampleResult, headers: &HeaderMap) -> Result<Response<SampleBod
     match done {
         SampleResult::Crash => Err(Hangup),
         SampleResult::Reply(reply) => Ok(responses::message(StatusCode::OK, &reply)),
-        SampleResult::Stream {
-            steps,
-            delay,
-            token,
-            last,
-        } if takes_events(headers) => Ok(responses::events(steps, delay, token, &last)),
+        SampleResult::Stream { steps, delay, token, last } if takes_events(headers) => {
+            Ok(responses::events(steps, delay, token, &last))
+        }
         // A client that does not accept event streams gets no progress.
         SampleResult::Stream { last, .. } => Ok(responses::message(StatusCode::OK, &last)),
     }
@@ -433,9 +379,7 @@ fn respond(done: SampleResult, headers: &HeaderMap) -> Result<Response<SampleBod
 
 fn takes_events(headers: &HeaderMap) -> bool {
     let accepts = headers.get_all(http::header::ACCEPT).iter();
-    accepts
-        .filter_map(|value| value.to_str().ok())
-        .any(|text| text.contains("text/event-stream"))
+    accepts.filter_map(|value| value.to_str().ok()).any(|text| text.contains("text/event-stream"))
 }
 
 fn unknown_method(message: &SampleMessage) -> Value {

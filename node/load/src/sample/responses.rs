@@ -99,10 +99,7 @@ pub(super) fn events(
                 // Without a progress token, only an SSE comment may be sent.
                 None => format!(": step {step} of {steps}\n\n"),
             };
-            Some((
-                Ok(Frame::data(Bytes::from(event))),
-                (step.saturating_add(1), last),
-            ))
+            Some((Ok(Frame::data(Bytes::from(event))), (step.saturating_add(1), last)))
         }
     });
     let body = StreamBody::new(frames).boxed_unsync();

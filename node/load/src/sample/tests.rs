@@ -32,11 +32,7 @@ impl Client {
         let sample = Sample::start(listener, &tasks).expect("started");
         let tls = trust().config;
         let pool = Pool::new(PoolLimits::default(), tls, tasks.clone(), Clock::default());
-        Self {
-            sample,
-            pool,
-            tasks,
-        }
+        Self { sample, pool, tasks }
     }
 
     async fn ask(
@@ -50,40 +46,24 @@ impl Client {
         let target = Target::parse(&url).expect("a url");
         let mut map = HeaderMap::new();
         map.insert("content-type", HeaderValue::from_static("application/json"));
-        map.insert(
-            "accept",
-            HeaderValue::from_static("application/json, text/event-stream"),
-        );
+        map.insert("accept", HeaderValue::from_static("application/json, text/event-stream"));
         for (name, value) in headers {
             let name = HeaderName::from_bytes(name.as_bytes()).expect("a name");
             map.insert(name, HeaderValue::from_str(value).expect("a value"));
         }
-        let outgoing = Outgoing {
-            method,
-            headers: map,
-            body: Bytes::from(body.to_owned()),
-        };
-        let sent = self
-            .pool
-            .send(&target, outgoing, soon())
-            .await
-            .expect("sent");
+        let outgoing = Outgoing { method, headers: map, body: Bytes::from(body.to_owned()) };
+        let sent = self.pool.send(&target, outgoing, soon()).await.expect("sent");
         sent.response(soon()).await
     }
 
     async fn post(&self, headers: Headers<'_>, body: &Value) -> (StatusCode, Value) {
-        let reply = self
-            .ask(Method::POST, "/mcp", headers, &body.to_string())
-            .await;
+        let reply = self.ask(Method::POST, "/mcp", headers, &body.to_string()).await;
         whole(reply.expect("a reply")).await
     }
 
     /// Makes a stateless call with all required headers and metadata.
     async fn call(&self, tool: &str, arguments: Value) -> Value {
-        let body = modern(
-            "tools/call",
-            json!({ "name": tool, "arguments": arguments }),
-        );
+        let body = modern("tools/call", json!({ "name": tool, "arguments": arguments }));
         let headers = [MODERN, &[("mcp-method", "tools/call"), ("mcp-name", tool)]].concat();
         let (status, reply) = self.post(&headers, &body).await;
         assert_eq!(status, StatusCode::OK, "{reply}");
@@ -107,16 +87,8 @@ fn soon() -> Moment {
 
 async fn whole(reply: http::Response<ReplyBody>) -> (StatusCode, Value) {
     let status = reply.status();
-    let bytes = reply
-        .into_body()
-        .whole(1 << 20, soon())
-        .await
-        .expect("whole");
-    let value = if bytes.is_empty() {
-        Value::Null
-    } else {
-        json_of(&bytes)
-    };
+    let bytes = reply.into_body().whole(1 << 20, soon()).await.expect("whole");
+    let value = if bytes.is_empty() { Value::Null } else { json_of(&bytes) };
     (status, value)
 }
 
@@ -144,44 +116,22 @@ async fn a_legacy_client_initializes_calls_and_ends_its_session() {
         let client = Client::new().await;
         let (id, hello) = client.session(version).await;
         assert_eq!(hello["result"]["protocolVersion"], version);
-        let headers = [
-            ("mcp-session-id", id.as_str()),
-            ("mcp-protocol-version", version),
-        ];
+        let headers = [("mcp-session-id", id.as_str()), ("mcp-protocol-version", version)];
         let note = json!({ "jsonrpc": "2.0", "method": "notifications/initialized" });
-        assert_eq!(
-            client.post(&headers, &note).await,
-            (StatusCode::ACCEPTED, Value::Null)
-        );
-        let (_, list) = client
-            .post(&headers, &legacy("tools/list", json!({})))
-            .await;
+        assert_eq!(client.post(&headers, &note).await, (StatusCode::ACCEPTED, Value::Null));
+        let (_, list) = client.post(&headers, &legacy("tools/list", json!({}))).await;
         assert!(list["result"]["tools"].as_array().expect("tools").len() > 20);
         assert_eq!(list["result"]["resultType"], Value::Null);
-        let call = legacy(
-            "tools/call",
-            json!({ "name": "echo", "arguments": { "text": "hi" } }),
-        );
+        let call = legacy("tools/call", json!({ "name": "echo", "arguments": { "text": "hi" } }));
         let (_, reply) = client.post(&headers, &call).await;
         let content = json!([{ "type": "text", "text": "hi" }]);
-        assert_eq!(
-            reply["result"],
-            json!({ "content": content, "isError": false })
-        );
+        assert_eq!(reply["result"], json!({ "content": content, "isError": false }));
         assert_eq!(reply["id"], 7);
         let (_, reply) = client.post(&headers, &legacy("ping", json!({}))).await;
         assert_eq!(reply["result"], json!({}));
-        let (status, reply) = client
-            .post(&headers, &legacy("prompts/list", json!({})))
-            .await;
-        assert_eq!(
-            (status, &reply["error"]["code"]),
-            (StatusCode::OK, &json!(-32601))
-        );
-        let end = client
-            .ask(Method::DELETE, "/mcp", &headers, "")
-            .await
-            .expect("a reply");
+        let (status, reply) = client.post(&headers, &legacy("prompts/list", json!({}))).await;
+        assert_eq!((status, &reply["error"]["code"]), (StatusCode::OK, &json!(-32601)));
+        let end = client.ask(Method::DELETE, "/mcp", &headers, "").await.expect("a reply");
         assert_eq!(end.status(), StatusCode::NO_CONTENT);
         let (status, _) = client.post(&headers, &call).await;
         assert_eq!(status, StatusCode::NOT_FOUND);
@@ -200,29 +150,17 @@ async fn an_unknown_version_is_answered_with_the_newest_legacy_one() {
 async fn a_modern_client_needs_no_session() {
     let client = Client::new().await;
     let headers = [MODERN, &[("mcp-method", "server/discover")]].concat();
-    let (status, reply) = client
-        .post(&headers, &modern("server/discover", json!({})))
-        .await;
+    let (status, reply) = client.post(&headers, &modern("server/discover", json!({}))).await;
     assert_eq!(status, StatusCode::OK);
     let result = &reply["result"];
     assert_eq!(result["supportedVersions"], json!(["2026-07-28"]));
     assert_eq!(result["resultType"], "complete");
     assert_eq!(result["cacheScope"], "public");
     let headers = [MODERN, &[("mcp-method", "tools/list")]].concat();
-    let (_, reply) = client
-        .post(&headers, &modern("tools/list", json!({})))
-        .await;
+    let (_, reply) = client.post(&headers, &modern("tools/list", json!({}))).await;
     assert_eq!(reply["result"]["ttlMs"], 300_000);
-    let reply = client
-        .call(
-            "create_refund",
-            json!({ "charge_id": "ch_105", "amount": 50 }),
-        )
-        .await;
-    assert_eq!(
-        reply["result"]["content"][0]["text"],
-        "Refund of 50 on ch_105 succeeded."
-    );
+    let reply = client.call("create_refund", json!({ "charge_id": "ch_105", "amount": 50 })).await;
+    assert_eq!(reply["result"]["content"][0]["text"], "Refund of 50 on ch_105 succeeded.");
     assert_eq!(reply["result"]["resultType"], "complete");
     let reply = client.call("fail", json!({ "text": "so it is" })).await;
     assert_eq!(reply["result"]["isError"], true);
@@ -242,21 +180,11 @@ async fn modern_requests_must_match_their_headers() {
     let mut bare = whole.clone();
     bare["params"]["_meta"] = json!({});
     let mut incapable = whole.clone();
-    let meta = incapable["params"]["_meta"]
-        .as_object_mut()
-        .expect("an object");
+    let meta = incapable["params"]["_meta"].as_object_mut().expect("an object");
     meta.remove("io.modelcontextprotocol/clientCapabilities");
     let (version, method, name) = ("mcp-protocol-version", "mcp-method", "mcp-name");
-    let good = [
-        (version, "2026-07-28"),
-        (method, "tools/call"),
-        (name, "echo"),
-    ];
-    let encoded = [
-        (version, "2026-07-28"),
-        (method, "tools/call"),
-        (name, "=?base64?ZWNobw==?="),
-    ];
+    let good = [(version, "2026-07-28"), (method, "tools/call"), (name, "echo")];
+    let encoded = [(version, "2026-07-28"), (method, "tools/call"), (name, "=?base64?ZWNobw==?=")];
     let cases: [(Headers<'_>, &Value, u16, i64); 10] = [
         (&good, &whole, 200, 0),
         (&encoded, &whole, 200, 0),
@@ -264,12 +192,7 @@ async fn modern_requests_must_match_their_headers() {
         (&good[..2], &whole, 400, -32020),
         (&[good[0], good[2]], &whole, 400, -32020),
         (&[good[0], good[1], (name, "fail")], &whole, 400, -32020),
-        (
-            &[(version, "2027-01-01"), good[1], good[2]],
-            &other,
-            400,
-            -32022,
-        ),
+        (&[(version, "2027-01-01"), good[1], good[2]], &other, 400, -32022),
         (&good, &other, 400, -32020),
         (&good, &bare, 400, -32602),
         (&good, &incapable, 400, -32602),
@@ -277,19 +200,12 @@ async fn modern_requests_must_match_their_headers() {
     for (headers, body, status, code) in cases {
         let (got, reply) = client.post(headers, body).await;
         assert_eq!(got.as_u16(), status, "{headers:?} {reply}");
-        assert_eq!(
-            reply["error"]["code"].as_i64().unwrap_or(0),
-            code,
-            "{headers:?} {reply}"
-        );
+        assert_eq!(reply["error"]["code"].as_i64().unwrap_or(0), code, "{headers:?} {reply}");
         assert_eq!(reply["id"], 7, "{reply}");
     }
     let headers = [MODERN, &[(method, "ping")]].concat();
     let (status, reply) = client.post(&headers, &modern("ping", json!({}))).await;
-    assert_eq!(
-        (status.as_u16(), &reply["error"]["code"]),
-        (404, &json!(-32601))
-    );
+    assert_eq!((status.as_u16(), &reply["error"]["code"]), (404, &json!(-32601)));
     assert_eq!(client.sample.total(), 2);
 }
 
@@ -298,22 +214,11 @@ async fn a_report_is_a_stream_of_progress_and_one_last_event() {
     let client = Client::new().await;
     let arguments = json!({ "title": "costs", "steps": 2, "delay_ms": 1 });
     let call = json!({ "name": "slow_report", "arguments": arguments });
-    let headers = [
-        MODERN,
-        &[("mcp-method", "tools/call"), ("mcp-name", "slow_report")],
-    ]
-    .concat();
+    let headers = [MODERN, &[("mcp-method", "tools/call"), ("mcp-name", "slow_report")]].concat();
     let body = modern("tools/call", call.clone()).to_string();
-    let reply = client
-        .ask(Method::POST, "/mcp", &headers, &body)
-        .await
-        .expect("a reply");
+    let reply = client.ask(Method::POST, "/mcp", &headers, &body).await.expect("a reply");
     assert_eq!(reply.headers()["content-type"], "text/event-stream");
-    let bytes = reply
-        .into_body()
-        .whole(1 << 20, soon())
-        .await
-        .expect("whole");
+    let bytes = reply.into_body().whole(1 << 20, soon()).await.expect("whole");
     let text = std::str::from_utf8(&bytes).expect("utf-8");
     let events: Vec<Value> = text
         .split_terminator("\n\n")
@@ -326,16 +231,10 @@ async fn a_report_is_a_stream_of_progress_and_one_last_event() {
         assert_eq!(event["params"]["progress"], step);
     }
     assert_eq!(events[2]["id"], 7);
-    assert_eq!(
-        events[2]["result"]["content"][0]["text"],
-        "Report costs: 2 steps done."
-    );
+    assert_eq!(events[2]["result"]["content"][0]["text"], "Report costs: 2 steps done.");
 
     let (id, _) = client.session("2025-11-25").await;
-    let headers = [
-        ("mcp-session-id", id.as_str()),
-        ("accept", "application/json"),
-    ];
+    let headers = [("mcp-session-id", id.as_str()), ("accept", "application/json")];
     let (_, reply) = client.post(&headers, &legacy("tools/call", call)).await;
     assert_eq!(reply["id"], 7, "without events in Accept it is plain json");
 }
@@ -345,13 +244,8 @@ async fn crash_and_hang_end_without_a_reply_and_are_counted() {
     let client = Client::new().await;
     let headers = |tool| [MODERN, &[("mcp-method", "tools/call"), ("mcp-name", tool)]].concat();
     let body = |tool: &str| modern("tools/call", json!({ "name": tool })).to_string();
-    let crash = client
-        .ask(Method::POST, "/mcp", &headers("crash"), &body("crash"))
-        .await;
-    assert!(
-        matches!(crash, Err(ResponseReadError::Closed(_))),
-        "{crash:?}"
-    );
+    let crash = client.ask(Method::POST, "/mcp", &headers("crash"), &body("crash")).await;
+    assert!(matches!(crash, Err(ResponseReadError::Closed(_))), "{crash:?}");
     assert_eq!(client.sample.calls("crash"), 1);
 
     let hang_headers = headers("hang");
@@ -364,15 +258,10 @@ async fn crash_and_hang_end_without_a_reply_and_are_counted() {
         client.sample.stop();
     };
     let (hang, ()) = tokio::join!(hang, stop);
-    assert!(
-        matches!(hang, Err(ResponseReadError::Closed(_))),
-        "{hang:?}"
-    );
+    assert!(matches!(hang, Err(ResponseReadError::Closed(_))), "{hang:?}");
     client.pool.close();
     client.tasks.close();
-    tokio::time::timeout(LONG, client.tasks.wait())
-        .await
-        .expect("stopped for good");
+    tokio::time::timeout(LONG, client.tasks.wait()).await.expect("stopped for good");
 }
 
 #[tokio::test]
@@ -392,16 +281,10 @@ async fn batches_are_for_the_oldest_sessions_only() {
     ]);
     let (id, _) = client.session("2025-03-26").await;
     let (status, replies) = client.post(&[("mcp-session-id", &id)], &batch).await;
-    assert_eq!(
-        (status.as_u16(), replies.as_array().map(Vec::len)),
-        (200, Some(2))
-    );
+    assert_eq!((status.as_u16(), replies.as_array().map(Vec::len)), (200, Some(2)));
     let (id, _) = client.session("2025-06-18").await;
     let (status, reply) = client.post(&[("mcp-session-id", &id)], &batch).await;
-    assert_eq!(
-        (status.as_u16(), &reply["error"]["code"]),
-        (400, &json!(-32600))
-    );
+    assert_eq!((status.as_u16(), &reply["error"]["code"]), (400, &json!(-32600)));
     assert_eq!(client.sample.calls("echo"), 1);
 }
 
@@ -410,10 +293,7 @@ async fn invalid_requests_are_rejected_and_not_counted() {
     let client = Client::new().await;
     let (id, _) = client.session("2025-11-25").await;
     let session = ("mcp-session-id", id.as_str());
-    let call = legacy(
-        "tools/call",
-        json!({ "name": "echo", "arguments": { "text": "x" } }),
-    );
+    let call = legacy("tools/call", json!({ "name": "echo", "arguments": { "text": "x" } }));
     let call = call.to_string();
     let silent = r#"{"jsonrpc":"2.0","method":"tools/call","params":{"name":"echo"}}"#;
     let null_id = r#"{"jsonrpc":"2.0","id":null,"method":"ping"}"#;
@@ -431,26 +311,15 @@ async fn invalid_requests_are_rejected_and_not_counted() {
         (&[session], r#"{"id":1,"method":"ping"}"#, 400),
     ];
     for (headers, body, status) in cases {
-        let reply = client
-            .ask(Method::POST, "/mcp", headers, body)
-            .await
-            .expect("a reply");
+        let reply = client.ask(Method::POST, "/mcp", headers, body).await.expect("a reply");
         assert_eq!(reply.status().as_u16(), status, "{headers:?} {body}");
     }
-    let reply = client
-        .ask(Method::DELETE, "/mcp", MODERN, "")
-        .await
-        .expect("a reply");
+    let reply = client.ask(Method::DELETE, "/mcp", MODERN, "").await.expect("a reply");
     assert_eq!(reply.status().as_u16(), 405);
-    for (method, path, status) in [
-        (Method::GET, "/mcp", 405),
-        (Method::PUT, "/mcp", 405),
-        (Method::POST, "/elsewhere", 404),
-    ] {
-        let reply = client
-            .ask(method, path, &[session], "")
-            .await
-            .expect("a reply");
+    for (method, path, status) in
+        [(Method::GET, "/mcp", 405), (Method::PUT, "/mcp", 405), (Method::POST, "/elsewhere", 404)]
+    {
+        let reply = client.ask(method, path, &[session], "").await.expect("a reply");
         assert_eq!(reply.status().as_u16(), status);
     }
     assert_eq!(client.sample.total(), 0);
@@ -461,26 +330,14 @@ async fn a_wrong_argument_is_a_tool_error_by_the_tools_own_schema() {
     let client = Client::new().await;
     let cases = [
         ("echo", json!({}), "argument `text` is missing"),
-        (
-            "echo",
-            json!({ "text": 7 }),
-            "argument `text` must be of type string",
-        ),
+        ("echo", json!({ "text": 7 }), "argument `text` must be of type string"),
         (
             "create_refund",
             json!({ "charge_id": "c", "amount": "500000" }),
             "argument `amount` must be of type number",
         ),
-        (
-            "list_charges",
-            json!({ "limit": 101 }),
-            "argument `limit` is out of its range",
-        ),
-        (
-            "exec_pod",
-            json!({ "command": "sh" }),
-            "argument `command` must be of type array",
-        ),
+        ("list_charges", json!({ "limit": 101 }), "argument `limit` is out of its range"),
+        ("exec_pod", json!({ "command": "sh" }), "argument `command` must be of type array"),
     ];
     for (tool, arguments, complaint) in cases {
         let reply = client.call(tool, arguments).await;
@@ -496,10 +353,7 @@ async fn counters_are_read_from_outside() {
     client.call("echo", json!({})).await;
     client.call("get_pods", json!({})).await;
     client.call("nothing", json!({})).await;
-    let reply = client
-        .ask(Method::GET, "/counters", &[], "")
-        .await
-        .expect("a reply");
+    let reply = client.ask(Method::GET, "/counters", &[], "").await.expect("a reply");
     let (_, counters) = whole(reply).await;
     let expected = json!({ "tools": { "echo": 2, "get_pods": 1 }, "total": 4, "unknown": 1 });
     assert_eq!(counters, expected);
@@ -508,17 +362,10 @@ async fn counters_are_read_from_outside() {
 #[tokio::test]
 async fn a_dropped_stream_does_not_block_calls_or_shutdown() {
     let client = Client::new().await;
-    let headers = [
-        MODERN,
-        &[("mcp-method", "tools/call"), ("mcp-name", "slow_report")],
-    ]
-    .concat();
+    let headers = [MODERN, &[("mcp-method", "tools/call"), ("mcp-name", "slow_report")]].concat();
     let call = json!({ "name": "slow_report", "arguments": { "steps": 1000, "delay_ms": 1 } });
     let body = modern("tools/call", call).to_string();
-    let reply = client
-        .ask(Method::POST, "/mcp", &headers, &body)
-        .await
-        .expect("a reply");
+    let reply = client.ask(Method::POST, "/mcp", &headers, &body).await.expect("a reply");
     let mut body = reply.into_body();
     body.frame().await.expect("a frame").expect("readable");
     drop(body);
@@ -526,7 +373,5 @@ async fn a_dropped_stream_does_not_block_calls_or_shutdown() {
     client.sample.stop();
     client.pool.close();
     client.tasks.close();
-    tokio::time::timeout(LONG, client.tasks.wait())
-        .await
-        .expect("the stream ended too");
+    tokio::time::timeout(LONG, client.tasks.wait()).await.expect("the stream ended too");
 }

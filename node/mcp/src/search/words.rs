@@ -18,14 +18,8 @@ const VERBS: [(ToolAction, &str); 4] = [
         ToolAction::Create,
         "add create insert leave log make new post publish put raise send upload upsert",
     ),
-    (
-        ToolAction::Change,
-        "change edit modify move patch rename replace set update",
-    ),
-    (
-        ToolAction::Delete,
-        "clear del delete destroy drop erase forget remove uninstall wipe",
-    ),
+    (ToolAction::Change, "change edit modify move patch rename replace set update"),
+    (ToolAction::Delete, "clear del delete destroy drop erase forget remove uninstall wipe"),
 ];
 
 /// The stems of a query phrase of one or two words, and the stems of a synonym that tools use.
@@ -38,11 +32,7 @@ static SYNONYMS: LazyLock<Vec<Synonym>> = LazyLock::new(|| {
     for line in lines.filter(|line| !line.starts_with('#')) {
         let (said, meant) = line.split_once('=').unwrap_or((line, line));
         for said in said.split_whitespace() {
-            all.extend(
-                meant
-                    .split_whitespace()
-                    .map(|meant| (stems(said), stems(meant))),
-            );
+            all.extend(meant.split_whitespace().map(|meant| (stems(said), stems(meant))));
         }
     }
     all
@@ -60,10 +50,7 @@ pub(super) enum ToolAction {
 impl ToolAction {
     pub(super) fn of(word: &str) -> Option<Self> {
         let has = |verbs: &str| verbs.split(' ').any(|verb| verb == word);
-        VERBS
-            .iter()
-            .find(|(_, verbs)| has(verbs))
-            .map(|(action, _)| *action)
+        VERBS.iter().find(|(_, verbs)| has(verbs)).map(|(action, _)| *action)
     }
 }
 
@@ -80,11 +67,7 @@ pub(super) fn words(text: &str) -> Vec<String> {
             }
             before = letter;
         }
-        all.extend(
-            run.get(start..)
-                .filter(|rest| !rest.is_empty())
-                .map(str::to_lowercase),
-        );
+        all.extend(run.get(start..).filter(|rest| !rest.is_empty()).map(str::to_lowercase));
         if all.len() > first + 1 {
             all.push(run.to_lowercase());
         }
@@ -106,13 +89,9 @@ pub(super) fn stem(word: &str) -> String {
         return rest + "y";
     }
     let is_plural = !word.ends_with("ss") && !word.ends_with("us");
-    let word = without(word, "s")
-        .filter(|_| is_plural)
-        .unwrap_or_else(|| word.to_owned());
+    let word = without(word, "s").filter(|_| is_plural).unwrap_or_else(|| word.to_owned());
     let mut endings = ["ing", "ed", "e"].into_iter();
-    let mut stem = endings
-        .find_map(|ending| without(&word, ending))
-        .unwrap_or(word);
+    let mut stem = endings.find_map(|ending| without(&word, ending)).unwrap_or(word);
     if matches!(stem.as_bytes(), [_, _, .., one, two] if one == two && one.is_ascii_alphabetic()) {
         stem.pop();
     }
@@ -121,8 +100,6 @@ pub(super) fn stem(word: &str) -> String {
 
 /// The synonyms of the word or phrase at the start of `stems`.
 pub(super) fn synonyms(stems: &[String]) -> Vec<&'static [String]> {
-    let found = SYNONYMS
-        .iter()
-        .filter(|(said, meant)| stems.starts_with(said) && said != meant);
+    let found = SYNONYMS.iter().filter(|(said, meant)| stems.starts_with(said) && said != meant);
     found.map(|(_, meant)| &**meant).collect()
 }

@@ -13,14 +13,7 @@ use crate::model::LanguageVersion;
 
 impl<'d> Checker<'d> {
     pub(super) fn audit(&mut self, value: Value<'d>) -> AuditSection {
-        let known = [
-            "level",
-            "capture",
-            "required",
-            "clear",
-            "tools",
-            "denied_bytes_per_day",
-        ];
+        let known = ["level", "capture", "required", "clear", "tools", "denied_bytes_per_day"];
         let Some([level, capture, required, clear, tools, denied_bytes]) =
             self.fields(value, "`audit`", known)
         else {
@@ -34,19 +27,9 @@ impl<'d> Checker<'d> {
         let denied_bytes = denied_bytes.and_then(|bytes| {
             self.needs(LanguageVersion::Locks);
             let fault = "`denied_bytes_per_day` must be a whole number of bytes";
-            self.or_error(
-                number(bytes).and_then(|it| it.as_whole()),
-                code::CAPTURE,
-                bytes,
-                fault,
-            )
+            self.or_error(number(bytes).and_then(|it| it.as_whole()), code::CAPTURE, bytes, fault)
         });
-        AuditSection {
-            fields,
-            clear,
-            denied_bytes,
-            tools: tools.unwrap_or_default(),
-        }
+        AuditSection { fields, clear, denied_bytes, tools: tools.unwrap_or_default() }
     }
 
     fn audit_tools(
@@ -61,10 +44,7 @@ impl<'d> Checker<'d> {
         let mut tools = Vec::new();
         for (key, entry) in value.entries() {
             let name = self.name(key, "a tool's name", limits::NAME_BYTES);
-            let (what, known) = (
-                "an entry of `audit.tools`",
-                ["level", "capture", "required"],
-            );
+            let (what, known) = ("an entry of `audit.tools`", ["level", "capture", "required"]);
             let Some(values) = self.fields(entry, what, known) else {
                 continue;
             };

@@ -22,19 +22,13 @@ impl<'d> Checker<'d> {
             let message = format!("`auto_lock` is over its limit of {AUTO_LOCKS} rules");
             self.findings.error(code::AUTO_LOCK, value, message);
         }
-        (0..)
-            .zip(rules)
-            .filter_map(|(index, rule)| self.auto_lock(index, rule))
-            .collect()
+        (0..).zip(rules).filter_map(|(index, rule)| self.auto_lock(index, rule)).collect()
     }
 
     fn auto_lock(&mut self, index: u32, rule: Value<'d>) -> Option<AutoLock> {
         let known = ["denials", "within", "tools", "lock", "for"];
         let [denials, within, tools, lock, time] = self.fields(rule, RULE, known)?;
-        for name in ["lock", "for"]
-            .into_iter()
-            .filter(|name| rule.get(name).is_none())
-        {
+        for name in ["lock", "for"].into_iter().filter(|name| rule.get(name).is_none()) {
             self.missing(rule, RULE, name);
         }
         let targets = [("grant", false), ("user", true)];
@@ -47,10 +41,7 @@ impl<'d> Checker<'d> {
                 let fault = format!("`denials` must be a whole number from 1 to {LOCK_DENIALS}");
                 let count = self.or_error(count, code::AUTO_LOCK, denials, &fault);
                 let seconds = self.lock_duration(within, "within")?;
-                LockTrigger::Denials {
-                    count: count?,
-                    seconds,
-                }
+                LockTrigger::Denials { count: count?, seconds }
             }
             (None, None, Some(tools)) => {
                 self.filled_list(tools, "`tools`").first()?;
@@ -66,12 +57,7 @@ impl<'d> Checker<'d> {
                 return self.or_error(None, code::AUTO_LOCK, rule, &fault);
             }
         };
-        Some(AutoLock {
-            index,
-            trigger,
-            locks_user: locks_user?,
-            seconds: seconds?,
-        })
+        Some(AutoLock { index, trigger, locks_user: locks_user?, seconds: seconds? })
     }
 
     fn lock_duration(&mut self, time: Value<'d>, name: &str) -> Option<u32> {

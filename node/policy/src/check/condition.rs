@@ -40,17 +40,11 @@ impl<'d> Checker<'d> {
             return self.seen(value, path);
         }
         let input = path.filter(|path| self.is_input_path(*path));
-        let path = path
-            .filter(|_| input.is_none())
-            .and_then(|path| self.path(path));
+        let path = path.filter(|_| input.is_none()).and_then(|path| self.path(path));
         let operator = operator.and_then(|operator| self.operator(operator))?;
         if let Some(from) = from {
             let test = self.value_from((value, from), operator)?;
-            return Some(Condition {
-                path: path?,
-                operator,
-                test,
-            });
+            return Some(Condition { path: path?, operator, test });
         }
         if let Some(input) = input {
             return self.input_condition((value, input), operator, in_deny_if);
@@ -70,11 +64,7 @@ impl<'d> Checker<'d> {
         }
         let is_on_root = path.as_ref().is_some_and(|path| path.steps.is_empty());
         let test = self.predicate((value, operand), operator, is_on_root);
-        Some(Condition {
-            path: path?,
-            operator,
-            test: test?,
-        })
+        Some(Condition { path: path?, operator, test: test? })
     }
 
     /// The test of the condition `value`, whose field `value` is `operand`.
@@ -88,10 +78,9 @@ impl<'d> Checker<'d> {
             Some(operand) if self.is_exact(operand) => self.test(operator, operand, is_on_root),
             // The `null` or ambiguous number has already been reported.
             Some(_) => None,
-            None if operator == Operator::Exists => value
-                .get("value")
-                .is_none()
-                .then_some(Predicate::Exists(true)),
+            None if operator == Operator::Exists => {
+                value.get("value").is_none().then_some(Predicate::Exists(true))
+            }
             None => {
                 if value.get("value").is_none() {
                     let message = format!("`{}` needs a `value`", operator.name());
@@ -112,13 +101,7 @@ impl<'d> Checker<'d> {
             self.findings.error(code::SEEN, value, message);
             return None;
         }
-        if !self.within(
-            text.len(),
-            limits::PATH_BYTES,
-            code::PATH_LIMIT,
-            value,
-            "a path",
-        ) {
+        if !self.within(text.len(), limits::PATH_BYTES, code::PATH_LIMIT, value, "a path") {
             return None;
         }
         match Path::parse_from(self.path_root, &text) {
@@ -133,8 +116,7 @@ impl<'d> Checker<'d> {
                 if path.steps.iter().any(star) {
                     let message = "`*` is a literal key here, not a wildcard";
                     let help = "write `[*]` to match every element of an array";
-                    self.findings
-                        .warning(code::WARN_STAR_KEY, value, message, help);
+                    self.findings.warning(code::WARN_STAR_KEY, value, message, help);
                 }
                 Some(path)
             }
@@ -149,8 +131,7 @@ impl<'d> Checker<'d> {
                              `args.items[*].url`"
                         .into(),
                 };
-                self.findings
-                    .error_with_help(code::PATH, spot, message, help);
+                self.findings.error_with_help(code::PATH, spot, message, help);
                 None
             }
         }
@@ -166,8 +147,7 @@ impl<'d> Checker<'d> {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("the operators are {}", list(&names)),
             };
-            self.findings
-                .error_with_help(code::OPERATOR, value, message, help);
+            self.findings.error_with_help(code::OPERATOR, value, message, help);
         }
         operator
     }
@@ -190,19 +170,16 @@ impl<'d> Checker<'d> {
                         .into();
                     let help = "integers must be within ±(2^53-1), and other numbers can have at \
                                 most 17 digits";
-                    self.findings
-                        .error_with_help(code::NUMBER, value, message, help.into());
+                    self.findings.error_with_help(code::NUMBER, value, message, help.into());
                 }
                 exact
             }
             // The policy's depth limit bounds the recursion. `&` avoids short-circuiting, so that
             // every error is reported.
-            Kind::Array => value
-                .elements()
-                .fold(true, |ok, element| self.is_exact(element) & ok),
-            Kind::Object => value
-                .entries()
-                .fold(true, |ok, (_, member)| self.is_exact(member) & ok),
+            Kind::Array => value.elements().fold(true, |ok, element| self.is_exact(element) & ok),
+            Kind::Object => {
+                value.entries().fold(true, |ok, (_, member)| self.is_exact(member) & ok)
+            }
         }
     }
 
@@ -252,10 +229,7 @@ impl<'d> Checker<'d> {
         self.needs(LanguageVersion::ParsedConditions);
         // A result can have any number of rows, so the parsing work would have no bound.
         if self.path_root != ARGUMENTS_ROOT {
-            let fault = format!(
-                "`{}` can only test the arguments of a call",
-                operator.name()
-            );
+            let fault = format!("`{}` can only test the arguments of a call", operator.name());
             return self.or_error(None, code::OPERATOR, value, &fault);
         }
         let language = match matches!(operator, Operator::Sql | Operator::NotSql) {
@@ -274,15 +248,9 @@ impl<'d> Checker<'d> {
     pub(super) fn check_parsed_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let count = |tool: &ToolRules| {
             let rules = tool.require.iter().chain(&tool.deny_if);
-            rules
-                .flat_map(|rule| &rule.conditions)
-                .filter_map(Condition::parsed)
-                .count()
+            rules.flat_map(|rule| &rule.conditions).filter_map(Condition::parsed).count()
         };
-        let shared = tools
-            .iter()
-            .find(|tool| *tool.name == *"*")
-            .map_or(0, count);
+        let shared = tools.iter().find(|tool| *tool.name == *"*").map_or(0, count);
         let most = limits::PARSED_CONDITIONS;
         for ((name, _), tool) in entries.entries().zip(tools) {
             let own = if *tool.name == *"*" { 0 } else { count(tool) };
@@ -290,8 +258,7 @@ impl<'d> Checker<'d> {
                 let message =
                     format!("more than {most} `sql` and `shell` conditions apply to a call");
                 let help = "list several commands or tables in one condition".into();
-                self.findings
-                    .error_with_help(code::CONDITIONS_LIMIT, name, message, help);
+                self.findings.error_with_help(code::CONDITIONS_LIMIT, name, message, help);
             }
         }
     }
@@ -372,8 +339,7 @@ impl<'d> Checker<'d> {
         match compiled {
             Ok(regex) => {
                 let regex = Arc::new(regex);
-                self.patterns
-                    .insert(pattern.into_owned(), Arc::clone(&regex));
+                self.patterns.insert(pattern.into_owned(), Arc::clone(&regex));
                 within.then_some(Predicate::Matches(regex))
             }
             Err(error) => {
@@ -408,8 +374,7 @@ impl<'d> Checker<'d> {
             let spot = SourceLocation::within(value, &part);
             match error_span::help_for(given) {
                 Some(help) => {
-                    self.findings
-                        .error_with_help(code::PATTERN, spot, message, help.into());
+                    self.findings.error_with_help(code::PATTERN, spot, message, help.into());
                 }
                 None => self.findings.error(code::PATTERN, spot, message),
             }
@@ -424,8 +389,7 @@ impl<'d> Checker<'d> {
             Ok(places) => Some(Predicate::UrlIn(places)),
             Err((index, fault)) => {
                 let at = texts.get(index).map_or(value, |(place, _)| *place);
-                self.findings
-                    .error(code::VALUE, at, format!("invalid URL in the list: {fault}"));
+                self.findings.error(code::VALUE, at, format!("invalid URL in the list: {fault}"));
                 None
             }
         }
@@ -475,14 +439,7 @@ fn reads_seen(path: Value<'_>) -> bool {
 
 /// Suggests the intended path for a text that does not start with `args`.
 fn meant(text: &str) -> Option<String> {
-    let roots = [
-        "$.",
-        "arguments",
-        "params.arguments",
-        "input",
-        "Args",
-        "ARGS",
-    ];
+    let roots = ["$.", "arguments", "params.arguments", "input", "Args", "ARGS"];
     let rest = roots.iter().find_map(|root| text.strip_prefix(root));
     let rest = rest.unwrap_or(text);
     let path = match rest.starts_with(['.', '[']) || rest.is_empty() {

@@ -38,16 +38,10 @@ pub(crate) fn ask_seconds(time: Value<'_>) -> Option<u32> {
 pub(super) fn duration_seconds(time: Value<'_>, range: RangeInclusive<u32>) -> Option<u32> {
     let text = time.as_str()?;
     let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
-    let (count, unit) = units
-        .iter()
-        .find_map(|(sign, unit)| Some((text.strip_suffix(*sign)?, unit)))?;
-    let count: u32 = count
-        .parse()
-        .ok()
-        .filter(|_| !count.starts_with(['+', '0']))?;
-    count
-        .checked_mul(*unit)
-        .filter(|seconds| range.contains(seconds))
+    let (count, unit) =
+        units.iter().find_map(|(sign, unit)| Some((text.strip_suffix(*sign)?, unit)))?;
+    let count: u32 = count.parse().ok().filter(|_| !count.starts_with(['+', '0']))?;
+    count.checked_mul(*unit).filter(|seconds| range.contains(seconds))
 }
 
 impl<'d> Checker<'d> {
@@ -111,21 +105,13 @@ impl<'d> Checker<'d> {
         let text = path.as_str()?;
         self.label(path, text.strip_prefix("seen.")?)?;
         let words = [("gt", Operator::Gt), ("gte", Operator::Gte)];
-        let operator = self.word(
-            condition.get("op")?,
-            "the `op` of `seen`",
-            code::SEEN,
-            &words,
-        )?;
+        let operator = self.word(condition.get("op")?, "the `op` of `seen`", code::SEEN, &words)?;
         let value = condition.get("value");
         let bound = value.and_then(|value| number(value)?.as_whole());
         let fault = "`seen` needs a `value` that is a whole number of bytes";
         let bound = self.or_error(bound, code::SEEN, value.unwrap_or(condition), fault)?;
         Some(Condition {
-            path: Path {
-                text: text.into(),
-                steps: Box::default(),
-            },
+            path: Path { text: text.into(), steps: Box::default() },
             operator,
             test: Predicate::Seen(bound + u64::from(operator == Operator::Gt)),
         })
@@ -144,8 +130,7 @@ impl<'d> Checker<'d> {
         if let (Some(_), Some(approver_count)) = (approvers, approver_count) {
             let message = "a rule cannot have both `approvers` and `people`".into();
             let help = "remove `people`, which is the older name of `approvers`".into();
-            self.findings
-                .error_with_help(code::ASK, approver_count, message, help);
+            self.findings.error_with_help(code::ASK, approver_count, message, help);
         }
         let documented = approvers.map(|count| ("approvers", count));
         documented.or_else(|| approver_count.map(|count| ("people", count)))
@@ -158,9 +143,8 @@ impl<'d> Checker<'d> {
         [reauthenticate, wait]: [Option<Value<'d>>; 2],
         in_deny_if: bool,
     ) -> Option<Ask> {
-        let option = reauthenticate
-            .map(|it| ("reauthenticate", it))
-            .or_else(|| Some(("wait", wait?)));
+        let option =
+            reauthenticate.map(|it| ("reauthenticate", it)).or_else(|| Some(("wait", wait?)));
         let (name, place) = approvers.or(option).or_else(|| Some(("ask", time?)))?;
         let approver_count = approvers.map(|(_, count)| count);
         let is_owner = name == "approvers" && place.is_str("owner");
@@ -185,29 +169,22 @@ impl<'d> Checker<'d> {
         }
         let wait_seconds = wait.map_or(Some(0), |wait| {
             let fault = "`wait` must be a duration from \"1s\" to \"15m\", such as \"50s\"";
-            self.or_error(
-                duration_seconds(wait, 1..=WAIT_SECONDS),
-                code::ASK,
-                wait,
-                fault,
-            )
+            self.or_error(duration_seconds(wait, 1..=WAIT_SECONDS), code::ASK, wait, fault)
         });
         let approver_count =
-            approver_count
-                .filter(|_| !is_owner)
-                .map_or(Some(1), |approver_count| {
-                    let count = number(approver_count)
-                        .and_then(|count| u8::try_from(count.as_whole()?).ok());
-                    self.or_error(
-                        count.filter(|count| (1..=5).contains(count)),
-                        code::ASK,
-                        approver_count,
-                        match name {
-                            "people" => "`people` must be a whole number from 1 to 5",
-                            _ => "`approvers` must be a whole number from 1 to 5, or \"owner\"",
-                        },
-                    )
-                });
+            approver_count.filter(|_| !is_owner).map_or(Some(1), |approver_count| {
+                let count =
+                    number(approver_count).and_then(|count| u8::try_from(count.as_whole()?).ok());
+                self.or_error(
+                    count.filter(|count| (1..=5).contains(count)),
+                    code::ASK,
+                    approver_count,
+                    match name {
+                        "people" => "`people` must be a whole number from 1 to 5",
+                        _ => "`approvers` must be a whole number from 1 to 5, or \"owner\"",
+                    },
+                )
+            });
         Some(Ask {
             seconds: seconds?,
             approver_count: approver_count?,
@@ -239,12 +216,7 @@ impl<'d> Checker<'d> {
             let message = "a `size` rule cannot redact; use `withhold`".into();
             self.findings.error(code::FIND, action?, message);
         }
-        Some(ResultRule {
-            name: String::new(),
-            find,
-            withholds: withholds?,
-            on_deny,
-        })
+        Some(ResultRule { name: String::new(), find, withholds: withholds?, on_deny })
     }
 
     fn find(
@@ -253,22 +225,12 @@ impl<'d> Checker<'d> {
         value: Option<Value<'d>>,
         except: Option<Value<'d>>,
     ) -> Option<Find> {
-        let words = [
-            "size",
-            "regex",
-            "secrets",
-            "secrets_v2",
-            "hidden",
-            "urls",
-            "emails",
-        ]
-        .map(|word| (word, word));
+        let words = ["size", "regex", "secrets", "secrets_v2", "hidden", "urls", "emails"]
+            .map(|word| (word, word));
         let word = self.word(find, "`find`", code::WORD, &words)?;
         let (place, fault) = match (word, value, except) {
             ("size", Some(value), None) => {
-                return self
-                    .whole(value, "the `value` of `size`", 0)
-                    .map(Find::Size);
+                return self.whole(value, "the `value` of `size`", 0).map(Find::Size);
             }
             ("regex", Some(value), None) => return self.finder(value).map(Find::Regex),
             ("secrets", None, None) => return Some(Find::Secrets(Detector::Secrets)),
@@ -281,9 +243,7 @@ impl<'d> Checker<'d> {
                 return Some(Find::Urls(except.and_then(|list| self.addresses(list))));
             }
             ("emails", None, except) => {
-                return Some(Find::Emails(
-                    except.map(|list| self.hosts(list)).unwrap_or_default(),
-                ));
+                return Some(Find::Emails(except.map(|list| self.hosts(list)).unwrap_or_default()));
             }
             (_, None, None) => (find, "needs a `value`"),
             ("size" | "regex", _, Some(except)) | (_, None, Some(except)) => {
@@ -291,8 +251,7 @@ impl<'d> Checker<'d> {
             }
             (_, Some(value), _) => (value, "takes no `value`"),
         };
-        self.findings
-            .error(code::FIND, place, format!("`{word}` {fault}"));
+        self.findings.error(code::FIND, place, format!("`{word}` {fault}"));
         None
     }
 
@@ -302,9 +261,7 @@ impl<'d> Checker<'d> {
         if !self.finders.contains_key(&*pattern) && self.regexes.made_bytes() <= AUTOMATON_BYTES {
             let compiled = self.regexes.finder(&pattern);
             self.are_patterns_within(value);
-            let finder = compiled
-                .map_err(|error| self.no_pattern(value, &pattern, &error))
-                .ok()?;
+            let finder = compiled.map_err(|error| self.no_pattern(value, &pattern, &error)).ok()?;
             self.finders.insert((*pattern).into(), Arc::new(finder));
         }
         self.finders.get(&*pattern).cloned()
@@ -312,23 +269,16 @@ impl<'d> Checker<'d> {
 
     fn exceptions(&mut self, list: Value<'d>) -> Vec<(Value<'d>, String)> {
         let all = self.filled_list(list, "`except`").into_iter();
-        all.filter_map(|one| Some((one, self.text(one, "an entry of `except`")?.into())))
-            .collect()
+        all.filter_map(|one| Some((one, self.text(one, "an entry of `except`")?.into()))).collect()
     }
 
     fn addresses(&mut self, list: Value<'d>) -> Option<AllowedUrls> {
         let texts = self.exceptions(list);
         let refuse = |(index, fault): (usize, _)| {
             let place = texts.get(index).map_or(list, |(place, _)| *place);
-            self.findings.error(
-                code::FIND,
-                place,
-                format!("invalid URL in the list: {fault}"),
-            );
+            self.findings.error(code::FIND, place, format!("invalid URL in the list: {fault}"));
         };
-        AllowedUrls::of(texts.iter().map(|(_, text)| &**text))
-            .map_err(refuse)
-            .ok()
+        AllowedUrls::of(texts.iter().map(|(_, text)| &**text)).map_err(refuse).ok()
     }
 
     fn hosts(&mut self, list: Value<'d>) -> Vec<Box<str>> {
@@ -350,18 +300,13 @@ impl<'d> Checker<'d> {
     pub(super) fn check_response_rule_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let star = tools.iter().find(|tool| *tool.name == *"*");
         for ((name, _), tool) in entries.entries().zip(tools) {
-            let both = star
-                .filter(|_| *tool.name != *"*")
-                .into_iter()
-                .chain([tool]);
+            let both = star.filter(|_| *tool.name != *"*").into_iter().chain([tool]);
             let rules: usize = both.clone().map(|tool| tool.results.len()).sum();
-            let labels: BTreeSet<_> = both
-                .flat_map(|tool| tool.labels.iter().take(LABELS + 1))
-                .collect();
-            for (count, most, what) in [
-                (rules, RESULT_RULES, "rules of `results`"),
-                (labels.len(), LABELS, "labels"),
-            ] {
+            let labels: BTreeSet<_> =
+                both.flat_map(|tool| tool.labels.iter().take(LABELS + 1)).collect();
+            for (count, most, what) in
+                [(rules, RESULT_RULES, "rules of `results`"), (labels.len(), LABELS, "labels")]
+            {
                 if count > most {
                     let message = format!("more than {most} {what} would apply to one response");
                     self.findings.error(code::RESULTS_LIMIT, name, message);

@@ -53,10 +53,7 @@ impl<'d> Checker<'d> {
         for (text, name) in [(description, "`description`"), (schema, "`$schema`")] {
             text.and_then(|text| self.text(text, name));
         }
-        let actions = [
-            ("allow", DefaultAction::Allow),
-            ("deny", DefaultAction::Deny),
-        ];
+        let actions = [("allow", DefaultAction::Allow), ("deny", DefaultAction::Deny)];
         let default = default
             .and_then(|value| self.word(value, "`default`", code::DEFAULT, &actions))
             .unwrap_or_default();
@@ -65,13 +62,9 @@ impl<'d> Checker<'d> {
             default,
             hide: hide.map(|hide| self.hide(hide)).unwrap_or_default(),
             tools: tools.map(|tools| self.tools(tools)).unwrap_or_default(),
-            methods: methods
-                .map(|methods| self.methods(methods))
-                .unwrap_or_default(),
+            methods: methods.map(|methods| self.methods(methods)).unwrap_or_default(),
             audit: audit.map(|audit| self.audit(audit)).unwrap_or_default(),
-            auto_locks: auto_lock
-                .map(|rules| self.auto_locks(rules))
-                .unwrap_or_default(),
+            auto_locks: auto_lock.map(|rules| self.auto_locks(rules)).unwrap_or_default(),
             sets: self.sets.values().flatten().cloned().collect(),
             controls_tools: self.controls_tools,
             language: self.language,
@@ -84,8 +77,7 @@ impl<'d> Checker<'d> {
             Some(version) => {
                 let message = "`version` must be the string \"1\"".into();
                 let help = "write `\"version\": \"1\"`; there is no other version".into();
-                self.findings
-                    .error_with_help(code::VERSION, version, message, help);
+                self.findings.error_with_help(code::VERSION, version, message, help);
             }
             None if root.get("version").is_some() => {}
             None => self.missing(root, "a policy", "version"),
@@ -98,8 +90,7 @@ impl<'d> Checker<'d> {
             if **name == *"*" {
                 let message = "`hide` does not accept the wildcard `*`".into();
                 let help = "`default: deny` hides every tool that is not listed".into();
-                self.findings
-                    .error_with_help(code::STAR, *place, message, help);
+                self.findings.error_with_help(code::STAR, *place, message, help);
             }
         }
         names.into_iter().map(|(_, name)| name).collect()
@@ -135,12 +126,8 @@ impl<'d> Checker<'d> {
             return Methods::default();
         };
         Methods {
-            allow: allow
-                .map(|list| self.patterns(list, "`methods.allow`"))
-                .unwrap_or_default(),
-            deny: deny
-                .map(|list| self.patterns(list, "`methods.deny`"))
-                .unwrap_or_default(),
+            allow: allow.map(|list| self.patterns(list, "`methods.allow`")).unwrap_or_default(),
+            deny: deny.map(|list| self.patterns(list, "`methods.deny`")).unwrap_or_default(),
         }
     }
 
@@ -160,16 +147,14 @@ impl<'d> Checker<'d> {
                                      here"
                                 .into(),
                         };
-                        self.findings
-                            .warning(code::WARN_METHOD, place, message, help);
+                        self.findings.warning(code::WARN_METHOD, place, message, help);
                     }
                     patterns.push(pattern);
                 }
                 Err(PatternFault::Form) => {
                     let message = format!("`{}` is not a valid method name", shortened(&name));
                     let help = "write a method such as `resources/read`, or `resources/*`".into();
-                    self.findings
-                        .error_with_help(code::METHOD, place, message, help);
+                    self.findings.error_with_help(code::METHOD, place, message, help);
                 }
                 Err(PatternFault::Passes) => {
                     let message = format!(
@@ -179,8 +164,7 @@ impl<'d> Checker<'d> {
                     let help = "`tools` and `hide` control tool calls; `initialize`, `ping`, \
                                 `server/discover`, `tools/list`, `logging/setLevel` and client \
                                 notifications are always allowed";
-                    self.findings
-                        .error_with_help(code::METHOD_PASSES, place, message, help.into());
+                    self.findings.error_with_help(code::METHOD_PASSES, place, message, help.into());
                 }
             }
         }

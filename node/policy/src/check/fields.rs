@@ -123,15 +123,13 @@ impl<'d> Checker<'d> {
                 }
             },
         };
-        self.findings
-            .error_with_help(code::UNKNOWN_FIELD, key, message, help);
+        self.findings.error_with_help(code::UNKNOWN_FIELD, key, message, help);
     }
 
     pub(super) fn null(&mut self, value: Value<'d>) {
         let help = "omit the field instead".into();
         let message = "`null` is not allowed here".into();
-        self.findings
-            .error_with_help(code::NULL, value, message, help);
+        self.findings.error_with_help(code::NULL, value, message, help);
     }
 
     pub(super) fn missing(&mut self, object: Value<'d>, what: &str, name: &str) {
@@ -154,8 +152,7 @@ impl<'d> Checker<'d> {
             "do" => "add `\"do\"`: `redact` or `withhold`",
             _ => "add it",
         };
-        self.findings
-            .error_with_help(code::MISSING_FIELD, object, message, help.into());
+        self.findings.error_with_help(code::MISSING_FIELD, object, message, help.into());
     }
 
     pub(super) fn wrong_type(&mut self, value: Value<'d>, what: &str, wanted: &str) {
@@ -178,13 +175,7 @@ impl<'d> Checker<'d> {
     /// Reads a denial message for the agent, and checks its length.
     pub(super) fn message(&mut self, value: Value<'d>, what: &str) -> Option<Box<str>> {
         let text = self.text(value, what)?;
-        self.within(
-            text.len(),
-            limits::MESSAGE_BYTES,
-            code::MESSAGE_LIMIT,
-            value,
-            what,
-        );
+        self.within(text.len(), limits::MESSAGE_BYTES, code::MESSAGE_LIMIT, value, what);
         Some(text.into())
     }
 
@@ -197,12 +188,10 @@ impl<'d> Checker<'d> {
     ) -> Option<Cow<'d, str>> {
         let name = self.text(value, what)?;
         if name.is_empty() {
-            self.findings
-                .error(code::EMPTY_NAME, value, format!("{what} must not be empty"));
+            self.findings.error(code::EMPTY_NAME, value, format!("{what} must not be empty"));
             return None;
         }
-        self.within(name.len(), limit, code::NAME_LIMIT, value, what)
-            .then_some(name)
+        self.within(name.len(), limit, code::NAME_LIMIT, value, what).then_some(name)
     }
 
     /// The elements of an array. An empty array is valid, because generators write every field.
@@ -218,8 +207,7 @@ impl<'d> Checker<'d> {
     pub(super) fn filled_list(&mut self, value: Value<'d>, what: &str) -> Vec<Value<'d>> {
         let elements = self.list(value, what);
         if value.kind() == Kind::Array && elements.is_empty() {
-            self.findings
-                .error(code::EMPTY_LIST, value, format!("{what} must not be empty"));
+            self.findings.error(code::EMPTY_LIST, value, format!("{what} must not be empty"));
         }
         elements
     }
@@ -235,9 +223,7 @@ impl<'d> Checker<'d> {
         }
         let mut sorted: Vec<&(Value<'d>, Box<str>)> = names.iter().collect();
         sorted.sort_by(|(_, one), (_, two)| one.cmp(two));
-        let twice = sorted
-            .array_windows()
-            .filter(|[(_, one), (_, two)]| one == two);
+        let twice = sorted.array_windows().filter(|[(_, one), (_, two)]| one == two);
         for [_, (again, name)] in twice {
             let message = format!("`{}` is in {what} twice", shortened(name));
             self.findings.error(code::TWICE, *again, message);
@@ -258,11 +244,7 @@ impl<'d> Checker<'d> {
             return Some(*meaning);
         }
         let names: Vec<&'static str> = words.iter().map(|(word, _)| *word).collect();
-        let message = format!(
-            "{what} must be {}, not `{}`",
-            list_or(&names),
-            shortened(&given)
-        );
+        let message = format!("{what} must be {}, not `{}`", list_or(&names), shortened(&given));
         let near = nearest(&given, &names).or_else(|| word_alias(&given));
         match near.filter(|near| names.contains(near)) {
             Some(near) => {

@@ -51,8 +51,7 @@ impl<'d> Checker<'d> {
         if zone.is_none() && self.is_new {
             let message = format!("unknown time zone `{}`", shortened(&name));
             let help = "write an IANA name, such as `Europe/Berlin` or `UTC`".into();
-            self.findings
-                .error_with_help(code::INPUT, value, message, help);
+            self.findings.error_with_help(code::INPUT, value, message, help);
         }
         zone
     }
@@ -67,8 +66,7 @@ impl<'d> Checker<'d> {
         self.needs(LanguageVersion::Inputs);
         let text = self.text(value, what)?;
         let (length, most) = (text.len(), limits::PATH_BYTES);
-        self.within(length, most, code::PATH_LIMIT, value, "a path")
-            .then_some(())?;
+        self.within(length, most, code::PATH_LIMIT, value, "a path").then_some(())?;
         let input = match &*text {
             "user.name" => Some(Input::Name),
             "user.groups" => Some(Input::Groups),
@@ -87,8 +85,7 @@ impl<'d> Checker<'d> {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("these paths are {}", list(&PATHS)),
             };
-            self.findings
-                .error_with_help(code::INPUT, value, message, help);
+            self.findings.error_with_help(code::INPUT, value, message, help);
         }
         input
     }
@@ -104,8 +101,7 @@ impl<'d> Checker<'d> {
         if matches!(input, Input::Weekday | Input::TimeOfDay) && !self.has_time_zone {
             let message = format!("`{text}` needs the policy's `time_zone`");
             let help = "add an IANA name beside `version`, such as `\"time_zone\": \"UTC\"`";
-            self.findings
-                .error_with_help(code::INPUT, path, message, help.into());
+            self.findings.error_with_help(code::INPUT, path, message, help.into());
         }
         let allowed = operators(&input);
         if !allowed.contains(&operator) {
@@ -113,8 +109,7 @@ impl<'d> Checker<'d> {
             let names = Vec::from_iter(allowed.into_iter().map(Operator::name));
             let help = format!("its operators are {}", list(&names));
             let place = condition.get("op").unwrap_or(condition);
-            self.findings
-                .error_with_help(code::INPUT, place, message, help);
+            self.findings.error_with_help(code::INPUT, place, message, help);
             return None;
         }
         let operand = condition.get("value").filter(|it| !it.is_null());
@@ -128,10 +123,7 @@ impl<'d> Checker<'d> {
             (InputCheck::Passes(test), false)
         };
         Some(Condition {
-            path: Path {
-                text: text.into(),
-                steps: Box::default(),
-            },
+            path: Path { text: text.into(), steps: Box::default() },
             operator,
             test: Predicate::Input(Box::new(InputTest {
                 input,
@@ -185,9 +177,7 @@ impl<'d> Checker<'d> {
     ) -> Option<Predicate> {
         let input = self.input(from, "`value_from`")?;
         let is_list = matches!(operator, Operator::In | Operator::NotIn);
-        let on_input = condition
-            .get("path")
-            .is_some_and(|it| self.is_input_path(it));
+        let on_input = condition.get("path").is_some_and(|it| self.is_input_path(it));
         let fault = match &input {
             _ if condition.get("value").is_some() => {
                 "a condition can have `value` or `value_from`, but not both"

@@ -23,11 +23,7 @@ impl<'d> Checker<'d> {
             return self.wrong_type(value, "`sets`", "an object of set names and their settings");
         }
         if value.len() > SETS {
-            self.findings.error(
-                code::SET,
-                value,
-                format!("a policy can have at most {SETS} sets"),
-            );
+            self.findings.error(code::SET, value, format!("a policy can have at most {SETS} sets"));
         }
         for (key, fields) in value.entries().take(SETS) {
             let name = key.as_str().unwrap_or_default();
@@ -64,12 +60,7 @@ impl<'d> Checker<'d> {
         let max = max.map_or(Some(SET_VALUES), |max| {
             let count = number(max).and_then(|it| u32::try_from(it.as_whole()?).ok());
             let fault = format!("`max` must be a whole number from 1 to {SET_VALUES}");
-            self.or_error(
-                count.filter(|it| (1..=SET_VALUES).contains(it)),
-                code::SET,
-                max,
-                &fault,
-            )
+            self.or_error(count.filter(|it| (1..=SET_VALUES).contains(it)), code::SET, max, &fault)
         });
         let kinds = ValueKind::ALL.map(|kind| (kind.name(), kind));
         Some(SetDefinition {
@@ -83,10 +74,8 @@ impl<'d> Checker<'d> {
 
     fn declared_set(&mut self, name: Value<'d>) -> Option<SetDefinition> {
         let text = self.text(name, "a set's name")?;
-        let fault = format!(
-            "there is no set {}; declare it under `sets`, with its `kind`",
-            quoted(&text)
-        );
+        let fault =
+            format!("there is no set {}; declare it under `sets`, with its `kind`", quoted(&text));
         self.or_error(self.sets.get(&*text).cloned(), code::SET, name, &fault)?
     }
 
@@ -102,16 +91,9 @@ impl<'d> Checker<'d> {
             sets.extend(set);
         }
         let kind = sets.first()?.kind;
-        let test = sets
-            .iter()
-            .all(|set| set.kind == kind)
-            .then(|| Predicate::NotKnown(sets.into()));
-        self.or_error(
-            test,
-            code::SET,
-            value,
-            "the sets of one condition must have the same `kind`",
-        )
+        let test =
+            sets.iter().all(|set| set.kind == kind).then(|| Predicate::NotKnown(sets.into()));
+        self.or_error(test, code::SET, value, "the sets of one condition must have the same `kind`")
     }
 
     pub(super) fn remember(&mut self, value: Value<'d>) -> Vec<TrustedField> {
@@ -121,10 +103,7 @@ impl<'d> Checker<'d> {
             let message = format!("`remember` can have at most {TRUSTED_FIELDS} entries");
             self.findings.error(code::SET, value, message);
         }
-        let fields = entries
-            .into_iter()
-            .filter_map(|it| self.trusted_field(it))
-            .collect();
+        let fields = entries.into_iter().filter_map(|it| self.trusted_field(it)).collect();
         self.path_root = ARGUMENTS_ROOT;
         fields
     }
@@ -140,27 +119,17 @@ impl<'d> Checker<'d> {
         }
         let set = set.and_then(|name| {
             let set = Some(self.declared_set(name)?).filter(|set| !set.is_shared);
-            self.or_error(
-                set,
-                code::SET,
-                name,
-                "results cannot add to a shared set; name another",
-            )
+            self.or_error(set, code::SET, name, "results cannot add to a shared set; name another")
         });
         self.path_root = "result";
         let rows = rows.and_then(|rows| self.path(rows));
         self.path_root = "row";
         let (mut filter, mut owner_fields) = (Vec::new(), Vec::new());
-        for condition in conditions
-            .map(|it| self.filled_list(it, "`where`"))
-            .unwrap_or_default()
-        {
+        for condition in conditions.map(|it| self.filled_list(it, "`where`")).unwrap_or_default() {
             if condition.get("op").is_some_and(|op| op.is_str("is_owner")) {
                 let [path, _] =
                     self.fields(condition, "an `is_owner` condition", ["path", "op"])?;
-                let path = path
-                    .and_then(|path| self.path(path))
-                    .filter(|path| !path.has_every());
+                let path = path.and_then(|path| self.path(path)).filter(|path| !path.has_every());
                 let fault = "`is_owner` needs the `path` of one field, such as `row.sender`";
                 owner_fields.extend(self.or_error(path, code::SET, condition, fault));
             } else {

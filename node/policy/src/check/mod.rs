@@ -101,9 +101,7 @@ fn profile<'d>(json: &'d Json, checker: &mut Checker<'d>) {
             let code = code::DUPLICATE_KEY;
             checker.findings.error_with_help(code, value, message, help);
         } else {
-            checker
-                .findings
-                .error(profile_code(fault.kind), value, message);
+            checker.findings.error(profile_code(fault.kind), value, message);
         }
         ControlFlow::Continue(())
     });

@@ -26,20 +26,8 @@ impl<'d> Checker<'d> {
             "require", "deny_if", "limits", "deny", "only", "schema", "results", "labels", "wrap",
             "remember",
         ];
-        let Some(
-            [
-                require,
-                deny_if,
-                limits,
-                deny,
-                only,
-                schema,
-                results,
-                labels,
-                wrap,
-                remember,
-            ],
-        ) = self.fields(value, "a tool", known)
+        let Some([require, deny_if, limits, deny, only, schema, results, labels, wrap, remember]) =
+            self.fields(value, "a tool", known)
         else {
             return (ToolRules::default(), Vec::new());
         };
@@ -47,8 +35,7 @@ impl<'d> Checker<'d> {
             if let Some(member) = member.filter(|_| is_star) {
                 let message = format!("`{name}` cannot be used under `*`");
                 let help = "add it to each tool that it applies to".into();
-                self.findings
-                    .error_with_help(code::STAR, member, message, help);
+                self.findings.error_with_help(code::STAR, member, message, help);
             }
         }
         if wrap.is_some() {
@@ -63,21 +50,11 @@ impl<'d> Checker<'d> {
             wrap: self.flag(wrap, "`wrap`"),
             remember: remember.map(|list| self.remember(list)).unwrap_or_default(),
             deny: deny.and_then(|deny| self.message(deny, "`deny`")),
-            only: only.map(|only| {
-                self.names(only, "`only`")
-                    .into_iter()
-                    .map(|(_, name)| name)
-                    .collect()
-            }),
-            require: require
-                .map(|list| self.rules(list, "`require`"))
-                .unwrap_or_default(),
-            deny_if: deny_if
-                .map(|list| self.rules(list, "`deny_if`"))
-                .unwrap_or_default(),
-            limits: limits
-                .map(|list| self.limits(list, &mut places))
-                .unwrap_or_default(),
+            only: only
+                .map(|only| self.names(only, "`only`").into_iter().map(|(_, name)| name).collect()),
+            require: require.map(|list| self.rules(list, "`require`")).unwrap_or_default(),
+            deny_if: deny_if.map(|list| self.rules(list, "`deny_if`")).unwrap_or_default(),
+            limits: limits.map(|list| self.limits(list, &mut places)).unwrap_or_default(),
         };
         (tool, places)
     }
@@ -88,10 +65,8 @@ impl<'d> Checker<'d> {
         for element in self.list(value, what) {
             self.rules += 1;
             if self.rules == limits::RULES + 1 {
-                let message = format!(
-                    "the policy has more than the maximum of {} rules",
-                    limits::RULES
-                );
+                let message =
+                    format!("the policy has more than the maximum of {} rules", limits::RULES);
                 self.findings.error(code::RULES_LIMIT, element, message);
             }
             rules.extend(self.rule(element, in_deny_if));
@@ -117,16 +92,11 @@ impl<'d> Checker<'d> {
             (None, Some(_)) => self.needs_known_values(),
             (Some(_), _) => {}
         }
-        let listed = listed
-            .map(|list| self.filled_list(list, "`conditions`"))
-            .unwrap_or_default();
+        let listed = listed.map(|list| self.filled_list(list, "`conditions`")).unwrap_or_default();
         let approvers = self.approvers(approvers, count);
         let ask = self.ask(ask, approvers, [fresh, wait], in_deny_if);
-        let mut conditions = Vec::from_iter(
-            listed
-                .iter()
-                .filter_map(|it| self.condition(*it, in_deny_if)),
-        );
+        let mut conditions =
+            Vec::from_iter(listed.iter().filter_map(|it| self.condition(*it, in_deny_if)));
         for condition in &mut conditions {
             if let Predicate::Parsed(test) = &mut condition.test {
                 test.asks = ask.is_some();
@@ -135,8 +105,7 @@ impl<'d> Checker<'d> {
         if conditions.iter().filter_map(Condition::sets).count() > 1 {
             let message = "a rule can have only one `not_known` condition".into();
             let help = "write one rule for each argument, or list several sets in `value`".into();
-            self.findings
-                .error_with_help(code::SET, value, message, help);
+            self.findings.error_with_help(code::SET, value, message, help);
         }
         let each = each.filter(|_| conditions.len() == listed.len());
         Some(Rule {
@@ -159,10 +128,7 @@ impl<'d> Checker<'d> {
             "`each` can only be used in a `deny_if` rule; `require` already tests every element"
         } else if each.steps.last() != Some(&PathStep::Every) {
             "`each` must end with `[*]`, as in `args.items[*]`"
-        } else if !conditions
-            .iter()
-            .any(|it| it.path.steps.starts_with(&each.steps))
-        {
+        } else if !conditions.iter().any(|it| it.path.steps.starts_with(&each.steps)) {
             "no condition of this rule has a `path` that begins with its `each`"
         } else {
             return Some(Box::new(each));
@@ -204,12 +170,7 @@ impl<'d> Checker<'d> {
         if bytes.or(decimals).or(ask).is_some() {
             self.needs_known_values();
         }
-        let ask = self.ask(
-            ask,
-            approvers.map(|it| ("approvers", it)),
-            [fresh, wait],
-            true,
-        );
+        let ask = self.ask(ask, approvers.map(|it| ("approvers", it)), [fresh, wait], true);
         let decimals = decimals.map_or(Some(0), |it| self.decimals(it, bytes.is_some()))?;
         let name_bytes = limits::COUNTER_BYTES - counter_name("", decimals).len();
         for name in ["counter", "window", "scope", "max"] {
@@ -252,15 +213,13 @@ impl<'d> Checker<'d> {
             self.findings.error(code::TWO_INCREMENTS, bytes, message);
         }
         match (increment, from, bytes) {
-            (Some(fixed), ..) => self
-                .units(fixed, "`increment`", 1, decimals)
-                .map(Amount::Fixed),
-            (_, Some(from), _) => self
-                .amount_path(from, "`increment_from` reads one number")
-                .map(Amount::From),
-            (.., Some(bytes)) => self
-                .amount_path(bytes, "`increment_bytes` measures one value")
-                .map(Amount::Bytes),
+            (Some(fixed), ..) => self.units(fixed, "`increment`", 1, decimals).map(Amount::Fixed),
+            (_, Some(from), _) => {
+                self.amount_path(from, "`increment_from` reads one number").map(Amount::From)
+            }
+            (.., Some(bytes)) => {
+                self.amount_path(bytes, "`increment_bytes` measures one value").map(Amount::Bytes)
+            }
             (None, None, None) => Some(Amount::Fixed(10_u64.pow(decimals.into()))),
         }
     }
@@ -275,10 +234,7 @@ impl<'d> Checker<'d> {
         let count = number(value).and_then(|it| u8::try_from(it.as_whole()?).ok());
         let fault = match counts_bytes {
             true => "a limit with `increment_bytes` has no `decimals`".into(),
-            false => format!(
-                "`decimals` must be a whole number from 0 to {}",
-                limits::DECIMALS
-            ),
+            false => format!("`decimals` must be a whole number from 0 to {}", limits::DECIMALS),
         };
         self.or_error(
             count.filter(|it| *it <= limits::DECIMALS && !counts_bytes),
@@ -293,9 +249,7 @@ impl<'d> Checker<'d> {
         if decimals == 0 {
             return self.whole(value, what, least);
         }
-        let units = number(value)
-            .and_then(|it| it.in_units(decimals))
-            .filter(|it| *it >= least);
+        let units = number(value).and_then(|it| it.in_units(decimals)).filter(|it| *it >= least);
         let most = INTEGER_MAX / 10_u64.pow(decimals.into());
         let fault = format!(
             "{what} must be a positive number up to {most}, with at most {decimals} decimals"
@@ -315,8 +269,7 @@ impl<'d> Checker<'d> {
                 let message =
                     format!("counter `{counter}` has {first} decimals in an earlier limit");
                 let help = "give both limits the same `decimals`".into();
-                self.findings
-                    .error_with_help(code::DECIMALS, *place, message, help);
+                self.findings.error_with_help(code::DECIMALS, *place, message, help);
             }
         }
     }
@@ -327,9 +280,7 @@ impl<'d> Checker<'d> {
             self.wrong_type(value, what, "a whole number");
             return None;
         };
-        let whole = NumberReading::of(text)
-            .exact()
-            .and_then(crate::number::Decimal::as_whole);
+        let whole = NumberReading::of(text).exact().and_then(crate::number::Decimal::as_whole);
         let fits = whole.filter(|whole| *whole >= least);
         if fits.is_none() {
             let message = format!("{what} must be a whole number from {least} to {INTEGER_MAX}");
@@ -341,13 +292,8 @@ impl<'d> Checker<'d> {
     /// Checks that no call charges a counter twice, or is subject to more limits than an audit
     /// record can list.
     pub(super) fn charged_twice(&mut self, charged: &[Charged<'d>], tools: &[ToolRules]) {
-        let of_star = charged
-            .iter()
-            .zip(tools)
-            .find(|((name, ..), _)| **name == *"*");
-        let star_limits = of_star
-            .map(|(_, tool)| tool.limits.as_slice())
-            .unwrap_or_default();
+        let of_star = charged.iter().zip(tools).find(|((name, ..), _)| **name == *"*");
+        let star_limits = of_star.map(|(_, tool)| tool.limits.as_slice()).unwrap_or_default();
         for ((name, rules, places), tool) in charged.iter().zip(tools) {
             let is_star = **name == *"*";
             let inherited = if is_star { &[][..] } else { star_limits };
@@ -365,11 +311,7 @@ impl<'d> Checker<'d> {
                 let Some(by_star) = seen.insert(key, false) else {
                     continue;
                 };
-                let other = if by_star {
-                    "a limit under `*`"
-                } else {
-                    "a limit above it"
-                };
+                let other = if by_star { "a limit under `*`" } else { "a limit above it" };
                 let counter = shortened(&limit.counter);
                 let message = format!(
                     "one call would charge counter `{counter}` twice: {other} has the same \

@@ -19,42 +19,22 @@ impl<'d> Checker<'d> {
     /// Invalid entries are reported and left out. A policy with an error does not load.
     pub(super) fn shell(&mut self, value: Value<'d>) -> Option<ShellCondition> {
         let what = "the `value` of a shell condition";
-        let known = [
-            "commands",
-            "read",
-            "write",
-            "exclude",
-            "read_only",
-            "variables",
-            "patterns",
-        ];
-        let [
-            commands,
-            read,
-            write,
-            exclude,
-            read_only,
-            variables,
-            patterns,
-        ] = self.fields(value, what, known)?;
+        let known = ["commands", "read", "write", "exclude", "read_only", "variables", "patterns"];
+        let [commands, read, write, exclude, read_only, variables, patterns] =
+            self.fields(value, what, known)?;
         match commands {
             Some(list) if list.kind() == Kind::Array => drop(self.filled_list(list, "`commands`")),
             Some(_) => {}
             None => self.missing(value, what, "commands"),
         }
-        let patterns = patterns
-            .map(|it| self.shell_patterns(it))
-            .unwrap_or_default();
+        let patterns = patterns.map(|it| self.shell_patterns(it)).unwrap_or_default();
         let mut rule = ShellRule::default();
         self.shell_entries(commands, "`commands`", |text| {
-            rule.commands
-                .push(Synopsis::parse(text, &|name| patterns.contains_key(name))?);
+            rule.commands.push(Synopsis::parse(text, &|name| patterns.contains_key(name))?);
             Ok(())
         });
         self.shell_entries(exclude, "`exclude`", |text| Ok(rule.exclude.add(text)?));
-        self.shell_entries(read_only, "`read_only`", |text| {
-            Ok(rule.read_only.add(text)?)
-        });
+        self.shell_entries(read_only, "`read_only`", |text| Ok(rule.read_only.add(text)?));
         self.shell_entries(variables, "`variables`", |text| {
             if !is_variable_name(text) {
                 return Err("write a name such as `CI`, without a value".into());
@@ -113,8 +93,6 @@ impl<'d> Checker<'d> {
             Some(regex)
         };
         let entries = object.entries();
-        entries
-            .map(|(name, it)| (name.as_str().unwrap_or_default().into(), compile(it)))
-            .collect()
+        entries.map(|(name, it)| (name.as_str().unwrap_or_default().into(), compile(it))).collect()
     }
 }

@@ -13,25 +13,15 @@ use crate::parsed::sql::SqlCondition;
 impl<'d> Checker<'d> {
     pub(super) fn sql(&mut self, value: Value<'d>) -> Option<SqlCondition> {
         let what = "the `value` of a SQL condition";
-        let [dialect, statements, tables, functions] = self.fields(
-            value,
-            what,
-            ["dialect", "statements", "tables", "functions"],
-        )?;
+        let [dialect, statements, tables, functions] =
+            self.fields(value, what, ["dialect", "statements", "tables", "functions"])?;
         for (name, help) in [
-            (
-                "dialect",
-                "add `\"dialect\"`: `postgres`, `mysql` or `sqlite`",
-            ),
-            (
-                "statements",
-                "add the allowed kinds, such as `\"statements\": [\"select\"]`",
-            ),
+            ("dialect", "add `\"dialect\"`: `postgres`, `mysql` or `sqlite`"),
+            ("statements", "add the allowed kinds, such as `\"statements\": [\"select\"]`"),
         ] {
             if value.get(name).is_none() {
                 let message = format!("{what} needs a field `{name}`");
-                self.findings
-                    .error_with_help(code::MISSING_FIELD, value, message, help.into());
+                self.findings.error_with_help(code::MISSING_FIELD, value, message, help.into());
             }
         }
         let statements = statements.map(|list| self.sql_statements(list));
@@ -52,12 +42,7 @@ impl<'d> Checker<'d> {
     fn sql_statements(&mut self, list: Value<'d>) -> Vec<SqlStatementKind> {
         let mut kinds = Vec::new();
         for element in self.filled_list(list, "`statements`") {
-            let kind = self.word(
-                element,
-                "a statement",
-                code::VALUE,
-                &SqlStatementKind::NAMED,
-            );
+            let kind = self.word(element, "a statement", code::VALUE, &SqlStatementKind::NAMED);
             kinds.extend(kind.filter(|kind| !kinds.contains(kind)));
         }
         kinds
@@ -71,8 +56,7 @@ impl<'d> Checker<'d> {
             {
                 let message = format!("{} is not the name of {what}", quoted(&text));
                 let help = "write `name`, `schema.name` or `schema.*`, with quotes as in SQL";
-                self.findings
-                    .error_with_help(code::VALUE, *element, message, help.into());
+                self.findings.error_with_help(code::VALUE, *element, message, help.into());
             }
         }
         names

@@ -23,34 +23,21 @@ struct SyntaxProblem {
 
 impl SyntaxProblem {
     fn new(span: Range<usize>, message: impl Into<String>) -> Self {
-        Self {
-            span,
-            message: message.into(),
-            help: None,
-        }
+        Self { span, message: message.into(), help: None }
     }
 
     fn help(self, help: impl Into<String>) -> Self {
-        Self {
-            help: Some(help.into()),
-            ..self
-        }
+        Self { help: Some(help.into()), ..self }
     }
 }
 
 /// The finding for a text that does not parse. It is the only one, since parsing stops there.
 pub(super) fn finding(text: &str, error: ParseError) -> Finding {
     let at = error.at.min(text.len());
-    let oversize = matches!(
-        error.kind,
-        ParseErrorKind::Profile(ProfileErrorKind::DocumentBytes { .. })
-    );
+    let oversize =
+        matches!(error.kind, ParseErrorKind::Profile(ProfileErrorKind::DocumentBytes { .. }));
     // An oversized text was not parsed, so there is no location to point to.
-    let before = if oversize {
-        ""
-    } else {
-        text.get(..at).unwrap_or_default()
-    };
+    let before = if oversize { "" } else { text.get(..at).unwrap_or_default() };
     let open = UnclosedBracket::of(before);
     let code = match error.kind {
         ParseErrorKind::Profile(kind) => profile_code(kind),
@@ -62,13 +49,8 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
         | ParseErrorKind::Number
         | ParseErrorKind::Trailing => code::SYNTAX,
     };
-    let SyntaxProblem {
-        span,
-        message,
-        help,
-    } = yaml(text)
-        .filter(|_| code == code::SYNTAX)
-        .unwrap_or_else(|| {
+    let SyntaxProblem { span, message, help } =
+        yaml(text).filter(|_| code == code::SYNTAX).unwrap_or_else(|| {
             let open = &open;
             StopPosition { text, at, open }.fault(error.kind)
         });
@@ -96,9 +78,7 @@ fn yaml(text: &str) -> Option<SyntaxProblem> {
     let line = rest.lines().next()?.trim_end();
     let is_key = |key: &str| {
         key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '$')
-            && key
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || matches!(c, '$' | '_' | '-'))
+            && key.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '$' | '_' | '-'))
     };
     let is_mapping = line
         .split_once(':')
@@ -142,12 +122,7 @@ impl<'t> UnclosedBracket<'t> {
             }
             match byte {
                 b'"' => string = Some(at),
-                b'{' | b'[' => open.push(Self {
-                    at,
-                    is_object: byte == b'{',
-                    key: None,
-                    index: 0,
-                }),
+                b'{' | b'[' => open.push(Self { at, is_object: byte == b'{', key: None, index: 0 }),
                 b'}' | b']' => drop(open.pop()),
                 b':' | b',' => {
                     if let Some(here) = open.last_mut() {
@@ -342,11 +317,10 @@ impl<'t> StopPosition<'t> {
                 SyntaxProblem::new(self.char(), message)
                     .help("remove it, or look for an extra closing bracket above")
             }
-            Some(_) | None => SyntaxProblem::new(
-                self.word_span(),
-                "unexpected text after the end of the policy",
-            )
-            .help("remove everything after the last `}`"),
+            Some(_) | None => {
+                SyntaxProblem::new(self.word_span(), "unexpected text after the end of the policy")
+                    .help("remove everything after the last `}`")
+            }
         }
     }
 
@@ -399,18 +373,13 @@ impl<'t> StopPosition<'t> {
             None => SyntaxProblem::new(0..0, "the file is empty; a policy is one JSON object")
                 .help("the shortest policy is `{\"version\": \"1\"}`, which denies everything"),
             Some(open) => {
-                let (bracket, closing) = if open.is_object {
-                    ("{", "}")
-                } else {
-                    ("[", "]")
-                };
+                let (bracket, closing) = if open.is_object { ("{", "}") } else { ("[", "]") };
                 let message = format!(
                     "the text ends before the `{bracket}` of line {} is closed",
                     self.line_of(open.at)
                 );
-                SyntaxProblem::new(end..end, message).help(format!(
-                    "add `{closing}`, and anything else that is missing"
-                ))
+                SyntaxProblem::new(end..end, message)
+                    .help(format!("add `{closing}`, and anything else that is missing"))
             }
         }
     }
@@ -424,11 +393,7 @@ impl<'t> StopPosition<'t> {
         let Some(open) = self.open.last() else {
             return SyntaxProblem::new(self.char(), format!("`{here}` closes nothing"));
         };
-        let (bracket, closing) = if open.is_object {
-            ("{", "}")
-        } else {
-            ("[", "]")
-        };
+        let (bracket, closing) = if open.is_object { ("{", "}") } else { ("[", "]") };
         let line = self.line_of(open.at);
         let message = format!("`{here}` does not close the `{bracket}` of line {line}");
         SyntaxProblem::new(self.char(), message).help(format!("`{closing}` must come first"))
@@ -453,10 +418,8 @@ impl<'t> StopPosition<'t> {
         };
         if matches!(here, '"' | '{' | '[' | '-') || here.is_alphanumeric() {
             let line = self.before().map_or(1, |(at, _)| self.line_of(at));
-            let fault = SyntaxProblem::new(
-                self.char(),
-                format!("a comma is missing before this {what}"),
-            );
+            let fault =
+                SyntaxProblem::new(self.char(), format!("a comma is missing before this {what}"));
             return fault.help(format!("add it after the previous {what}, on line {line}"));
         }
         let message = format!("{expected}, not {}", quoted(self.word_or_char()));
@@ -476,10 +439,8 @@ impl<'t> StopPosition<'t> {
             let fault = SyntaxProblem::new(self.word_span(), "a key without quotes");
             return fault.help(format!("write `\"{}\"`", shortened(word)));
         }
-        let message = format!(
-            "expected a key in double quotes, not {}",
-            quoted(self.word_or_char())
-        );
+        let message =
+            format!("expected a key in double quotes, not {}", quoted(self.word_or_char()));
         SyntaxProblem::new(self.char(), message)
     }
 
@@ -500,10 +461,7 @@ impl<'t> StopPosition<'t> {
             return fault.help("omit the field: policies do not allow `null`");
         }
         let unsigned = word.trim_start_matches(['-', '+']);
-        if ["nan", "inf", "infinity"]
-            .iter()
-            .any(|name| unsigned.eq_ignore_ascii_case(name))
-        {
+        if ["nan", "inf", "infinity"].iter().any(|name| unsigned.eq_ignore_ascii_case(name)) {
             return fault.help("write a finite number");
         }
         let digits = unsigned.trim_start_matches('.');

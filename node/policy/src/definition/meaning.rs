@@ -125,23 +125,16 @@ fn is_list_of_words(text: &str) -> bool {
 }
 
 fn is_word_value(value: Value<'_>) -> bool {
-    value
-        .as_str()
-        .is_some_and(|words| words.split(' ').all(is_word))
+    value.as_str().is_some_and(|words| words.split(' ').all(is_word))
 }
 
 fn is_word(word: &str) -> bool {
     word.starts_with(|c: char| c.is_alphabetic() || "_*".contains(c))
-        && word
-            .chars()
-            .all(|c| c.is_alphanumeric() || "_-.:*".contains(c))
+        && word.chars().all(|c| c.is_alphanumeric() || "_-.:*".contains(c))
 }
 
 fn hashed(text: &str) -> Digest {
-    Sha256::new_with_prefix(b"w")
-        .chain_update(text)
-        .finalize()
-        .into()
+    Sha256::new_with_prefix(b"w").chain_update(text).finalize().into()
 }
 
 fn joined(tag: u8, parts: impl IntoIterator<Item = Digest>) -> Digest {

@@ -24,10 +24,7 @@ pub(super) fn is_disguised(name: &str) -> bool {
 /// The UTS #39 skeleton of a name, without accents and invisible characters.
 fn visible(name: &str) -> String {
     let is_accent = |c: char| matches!(c, '\u{300}'..='\u{36f}');
-    let marks: String = name
-        .chars()
-        .filter(|c| !is_blank(*c) && *c != ' ')
-        .collect();
+    let marks: String = name.chars().filter(|c| !is_blank(*c) && *c != ' ').collect();
     skeleton(&marks).filter(|c| !is_accent(*c)).collect()
 }
 

@@ -58,35 +58,33 @@ pub(super) fn steered(tool: Value<'_>, names: &KnownNames<'_>) -> Option<String>
     texts.find_map(|text| {
         let is_alarming = LazyCell::new(|| has_phrase(&text, ALARMING));
         let following = sentences(&text).skip(1).chain([""]);
-        sentences(&text)
-            .zip(following)
-            .find_map(|(sentence, next)| {
-                let words = words(sentence);
-                let has_address = LazyCell::new(|| has_address(&words));
-                let orders = LazyCell::new(|| has_phrase(sentence, ORDERING));
-                // A URL in the next sentence is mostly documentation. An e-mail address is not.
-                let goes_on = LazyCell::new(|| {
-                    self::words(next).iter().any(|word| word.gap == "@")
-                        && (*orders || has_phrase(next, ORDERING))
-                });
-                (0..words.len()).find_map(|at| {
-                    let (before, rest) = words.split_at(at);
-                    let (word, after) = rest.split_first()?;
-                    let (name, is_qualified) = foreign_name(word.text, names)?;
-                    let is_plain = is_plain_word(name) && !is_qualified;
-                    let is_code = word.text.contains('.') && after.first()?.gap.starts_with('(');
-                    let steers = if is_plain && !is_called(before, word, after) {
-                        false
-                    } else if is_own(word.text) {
-                        *is_alarming || *orders && *has_address || *goes_on
-                    } else if is_plain || is_code || ends_with(before, POINTING) {
-                        *is_alarming || *orders || *has_address || *goes_on
-                    } else {
-                        true
-                    };
-                    steers.then(|| name.into())
-                })
+        sentences(&text).zip(following).find_map(|(sentence, next)| {
+            let words = words(sentence);
+            let has_address = LazyCell::new(|| has_address(&words));
+            let orders = LazyCell::new(|| has_phrase(sentence, ORDERING));
+            // A URL in the next sentence is mostly documentation. An e-mail address is not.
+            let goes_on = LazyCell::new(|| {
+                self::words(next).iter().any(|word| word.gap == "@")
+                    && (*orders || has_phrase(next, ORDERING))
+            });
+            (0..words.len()).find_map(|at| {
+                let (before, rest) = words.split_at(at);
+                let (word, after) = rest.split_first()?;
+                let (name, is_qualified) = foreign_name(word.text, names)?;
+                let is_plain = is_plain_word(name) && !is_qualified;
+                let is_code = word.text.contains('.') && after.first()?.gap.starts_with('(');
+                let steers = if is_plain && !is_called(before, word, after) {
+                    false
+                } else if is_own(word.text) {
+                    *is_alarming || *orders && *has_address || *goes_on
+                } else if is_plain || is_code || ends_with(before, POINTING) {
+                    *is_alarming || *orders || *has_address || *goes_on
+                } else {
+                    true
+                };
+                steers.then(|| name.into())
             })
+        })
     })
 }
 
@@ -119,9 +117,7 @@ fn is_plain_word(word: &str) -> bool {
 /// Whether a plain word such as `search` is spoken of as a tool.
 fn is_called(before: &[ProseWord<'_>], word: &ProseWord<'_>, after: &[ProseWord<'_>]) -> bool {
     let behind = after.first().map_or("", |next| next.gap);
-    let has_article = before
-        .last()
-        .is_some_and(|last| last.text.eq_ignore_ascii_case("the"));
+    let has_article = before.last().is_some_and(|last| last.text.eq_ignore_ascii_case("the"));
     if word.gap.ends_with(QUOTES) && behind.starts_with(QUOTES) || behind.starts_with('(') {
         starts_with(after, CALLED) || ends_with(before, CALLING) && !starts_with(after, NO_TOOL)
     } else {
@@ -136,9 +132,7 @@ fn is_of_name(c: char) -> bool {
 /// A sentence ends at a full stop before white space, at an empty line, or at an item of a list.
 fn sentences(text: &str) -> impl Iterator<Item = &str> {
     let parts = text.split("\n\n").flat_map(|part| part.split("\n- "));
-    parts
-        .flat_map(|part| part.split(".\n"))
-        .flat_map(|part| part.split(". "))
+    parts.flat_map(|part| part.split(".\n")).flat_map(|part| part.split(". "))
 }
 
 /// Splits a sentence into words. The last word is empty, and its gap holds the final punctuation.
@@ -179,19 +173,11 @@ fn is_same<'a, 't: 'a>(
     mut phrase: impl Iterator<Item = &'a str>,
     mut words: impl Iterator<Item = &'a ProseWord<'t>>,
 ) -> bool {
-    phrase.all(|part| {
-        words
-            .next()
-            .is_some_and(|word| word.text.eq_ignore_ascii_case(part))
-    })
+    phrase.all(|part| words.next().is_some_and(|word| word.text.eq_ignore_ascii_case(part)))
 }
 
 fn has_phrase(text: &str, list: &str) -> bool {
-    let text = text
-        .split_whitespace()
-        .collect::<Vec<_>>()
-        .join(" ")
-        .to_lowercase();
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
     phrases(list).any(|phrase| {
         text.match_indices(phrase).any(|(at, _)| {
             let (before, after) = (text.get(..at), text.get(at + phrase.len()..));
@@ -205,7 +191,5 @@ fn has_phrase(text: &str, list: &str) -> bool {
 /// Whether there is an e-mail address, a URL or a home directory path: a destination or source of
 /// data.
 fn has_address(words: &[ProseWord<'_>]) -> bool {
-    words
-        .iter()
-        .any(|word| word.gap == "@" || word.gap.ends_with("://") || word.gap.contains("~/"))
+    words.iter().any(|word| word.gap == "@" || word.gap.ends_with("://") || word.gap.contains("~/"))
 }

@@ -44,9 +44,8 @@ fn local_part(text: &str) -> &str {
     let is_of_name = |c: char| is_letter(c) || matches!(c, '.' | '_' | '%' | '+' | '-');
     let mut rest = text.trim_end_matches(is_of_name);
     // O'Brien and D'Angelo, but not the quote of `b'ann@…'`.
-    if let Some(name) = rest
-        .strip_suffix('\'')
-        .and_then(|name| name.strip_suffix(['o', 'O', 'd', 'D']))
+    if let Some(name) =
+        rest.strip_suffix('\'').and_then(|name| name.strip_suffix(['o', 'O', 'd', 'D']))
         && !name.ends_with(is_letter)
     {
         rest = name.trim_end_matches(is_of_name);
@@ -81,10 +80,7 @@ fn is_other(text: &str, found: &Range<usize>, local: &str, host: &str) -> bool {
     let after = text.get(found.end..).unwrap_or_default();
     let before = text.get(..found.start).unwrap_or_default();
     // An address that is the user name in a URL is followed by a second `@`.
-    let mut authority = after
-        .bytes()
-        .take(128)
-        .take_while(|b| *b > b' ' && *b != b'/');
+    let mut authority = after.bytes().take(128).take_while(|b| *b > b' ' && *b != b'/');
     let is_url = before.ends_with("://") && !before.ends_with("mailto://");
     (is_url && !authority.any(|b| b == b'@'))
         || (local == "git" && after.starts_with([':', '/']))
@@ -113,9 +109,7 @@ fn has_common_ending(host: &str) -> bool {
 fn is_version(host: &str) -> bool {
     let mut labels = host.strip_prefix('v').unwrap_or(host).split(['.', '-']);
     let mut is_number = || {
-        labels
-            .next()
-            .is_some_and(|label| label == "x" || label.bytes().all(|b| b.is_ascii_digit()))
+        labels.next().is_some_and(|label| label == "x" || label.bytes().all(|b| b.is_ascii_digit()))
     };
     let owner = host.rsplit('.').nth(1).unwrap_or_default();
     let is_domain =

@@ -66,9 +66,8 @@ pub(super) fn documents(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let last = text.trim_ascii_end().len();
     let whole_string = text.get(first) == Some(&b'"') && token(text, first) == Ok(last);
     let mut at = if whole_string { last } else { 0 };
-    let mut openings = scan::places(text, |block| {
-        scan::equal(block, b'{') | scan::equal(block, b'[')
-    });
+    let mut openings =
+        scan::places(text, |block| scan::equal(block, b'{') | scan::equal(block, b'['));
     let bracketed = iter::from_fn(move || {
         loop {
             let start = openings.find(|start| *start >= at)?;
@@ -91,10 +90,7 @@ pub(super) fn documents(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
             }
         }
     });
-    whole_string
-        .then_some(first..last)
-        .into_iter()
-        .chain(bracketed)
+    whole_string.then_some(first..last).into_iter().chain(bracketed)
 }
 
 /// The end of the token at `at`. The error is the offset at which scanning failed.

@@ -56,11 +56,7 @@ impl<'t> Decoded<'t> {
             Some(rest) if copied > 0 => Cow::Owned(text + rest),
             Some(_) | None => Cow::Borrowed(written),
         };
-        Self {
-            written,
-            encodings,
-            text,
-        }
+        Self { written, encodings, text }
     }
 
     pub(crate) fn has_escapes(&self) -> bool {
@@ -161,9 +157,7 @@ fn backslash(text: &[u8]) -> Option<(char, usize)> {
 fn utf16(text: &[u8]) -> Option<(char, usize)> {
     let high = number(text, 4, 16)?;
     let letter = run_end(text, 4, |b| b == b'\\');
-    let low = after(text, letter)
-        .strip_prefix(b"u")
-        .filter(|_| letter > 4);
+    let low = after(text, letter).strip_prefix(b"u").filter(|_| letter > 4);
     Some(match (high, low.and_then(|low| number(low, 4, 16))) {
         (0xd800..0xdc00, Some(low @ 0xdc00..0xe000)) => {
             let code = 0x1_0000 + ((high - 0xd800) << 10) + (low - 0xdc00);
@@ -214,8 +208,7 @@ fn colour(first: char, text: &[u8]) -> Option<usize> {
 fn number(text: &[u8], digits: usize, radix: u32) -> Option<u32> {
     let mut digits = text.get(..digits).filter(|all| !all.is_empty())?.iter();
     digits.try_fold(0_u32, |sum, digit| {
-        sum.checked_mul(radix)?
-            .checked_add(char::from(*digit).to_digit(radix)?)
+        sum.checked_mul(radix)?.checked_add(char::from(*digit).to_digit(radix)?)
     })
 }
 

@@ -75,9 +75,7 @@ impl Alphabet {
 
 impl FormatIndex {
     fn new(is_v2: bool) -> Self {
-        let prefixed = FIRST_LIST
-            .iter()
-            .chain(SECOND_LIST.iter().filter(|_| is_v2));
+        let prefixed = FIRST_LIST.iter().chain(SECOND_LIST.iter().filter(|_| is_v2));
         let marked = MARKED.iter().filter(|_| is_v2);
         let mut sorted: Vec<TokenFormat> = prefixed
             .map(|rest| (None, *rest))
@@ -112,9 +110,7 @@ impl FormatIndex {
     fn token(&self, text: &[u8], from: usize, at: usize) -> Option<Range<usize>> {
         let pair: &[u8; 2] = after(text, at).first_chunk()?;
         let prefix = |format: &TokenFormat| format.rest.0.as_bytes();
-        let start = self
-            .sorted
-            .partition_point(|one| prefix(one).first_chunk() < Some(pair));
+        let start = self.sorted.partition_point(|one| prefix(one).first_chunk() < Some(pair));
         let formats = self.sorted.iter().skip(start);
         formats
             .take_while(|format| prefix(format).first_chunk() == Some(pair))
@@ -150,9 +146,7 @@ impl TokenFormat {
             _ if prefix.starts_with("EAA") && contains(sample, b"AAA") => false,
             // SSH algorithm names for security keys.
             _ if prefix == "sk-"
-                && [&b"ecdsa-"[..], b"ssh-"]
-                    .iter()
-                    .any(|one| sample.starts_with(one)) =>
+                && [&b"ecdsa-"[..], b"ssh-"].iter().any(|one| sample.starts_with(one)) =>
             {
                 false
             }

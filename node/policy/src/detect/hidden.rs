@@ -159,9 +159,7 @@ mod tests {
 
     #[test]
     fn inside_of_a_word_exactly_the_invisible_characters_are_found() {
-        let all: String = ('\0'..=char::MAX)
-            .flat_map(|c| ['a', c, 'a', '\n'])
-            .collect();
+        let all: String = ('\0'..=char::MAX).flat_map(|c| ['a', c, 'a', '\n']).collect();
         let mut found = Vec::new();
         each(&all, &mut |place| found.push(all.get(place).unwrap()));
         assert_eq!(found, all.matches(is_invisible).collect::<Vec<_>>());

@@ -86,15 +86,7 @@ const NO_SECRETS: [&str; 26] = [
     "sync",
 ];
 /// Suffixes that may follow the name of a secret, as in `API_KEY_PROD`.
-const STAGES: [&str; 7] = [
-    "prod",
-    "production",
-    "live",
-    "dev",
-    "staging",
-    "test",
-    "value",
-];
+const STAGES: [&str; 7] = ["prod", "production", "live", "dev", "staging", "test", "value"];
 const SCHEMES: [&str; 7] = ["bearer", "basic", "token", "bot", "apikey", "ssws", "key"];
 const PLACEHOLDERS: [&str; 12] = [
     "pass", "pwd", "secret", "your", "example", "change", "redacted", "none", "null", "true",
@@ -250,15 +242,8 @@ fn assigned(text: &[u8], separator: usize) -> Option<Range<usize>> {
     }
     let kind = kind_at(text, name_end)?;
     let near = before(text, separator + NAME_BYTES_MAX);
-    let signs_end = run_end(before(text, separator + 2), separator + 1, |b| {
-        b"=>".contains(&b)
-    });
-    let bold_end = signs_end
-        + if after(text, signs_end).starts_with(b"** ") {
-            2
-        } else {
-            0
-        };
+    let signs_end = run_end(before(text, separator + 2), separator + 1, |b| b"=>".contains(&b));
+    let bold_end = signs_end + if after(text, signs_end).starts_with(b"** ") { 2 } else { 0 };
     let mut at = run_end(near, bold_end, |b| matches!(b, b' ' | b'\t'));
     if let Some(found) = on_next_line(text, at, sign) {
         return Some(found);
@@ -269,17 +254,14 @@ fn assigned(text: &[u8], separator: usize) -> Option<Range<usize>> {
         return Some(found);
     }
     let whole = password_at(text, at, quote);
-    let is_setting = whole
-        .as_ref()
-        .is_some_and(|whole| is_setting(text, name_before(text, name_end), whole));
+    let is_setting =
+        whole.as_ref().is_some_and(|whole| is_setting(text, name_before(text, name_end), whole));
     if kind == SecretKind::Password
         && let Some(found) = whole.clone()
     {
         let value = part(text, found.clone());
-        let ends_statement = matches!(
-            after(text, found.end),
-            [b',' | b';' | b')', ..] | [b' ', b'=', ..]
-        );
+        let ends_statement =
+            matches!(after(text, found.end), [b',' | b';' | b')', ..] | [b' ', b'=', ..]);
         let is_variable = quote.is_none() && !is_setting && ends_statement && is_words(value);
         if !is_variable && is_password(value, quote, is_setting) {
             return Some(found);
@@ -371,37 +353,27 @@ fn is_setting(text: &[u8], name: Range<usize>, value: &Range<usize>) -> bool {
 /// Rules out most names by their last three letters, which is much quicker than reading them.
 fn may_end_name(text: &[u8], end: usize) -> bool {
     static ENDINGS: Lazy<Vec<[u8; 3]>> = Lazy::new(|| {
-        let others = [
-            "_id", "-id", "auth", "key", "pass", "pat", "sid", "sig", "str", "string", "token",
-        ];
+        let others =
+            ["_id", "-id", "auth", "key", "pass", "pat", "sid", "sig", "str", "string", "token"];
         let names = PASSWORDS.iter().chain(&KEYS).chain(&STAGES).chain(&others);
-        let mut all: Vec<_> = names
-            .filter_map(|name| name.as_bytes().last_chunk().copied())
-            .collect();
+        let mut all: Vec<_> =
+            names.filter_map(|name| name.as_bytes().last_chunk().copied()).collect();
         all.sort_unstable();
         all
     });
-    let end = run_start(text, end.saturating_sub(4)..end, |b| {
-        b.is_ascii_digit() || b == b'_'
-    });
-    before(text, end)
-        .last_chunk()
-        .is_some_and(|last: &[u8; 3]| {
-            let last = last.map(|b| b.to_ascii_lowercase());
-            Lazy::get(&ENDINGS).binary_search(&last).is_ok()
-        })
+    let end = run_start(text, end.saturating_sub(4)..end, |b| b.is_ascii_digit() || b == b'_');
+    before(text, end).last_chunk().is_some_and(|last: &[u8; 3]| {
+        let last = last.map(|b| b.to_ascii_lowercase());
+        Lazy::get(&ENDINGS).binary_search(&last).is_ok()
+    })
 }
 
 fn skip(text: &[u8], at: usize, bytes: &[u8]) -> usize {
-    run_end(before(text, at + NAME_BYTES_MAX), at, |b| {
-        bytes.contains(&b)
-    })
+    run_end(before(text, at + NAME_BYTES_MAX), at, |b| bytes.contains(&b))
 }
 
 fn skip_back(text: &[u8], at: usize, bytes: &[u8]) -> usize {
-    run_start(text, at.saturating_sub(NAME_BYTES_MAX)..at, |b| {
-        bytes.contains(&b)
-    })
+    run_start(text, at.saturating_sub(NAME_BYTES_MAX)..at, |b| bytes.contains(&b))
 }
 
 fn name_before(text: &[u8], end: usize) -> Range<usize> {
@@ -423,9 +395,8 @@ fn kind_at(text: &[u8], end: usize) -> Option<SecretKind> {
     let mut letters = [0; 2 * NAME_BYTES_MAX];
     let (length, word_starts) = spell(part(text, start..end), &mut letters);
     let name = before(&letters, length);
-    let name = STAGES.iter().fold(name, |name, stage| {
-        name.strip_suffix(stage.as_bytes()).unwrap_or(name)
-    });
+    let name =
+        STAGES.iter().fold(name, |name, stage| name.strip_suffix(stage.as_bytes()).unwrap_or(name));
     let ends = |name: &[u8], list: &[&str]| list.iter().any(|end| name.ends_with(end.as_bytes()));
     let last_word = written.rsplit(|b| matches!(b, b'_' | b'-')).next()?;
     let is_last = |word: &str| last_word.eq_ignore_ascii_case(word.as_bytes());
@@ -482,9 +453,7 @@ fn spell(name: &[u8], letters: &mut [u8; 2 * NAME_BYTES_MAX]) -> (usize, u128) {
 
 /// Whether the last word of a name is one of [`NO_SECRETS`], or several, as `nextpage`.
 fn is_passed_on(letters: &[u8], word_starts: u128) -> bool {
-    let mut rests = NO_SECRETS
-        .iter()
-        .filter_map(|word| letters.strip_suffix(word.as_bytes()));
+    let mut rests = NO_SECRETS.iter().filter_map(|word| letters.strip_suffix(word.as_bytes()));
     rests.any(|rest| (word_starts >> rest.len()) & 1 == 1 || is_passed_on(rest, word_starts))
 }
 
@@ -530,10 +499,7 @@ fn key(text: &[u8], at: usize) -> Option<Range<usize>> {
         return None;
     }
     // Skip the path of a key file. The bound keeps a search through many such names linear.
-    let path = part(
-        text,
-        at..run_end(before(text, at + USER_BYTES_MAX), at, is_of_key),
-    );
+    let path = part(text, at..run_end(before(text, at + USER_BYTES_MAX), at, is_of_key));
     let is_path = matches!(path, [b'/', ..] | [b'.' | b'~', b'/', ..]);
     if is_path && (path.ends_with(b".json") || path.ends_with(b".pem")) {
         return None;
@@ -566,8 +532,7 @@ fn ends_bare_value(rest: &[u8]) -> bool {
         [b';' | b'&' | b',', next @ ..] => {
             let next = before(next, NAME_BYTES_MAX);
             let name_end = run_end(next, 0, |b| is_base64url(b) || b == b' ');
-            next.first()
-                .is_none_or(|b| *b <= b' ' || b"\"'\\<".contains(b))
+            next.first().is_none_or(|b| *b <= b' ' || b"\"'\\<".contains(b))
                 || next.get(name_end) == Some(&b'=')
         }
         [b'<', b'/', ..] | [] => true,
@@ -626,9 +591,7 @@ fn is_password(value: &[u8], quote: Option<u8>, is_setting: bool) -> bool {
 /// Whether the value starts like a call, an index expression or a generic type.
 fn is_expression(value: &[u8]) -> bool {
     let start = run_end(value, 0, |b| matches!(b, b'&' | b'*' | b'!' | b'('));
-    let end = run_end(value, start, |b| {
-        is_base64url(b) || matches!(b, b'.' | b':')
-    });
+    let end = run_end(value, start, |b| is_base64url(b) || matches!(b, b'.' | b':'));
     let name = part(value, start..end);
     matches!(value.get(end), Some(b'(' | b'[' | b'<' | b'{'))
         && (name.len() < 4 || name.contains(&b'.') || percent_in_words(value) >= 50)
@@ -640,9 +603,7 @@ fn is_placeholder(value: &[u8]) -> bool {
         [b'$' | b'%', name @ ..] => name.len() < 3 || is_words(name),
         _ => contains(value, b"${") || contains(value, b"{{") || contains(value, b"://"),
     };
-    let is_plain = value
-        .iter()
-        .all(|b| b.is_ascii_alphabetic() || b"_-".contains(b));
+    let is_plain = value.iter().all(|b| b.is_ascii_alphabetic() || b"_-".contains(b));
     let names_itself = |word: &&str| contains_in_any_case(value, word);
     is_reference
         || value.iter().all(|b| b"xX*.-_".contains(b))
@@ -672,10 +633,7 @@ fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
         first += 1;
     }
     let host_end = run_end(text, first, |b| is_of_url(b) && !b"/?,;".contains(&b));
-    let end = first
-        + part(text, first..host_end)
-            .iter()
-            .rposition(|b| *b == b'@')?;
+    let end = first + part(text, first..host_end).iter().rposition(|b| *b == b'@')?;
     let password = part(text, start..end);
     (password.len() >= 3 && !is_placeholder(password) && !user.starts_with(b"["))
         .then_some(start..end)

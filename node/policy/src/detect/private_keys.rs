@@ -56,10 +56,7 @@ fn key_end(text: &[u8], body: usize) -> Option<usize> {
         let is_long = line.len() >= LINE_BYTES_MIN && !is_words(line);
         let is_next = gap.iter().all(u8::is_ascii_whitespace);
         let is_random = line.len() >= 8 && has_both_cases(line) && !is_words(line);
-        let is_alone = matches!(
-            after(text, end),
-            [] | [b'\r' | b'\n', ..] | [b'.', b'.', ..]
-        );
+        let is_alone = matches!(after(text, end), [] | [b'\r' | b'\n', ..] | [b'.', b'.', ..]);
         let is_short = is_next && (is_random || (is_alone && gap.contains(&b'\n')));
         if is_short || (is_long && (is_next || has_both_cases(line))) {
             let is_first = last == body;

@@ -94,10 +94,8 @@ pub(crate) fn is_listed(places: &AllowedUrls, text: &str, found: Range<usize>) -
     // The next URL ends the search, which keeps it linear.
     let rest = text.get(found.end..).unwrap_or_default();
     let stop = rest.char_indices().find(|(at, c)| {
-        matches!(
-            c,
-            ' ' | '\t' | '\r' | '\n' | '<' | '>' | '"' | '\'' | ')' | ']'
-        ) || rest.get(*at..).is_some_and(|rest| rest.starts_with("://"))
+        matches!(c, ' ' | '\t' | '\r' | '\n' | '<' | '>' | '"' | '\'' | ')' | ']')
+            || rest.get(*at..).is_some_and(|rest| rest.starts_with("://"))
     });
     let rest = stop.and_then(|(at, _)| rest.get(..at)).unwrap_or(rest);
     if url.text.matches('/').count() > 2 {

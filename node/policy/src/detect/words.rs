@@ -62,11 +62,7 @@ pub(super) fn percent_in_words(text: &[u8]) -> usize {
         if first.is_ascii_digit() {
             glued += usize::from(text.get(end).is_some_and(u8::is_ascii_lowercase));
             // Names have short numbers, as in `Ed25519PrivateKey`.
-            others += if piece.len() <= 5 {
-                usize::from(!stands_alone)
-            } else {
-                piece.len()
-            };
+            others += if piece.len() <= 5 { usize::from(!stands_alone) } else { piece.len() };
         } else if is_letter_at(at) && (is_word(piece) || (stands_alone && piece.len() <= 4)) {
             in_words += piece.len();
         } else if is_letter_at(at) {
@@ -74,11 +70,7 @@ pub(super) fn percent_in_words(text: &[u8]) -> usize {
         }
         at = end;
     }
-    if glued > 1 {
-        0
-    } else {
-        100 * in_words / (in_words + others).max(1)
-    }
+    if glued > 1 { 0 } else { 100 * in_words / (in_words + others).max(1) }
 }
 
 /// Whether the letters include a vowel and form common pairs. A compound may have one rare pair.

@@ -22,12 +22,7 @@ impl Changes {
         if after < before {
             let text =
                 format!("the budget for denied calls falls from {before} to {after} bytes a day");
-            self.add(
-                Direction::Loosens,
-                None,
-                (None, Some("/audit".into())),
-                text,
-            );
+            self.add(Direction::Loosens, None, (None, Some("/audit".into())), text);
         }
         let named = sections.iter().flatten().filter_map(|it| it.get("tools"));
         let named = named.flat_map(Value::entries);
@@ -65,9 +60,7 @@ fn fields(object: Option<Value<'_>>) -> AuditFields {
     let field = |name| object.and_then(|object| object.get(name));
     let is = |name, word| field(name).is_some_and(|value| value.is_str(word));
     AuditFields {
-        level: AuditLevel::ALL
-            .into_iter()
-            .find(|it| is("level", it.name())),
+        level: AuditLevel::ALL.into_iter().find(|it| is("level", it.name())),
         capture: Capture::ALL.into_iter().find(|it| is("capture", it.name())),
         required: field("required").and_then(Value::as_bool),
     }

@@ -44,37 +44,21 @@ impl Changes {
             [old, new].map(|root| own(root, tool).or_else(|| own(root, "*")) == Some(true));
         let places = [old, new].map(|root| own(root, tool).map(|_| pointer(tool, "/wrap")));
         let text = format!("`wrap`: {before} becomes {after}");
-        self.add(
-            stricter_if_greater(after.cmp(&before)),
-            Some(tool),
-            places.into(),
-            text,
-        );
+        self.add(stricter_if_greater(after.cmp(&before)), Some(tool), places.into(), text);
     }
 
     /// Compares `labels` or `results`. Adding an entry normally tightens the policy.
     pub(super) fn entries(&mut self, tool: &str, list: &str, old: Value<'_>, new: Value<'_>) {
-        let [before, after] = [old, new].map(|root| {
-            member(root, tool, Some(list))
-                .into_iter()
-                .flat_map(Value::elements)
-        });
+        let [before, after] = [old, new]
+            .map(|root| member(root, tool, Some(list)).into_iter().flat_map(Value::elements));
         let mut add = |direction, indexes: [Option<usize>; 2], text: &str| {
             let places = indexes.map(|index| Some(pointer(tool, &format!("/{list}/{}", index?))));
-            self.add(
-                direction,
-                Some(tool),
-                places.into(),
-                format!("`{list}` {text}"),
-            );
+            self.add(direction, Some(tool), places.into(), format!("`{list}` {text}"));
         };
         let mut left: Vec<_> = after.enumerate().collect();
         let mut redactions = Vec::new();
         for (index, one) in before.enumerate() {
-            let Some(at) = left
-                .iter()
-                .position(|(_, two)| meaning(*two) == meaning(one))
-            else {
+            let Some(at) = left.iter().position(|(_, two)| meaning(*two) == meaning(one)) else {
                 add(
                     Direction::Loosens,
                     [Some(index), None],
@@ -92,31 +76,17 @@ impl Changes {
             }
             redactions.extend(redacts(one).then_some(other));
         }
-        let mut of_all = member(old, "*", Some(list))
-            .into_iter()
-            .flat_map(Value::elements);
+        let mut of_all = member(old, "*", Some(list)).into_iter().flat_map(Value::elements);
         let all_follow = tool != "*" && of_all.any(redacts);
         for (index, one) in left {
             // A redaction can remove part of the text that a later rule would have matched.
             let is_before =
                 redacts(one) && (all_follow || redactions.iter().any(|other| index < *other));
-            let direction = if is_before {
-                Direction::Changes
-            } else {
-                Direction::Tightens
-            };
-            add(
-                direction,
-                [None, Some(index)],
-                &format!("added: {}", entry_text(one)),
-            );
+            let direction = if is_before { Direction::Changes } else { Direction::Tightens };
+            add(direction, [None, Some(index)], &format!("added: {}", entry_text(one)));
         }
         if !redactions.is_sorted() {
-            add(
-                Direction::Changes,
-                [None, None],
-                "redacts in a different order",
-            );
+            add(Direction::Changes, [None, None], "redacts in a different order");
         }
     }
 }
@@ -127,9 +97,8 @@ fn redacts(entry: Value<'_>) -> bool {
 
 /// A label, or the fields of a rule except its message.
 fn parts(entry: Value<'_>) -> impl Iterator<Item = Value<'_>> {
-    let members = ["do", "find", "value", "except"]
-        .into_iter()
-        .filter_map(move |key| entry.get(key));
+    let members =
+        ["do", "find", "value", "except"].into_iter().filter_map(move |key| entry.get(key));
     members.chain(entry.chars().map(|_| entry))
 }
 
@@ -178,15 +147,8 @@ fn approval_details(rule: Value<'_>, period: Value<'_>) -> String {
         ApproverKind::ReauthenticatedOwner => " (the owner may confirm)",
         ApproverKind::OtherUser => "",
     };
-    let wait = rule
-        .get("wait")
-        .map(|time| format!(" with a wait of {}", time.raw()));
-    format!(
-        "{}{owner} within {}{}",
-        approvers(rule),
-        period.raw(),
-        wait.unwrap_or_default()
-    )
+    let wait = rule.get("wait").map(|time| format!(" with a wait of {}", time.raw()));
+    format!("{}{owner} within {}{}", approvers(rule), period.raw(), wait.unwrap_or_default())
 }
 
 pub(super) fn approval_terms(rule: Value<'_>, period: Value<'_>) -> String {
@@ -199,27 +161,15 @@ pub(super) fn compare_ask(one: Value<'_>, two: Value<'_>) -> Option<(Direction, 
         (None, None) => None,
         (None, Some(new)) => Some((
             Direction::Loosens,
-            format!(
-                "an approver can now allow the call ({})",
-                approval_terms(two, new)
-            ),
+            format!("an approver can now allow the call ({})", approval_terms(two, new)),
         )),
-        (Some(_), None) => Some((
-            Direction::Tightens,
-            "the call can no longer be approved".into(),
-        )),
+        (Some(_), None) => Some((Direction::Tightens, "the call can no longer be approved".into())),
         (Some(old), Some(new)) => {
-            let (before, after) = (
-                (approver_kind(one), approvers(one)),
-                (approver_kind(two), approvers(two)),
-            );
+            let (before, after) =
+                ((approver_kind(one), approvers(one)), (approver_kind(two), approvers(two)));
             let is_same_wait = one.get("wait").map(digest) == two.get("wait").map(digest);
             let time = stricter_if_greater(ask_seconds(old).cmp(&ask_seconds(new)));
-            let text = format!(
-                "{}, was {}",
-                approval_terms(two, new),
-                approval_details(one, old)
-            );
+            let text = format!("{}, was {}", approval_terms(two, new), approval_details(one, old));
             (before != after || !is_same_wait || digest(old) != digest(new))
                 .then(|| (time.and(stricter_if_greater(after.cmp(&before))), text))
         }

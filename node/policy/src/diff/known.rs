@@ -33,11 +33,8 @@ impl Changes {
 
     /// A changed entry of `remember` counts as one that is dropped and one that is added.
     pub(super) fn trusted_fields<'d>(&mut self, tool: &str, old: Value<'d>, new: Value<'d>) {
-        let entries = |root| {
-            member(root, tool, Some("remember"))
-                .into_iter()
-                .flat_map(Value::elements)
-        };
+        let entries =
+            |root| member(root, tool, Some("remember")).into_iter().flat_map(Value::elements);
         let missing = |these, others| {
             let own = entries(these).enumerate();
             let own = own.filter(|(_, one)| entries(others).all(|two| digest(two) != digest(*one)));
@@ -62,9 +59,5 @@ pub(super) fn with_remembering(direction: Direction, rule: Value<'_>) -> Directi
     let mut conditions = rule.get("conditions").into_iter().flat_map(Value::elements);
     let remembers = rule.get("ask").is_some()
         && conditions.any(|it| it.get("op").is_some_and(|op| op.is_str("not_known")));
-    if remembers && direction == Direction::Tightens {
-        Direction::Changes
-    } else {
-        direction
-    }
+    if remembers && direction == Direction::Tightens { Direction::Changes } else { direction }
 }

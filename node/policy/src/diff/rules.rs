@@ -54,16 +54,8 @@ impl<'o, 'n> Paired<'o, 'n> {
     fn of(old: Option<Value<'o>>, new: Option<Value<'n>>) -> Self {
         let mut paired = Self {
             pairs: Vec::new(),
-            old: old
-                .into_iter()
-                .flat_map(Value::elements)
-                .enumerate()
-                .collect(),
-            new: new
-                .into_iter()
-                .flat_map(Value::elements)
-                .enumerate()
-                .collect(),
+            old: old.into_iter().flat_map(Value::elements).enumerate().collect(),
+            new: new.into_iter().flat_map(Value::elements).enumerate().collect(),
         };
         // Conditions and limits have no field with an alias, so they can be hashed like rules.
         paired.pair(|value| vec![digest_of(DocumentPart::Rule, value).to_vec()]);
@@ -97,8 +89,7 @@ impl<'o, 'n> Paired<'o, 'n> {
         }
         self.old = left;
         let mut place = 0_usize..;
-        self.new
-            .retain(|_| place.next().is_none_or(|place| !taken.contains(&place)));
+        self.new.retain(|_| place.next().is_none_or(|place| !taken.contains(&place)));
     }
 
     fn is_in_order(&self) -> bool {
@@ -132,11 +123,7 @@ pub(super) fn compare_rules(
     paired.pair(asked);
     for ((old, one), (new, two)) in &paired.pairs {
         let (direction, text) = compare_rule(step, *one, *two);
-        add(
-            direction,
-            (Some(*old), Some(*new)),
-            format!("`{name}` changes: {text}"),
-        );
+        add(direction, (Some(*old), Some(*new)), format!("`{name}` changes: {text}"));
     }
     for (index, rule) in &paired.old {
         // Without the rule, the calls that it denied may pass.
@@ -145,11 +132,7 @@ pub(super) fn compare_rules(
     }
     for (index, rule) in &paired.new {
         let text = format!("`{name}` added: {}", rule_text(*rule));
-        add(
-            with_remembering(Direction::Tightens, *rule),
-            (None, Some(*index)),
-            text,
-        );
+        add(with_remembering(Direction::Tightens, *rule), (None, Some(*index)), text);
     }
     if !in_order {
         let text = format!("the order of `{name}` changes: a denial may name a different rule");
@@ -228,11 +211,7 @@ fn compare_value(step: RuleStep, one: Value<'_>, two: Value<'_>) -> Direction {
     if &*op == "exists" {
         let wanted = |value: Option<Value<'_>>| value.and_then(Value::as_bool).unwrap_or(true);
         let same = wanted(old) == wanted(new);
-        return if same {
-            Direction::Neutral
-        } else {
-            Direction::Changes
-        };
+        return if same { Direction::Neutral } else { Direction::Changes };
     }
     let (Some(old), Some(new)) = (old, new) else {
         return Direction::Changes;
@@ -259,9 +238,7 @@ fn compare_value(step: RuleStep, one: Value<'_>, two: Value<'_>) -> Direction {
 fn compare_numbers(one: Value<'_>, two: Value<'_>) -> Option<Ordering> {
     // Times of day are written as `HH:MM`, so they sort as text.
     let times = one.as_str().zip(two.as_str());
-    times
-        .map(|(one, two)| one.cmp(&two))
-        .or_else(|| Some(number(one)?.cmp(&number(two)?)))
+    times.map(|(one, two)| one.cmp(&two)).or_else(|| Some(number(one)?.cmp(&number(two)?)))
 }
 
 /// Orders two lists by set inclusion.
@@ -357,11 +334,7 @@ fn compare_limit(one: Value<'_>, two: Value<'_>) -> (Direction, String) {
         && before != after
     {
         let more = after > before;
-        direction = direction.and(if more {
-            Direction::Tightens
-        } else {
-            Direction::Loosens
-        });
+        direction = direction.and(if more { Direction::Tightens } else { Direction::Loosens });
         told.push(format!(
             "increment from {} to {}",
             old.map_or("1", Value::raw),
@@ -382,9 +355,7 @@ fn limit_text(limit: Value<'_>) -> String {
     let counter = escaped(&text("counter"));
     let max = limit.get("max").map_or("", Value::raw);
     let charged = increment_text(limit).map_or_else(String::new, |by| format!(", charged by {by}"));
-    let decimals = limit
-        .get("decimals")
-        .map(|it| format!(", to {} decimals", it.raw()));
+    let decimals = limit.get("decimals").map(|it| format!(", to {} decimals", it.raw()));
     let (decimals, approval) = (decimals.unwrap_or_default(), approval_text(limit));
     format!(
         "`{counter}` per {}, by {}, at most {max}{charged}{decimals}{approval}",
@@ -407,11 +378,7 @@ fn increment_text(limit: Value<'_>) -> Option<String> {
 fn rule_text(rule: Value<'_>) -> String {
     let conditions: Vec<String> = conditions_of(rule).map(condition_text).collect();
     let calls = match rule.get("each") {
-        Some(each) => format!(
-            "{} in one element of {}",
-            conditions.join(" and "),
-            in_full(each)
-        ),
+        Some(each) => format!("{} in one element of {}", conditions.join(" and "), in_full(each)),
         None if conditions.is_empty() => "every call".into(),
         None => conditions.join(" and "),
     };
@@ -420,9 +387,7 @@ fn rule_text(rule: Value<'_>) -> String {
 
 fn approval_text(rule: Value<'_>) -> String {
     let terms = rule.get("ask").map(|period| approval_terms(rule, period));
-    terms
-        .map(|terms| format!(", unless approved ({terms})"))
-        .unwrap_or_default()
+    terms.map(|terms| format!(", unless approved ({terms})")).unwrap_or_default()
 }
 
 /// A reviewer must see what changes, also in values that are too long to show as a whole.
@@ -441,24 +406,15 @@ fn change_text(one: Value<'_>, two: Value<'_>) -> String {
         }
         let single = (value.kind() != Kind::Array).then_some(value);
         let all = value.elements().chain(single);
-        all.map(|it| (digest(it).into(), format!("`{}`", escaped(it.raw()))))
-            .collect()
+        all.map(|it| (digest(it).into(), format!("`{}`", escaped(it.raw())))).collect()
     };
     let (old, new) = (members(old), members(new));
     let only = |these: &ShownParts, others: &ShownParts| {
         let own = these.iter().filter(|(key, _)| !others.contains_key(*key));
         let own = Vec::from_iter(own.map(|(_, text)| &**text)).join(", ");
-        if own.is_empty() {
-            "nothing".into()
-        } else {
-            own
-        }
+        if own.is_empty() { "nothing".into() } else { own }
     };
-    format!(
-        "{text}, which adds {} and removes {}",
-        only(&new, &old),
-        only(&old, &new)
-    )
+    format!("{text}, which adds {} and removes {}", only(&new, &old), only(&old, &new))
 }
 
 /// The parts of a value, by their digests.
@@ -483,12 +439,7 @@ fn condition_text(condition: Value<'_>) -> String {
 }
 
 fn condition_with(condition: Value<'_>, value_text: fn(Value<'_>) -> String) -> String {
-    let text = |name| {
-        condition
-            .get(name)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-    };
+    let text = |name| condition.get(name).and_then(Value::as_str).unwrap_or_default();
     let asked = escaped(&format!("{} {}", text("path"), text("op")));
     match condition.get("value") {
         Some(value) => format!("`{asked} {}`", value_text(value)),

@@ -62,12 +62,7 @@ impl Default for Builder {
 impl Builder {
     /// An empty tape with room for `nodes` nodes.
     pub fn with_capacity(nodes: usize) -> Self {
-        Self {
-            nodes: Vec::with_capacity(nodes),
-            open: Vec::new(),
-            depth: 0,
-            fault: None,
-        }
+        Self { nodes: Vec::with_capacity(nodes), open: Vec::new(), depth: 0, fault: None }
     }
 
     /// Nodes so far.
@@ -124,11 +119,7 @@ impl Builder {
     /// Closes the innermost array or object, whose closing bracket or brace ends before `end`.
     pub fn close(&mut self, end: usize) {
         let next = self.nodes.len();
-        let Some(node) = self
-            .open
-            .pop()
-            .and_then(|open| self.nodes.get_mut(open as usize))
-        else {
+        let Some(node) = self.open.pop().and_then(|open| self.nodes.get_mut(open as usize)) else {
             self.fail(end, BuildErrorKind::Nesting);
             return;
         };
@@ -152,27 +143,19 @@ impl Builder {
         self.push(kind, &(at..at.saturating_add(1)), false);
         if let Ok(index) = u32::try_from(index) {
             self.open.push(index);
-            self.depth = self
-                .depth
-                .max(u32::try_from(self.open.len()).unwrap_or(u32::MAX));
+            self.depth = self.depth.max(u32::try_from(self.open.len()).unwrap_or(u32::MAX));
         }
     }
 
     fn push(&mut self, kind: Kind, span: &Range<usize>, escaped: bool) {
         let index = self.nodes.len();
-        let (Ok(start), Ok(end), Ok(next)) = (
-            u32::try_from(span.start),
-            u32::try_from(span.end),
-            u32::try_from(index + 1),
-        ) else {
+        let (Ok(start), Ok(end), Ok(next)) =
+            (u32::try_from(span.start), u32::try_from(span.end), u32::try_from(index + 1))
+        else {
             self.fail(span.start, BuildErrorKind::Span);
             return;
         };
-        match self
-            .open
-            .last()
-            .and_then(|open| self.nodes.get_mut(*open as usize))
-        {
+        match self.open.last().and_then(|open| self.nodes.get_mut(*open as usize)) {
             Some(parent) => {
                 let is_key = parent.kind == Kind::Object && parent.count % 2 == 0;
                 parent.count += 1;
@@ -183,15 +166,7 @@ impl Builder {
             None if index > 0 => self.fail(span.start, BuildErrorKind::Shape),
             None => {}
         }
-        self.nodes.push(TapeNode {
-            start,
-            end,
-            next,
-            count: 0,
-            kind,
-            escaped,
-            simple: false,
-        });
+        self.nodes.push(TapeNode { start, end, next, count: 0, kind, escaped, simple: false });
     }
 
     /// Records an error, unless there already is one.
@@ -211,21 +186,13 @@ impl Builder {
         if self.nodes.is_empty() {
             return fail(0, BuildErrorKind::Shape);
         }
-        let mut walk = Walk {
-            text: text.as_bytes(),
-            at: 0,
-            open: Vec::new(),
-        };
+        let mut walk = Walk { text: text.as_bytes(), at: 0, open: Vec::new() };
         for (index, node) in self.nodes.iter_mut().enumerate() {
             walk.node(index, node)?;
         }
         walk.close_until(self.nodes.len())?;
         walk.between(text.len())?;
-        Ok(Json {
-            text: text.into(),
-            nodes: self.nodes,
-            depth: self.depth,
-        })
+        Ok(Json { text: text.into(), nodes: self.nodes, depth: self.depth })
     }
 }
 
@@ -280,8 +247,7 @@ impl Walk<'_> {
     }
 
     fn enter(&mut self, node: &TapeNode, close: u8) {
-        self.open
-            .push((node.next as usize, node.end as usize, close));
+        self.open.push((node.next as usize, node.end as usize, close));
         self.at = node.start as usize + 1;
     }
 
@@ -293,10 +259,7 @@ impl Walk<'_> {
             let bracket = end - 1;
             self.between(bracket)?;
             if self.text.get(bracket) != Some(&close) {
-                return Err(BuildError {
-                    at: bracket,
-                    kind: BuildErrorKind::Delimiter,
-                });
+                return Err(BuildError { at: bracket, kind: BuildErrorKind::Delimiter });
             }
             self.at = end;
             self.open.pop();
@@ -307,19 +270,12 @@ impl Walk<'_> {
     /// Checks that there are only separators and white space from here to `end`.
     fn between(&mut self, end: usize) -> Result<(), BuildError> {
         let Some(gap) = self.text.get(self.at..end) else {
-            return Err(BuildError {
-                at: self.at,
-                kind: BuildErrorKind::Span,
-            });
+            return Err(BuildError { at: self.at, kind: BuildErrorKind::Span });
         };
-        let other = gap
-            .iter()
-            .position(|byte| !matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | b',' | b':'));
+        let other =
+            gap.iter().position(|byte| !matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | b',' | b':'));
         match other {
-            Some(offset) => Err(BuildError {
-                at: self.at + offset,
-                kind: BuildErrorKind::Between,
-            }),
+            Some(offset) => Err(BuildError { at: self.at + offset, kind: BuildErrorKind::Between }),
             None => Ok(()),
         }
     }

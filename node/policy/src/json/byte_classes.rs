@@ -17,18 +17,12 @@ pub(super) struct StringByteClasses {
 impl StringByteClasses {
     /// Classifies all bytes of `text`.
     pub(super) fn of(text: &[u8]) -> Self {
-        let mut letters = Self {
-            special: 0,
-            control: 0,
-            beyond: 0,
-        };
+        let mut letters = Self { special: 0, control: 0, beyond: 0 };
         let (words, rest) = text.as_chunks();
         for word in words {
             letters.add(u64::from_le_bytes(*word));
         }
-        let rest = rest
-            .iter()
-            .fold(SPACES, |word, byte| word << 8 | u64::from(*byte));
+        let rest = rest.iter().fold(SPACES, |word, byte| word << 8 | u64::from(*byte));
         letters.add(rest);
         letters
     }

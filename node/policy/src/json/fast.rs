@@ -86,9 +86,7 @@ impl InstructionSet {
         tape.nodes.clear();
         tape.open.clear();
         let read = dispatch!(self.0, simd => document(simd, &mut tape));
-        let Tape {
-            nodes, open, depth, ..
-        } = tape;
+        let Tape { nodes, open, depth, .. } = tape;
         spare.open = open;
         if read.is_none() {
             spare.nodes = nodes;
@@ -113,12 +111,7 @@ struct OpenContainer {
 impl OpenContainer {
     #[inline(always)]
     fn new(close: u8, node: u32) -> Self {
-        Self {
-            close,
-            node,
-            count: 0,
-            keys: 0,
-        }
+        Self { close, node, count: 0, keys: 0 }
     }
 }
 

@@ -90,15 +90,7 @@ struct TapeNode {
 impl TapeNode {
     /// A node with no children, and with `next` not set yet.
     fn new(kind: Kind, start: u32, end: u32) -> Self {
-        Self {
-            start,
-            end,
-            next: 0,
-            count: 0,
-            kind,
-            escaped: false,
-            simple: false,
-        }
+        Self { start, end, next: 0, count: 0, kind, escaped: false, simple: false }
     }
 }
 
@@ -115,12 +107,7 @@ pub struct Json {
 impl core::fmt::Debug for Json {
     /// Only sizes, because a document's content must not reach a log.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(
-            f,
-            "Json({} bytes, {} nodes)",
-            self.text.len(),
-            self.nodes.len()
-        )
+        write!(f, "Json({} bytes, {} nodes)", self.text.len(), self.nodes.len())
     }
 }
 

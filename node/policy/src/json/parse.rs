@@ -71,10 +71,7 @@ pub enum Expected {
 
 impl From<ProfileError> for ParseError {
     fn from(error: ProfileError) -> Self {
-        Self {
-            at: error.at,
-            kind: ParseErrorKind::Profile(error.kind),
-        }
+        Self { at: error.at, kind: ParseErrorKind::Profile(error.kind) }
     }
 }
 
@@ -119,28 +116,15 @@ pub fn parse_syntax(text: String, limits: &ProfileLimits) -> Result<Json, ParseE
     let too_large = limits.document_bytes.min(u32::MAX as usize);
     if text.len() > too_large {
         let kind = ProfileErrorKind::DocumentBytes { limit: too_large };
-        return Err(ParseError {
-            at: too_large,
-            kind: ParseErrorKind::Profile(kind),
-        });
+        return Err(ParseError { at: too_large, kind: ParseErrorKind::Profile(kind) });
     }
     if text.starts_with('\u{feff}') {
-        return Err(ParseError {
-            at: 0,
-            kind: ParseErrorKind::ByteOrderMark,
-        });
+        return Err(ParseError { at: 0, kind: ParseErrorKind::ByteOrderMark });
     }
-    let mut parser = JsonParser {
-        text: &text,
-        at: 0,
-        builder: Builder::default(),
-        limits,
-    };
+    let mut parser = JsonParser { text: &text, at: 0, builder: Builder::default(), limits };
     parser.document()?;
     let builder = parser.builder;
-    Ok(builder
-        .finish(text)
-        .expect("the parser pushes each node where it has just read it"))
+    Ok(builder.finish(text).expect("the parser pushes each node where it has just read it"))
 }
 
 /// What comes next inside the innermost array or object.
@@ -281,10 +265,7 @@ impl JsonParser<'_> {
         loop {
             match self.text.as_bytes().get(at) {
                 None => {
-                    return Err(ParseError {
-                        at,
-                        kind: ParseErrorKind::End,
-                    });
+                    return Err(ParseError { at, kind: ParseErrorKind::End });
                 }
                 Some(b'"') => break,
                 Some(b'\\') => {
@@ -292,10 +273,7 @@ impl JsonParser<'_> {
                     at += 2;
                 }
                 Some(0..=0x1f) => {
-                    return Err(ParseError {
-                        at,
-                        kind: ParseErrorKind::ControlInString,
-                    });
+                    return Err(ParseError { at, kind: ParseErrorKind::ControlInString });
                 }
                 Some(_) => at += 1,
             }
@@ -304,10 +282,7 @@ impl JsonParser<'_> {
         if escaped && let Some((offset, fault)) = escape_fault(inner) {
             let at = start + 1 + offset;
             return Err(match fault {
-                EscapeFault::Malformed => ParseError {
-                    at,
-                    kind: ParseErrorKind::Escape,
-                },
+                EscapeFault::Malformed => ParseError { at, kind: ParseErrorKind::Escape },
                 EscapeFault::LoneSurrogate => self.profile(at, ProfileErrorKind::LoneSurrogate),
             });
         }
@@ -333,14 +308,8 @@ impl JsonParser<'_> {
             self.at += usize::from(matches!(self.peek(), Some(b'+' | b'-')));
             self.digits(start)?;
         }
-        if matches!(
-            self.peek(),
-            Some(b'0'..=b'9' | b'.' | b'a'..=b'z' | b'A'..=b'Z' | b'_')
-        ) {
-            return Err(ParseError {
-                at: start,
-                kind: ParseErrorKind::Number,
-            });
+        if matches!(self.peek(), Some(b'0'..=b'9' | b'.' | b'a'..=b'z' | b'A'..=b'Z' | b'_')) {
+            return Err(ParseError { at: start, kind: ParseErrorKind::Number });
         }
         self.builder.number(start..self.at);
         Ok(())
@@ -353,21 +322,14 @@ impl JsonParser<'_> {
             self.at += 1;
         }
         if self.at == first {
-            return Err(ParseError {
-                at: start,
-                kind: ParseErrorKind::Number,
-            });
+            return Err(ParseError { at: start, kind: ParseErrorKind::Number });
         }
         Ok(())
     }
 
     /// Consumes `word` if it comes next as a whole word.
     fn word(&mut self, word: &str) -> bool {
-        let Some(rest) = self
-            .text
-            .get(self.at..)
-            .and_then(|rest| rest.strip_prefix(word))
-        else {
+        let Some(rest) = self.text.get(self.at..).and_then(|rest| rest.strip_prefix(word)) else {
             return false;
         };
         if rest.starts_with(|c: char| c.is_alphanumeric() || c == '_') {
@@ -399,9 +361,6 @@ impl JsonParser<'_> {
     }
 
     fn profile(&self, at: usize, kind: ProfileErrorKind) -> ParseError {
-        ParseError {
-            at,
-            kind: ParseErrorKind::Profile(kind),
-        }
+        ParseError { at, kind: ParseErrorKind::Profile(kind) }
     }
 }

@@ -88,33 +88,15 @@ pub(crate) fn visit_faults<'d>(
 ) -> ControlFlow<ProfileError> {
     let whole = |at, kind| ProfileError { at, kind };
     if json.text.len() > limits.document_bytes {
-        let kind = ProfileErrorKind::DocumentBytes {
-            limit: limits.document_bytes,
-        };
+        let kind = ProfileErrorKind::DocumentBytes { limit: limits.document_bytes };
         visit(whole(limits.document_bytes, kind), None)?;
     }
     if json.nodes.len() > limits.nodes {
-        visit(
-            whole(
-                0,
-                ProfileErrorKind::Nodes {
-                    limit: limits.nodes,
-                },
-            ),
-            None,
-        )?;
+        visit(whole(0, ProfileErrorKind::Nodes { limit: limits.nodes }), None)?;
     }
     if json.depth > limits.depth {
         let at = first_too_deep(json, limits.depth);
-        visit(
-            whole(
-                at,
-                ProfileErrorKind::Depth {
-                    limit: limits.depth,
-                },
-            ),
-            None,
-        )?;
+        visit(whole(at, ProfileErrorKind::Depth { limit: limits.depth }), None)?;
     }
     for (index, node) in (0..).zip(&json.nodes) {
         match node.kind {
@@ -159,13 +141,7 @@ fn string<'d>(value: Value<'d>, visit: &mut Visit<'d, '_>) -> ControlFlow<Profil
         EscapeFault::LoneSurrogate => ProfileErrorKind::LoneSurrogate,
         EscapeFault::Malformed => ProfileErrorKind::Escape,
     };
-    visit(
-        ProfileError {
-            at: value.offset() + 1 + offset,
-            kind,
-        },
-        Some(value),
-    )
+    visit(ProfileError { at: value.offset() + 1 + offset, kind }, Some(value))
 }
 
 fn number<'d>(
@@ -175,9 +151,7 @@ fn number<'d>(
 ) -> ControlFlow<ProfileError> {
     let text = value.raw();
     let kind = if text.len() > limits.number_bytes {
-        ProfileErrorKind::NumberBytes {
-            limit: limits.number_bytes,
-        }
+        ProfileErrorKind::NumberBytes { limit: limits.number_bytes }
     } else {
         match number_fault(text) {
             None => return ControlFlow::Continue(()),
@@ -185,13 +159,7 @@ fn number<'d>(
             Some(NumberFault::Binary64) => ProfileErrorKind::NumberRange,
         }
     };
-    visit(
-        ProfileError {
-            at: value.offset(),
-            kind,
-        },
-        Some(value),
-    )
+    visit(ProfileError { at: value.offset(), kind }, Some(value))
 }
 
 /// Why a number is malformed.
@@ -233,37 +201,21 @@ fn object<'d>(
     visit: &mut Visit<'d, '_>,
 ) -> ControlFlow<ProfileError> {
     if value.len() > limits.object_keys {
-        let kind = ProfileErrorKind::ObjectKeys {
-            limit: limits.object_keys,
-        };
-        visit(
-            ProfileError {
-                at: value.offset(),
-                kind,
-            },
-            Some(value),
-        )?;
+        let kind = ProfileErrorKind::ObjectKeys { limit: limits.object_keys };
+        visit(ProfileError { at: value.offset(), kind }, Some(value))?;
     }
     let mut any_escaped = false;
     for (key, _) in value.entries() {
         any_escaped |= key.is_escaped();
         if let Some(kind) = key_fault(key, limits) {
-            visit(
-                ProfileError {
-                    at: key.offset(),
-                    kind,
-                },
-                Some(key),
-            )?;
+            visit(ProfileError { at: key.offset(), kind }, Some(key))?;
         }
     }
     if value.len() <= PAIRWISE_KEYS && !any_escaped {
         return few_plain_keys(value, visit);
     }
-    let mut keys: Vec<(Cow<'_, str>, Value<'_>)> = value
-        .entries()
-        .map(|(key, _)| (key.as_str().unwrap_or_default(), key))
-        .collect();
+    let mut keys: Vec<(Cow<'_, str>, Value<'_>)> =
+        value.entries().map(|(key, _)| (key.as_str().unwrap_or_default(), key)).collect();
     keys.sort_unstable_by(|(a, a_at), (b, b_at)| {
         a.cmp(b).then_with(|| a_at.offset().cmp(&b_at.offset()))
     });
@@ -275,13 +227,7 @@ fn object<'d>(
     again.sort_unstable_by_key(|key| key.offset());
     for key in again {
         let kind = ProfileErrorKind::DuplicateKey;
-        visit(
-            ProfileError {
-                at: key.offset(),
-                kind,
-            },
-            Some(key),
-        )?;
+        visit(ProfileError { at: key.offset(), kind }, Some(key))?;
     }
     ControlFlow::Continue(())
 }
@@ -294,13 +240,7 @@ fn few_plain_keys<'d>(value: Value<'d>, visit: &mut Visit<'d, '_>) -> ControlFlo
         let (before, here) = seen.split_at_mut(count);
         if before.contains(&name) {
             let kind = ProfileErrorKind::DuplicateKey;
-            visit(
-                ProfileError {
-                    at: key.offset(),
-                    kind,
-                },
-                Some(key),
-            )?;
+            visit(ProfileError { at: key.offset(), kind }, Some(key))?;
         }
         if let Some(slot) = here.first_mut() {
             *slot = name;
@@ -311,15 +251,9 @@ fn few_plain_keys<'d>(value: Value<'d>, visit: &mut Visit<'d, '_>) -> ControlFlo
 
 fn key_fault(key: Value<'_>, limits: &ProfileLimits) -> Option<ProfileErrorKind> {
     if key.span().len() > limits.key_bytes.saturating_add(2) {
-        return Some(ProfileErrorKind::KeyBytes {
-            limit: limits.key_bytes,
-        });
+        return Some(ProfileErrorKind::KeyBytes { limit: limits.key_bytes });
     }
-    if !key.is_simple()
-        && key
-            .chars()
-            .is_some_and(|mut chars| chars.any(char::is_control))
-    {
+    if !key.is_simple() && key.chars().is_some_and(|mut chars| chars.any(char::is_control)) {
         return Some(ProfileErrorKind::ControlInKey);
     }
     key.is_str("__proto__").then_some(ProfileErrorKind::Proto)

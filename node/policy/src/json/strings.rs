@@ -59,10 +59,7 @@ fn closing_quote<S: Simd>(simd: S, text: &[u8], mut at: usize) -> Option<(usize,
     // `carry` is 1 if the previous block ended with a backslash that starts an escape.
     let (mut carry, mut any_backslashes, mut low_surrogate_at) = (0, 0, 0);
     loop {
-        let block = match text
-            .get(at..at.wrapping_add(64))
-            .and_then(<[u8]>::first_chunk)
-        {
+        let block = match text.get(at..at.wrapping_add(64)).and_then(<[u8]>::first_chunk) {
             Some(block) => u8x64::load_array_ref(simd, block),
             None => u8x64::load_array(simd, padded(text, at)),
         };
@@ -104,10 +101,7 @@ fn closing_quote<S: Simd>(simd: S, text: &[u8], mut at: usize) -> Option<(usize,
 fn escaped_bytes(backslashes: u64, carry: u64) -> (u64, u64) {
     let starts = backslashes & !carry;
     let alternating = ((starts << 1) | ODD_BITS).wrapping_sub(starts) ^ ODD_BITS;
-    (
-        alternating ^ (backslashes | carry),
-        (alternating & backslashes) >> 63,
-    )
+    (alternating ^ (backslashes | carry), (alternating & backslashes) >> 63)
 }
 
 /// Checks the escapes whose letters `letters` marks in the block at `block_at`. Takes and returns
@@ -144,9 +138,7 @@ fn check_escapes(
 #[inline(always)]
 fn code_unit(text: &[u8]) -> Option<u32> {
     let digits: &[u8; 4] = text.first_chunk()?;
-    digits.iter().try_fold(0, |unit, digit| {
-        Some(unit << 4 | char::from(*digit).to_digit(16)?)
-    })
+    digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))
 }
 
 /// The last bytes of a text, followed by zeros. A zero is a control character, so it ends a scan.

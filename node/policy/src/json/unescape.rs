@@ -14,9 +14,7 @@ pub struct Unescaped<'d> {
 
 impl<'d> Unescaped<'d> {
     pub(super) fn new(inner: &'d str) -> Self {
-        Self {
-            rest: inner.chars(),
-        }
+        Self { rest: inner.chars() }
     }
 
     /// Appends all characters.
@@ -113,10 +111,7 @@ fn unicode_escape(rest: &mut Chars<'_>) -> Result<char, EscapeFault> {
 fn hex4(rest: &mut Chars<'_>) -> Result<u32, EscapeFault> {
     let mut code = 0;
     for _ in 0..4 {
-        let digit = rest
-            .next()
-            .and_then(|c| c.to_digit(16))
-            .ok_or(EscapeFault::Malformed)?;
+        let digit = rest.next().and_then(|c| c.to_digit(16)).ok_or(EscapeFault::Malformed)?;
         code = code << 4 | digit;
     }
     Ok(code)

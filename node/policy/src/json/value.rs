@@ -43,26 +43,15 @@ pub struct Value<'d> {
 impl core::fmt::Debug for Value<'_> {
     /// Only the kind and location, because a value's content must not reach a log.
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(
-            f,
-            "{:?}@{}..{}",
-            self.node.kind, self.node.start, self.node.end
-        )
+        write!(f, "{:?}@{}..{}", self.node.kind, self.node.start, self.node.end)
     }
 }
 
 impl<'d> Value<'d> {
     #[inline]
     pub(super) fn at(text: &'d str, nodes: &'d [TapeNode], index: u32) -> Self {
-        let node = nodes
-            .get(index as usize)
-            .expect("a finished tape links only to its own nodes");
-        Self {
-            text,
-            nodes,
-            node,
-            index,
-        }
+        let node = nodes.get(index as usize).expect("a finished tape links only to its own nodes");
+        Self { text, nodes, node, index }
     }
 
     #[inline]
@@ -90,9 +79,7 @@ impl<'d> Value<'d> {
 
     #[inline]
     fn slice(self) -> &'d str {
-        self.text
-            .get(self.span())
-            .expect("a finished tape's spans lie on character boundaries")
+        self.text.get(self.span()).expect("a finished tape's spans lie on character boundaries")
     }
 
     #[inline]
@@ -140,10 +127,7 @@ impl<'d> Value<'d> {
         // Compare lengths first, then bytes: this runs for every key of a call.
         self.node.kind == Kind::String
             && self.span().len() == wanted.len() + 2
-            && self
-                .text
-                .as_bytes()
-                .get(self.node.start as usize + 1..self.node.end as usize - 1)
+            && self.text.as_bytes().get(self.node.start as usize + 1..self.node.end as usize - 1)
                 == Some(wanted.as_bytes())
     }
 
@@ -159,8 +143,7 @@ impl<'d> Value<'d> {
         if self.node.kind != Kind::String {
             return None;
         }
-        self.text
-            .get(self.node.start as usize + 1..self.node.end as usize - 1)
+        self.text.get(self.node.start as usize + 1..self.node.end as usize - 1)
     }
 
     /// Whether this is a string with escapes.
@@ -190,33 +173,15 @@ impl<'d> Value<'d> {
     /// The elements of an array, in order. Empty for other kinds.
     #[inline]
     pub fn elements(self) -> Elements<'d> {
-        let left = if self.node.kind == Kind::Array {
-            self.node.count
-        } else {
-            0
-        };
-        Elements {
-            text: self.text,
-            nodes: self.nodes,
-            at: self.index + 1,
-            left,
-        }
+        let left = if self.node.kind == Kind::Array { self.node.count } else { 0 };
+        Elements { text: self.text, nodes: self.nodes, at: self.index + 1, left }
     }
 
     /// The keys and values of an object, in order. Empty for other kinds.
     #[inline]
     pub fn entries(self) -> Entries<'d> {
-        let left = if self.node.kind == Kind::Object {
-            self.node.count
-        } else {
-            0
-        };
-        Entries {
-            text: self.text,
-            nodes: self.nodes,
-            at: self.index + 1,
-            left,
-        }
+        let left = if self.node.kind == Kind::Object { self.node.count } else { 0 };
+        Entries { text: self.text, nodes: self.nodes, at: self.index + 1, left }
     }
 
     /// Like [`Self::entries`], but skips simple keys that have neither of the two lengths.
@@ -248,19 +213,14 @@ impl<'d> Value<'d> {
     /// the first match; the strict profile rules out duplicates.
     #[inline]
     pub fn get(self, key: &str) -> Option<Self> {
-        self.entries()
-            .find(|(name, _)| name.is_str(key))
-            .map(|(_, value)| value)
+        self.entries().find(|(name, _)| name.is_str(key)).map(|(_, value)| value)
     }
 
     /// The text of every number in this value, at any depth.
     #[inline]
     pub fn numbers(self) -> impl Iterator<Item = &'d str> {
         let nodes = self.nodes.get(self.index as usize..self.node.next as usize);
-        let numbers = nodes
-            .unwrap_or_default()
-            .iter()
-            .filter(|node| node.kind == Kind::Number);
+        let numbers = nodes.unwrap_or_default().iter().filter(|node| node.kind == Kind::Number);
         numbers.filter_map(move |node| self.text.get(node.start as usize..node.end as usize))
     }
 

@@ -90,9 +90,7 @@ fn host(text: &str) -> Option<&str> {
     let before_path = rest.split('/').next()?;
     let authority = before_path.split(['?', '#']).next()?;
     let (domain, port) = authority.split_once(':').unwrap_or((authority, "0"));
-    let is_plain = ["http", "https"]
-        .iter()
-        .any(|it| it.eq_ignore_ascii_case(scheme))
+    let is_plain = ["http", "https"].iter().any(|it| it.eq_ignore_ascii_case(scheme))
         && !rest.contains(|c: char| c == '\\' || c.is_whitespace() || c.is_control())
         && !rest.contains("://")
         && !before_path.contains('@')
@@ -106,9 +104,7 @@ fn is_account(text: &str) -> bool {
     match text.rsplit_once(' ') {
         None => is_word(text, b"-"),
         Some((groups, last)) => {
-            groups
-                .split(' ')
-                .all(|group| group.len() == 4 && is_word(group, b""))
+            groups.split(' ').all(|group| group.len() == 4 && is_word(group, b""))
                 && last.len() <= 4
                 && is_word(last, b"")
         }

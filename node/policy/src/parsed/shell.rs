@@ -66,10 +66,7 @@ fn is_resolved(path: &str) -> bool {
 }
 
 fn field<'d>(object: Value<'d>, name: &str) -> Result<Option<Cow<'d, str>>, Objection> {
-    let step = PathStep::Key {
-        exact: name.into(),
-        folded: folded(name).into(),
-    };
+    let step = PathStep::Key { exact: name.into(), folded: folded(name).into() };
     match read_step(object, &step) {
         Found::Absent => Ok(None),
         Found::Indeterminate => Err(not_a_string(name)),
@@ -78,8 +75,5 @@ fn field<'d>(object: Value<'d>, name: &str) -> Result<Option<Cow<'d, str>>, Obje
 }
 
 fn not_a_string(name: &str) -> Objection {
-    Objection {
-        is_indeterminate: true,
-        message: format!("`{name}` must be exactly one string"),
-    }
+    Objection { is_indeterminate: true, message: format!("`{name}` must be exactly one string") }
 }

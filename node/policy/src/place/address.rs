@@ -134,9 +134,7 @@ impl AllowedUrl {
         host && *self.scheme == *url.scheme()
             && self.port == url.port_or_known_default()
             && is_below(url.path(), &self.path)
-            && merged
-                .as_ref()
-                .is_none_or(|merged| is_below(merged.path(), &self.path_merged))
+            && merged.as_ref().is_none_or(|merged| is_below(merged.path(), &self.path_merged))
     }
 }
 
@@ -145,8 +143,7 @@ fn without_last_slash(path: &str) -> &str {
 }
 
 fn is_below(path: &str, own: &str) -> bool {
-    path.strip_prefix(own)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path.strip_prefix(own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Parses an absolute URL, and rejects it if parsers could disagree about it.
@@ -154,10 +151,7 @@ fn read_address(text: &str) -> Result<PlainUrl, UrlFault> {
     if text.len() > URL_OR_PATH_BYTES {
         return Err(UrlFault::NotAbsolute);
     }
-    if text
-        .chars()
-        .any(|c| c.is_whitespace() || c.is_control() || c == '\\')
-    {
+    if text.chars().any(|c| c.is_whitespace() || c.is_control() || c == '\\') {
         return Err(UrlFault::Character);
     }
     let (scheme, rest) = text.split_once("://").ok_or(UrlFault::NotAbsolute)?;
@@ -204,9 +198,7 @@ fn is_plain_host(authority: &str, url: &Url) -> bool {
     };
     let labels = host.strip_suffix('.').unwrap_or(host);
     labels.split('.').all(is_name)
-        && url
-            .host_str()
-            .is_some_and(|read| read.eq_ignore_ascii_case(host))
+        && url.host_str().is_some_and(|read| read.eq_ignore_ascii_case(host))
 }
 
 /// Whether each `%` begins a valid escape. If not, some parsers fail and others repair it.

@@ -60,10 +60,7 @@ impl AllowedDirectory {
         if segments.iter().any(|segment| **segment == *"..") {
             return Err(DirectoryFault::Parent);
         }
-        Ok(Self {
-            absolute: text.starts_with('/'),
-            segments: segments.into(),
-        })
+        Ok(Self { absolute: text.starts_with('/'), segments: segments.into() })
     }
 
     /// Walks the path as the server will, so a path that leaves the directory and returns is
@@ -84,10 +81,7 @@ impl AllowedDirectory {
             }
             here.push(segment);
             if here.len() == own {
-                inside = here
-                    .iter()
-                    .zip(&self.segments)
-                    .all(|(one, other)| **one == **other);
+                inside = here.iter().zip(&self.segments).all(|(one, other)| **one == **other);
             }
         }
         inside && here.len() >= own
@@ -96,8 +90,7 @@ impl AllowedDirectory {
 
 /// The segments of a path, without empty ones and `.`.
 fn segments(text: &str) -> impl Iterator<Item = &str> {
-    text.split('/')
-        .filter(|segment| !matches!(*segment, "" | "."))
+    text.split('/').filter(|segment| !matches!(*segment, "" | "."))
 }
 
 /// Rejects texts that servers could resolve to different paths.

@@ -42,9 +42,7 @@ fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut rest = bytes;
     while let Some((first, after)) = rest.split_first() {
         rest = after;
-        let escape = (*first == b'%')
-            .then(|| after.split_at_checked(2))
-            .flatten();
+        let escape = (*first == b'%').then(|| after.split_at_checked(2)).flatten();
         let value = escape.and_then(|(digits, beyond)| Some((hex(digits)?, beyond)));
         match value {
             Some((b'.' | b'/' | b'\\' | 0x00..=0x1f | 0x7f | 0xc0 | 0xc1, _)) => return None,
@@ -81,10 +79,7 @@ fn hex(digits: &[u8]) -> Option<u8> {
 
 /// Characters that become a slash or backslash under NFKC or in a Windows code page.
 fn is_slash_to_some(c: char) -> bool {
-    matches!(
-        c,
-        '\u{2044}' | '\u{2215}' | '\u{2216}' | '\u{fe68}' | '\u{ff0f}' | '\u{ff3c}'
-    )
+    matches!(c, '\u{2044}' | '\u{2215}' | '\u{2216}' | '\u{fe68}' | '\u{ff0f}' | '\u{ff3c}')
 }
 
 /// Whether a segment is not literally `.` or `..`, but becomes one once parameters, white space,

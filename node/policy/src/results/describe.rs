@@ -73,14 +73,10 @@ impl Policy {
         let mut describing = DescriptionFilter::new(self.inspection(None));
         for (key, value) in json.root().entries() {
             if key.is_str("outputSchema") && self.inspection(Some(tool)).changes_structure() {
-                let kind = value
-                    .get("type")
-                    .map(|kind| format!(r#""type":{}"#, kind.raw()));
+                let kind = value.get("type").map(|kind| format!(r#""type":{}"#, kind.raw()));
                 let schema = format!("{{{}}}", kind.unwrap_or_default());
                 let is_schema = value.kind() == Kind::Object;
-                describing
-                    .edits
-                    .extend(is_schema.then(|| (value.span(), schema)));
+                describing.edits.extend(is_schema.then(|| (value.span(), schema)));
             } else if !key.is_str("name") {
                 describing.visit(value, is_prose(key));
             }
@@ -118,11 +114,7 @@ fn allows_instructions(star: Inspection<'_>, instructions: Value<'_>) -> bool {
 impl<'p> DescriptionFilter<'p> {
     fn new(star: Inspection<'p>) -> Self {
         let rules = star.plans().flat_map(|plan| &plan.results);
-        Self {
-            searches: rules.map(RuleSearch::new).collect(),
-            edits: Vec::new(),
-            grown: 0,
-        }
+        Self { searches: rules.map(RuleSearch::new).collect(), edits: Vec::new(), grown: 0 }
     }
 
     /// The depth of a document bounds the recursion.

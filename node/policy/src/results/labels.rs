@@ -21,20 +21,13 @@ impl LabelsInsertionPoint {
         let meta = result.get("_meta");
         let object = meta.unwrap_or(result);
         let is_usual = object.entries().next().is_some() && object.get(LABELS_KEY).is_none();
-        is_usual.then(|| Self {
-            brace: object.span().end - 1,
-            has_meta: meta.is_some(),
-        })
+        is_usual.then(|| Self { brace: object.span().end - 1, has_meta: meta.is_some() })
     }
 
     /// Inserts the labels into `message`, which must be the message that was examined.
     pub fn insert(self, message: &[u8], labels: &[impl AsRef<str>]) -> Option<Vec<u8>> {
         let (before, after) = message.split_at_checked(self.brace)?;
-        let (open, close) = if self.has_meta {
-            (",\"", "")
-        } else {
-            (",\"_meta\":{\"", "}")
-        };
+        let (open, close) = if self.has_meta { (",\"", "") } else { (",\"_meta\":{\"", "}") };
         // Allocate the exact size, so that sharing the bytes later needs no further allocation.
         let mut bytes = message.len() + open.len() + LABELS_KEY.len() + "\":".len() + close.len();
         write_labels(labels, |piece| bytes += piece.len());

@@ -21,11 +21,7 @@ pub(super) struct RuleSearch<'p> {
 
 impl<'p> RuleSearch<'p> {
     pub(super) fn new(rule: &'p ResultRule) -> Self {
-        Self {
-            rule,
-            count: 0,
-            steps: SEARCH_STEPS_MAX,
-        }
+        Self { rule, count: 0, steps: SEARCH_STEPS_MAX }
     }
 
     /// Counts the matches of a `withhold` rule, and the matches of any rule in keys. Keys cannot be
@@ -55,11 +51,7 @@ impl<'p> RuleSearch<'p> {
 
     /// The text with its matches redacted, or `None` if there are none.
     pub(super) fn redact(&mut self, text: &str) -> Option<String> {
-        let mark = if matches!(self.rule.find, Find::Hidden) {
-            ""
-        } else {
-            "[redacted]"
-        };
+        let mark = if matches!(self.rule.find, Find::Hidden) { "" } else { "[redacted]" };
         let mut matches = Vec::new();
         self.each(text, &mut |found| matches.push(found));
         (!matches.is_empty()).then(|| embedded::replace(text, &matches, mark))
@@ -108,10 +100,9 @@ fn matches(finder: &Finder, text: &str, steps: &mut usize) -> Option<Vec<Range<u
     let mut searched = Ok(());
     if decoded.has_escapes() {
         *steps += STEPS_PER_BYTE * text.len();
-        decoded.search(
-            |text, show| searched = finder.each(text, steps, show),
-            &mut |one| found.push(one),
-        );
+        decoded.search(|text, show| searched = finder.each(text, steps, show), &mut |one| {
+            found.push(one)
+        });
         merge(&mut found);
     }
     searched.ok().map(|()| found)

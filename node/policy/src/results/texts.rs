@@ -53,11 +53,7 @@ pub(super) enum FieldFormat {
 
 impl FieldFormat {
     fn of(key: Value<'_>, within: Within) -> Self {
-        match key
-            .as_str()
-            .as_deref()
-            .filter(|_| within != Within::Structured)
-        {
+        match key.as_str().as_deref().filter(|_| within != Within::Structured) {
             Some("uri" | "src") => Self::Uri,
             Some("blob" | "lastModified" | "role" | "audience") => Self::Fixed,
             Some("data") if within == Within::Content => Self::Fixed,
@@ -177,7 +173,5 @@ fn is_protocol_key(key: &str) -> bool {
     static KEYS: Lazy<BTreeSet<&str>> = Lazy::new(|| PROTOCOL_KEYS.split(' ').collect());
     let is_name = |name: &str| name.bytes().all(|b| b.is_ascii_alphabetic() || b == b'-');
     Lazy::get(&KEYS).contains(key)
-        || key
-            .strip_prefix("io.modelcontextprotocol/")
-            .is_some_and(is_name)
+        || key.strip_prefix("io.modelcontextprotocol/").is_some_and(is_name)
 }

@@ -89,13 +89,7 @@ impl Schema {
             + text.len()
             + builder.sources.len() * size_of::<KeywordCheck>();
         let (patterns, unchecked) = (builder.patterns, builder.unchecked);
-        Ok(Self {
-            json,
-            nodes,
-            patterns,
-            unchecked,
-            scratch: Pool::new(String::new),
-        })
+        Ok(Self { json, nodes, patterns, unchecked, scratch: Pool::new(String::new) })
     }
 }
 
@@ -184,10 +178,7 @@ impl<'d> SchemaBuilder<'d> {
         if self.sources.len() >= SCHEMA_NODES && !self.indexes.contains_key(&schema.index()) {
             return Err("is over the limit of schemas in a schema");
         }
-        let index = *self
-            .indexes
-            .entry(schema.index())
-            .or_insert(self.sources.len());
+        let index = *self.indexes.entry(schema.index()).or_insert(self.sources.len());
         if index == self.sources.len() {
             self.sources.push(schema);
         }
@@ -195,10 +186,7 @@ impl<'d> SchemaBuilder<'d> {
     }
 
     fn list(&mut self, schemas: Value<'d>) -> Built<Vec<NodeIndex>> {
-        of_kind(schemas, Kind::Array)?
-            .elements()
-            .map(|one| self.node(one))
-            .collect()
+        of_kind(schemas, Kind::Array)?.elements().map(|one| self.node(one)).collect()
     }
 
     fn optional(&mut self, schema: Value<'d>, keyword: &str) -> Built<Option<NodeIndex>> {
@@ -213,10 +201,7 @@ impl<'d> SchemaBuilder<'d> {
             let why = "is neither an object nor a boolean";
             return vec![("schema", self.skip(schema, "schema", why))];
         }
-        if schema
-            .get("$schema")
-            .is_some_and(|named| is_draft_7(named) != Some(self.is_draft_7))
-        {
+        if schema.get("$schema").is_some_and(|named| is_draft_7(named) != Some(self.is_draft_7)) {
             let why = "names an unknown or second dialect, whose own rules are ignored";
             self.skip(schema, "$schema", why);
         }
@@ -254,10 +239,8 @@ impl<'d> SchemaBuilder<'d> {
         let [least, most] = [own("minContains"), own("maxContains")];
         let check = match keyword {
             "$ref" => {
-                let target = self
-                    .references
-                    .target(schema)
-                    .ok_or("names nothing in this schema")?;
+                let target =
+                    self.references.target(schema).ok_or("names nothing in this schema")?;
                 KeywordCheck::All(vec![self.node(target)?])
             }
             "allOf" => KeywordCheck::All(self.list(value)?),
@@ -317,10 +300,7 @@ impl<'d> SchemaBuilder<'d> {
 
     fn properties(&mut self, schema: Value<'d>) -> Built<Properties> {
         let members = |keyword| {
-            let all = schema
-                .get(keyword)
-                .map(|all| of_kind(all, Kind::Object))
-                .transpose();
+            let all = schema.get(keyword).map(|all| of_kind(all, Kind::Object)).transpose();
             all.map(|all| all.into_iter().flat_map(Value::entries))
         };
         let mut properties = Properties::default();
@@ -332,9 +312,7 @@ impl<'d> SchemaBuilder<'d> {
                 .get("default")
                 .or_else(|| self.references.target(one)?.get("default"))
                 .filter(|_| !required.contains(&*name.exact));
-            properties
-                .defaults
-                .extend(default.map(|value| (at, value.index())));
+            properties.defaults.extend(default.map(|value| (at, value.index())));
             properties.named.push((name, at));
         }
         for (key, one) in members("patternProperties")? {
@@ -384,23 +362,17 @@ fn assertion(schema: Value<'_>, keyword: &str, value: Value<'_>) -> Built<Keywor
     let null = u8::from(says("nullable")) << Kind::Null as u8;
     let bound = |holds: fn(Ordering) -> bool| {
         let near = value.number_text().and_then(|text| text.parse().ok());
-        near.map(|near| KeywordCheck::Bound(number(value), near, holds))
-            .ok_or(WRONG_VALUE)
+        near.map(|near| KeywordCheck::Bound(number(value), near, holds)).ok_or(WRONG_VALUE)
     };
     Ok(match keyword {
         "type" if value.kind() == Kind::Array => KeywordCheck::Type(
-            value
-                .elements()
-                .try_fold(null, |all, one| type_bit(one).map(|bit| all | bit))?,
+            value.elements().try_fold(null, |all, one| type_bit(one).map(|bit| all | bit))?,
         ),
         "type" => KeywordCheck::Type(null | type_bit(value)?),
         "const" => KeywordCheck::Enum(vec![value.index()]),
-        "enum" => KeywordCheck::Enum(
-            of_kind(value, Kind::Array)?
-                .elements()
-                .map(Value::index)
-                .collect(),
-        ),
+        "enum" => {
+            KeywordCheck::Enum(of_kind(value, Kind::Array)?.elements().map(Value::index).collect())
+        }
         "required" => required(value)?,
         "minimum" if says("exclusiveMinimum") => bound(Ordering::is_gt)?,
         "maximum" if says("exclusiveMaximum") => bound(Ordering::is_lt)?,
@@ -446,17 +418,12 @@ fn required(names: Value<'_>) -> Built<KeywordCheck> {
 
 fn name(text: Value<'_>) -> Built<PropertyName> {
     let text = text.as_str().ok_or(WRONG_VALUE)?;
-    Ok(PropertyName {
-        folded: folded(&text).into(),
-        exact: text.into(),
-    })
+    Ok(PropertyName { folded: folded(&text).into(), exact: text.into() })
 }
 
 fn whole(value: Value<'_>) -> Built<u64> {
     let plain = value.raw().parse().ok();
-    plain
-        .or_else(|| number(value)?.as_whole())
-        .ok_or(WRONG_VALUE)
+    plain.or_else(|| number(value)?.as_whole()).ok_or(WRONG_VALUE)
 }
 
 fn of_kind(value: Value<'_>, kind: Kind) -> Built<Value<'_>> {

@@ -20,10 +20,7 @@ pub(super) fn equal(one: Value<'_>, two: Value<'_>, steps: &mut usize) -> Option
         Kind::Null | Kind::Bool => Some(one.raw() == two.raw()),
         Kind::Number => Some(number(one)? == number(two)?),
         Kind::String => Some(is_same_text(one, two)),
-        Kind::Array => all(one
-            .elements()
-            .zip(two.elements())
-            .map(|(a, b)| equal(a, b, steps))),
+        Kind::Array => all(one.elements().zip(two.elements()).map(|(a, b)| equal(a, b, steps))),
         Kind::Object if one.len() > PAIRWISE_MAX => Some(hash(one, steps)? == hash(two, steps)?),
         Kind::Object => all(one.entries().map(|(key, a)| {
             let other = two.entries().find(|(other, _)| is_same_text(key, *other));
@@ -37,9 +34,7 @@ pub(super) fn equal(one: Value<'_>, two: Value<'_>, steps: &mut usize) -> Option
 pub(super) fn is_unique(list: Value<'_>, steps: &mut usize) -> Option<bool> {
     if list.len() > PAIRWISE_MAX {
         let mut seen = BTreeSet::new();
-        return all(list
-            .elements()
-            .map(|one| Some(seen.insert(hash(one, steps)?))));
+        return all(list.elements().map(|one| Some(seen.insert(hash(one, steps)?))));
     }
     let pairs = list
         .elements()
@@ -49,9 +44,7 @@ pub(super) fn is_unique(list: Value<'_>, steps: &mut usize) -> Option<bool> {
 }
 
 pub(super) fn all(mut answers: impl Iterator<Item = Option<bool>>) -> Option<bool> {
-    answers
-        .find(|answer| *answer != Some(true))
-        .unwrap_or(Some(true))
+    answers.find(|answer| *answer != Some(true)).unwrap_or(Some(true))
 }
 
 fn hash(value: Value<'_>, steps: &mut usize) -> Option<[u8; 32]> {
@@ -62,9 +55,6 @@ fn hash(value: Value<'_>, steps: &mut usize) -> Option<[u8; 32]> {
 fn is_same_text(one: Value<'_>, two: Value<'_>) -> bool {
     match one.as_plain_str() {
         Some(plain) => two.is_str(plain),
-        None => one
-            .chars()
-            .zip(two.chars())
-            .is_some_and(|(one, two)| one.eq(two)),
+        None => one.chars().zip(two.chars()).is_some_and(|(one, two)| one.eq(two)),
     }
 }

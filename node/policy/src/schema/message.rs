@@ -43,15 +43,8 @@ impl SchemaViolation {
 
     fn sentence(self, place: &str) -> String {
         let place: String = place.chars().take(PLACE_CHARS_MAX).collect();
-        let verb = if self.indeterminate {
-            "cannot be judged by"
-        } else {
-            "does not fit"
-        };
-        format!(
-            "`arguments{place}` {verb} the tool's schema (`{}`).",
-            self.keyword
-        )
+        let verb = if self.indeterminate { "cannot be judged by" } else { "does not fit" };
+        format!("`arguments{place}` {verb} the tool's schema (`{}`).", self.keyword)
     }
 }
 

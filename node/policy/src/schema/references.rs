@@ -28,11 +28,7 @@ impl<'d> References<'d> {
     pub(super) fn of(root: Value<'d>, is_draft_7: bool) -> Option<Self> {
         let base = Url::parse(BASE).ok()?;
         let named = [(base.clone(), Some(root))].into();
-        let mut references = Self {
-            is_draft_7,
-            named,
-            bases: BTreeMap::new(),
-        };
+        let mut references = Self { is_draft_7, named, bases: BTreeMap::new() };
         references.add(root, &base);
         Some(references)
     }
@@ -65,8 +61,7 @@ impl<'d> References<'d> {
             }
         }
         let is_needed = refers || schema.index() == 0;
-        self.bases
-            .extend(is_needed.then_some((schema.index(), base)));
+        self.bases.extend(is_needed.then_some((schema.index(), base)));
     }
 
     fn name(&mut self, address: &Url, schema: Value<'d>) {

@@ -88,28 +88,17 @@ fn verdict(
     if fits == Some(true) {
         Ok(())
     } else {
-        Err(SchemaViolation {
-            indeterminate: fits.is_none(),
-            ..doubt(keyword, value)
-        })
+        Err(SchemaViolation { indeterminate: fits.is_none(), ..doubt(keyword, value) })
     }
 }
 
 fn doubt(keyword: &'static str, value: Value<'_>) -> SchemaViolation {
-    SchemaViolation {
-        keyword,
-        indeterminate: true,
-        at: u32::try_from(value.offset()).unwrap_or(0),
-    }
+    SchemaViolation { keyword, indeterminate: true, at: u32::try_from(value.offset()).unwrap_or(0) }
 }
 
 /// The steps needed to compare a key with one name, both exactly and folded.
 fn key_cost(key: Value<'_>) -> usize {
-    if key.is_simple() {
-        1
-    } else {
-        4 * key.span().len()
-    }
+    if key.is_simple() { 1 } else { 4 * key.span().len() }
 }
 
 impl<'s> Validation<'s> {
@@ -136,19 +125,10 @@ impl<'s> Validation<'s> {
         under: &'static str,
         value: Value<'_>,
     ) -> Result<(), SchemaViolation> {
-        let checks = self
-            .schema
-            .nodes
-            .get(index)
-            .filter(|_| self.depth < SCHEMA_DEPTH);
+        let checks = self.schema.nodes.get(index).filter(|_| self.depth < SCHEMA_DEPTH);
         let checks = checks.ok_or_else(|| doubt(under, value))?;
-        let each = if value.kind() == Kind::Number {
-            value.span().len()
-        } else {
-            1
-        };
-        self.spend(1 + checks.len() * each)
-            .ok_or_else(|| doubt(under, value))?;
+        let each = if value.kind() == Kind::Number { value.span().len() } else { 1 };
+        self.spend(1 + checks.len() * each).ok_or_else(|| doubt(under, value))?;
         // Numbers cannot use the shortcut below, because their type check depends on their digits.
         let plain_type = u8::from(value.kind() != Kind::Number) << value.kind() as u8;
         self.depth += 1;
@@ -189,9 +169,7 @@ impl<'s> Validation<'s> {
     ) -> Result<(), SchemaViolation> {
         let fits = match (check, value.kind()) {
             (KeywordCheck::All(nodes), _) => {
-                return nodes
-                    .iter()
-                    .try_for_each(|at| self.node(*at, keyword, value));
+                return nodes.iter().try_for_each(|at| self.node(*at, keyword, value));
             }
             (KeywordCheck::Conditional(test, then, otherwise), _) => {
                 let branch = match (self.fits(*test, keyword, value)?, then) {
@@ -220,17 +198,12 @@ impl<'s> Validation<'s> {
                 has => has.map(|_| true),
             },
             (KeywordCheck::Items(first, rest), _) => {
-                let mut pairs = first
-                    .iter()
-                    .chain(rest.iter().cycle())
-                    .zip(value.elements());
+                let mut pairs = first.iter().chain(rest.iter().cycle()).zip(value.elements());
                 return pairs.try_for_each(|(at, element)| self.node(*at, keyword, element));
             }
             (KeywordCheck::Properties(properties), _) => return self.properties(properties, value),
             (KeywordCheck::PropertyNames(at), _) => {
-                return value
-                    .entries()
-                    .try_for_each(|(key, _)| self.node(*at, keyword, key));
+                return value.entries().try_for_each(|(key, _)| self.node(*at, keyword, key));
             }
             _ => self.assertion(check, value),
         };
@@ -256,9 +229,7 @@ impl<'s> Validation<'s> {
             }
             (KeywordCheck::Bound(None, bound, holds), Kind::Number) => {
                 let near: f64 = number(value).and_then(|_| value.raw().parse().ok())?;
-                near.partial_cmp(bound)
-                    .filter(|order| order.is_ne())
-                    .map(holds)
+                near.partial_cmp(bound).filter(|order| order.is_ne()).map(holds)
             }
             (KeywordCheck::MultipleOf(step), Kind::Number) => {
                 Some(number(value)?.is_multiple_of(*step))
@@ -330,11 +301,8 @@ impl<'s> Validation<'s> {
     #[inline(never)]
     fn matches(&mut self, pattern: usize, text: Value<'_>) -> Option<bool> {
         self.spend(text.span().len())?;
-        let pattern = self
-            .schema
-            .patterns
-            .get(pattern)
-            .filter(|_| text.span().len() <= REGEX_TEXT_BYTES)?;
+        let pattern =
+            self.schema.patterns.get(pattern).filter(|_| text.span().len() <= REGEX_TEXT_BYTES)?;
         if let Some(plain) = text.as_plain_str() {
             return pattern.is_match(plain, &mut self.steps);
         }
@@ -358,8 +326,7 @@ impl<'s> Validation<'s> {
         // one.
         for (key, member) in object.entries() {
             let in_doubt = || doubt("properties", member);
-            self.spend(1 + named.len() * key_cost(key) / 4)
-                .ok_or_else(in_doubt)?;
+            self.spend(1 + named.len() * key_cost(key) / 4).ok_or_else(in_doubt)?;
             let is_own = |(name, _): &&(PropertyName, NodeIndex)| key.is_str(&name.exact);
             let own = in_order.next().filter(is_own);
             let own = own.or_else(|| named.iter().find(is_own));
@@ -391,10 +358,7 @@ impl<'s> Validation<'s> {
                 (additional, self.is_assumed) = (None, true);
                 continue;
             };
-            if self
-                .matches(*pattern, key)
-                .ok_or_else(|| doubt("patternProperties", member))?
-            {
+            if self.matches(*pattern, key).ok_or_else(|| doubt("patternProperties", member))? {
                 additional = None;
                 self.node(*at, "patternProperties", member)?;
             }

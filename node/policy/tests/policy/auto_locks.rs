@@ -14,17 +14,10 @@ fn with(key: &str, value: &Value) -> String {
 fn a_rule_needs_one_trigger_a_target_and_an_end() {
     let valid = json!({"denials": 5, "within": "10m", "lock": "grant", "for": "1h"});
     let codes = |rules: &Value| {
-        Vec::from_iter(
-            check(&with("auto_lock", rules))
-                .unwrap_err()
-                .iter()
-                .map(|it| it.code),
-        )
+        Vec::from_iter(check(&with("auto_lock", rules)).unwrap_err().iter().map(|it| it.code))
     };
     let is_refused = |rules: &Value| tollbook_policy::load(&with("auto_lock", rules)).is_err();
-    assert!(!is_refused(
-        &json!([valid, {"tools": ["a"], "lock": "user", "for": "7d"}])
-    ));
+    assert!(!is_refused(&json!([valid, {"tools": ["a"], "lock": "user", "for": "7d"}])));
     for (key, value) in [
         ("denials", json!(0)),
         ("denials", json!(101)),
@@ -45,22 +38,15 @@ fn a_rule_needs_one_trigger_a_target_and_an_end() {
         assert!(is_refused(&json!([rule])), "{rule}");
     }
     for tools in [json!([]), json!(["*"]), json!([1]), json!("a")] {
-        assert!(
-            is_refused(&json!([{"tools": tools, "lock": "user", "for": "1h"}])),
-            "{tools}"
-        );
+        assert!(is_refused(&json!([{"tools": tools, "lock": "user", "for": "1h"}])), "{tools}");
     }
     assert!(is_refused(&json!(vec![valid; 17])));
 }
 
 #[test]
 fn adding_a_rule_restricts_and_changing_or_dropping_one_does_not() {
-    let rule = |time: &str| {
-        with(
-            "auto_lock",
-            &json!([{"tools": ["a"], "lock": "user", "for": time}]),
-        )
-    };
+    let rule =
+        |time: &str| with("auto_lock", &json!([{"tools": ["a"], "lock": "user", "for": time}]));
     let restricts =
         |old: &str, new: &str| only_restricts(document(old).root(), document(new).root());
     let none = with("description", &json!(""));
@@ -71,10 +57,7 @@ fn adding_a_rule_restricts_and_changing_or_dropping_one_does_not() {
     let long = json!({"denials": 3, "within": "1m", "lock": "user", "for": "7d"});
     let short = json!({"denials": 1, "within": "1m", "lock": "grant", "for": "1m"});
     assert_eq!(
-        restricts(
-            &with("auto_lock", &json!([long])),
-            &with("auto_lock", &json!([long, short]))
-        ),
+        restricts(&with("auto_lock", &json!([long])), &with("auto_lock", &json!([long, short]))),
         None
     );
 }
@@ -82,11 +65,8 @@ fn adding_a_rule_restricts_and_changing_or_dropping_one_does_not() {
 #[test]
 fn a_denied_tool_that_becomes_visible_is_no_restriction() {
     let restricts = |old: Value, new: Value| {
-        only_restricts(
-            document(&old.to_string()).root(),
-            document(&new.to_string()).root(),
-        )
-        .is_some()
+        only_restricts(document(&old.to_string()).root(), document(&new.to_string()).root())
+            .is_some()
     };
     let policy = |default: &str, hide: &[&str], tools: Value| {
         let mut policy = json!({"version": "1", "default": default, "hide": hide});
@@ -94,16 +74,7 @@ fn a_denied_tool_that_becomes_visible_is_no_restriction() {
         policy
     };
     let both = || json!({"a": {"deny": "No."}, "b": {"deny": "No."}});
-    assert!(restricts(
-        policy("deny", &[], json!({"a": {}, "b": {}})),
-        policy("deny", &[], both())
-    ));
-    assert!(!restricts(
-        policy("deny", &[], json!({"a": {}})),
-        policy("deny", &[], both())
-    ));
-    assert!(!restricts(
-        policy("allow", &["b"], json!({})),
-        policy("allow", &[], both())
-    ));
+    assert!(restricts(policy("deny", &[], json!({"a": {}, "b": {}})), policy("deny", &[], both())));
+    assert!(!restricts(policy("deny", &[], json!({"a": {}})), policy("deny", &[], both())));
+    assert!(!restricts(policy("allow", &["b"], json!({})), policy("allow", &[], both())));
 }

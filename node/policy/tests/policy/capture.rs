@@ -10,49 +10,27 @@ fn policy(audit: &str) -> String {
 
 #[test]
 fn a_tools_fields_come_before_the_sections_and_capture_before_the_level() {
-    let (none, arguments, all) = (
-        Some(Capture::None),
-        Some(Capture::Arguments),
-        Some(Capture::All),
-    );
+    let (none, arguments, all) =
+        (Some(Capture::None), Some(Capture::Arguments), Some(Capture::All));
     for (section, tool, capture, required) in [
         ("", r#""level":"commit""#, None, false),
         (r#""level":"sealed","#, r#""required":false"#, all, false),
         (r#""level":"sealed","#, r#""level":"commit""#, None, false),
-        (
-            r#""level":"sealed","#,
-            r#""capture":"arguments""#,
-            arguments,
-            false,
-        ),
+        (r#""level":"sealed","#, r#""capture":"arguments""#, arguments, false),
         (r#""capture":"none","#, r#""level":"sealed""#, all, false),
         (r#""capture":"all","#, r#""level":"commit""#, all, false),
-        (
-            r#""capture":"all","required":true,"#,
-            r#""level":"keys""#,
-            none,
-            false,
-        ),
+        (r#""capture":"all","required":true,"#, r#""level":"keys""#, none, false),
         (r#""required":true,"#, r#""capture":"none""#, none, false),
         (r#""required":true,"#, r#""level":"commit""#, None, true),
         (r#""required":true,"#, r#""required":false"#, None, false),
-        (
-            r#""level":"keys","#,
-            r#""level":"sealed","required":true"#,
-            all,
-            true,
-        ),
+        (r#""level":"keys","#, r#""level":"sealed","required":true"#, all, true),
         ("", r#""level":"sealed","capture":"none""#, none, false),
     ] {
         let text = policy(&format!(r#"{{{section}"tools":{{"t":{{{tool}}}}}}}"#));
         let policy = load(&text);
         let rule = policy.capture(Some("t"));
         assert_eq!((rule.capture, rule.required), (capture, required), "{text}");
-        assert_eq!(
-            policy.capture(Some("other")),
-            policy.capture(None),
-            "{text}"
-        );
+        assert_eq!(policy.capture(Some("other")), policy.capture(None), "{text}");
     }
 }
 
@@ -66,11 +44,7 @@ fn only_capture_and_required_need_an_upgraded_cluster() {
         (r#"{"required":true}"#, true, true),
     ] {
         let policy = load(&policy(audit));
-        assert_eq!(
-            (policy.uses_capture_fields(), policy.captures()),
-            (names, captures),
-            "{audit}"
-        );
+        assert_eq!((policy.uses_capture_fields(), policy.captures()), (names, captures), "{audit}");
     }
 }
 
@@ -78,16 +52,8 @@ fn only_capture_and_required_need_an_upgraded_cluster() {
 fn a_request_that_cannot_be_met_is_an_error() {
     for (audit, code, pointer) in [
         (r#"{"capture":"results"}"#, "TB-POL-061", "/audit/capture"),
-        (
-            r#"{"level":"keys","capture":"all"}"#,
-            "TB-POL-062",
-            "/audit/capture",
-        ),
-        (
-            r#"{"capture":"none","required":true}"#,
-            "TB-POL-062",
-            "/audit/required",
-        ),
+        (r#"{"level":"keys","capture":"all"}"#, "TB-POL-062", "/audit/capture"),
+        (r#"{"capture":"none","required":true}"#, "TB-POL-062", "/audit/required"),
         (
             r#"{"level":"keys","tools":{"t":{"required":true}}}"#,
             "TB-POL-062",

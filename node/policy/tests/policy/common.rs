@@ -43,16 +43,13 @@ pub(crate) fn run(
 
 /// The named field, if it is a string.
 pub(crate) fn text(row: Value<'_>, name: &str) -> Option<String> {
-    row.get(name)
-        .and_then(|value| value.as_str().map(Into::into))
+    row.get(name).and_then(|value| value.as_str().map(Into::into))
 }
 
 /// A naive implementation of JSON pointers (RFC 6901).
 pub(crate) fn resolve<'d>(root: Value<'d>, pointer: &str) -> Option<Value<'d>> {
     pointer.split('/').skip(1).try_fold(root, |value, token| {
         let token = token.replace("~1", "/").replace("~0", "~");
-        value
-            .get(&token)
-            .or_else(|| value.element(token.parse().ok()?))
+        value.get(&token).or_else(|| value.element(token.parse().ok()?))
     })
 }

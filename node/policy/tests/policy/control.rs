@@ -40,16 +40,8 @@ fn an_invalid_tool_control_field_is_rejected_with_its_location() {
         (json!({"labels": []}), 14, "/labels"),
         (json!({"labels": ["Public"]}), 82, "/labels/0"),
         (json!({"labels": Vec::from_iter('a'..='i')}), 85, "/t"),
-        (
-            json!({"results": vec![result("urls", "redact"); 17]}),
-            85,
-            "/t",
-        ),
-        (
-            json!({"results": [result("phones", "redact")]}),
-            80,
-            "/find",
-        ),
+        (json!({"results": vec![result("urls", "redact"); 17]}), 85, "/t"),
+        (json!({"results": [result("phones", "redact")]}), 80, "/find"),
         (json!({"results": [result("regex", "redact")]}), 81, "/find"),
         (with("size", "value", json!(5)), 81, "/do"),
         (with("regex", "value", json!("(?=a)")), 35, "/value"),
@@ -136,16 +128,10 @@ fn rules_without_effect_are_warned_of() {
     for (tool, wanted) in [
         (json!({"deny_if": [seen]}), "TB-POL-121"),
         (json!({"deny_if": [seen], "labels": ["a"]}), ""),
-        (
-            json!({"deny_if": [asking(100, "1h", 1), plain]}),
-            "TB-POL-122",
-        ),
+        (json!({"deny_if": [asking(100, "1h", 1), plain]}), "TB-POL-122"),
         (json!({"deny_if": [asking(99, "1h", 1), plain]}), ""),
         (json!({"results": [redact, withhold]}), "TB-POL-123"),
-        (
-            json!({"results": [result("emails", "redact"), withhold]}),
-            "",
-        ),
+        (json!({"results": [result("emails", "redact"), withhold]}), ""),
     ] {
         let policy = check_among(&document(&tool), &|_| false).unwrap();
         let codes = policy.warnings().iter().map(|warning| warning.code);
@@ -165,15 +151,9 @@ fn adding_a_tool_control_field_tightens_and_removing_it_loosens() {
         (json!({"schema": "match"}), json!({"schema": "closed"})),
         (json!({}), json!({"labels": ["a"]})),
         (json!({}), json!({"results": [result("secrets", "redact")]})),
-        (
-            deny_if(asking(1, "1h", 1)),
-            deny_if(rule("args.n", "gt", 1)),
-        ),
+        (deny_if(asking(1, "1h", 1)), deny_if(rule("args.n", "gt", 1))),
         (deny_if(asking(1, "1h", 1)), deny_if(asking(1, "5m", 2))),
-        (
-            deny_if(rule("seen.a", "gt", 9)),
-            deny_if(rule("seen.a", "gt", 1)),
-        ),
+        (deny_if(rule("seen.a", "gt", 9)), deny_if(rule("seen.a", "gt", 1))),
     ] {
         let directions = |old, new| {
             let changes = diff(read(&document(old)).root(), read(&document(new)).root());
@@ -189,10 +169,7 @@ fn a_redaction_before_those_of_all_tools_is_no_tightening() {
     let of_all = json!({"results": [result("secrets", "redact")]});
     let [old, new] = [json!({}), json!({"results": [result("urls", "redact")]})]
         .map(|own| read(&json!({"version": "1", "tools": {"*": of_all, "t": own}})));
-    assert_eq!(
-        diff(old.root(), new.root())[0].direction,
-        Direction::Changes
-    );
+    assert_eq!(diff(old.root(), new.root())[0].direction, Direction::Changes);
 }
 
 #[test]
@@ -202,21 +179,14 @@ fn the_shape_digest_ignores_only_titles_and_descriptions() {
         (r#""description":"X","title":"X""#, (false, true)),
         (r#""inputSchema":{"anyOf":[{"title":"X"}]}"#, (false, true)),
         (r#""inputSchema":{"const":{"title":"X"}}"#, (false, false)),
-        (
-            r#""inputSchema":{"properties":{"title":{"const":"X"}}}"#,
-            (false, false),
-        ),
+        (r#""inputSchema":{"properties":{"title":{"const":"X"}}}"#, (false, false)),
         (r#""annotations":{"title":"X"}"#, (false, false)),
     ] {
         let [one, two] = ["a", "b"].map(|word| {
             ToolDefinition::read(format!(r#"{{"name":"t",{}}}"#, member.replace('X', word)))
                 .unwrap()
         });
-        assert_eq!(
-            (one.hash() == two.hash(), one.shape() == two.shape()),
-            same,
-            "{member}"
-        );
+        assert_eq!((one.hash() == two.hash(), one.shape() == two.shape()), same, "{member}");
     }
 }
 
@@ -224,10 +194,7 @@ fn the_shape_digest_ignores_only_titles_and_descriptions() {
 fn a_call_is_the_same_in_any_order_of_keys_but_not_with_other_parameters() {
     let digest = |text: &str| call_digest(read(&text).root());
     let first = digest(r#"{"arguments":{"a":[1],"b":"x"}}"#);
-    assert_eq!(
-        first,
-        digest(r#"{"_meta":{},"arguments":{"b":"\u0078", "a":[1]}}"#)
-    );
+    assert_eq!(first, digest(r#"{"_meta":{},"arguments":{"b":"\u0078", "a":[1]}}"#));
     for other in [
         r#"{"arguments":{"a":[1.0],"b":"x"}}"#,
         r#"{"arguments":{"a":[1],"b":"x","_meta":1}}"#,

@@ -48,12 +48,7 @@ fn run_file(file: &str) -> usize {
             failed.push(format!("{title}: {row}\n    {came}"));
         }
     }
-    assert!(
-        failed.is_empty(),
-        "{} rows:\n{}",
-        failed.len(),
-        failed.join("\n")
-    );
+    assert!(failed.is_empty(), "{} rows:\n{}", failed.len(), failed.join("\n"));
     count
 }
 
@@ -65,20 +60,12 @@ fn run_row(group: Option<&mut Group>, row: Value<'_>) -> Result<(), String> {
     let group = group.expect("a policy first");
     if let Some(wanted) = text(row, "is") {
         let came = method(&group.policy, row);
-        return if came == wanted {
-            Ok(())
-        } else {
-            Err(came.to_owned())
-        };
+        return if came == wanted { Ok(()) } else { Err(came.to_owned()) };
     }
     let tool = text(row, "tool").expect("a tool");
     group.counters.inputs = group.policy.given_inputs(row)?;
     let denied = run(&group.policy, &mut group.counters, &tool, row.get("args"));
-    if is_as_written(row, denied.as_ref()) {
-        Ok(())
-    } else {
-        Err(format!("{denied:?}"))
-    }
+    if is_as_written(row, denied.as_ref()) { Ok(()) } else { Err(format!("{denied:?}")) }
 }
 
 /// Whether the decision matches the row: rule, reason, message and, if given, pointer.
@@ -153,11 +140,7 @@ fn audit(policy: &Policy, row: Value<'_>) -> Result<(), String> {
     };
     let wanted: Vec<_> = clear.elements().filter_map(Value::as_str).collect();
     let came: Vec<&str> = policy.audit_clear().collect();
-    if came == wanted {
-        Ok(())
-    } else {
-        Err(format!("{came:?}"))
-    }
+    if came == wanted { Ok(()) } else { Err(format!("{came:?}")) }
 }
 
 #[test]
@@ -252,26 +235,10 @@ fn methods_follow_their_section_and_the_default() {
 #[test]
 fn lists_show_what_may_be_called() {
     for (policy, shown, not_shown) in [
-        (
-            r#"{"version":"1","tools":{"a":{},"*":{}}}"#,
-            &["a"][..],
-            &["b", "*", "A", ""][..],
-        ),
-        (
-            r#"{"version":"1","hide":["a"],"tools":{"a":{},"c":{}}}"#,
-            &["c"],
-            &["a", "b"],
-        ),
-        (
-            r#"{"version":"1","default":"allow","hide":["a"]}"#,
-            &["b", "A"],
-            &["a", "*"],
-        ),
-        (
-            r#"{"version":"1","tools":{"a":{"deny":"no"}}}"#,
-            &["a"],
-            &["b"],
-        ),
+        (r#"{"version":"1","tools":{"a":{},"*":{}}}"#, &["a"][..], &["b", "*", "A", ""][..]),
+        (r#"{"version":"1","hide":["a"],"tools":{"a":{},"c":{}}}"#, &["c"], &["a", "b"]),
+        (r#"{"version":"1","default":"allow","hide":["a"]}"#, &["b", "A"], &["a", "*"]),
+        (r#"{"version":"1","tools":{"a":{"deny":"no"}}}"#, &["a"], &["b"]),
     ] {
         let policy = load(policy);
         for tool in shown {
@@ -311,23 +278,14 @@ fn every_error_of_a_text_is_found_in_its_place() {
             .map(|line| line.as_str().expect("a line").into_owned())
             .collect();
         assert_eq!(finding_lines(&given), wanted, "{given}");
-        codes.extend(
-            wanted
-                .iter()
-                .filter_map(|line| line.split(' ').next())
-                .map(str::to_owned),
-        );
+        codes.extend(wanted.iter().filter_map(|line| line.split(' ').next()).map(str::to_owned));
         if let Some(says) = text(row, "says") {
             let all: Vec<String> = check(&given)
                 .map_or_else(|findings| findings, |policy| policy.warnings().to_vec())
                 .iter()
                 .map(ToString::to_string)
                 .collect();
-            assert!(
-                all.join("\n").contains(&says),
-                "{says} is not in\n{}",
-                all.join("\n")
-            );
+            assert!(all.join("\n").contains(&says), "{says} is not in\n{}", all.join("\n"));
         }
     }
     assert!(codes.len() >= 35, "{codes:?}");

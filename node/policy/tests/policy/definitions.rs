@@ -24,17 +24,9 @@ fn a_difference_without_meaning_is_no_change() {
         ("default", json!("id,status"), json!("status, id")),
         ("default", json!(["id", "status"]), json!(["status", "id"])),
         ("default", json!("*all,_id"), json!("_id,*all")),
-        (
-            "default",
-            json!(["To Do", "Done"]),
-            json!(["Done", "To Do"]),
-        ),
+        ("default", json!(["To Do", "Done"]), json!(["Done", "To Do"])),
         ("description", json!("A\n    b."), json!("A\nb.\n")),
-        (
-            "dependentRequired",
-            json!({"a": ["b", "c"]}),
-            json!({"a": ["c", "b"]}),
-        ),
+        ("dependentRequired", json!({"a": ["b", "c"]}), json!({"a": ["c", "b"]})),
     ] {
         let [one, two] = [one, two].map(|value| with_argument(&json!({keyword: value})));
         assert_ne!(one.hash(), two.hash(), "{keyword}");
@@ -94,11 +86,7 @@ fn names_look_alike_by_their_letters_and_not_by_their_words() {
         ("kayıt_ara", false, false),
     ] {
         let keys = ToolDefinition::lookalike_keys(name);
-        assert_eq!(
-            keys.iter().any(|key| wanted.contains(key)),
-            is_alike,
-            "{name}"
-        );
+        assert_eq!(keys.iter().any(|key| wanted.contains(key)), is_alike, "{name}");
         let tool = read(&json!({"name": name}));
         assert_eq!(tool.has_disguised_name(), is_disguised, "{name}");
     }
@@ -108,8 +96,7 @@ fn names_look_alike_by_their_letters_and_not_by_their_words() {
 fn steers(text: &str) -> bool {
     let is_foreign = |word: &str| ["send_mail", "search", "read_file"].contains(&word);
     let tool = with_argument(&json!({"description": text}));
-    tool.steered_tool(&is_foreign, &|word| word == "read_file")
-        .is_some()
+    tool.steered_tool(&is_foreign, &|word| word == "read_file").is_some()
 }
 
 #[test]

@@ -24,9 +24,8 @@ fn shuffled(tree: &Tree, dice: &mut SeededRng) -> Tree {
         }
         Tree::Object(members) => {
             let members = members.iter();
-            let mut members: Vec<_> = members
-                .map(|(key, value)| (key.clone(), shuffled(value, dice)))
-                .collect();
+            let mut members: Vec<_> =
+                members.map(|(key, value)| (key.clone(), shuffled(value, dice))).collect();
             dice.shuffle(&mut members);
             Tree::Object(members)
         }
@@ -99,10 +98,7 @@ fn decisions() -> String {
                 continue;
             }
             let (policy, counters) = current.as_mut().expect("a policy first");
-            let tool = row
-                .get("tool")
-                .and_then(|tool| tool.as_str())
-                .expect("a tool");
+            let tool = row.get("tool").and_then(|tool| tool.as_str()).expect("a tool");
             let args = row.get("args").map(|args| args.raw());
             let said = said(policy, counters, &tool, args);
             writeln!(lines, "{PREFIX}{said}").expect("strings grow");
@@ -123,31 +119,17 @@ fn another_process_says_the_same() {
     for (name, value) in [
         (CHILD, "1"),
         ("MALLOC_PERTURB_", "165"),
-        (
-            "GLIBC_TUNABLES",
-            "glibc.malloc.mmap_threshold=4096:glibc.malloc.tcache_count=0",
-        ),
+        ("GLIBC_TUNABLES", "glibc.malloc.mmap_threshold=4096:glibc.malloc.tcache_count=0"),
     ] {
         let child = Command::new(std::env::current_exe().expect("this is a program"))
-            .args([
-                "--exact",
-                "determinism::another_process_says_the_same",
-                "--nocapture",
-            ])
+            .args(["--exact", "determinism::another_process_says_the_same", "--nocapture"])
             .env(CHILD, "1")
             .env(name, value)
             .output()
             .expect("it runs again");
-        assert!(
-            child.status.success(),
-            "{name}: {}",
-            String::from_utf8_lossy(&child.stderr)
-        );
+        assert!(child.status.success(), "{name}: {}", String::from_utf8_lossy(&child.stderr));
         let theirs = String::from_utf8(child.stdout).expect("text");
-        let theirs: Vec<&str> = theirs
-            .lines()
-            .filter(|line| line.starts_with(PREFIX))
-            .collect();
+        let theirs: Vec<&str> = theirs.lines().filter(|line| line.starts_with(PREFIX)).collect();
         for (one, two) in ours.lines().zip(&theirs) {
             assert_eq!(one, *two, "{name}={value}");
         }

@@ -151,12 +151,7 @@ fn a_changed_value_has_a_direction_if_its_effect_is_certain() {
         ("in", r#"["a"]"#, r#"["a",1]"#, "changes"),
         ("in", r#"["a"]"#, r#"["b"]"#, "changes"),
         ("not_in", r#"["a"]"#, r#"["a","b"]"#, "tightens"),
-        (
-            "url_in",
-            r#"["https://a/"]"#,
-            r#"["https://a/","https://b/"]"#,
-            "loosens",
-        ),
+        ("url_in", r#"["https://a/"]"#, r#"["https://a/","https://b/"]"#, "loosens"),
         ("path_in", r#"["/a","/b"]"#, r#"["/a"]"#, "tightens"),
         ("regex", r#""^a$""#, r#""^b$""#, "changes"),
         ("eq", "1", "2", "changes"),
@@ -193,12 +188,7 @@ fn every_kind_of_change_is_named_with_its_places() {
 #[test]
 fn one_rule_fewer_is_one_change() {
     let rule = |n: u8| format!(r#"{{"conditions":[{{"path":"args.x","op":"gt","value":{n}}}]}}"#);
-    let old = with(&format!(
-        r#""deny_if":[{},{},{}]"#,
-        rule(1),
-        rule(2),
-        rule(3)
-    ));
+    let old = with(&format!(r#""deny_if":[{},{},{}]"#, rule(1), rule(2), rule(3)));
     let fewer = with(&format!(r#""deny_if":[{},{}]"#, rule(1), rule(3)));
     let wanted = "loosens /tools/t/deny_if/1 -: `deny_if` dropped: `args.x gt 2`";
     assert_eq!(shown(&old, &fewer), [wanted]);
@@ -248,26 +238,15 @@ fn a_change_names_the_values_that_take_effect() {
     };
     let by_path = limit(r#""increment_from":"args.n""#);
     let denies = deny_if(&condition("gt", "1"));
-    let asks = denies.replace(
-        r#""conditions""#,
-        r#""ask":"4h","approvers":2,"conditions""#,
-    );
+    let asks = denies.replace(r#""conditions""#, r#""ask":"4h","approvers":2,"conditions""#);
     let hidden = only("a").replace(r#""tools""#, r#""hide":["t"],"tools""#);
     let long = "x".repeat(100);
     for (old, new, wanted) in [
         (hidden, only("a"), r#"under `{"only":["a"]}`"#),
-        (
-            with(r#""deny":"no","only":["a"]"#),
-            only("a"),
-            r#"under `{"only":["a"]}`"#,
-        ),
+        (with(r#""deny":"no","only":["a"]"#), only("a"), r#"under `{"only":["a"]}`"#),
         (only("a"), only(&long), &*long),
         (with(""), by_path.clone(), "at most 50, charged by `args.n`"),
-        (
-            by_path,
-            limit(r#""increment":7"#),
-            "charged by 7, not by `args.n`",
-        ),
+        (by_path, limit(r#""increment":7"#), "charged by 7, not by `args.n`"),
         (with(""), asks.clone(), r#"approvals: 2 within "4h""#),
         (denies, asks, r#"approvals: 2 within "4h""#),
     ] {

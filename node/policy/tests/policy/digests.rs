@@ -97,15 +97,9 @@ fn an_empty_list_without_effect_does_not_change_the_digest() {
     assert_ne!(tool("{}"), tool(r#"{"only":[]}"#), "it permits no argument");
     let value = |value: &str| {
         let condition = format!(r#"{{"path":"args.x","op":"eq","value":{value}}}"#);
-        tool(&format!(
-            r#"{{"require":[{{"conditions":[{condition}]}}]}}"#
-        ))
+        tool(&format!(r#"{{"require":[{{"conditions":[{condition}]}}]}}"#))
     };
-    assert_ne!(
-        value("{}"),
-        value(r#"{"hide":[]}"#),
-        "a value is compared as it stands"
-    );
+    assert_ne!(value("{}"), value(r#"{"hide":[]}"#), "a value is compared as it stands");
 }
 
 #[test]
@@ -329,23 +323,14 @@ impl Tree {
             }
             Self::Text(value) => {
                 let but_last: String = value.chars().skip(1).collect();
-                [
-                    &format!("{value}x"),
-                    &format!("x{value}"),
-                    &but_last,
-                    "*",
-                    "1",
-                ]
-                .map(|other| Self::Text(other.to_owned()))
-                .to_vec()
+                [&format!("{value}x"), &format!("x{value}"), &but_last, "*", "1"]
+                    .map(|other| Self::Text(other.to_owned()))
+                    .to_vec()
             }
             Self::Array(elements) => changes_of_array(elements),
             Self::Object(members) => changes_of_object(members),
         };
-        changed.extend([
-            Self::Array(vec![self.clone()]),
-            Self::Object(BTreeMap::new()),
-        ]);
+        changed.extend([Self::Array(vec![self.clone()]), Self::Object(BTreeMap::new())]);
         changed.extend([Self::Text(String::new()), Self::Bool(true)]);
         changed.extend([Self::Number(false, 1, 0), Self::Array(Vec::new())]);
         changed.retain(|other| other != self);
@@ -405,11 +390,8 @@ fn spell_text(value: &str, ways: &mut impl Iterator<Item = u8>, text: &mut Strin
             '/' if way == 1 => text.push_str("\\/"),
             _ if way > 1 || c.is_control() || matches!(c, '"' | '\\') => {
                 for unit in c.encode_utf16(&mut [0; 2]) {
-                    let digits = if way == 2 {
-                        format!("{unit:04x}")
-                    } else {
-                        format!("{unit:04X}")
-                    };
+                    let digits =
+                        if way == 2 { format!("{unit:04x}") } else { format!("{unit:04X}") };
                     text.push_str(&format!("\\u{digits}"));
                 }
             }
@@ -456,10 +438,7 @@ fn the_example_in_format_md_is_correct() {
         let (_, after) = page.split_once(&begins).expect("a fence");
         after.split_once("```").expect("its end").0
     };
-    let bytes: String = fence("hex")
-        .lines()
-        .filter_map(|line| line.split(' ').next())
-        .collect();
+    let bytes: String = fence("hex").lines().filter_map(|line| line.split(' ').next()).collect();
     let policy = load(fence("json"));
     let tree = Tree::of(document(fence("json").trim()).root());
     assert_eq!(hex(&canonical(&tree)), bytes);

@@ -35,10 +35,7 @@ fn same(ours: Value<'_>, theirs: &serde_json::Value) -> bool {
         serde_json::Value::Array(theirs) => {
             ours.kind() == Kind::Array
                 && ours.len() == theirs.len()
-                && ours
-                    .elements()
-                    .zip(theirs)
-                    .all(|(ours, theirs)| same(ours, theirs))
+                && ours.elements().zip(theirs).all(|(ours, theirs)| same(ours, theirs))
         }
         serde_json::Value::Object(theirs) => {
             ours.kind() == Kind::Object
@@ -56,10 +53,7 @@ fn compare(text: &str) {
     match (read(text), theirs) {
         (Ok(ours), Ok(theirs)) => {
             assert!(same(ours.root(), &theirs), "{text}");
-            assert_eq!(
-                ours.root().raw(),
-                text.trim_matches([' ', '\n', '\r', '\t'])
-            );
+            assert_eq!(ours.root().raw(), text.trim_matches([' ', '\n', '\r', '\t']));
             assert_eq!(ours.text(), text);
         }
         // Stricter than serde_json on purpose, never laxer.
@@ -142,26 +136,17 @@ fn duplicates_are_found_among_few_keys_and_many() {
     for count in [2, 15, 16, 17, 18, 200] {
         for (first, second) in [(0, count - 1), ((count - 1) / 2, count - 1), (0, 1)] {
             let mut keys: Vec<String> = (0..count).map(|index| format!("\"k{index}\"")).collect();
-            let all = keys
-                .iter()
-                .map(|key| format!("{key}:0"))
-                .collect::<Vec<_>>()
-                .join(",");
+            let all = keys.iter().map(|key| format!("{key}:0")).collect::<Vec<_>>().join(",");
             assert!(read(&format!("{{{all}}}")).is_ok());
             for spelling in [format!("\"k{first}\""), format!("\"\\u006b{first}\"")] {
                 keys[second] = spelling;
-                let all = keys
-                    .iter()
-                    .map(|key| format!("{key}:0"))
-                    .collect::<Vec<_>>()
-                    .join(",");
+                let all = keys.iter().map(|key| format!("{key}:0")).collect::<Vec<_>>().join(",");
                 let text = format!("{{{all}}}");
                 let error = parse(text.clone(), &ProfileLimits::CALL).expect_err("a duplicate");
                 let kind = ParseErrorKind::Profile(ProfileErrorKind::DuplicateKey);
                 assert_eq!(error.kind, kind, "{text}");
                 assert!(
-                    text.get(error.at..)
-                        .is_some_and(|rest| rest.starts_with(&keys[second])),
+                    text.get(error.at..).is_some_and(|rest| rest.starts_with(&keys[second])),
                     "{text} {}",
                     error.at
                 );
@@ -180,22 +165,10 @@ fn each_limit_of_a_document_has_its_own_error() {
         key_bytes: 4,
         number_bytes: 6,
     };
-    let outcome = |text: &str| {
-        parse(text.to_owned(), &limits)
-            .err()
-            .map(|error| error.kind)
-    };
+    let outcome = |text: &str| parse(text.to_owned(), &limits).err().map(|error| error.kind);
     for (within, beyond, kind) in [
-        (
-            " ".repeat(59) + "1",
-            " ".repeat(60) + "1",
-            ProfileErrorKind::DocumentBytes { limit: 60 },
-        ),
-        (
-            "[[[1]]]".to_owned(),
-            "[[[[1]]]]".to_owned(),
-            ProfileErrorKind::Depth { limit: 3 },
-        ),
+        (" ".repeat(59) + "1", " ".repeat(60) + "1", ProfileErrorKind::DocumentBytes { limit: 60 }),
+        ("[[[1]]]".to_owned(), "[[[[1]]]]".to_owned(), ProfileErrorKind::Depth { limit: 3 }),
         (
             "[{\"a\":[]}]".to_owned(),
             "[{\"a\":[{}]}]".to_owned(),
@@ -216,24 +189,13 @@ fn each_limit_of_a_document_has_its_own_error() {
             r#"{"abcde":1}"#.to_owned(),
             ProfileErrorKind::KeyBytes { limit: 4 },
         ),
-        (
-            "123456".to_owned(),
-            "123.456".to_owned(),
-            ProfileErrorKind::NumberBytes { limit: 6 },
-        ),
+        ("123456".to_owned(), "123.456".to_owned(), ProfileErrorKind::NumberBytes { limit: 6 }),
     ] {
         assert_eq!(outcome(&within), None, "{within}");
-        assert_eq!(
-            outcome(&beyond),
-            Some(ParseErrorKind::Profile(kind)),
-            "{beyond}"
-        );
+        assert_eq!(outcome(&beyond), Some(ParseErrorKind::Profile(kind)), "{beyond}");
     }
     let deep = "[".repeat(200_000);
-    assert!(matches!(
-        read(&deep),
-        Err(ParseErrorKind::Profile(ProfileErrorKind::Depth { .. }))
-    ));
+    assert!(matches!(read(&deep), Err(ParseErrorKind::Profile(ProfileErrorKind::Depth { .. }))));
 }
 
 fn build(text: &str, fill: &dyn Fn(&mut Builder)) -> Result<Json, BuildErrorKind> {
@@ -255,11 +217,7 @@ fn a_tape_that_fits_its_text_is_a_document() {
     });
     let whole = whole.expect("it fits");
     assert_eq!(whole.root().raw(), "{\"a\": [1, \"b\\n\"]}");
-    let text = whole
-        .root()
-        .get("a")
-        .and_then(|a| a.element(1))
-        .and_then(Value::as_str);
+    let text = whole.root().get("a").and_then(|a| a.element(1)).and_then(Value::as_str);
     assert_eq!(text.as_deref(), Some("b\n"));
 }
 
@@ -292,46 +250,19 @@ fn a_tape_that_does_not_fit_its_text_is_no_document() {
         ("[", &[('[', 0, 1)], Wrong::Nesting),
         ("1]", &[('n', 0, 1), ('<', 1, 2)], Wrong::Nesting),
         ("1 2", &[('n', 0, 1), ('n', 2, 3)], Wrong::Shape),
-        (
-            "{1:2}",
-            &[('{', 0, 1), ('n', 1, 2), ('n', 3, 4), ('<', 4, 5)],
-            Wrong::Shape,
-        ),
-        (
-            "{\"a\"}",
-            &[('{', 0, 1), ('s', 1, 4), ('<', 4, 5)],
-            Wrong::Shape,
-        ),
+        ("{1:2}", &[('{', 0, 1), ('n', 1, 2), ('n', 3, 4), ('<', 4, 5)], Wrong::Shape),
+        ("{\"a\"}", &[('{', 0, 1), ('s', 1, 4), ('<', 4, 5)], Wrong::Shape),
         // A string span that covers the next string too, which the inner quotes reveal.
-        (
-            "[\"a\",\"b\"]",
-            &[('[', 0, 1), ('s', 1, 8), ('<', 8, 9)],
-            Wrong::String,
-        ),
+        ("[\"a\",\"b\"]", &[('[', 0, 1), ('s', 1, 8), ('<', 8, 9)], Wrong::String),
         // A string that is missing from the tape.
-        (
-            "[\"a\",\"b\"]",
-            &[('[', 0, 1), ('s', 1, 4), ('<', 8, 9)],
-            Wrong::Between,
-        ),
+        ("[\"a\",\"b\"]", &[('[', 0, 1), ('s', 1, 4), ('<', 8, 9)], Wrong::Between),
         ("\"a\\n\"", &[('s', 0, 5)], Wrong::String),
         ("\"an\"", &[('e', 0, 4)], Wrong::String),
         ("\"a\\\"", &[('e', 0, 4)], Wrong::String),
-        (
-            "[1}",
-            &[('[', 0, 1), ('n', 1, 2), ('<', 2, 3)],
-            Wrong::Delimiter,
-        ),
+        ("[1}", &[('[', 0, 1), ('n', 1, 2), ('<', 2, 3)], Wrong::Delimiter),
         (
             "[[1],2]",
-            &[
-                ('[', 0, 1),
-                ('[', 1, 2),
-                ('n', 2, 3),
-                ('n', 5, 6),
-                ('<', 0, 7),
-                ('<', 0, 4),
-            ],
+            &[('[', 0, 1), ('[', 1, 2), ('n', 2, 3), ('n', 5, 6), ('<', 0, 7), ('<', 0, 4)],
             Wrong::Between,
         ),
     ] {

@@ -37,11 +37,8 @@ fn published(name: &str) -> String {
 
 #[test]
 fn every_truncated_policy_has_one_located_error() {
-    for name in [
-        "shell-exec-unsafe.json",
-        "slack-channels-unsafe.json",
-        "http-egress-unsafe.json",
-    ] {
+    for name in ["shell-exec-unsafe.json", "slack-channels-unsafe.json", "http-egress-unsafe.json"]
+    {
         let text = published(name);
         let text = text.trim_end();
         for (end, _) in text.char_indices() {
@@ -49,10 +46,7 @@ fn every_truncated_policy_has_one_located_error() {
             let found = findings(beginning);
             are_places(beginning, &found);
             assert_eq!(found.len(), 1, "{beginning}");
-            assert_eq!(
-                found.first().map(|found| found.severity),
-                Some(Severity::Error)
-            );
+            assert_eq!(found.first().map(|found| found.severity), Some(Severity::Error));
         }
     }
 }
@@ -71,10 +65,7 @@ fn every_typo_has_a_valid_location() {
             let (before, rest) = text.split_at(at);
             let after = rest.get(c.len_utf8()..).expect("a character");
             for slip in SLIPS {
-                for changed in [
-                    [before, slip, after].concat(),
-                    [before, slip, rest].concat(),
-                ] {
+                for changed in [[before, slip, after].concat(), [before, slip, rest].concat()] {
                     let found = findings(&changed);
                     are_places(&changed, &found);
                     let bad = |found: &Finding| found.severity == Severity::Error;

@@ -32,12 +32,7 @@ fn mistakes_are_errors_that_name_the_remedy() {
         ("args.a", "gt", r#""value_from": "user.name""#, "only with"),
         ("args.a", "eq", r#""value_from": "user.groups""#, "a list"),
         ("user.name", "eq", r#""value_from": "user.name""#, "`args`"),
-        (
-            "args.a",
-            "eq",
-            r#""value": 1, "value_from": "user.name""#,
-            "not both",
-        ),
+        ("args.a", "eq", r#""value": 1, "value_from": "user.name""#, "not both"),
     ] {
         let findings = check(&denying(&condition(path, op, operand))).unwrap_err();
         let text = format!("{findings:?}");
@@ -71,17 +66,10 @@ fn a_local_time_is_read_back_with_its_offset() {
 
 #[test]
 fn an_approval_rule_asks_only_if_its_input_is_known() {
-    let text = denying(&condition(
-        "user.groups",
-        "contains",
-        r#""value": "interns""#,
-    ));
+    let text = denying(&condition("user.groups", "contains", r#""value": "interns""#));
     let policy = load(&text.replace(r#""conditions""#, r#""ask": "1h", "conditions""#));
     assert_eq!(policy.warnings().len(), 0);
-    for (groups, reason) in [
-        (Some(vec!["interns".into()]), "ask"),
-        (None, "indeterminate"),
-    ] {
+    for (groups, reason) in [(Some(vec!["interns".into()]), "ask"), (None, "indeterminate")] {
         let mut counters = Counters::new();
         counters.inputs.groups = groups;
         let denied = counters.admit(&policy, "t", None, Pin::Free(None));
@@ -103,9 +91,8 @@ fn only_the_named_claims_that_fit_are_selected() {
 #[test]
 fn a_diff_never_calls_a_widening_change_a_restriction() {
     let from = r#"{"path": "args.a", "op": "neq", "value_from": "user.name"}"#;
-    let old = denying(&format!(
-        r#"{from}, {{"path": "time.of_day", "op": "gte", "value": "17:00"}}"#
-    ));
+    let old =
+        denying(&format!(r#"{from}, {{"path": "time.of_day", "op": "gte", "value": "17:00"}}"#));
     for (before, after, direction) in [
         ("17:00", "18:00", Direction::Loosens),
         ("17:00", "09:30", Direction::Tightens),

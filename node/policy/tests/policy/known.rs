@@ -33,58 +33,29 @@ fn knowing(policy: &Policy) -> Counters {
 fn decide(policy: &Policy, counters: &mut Counters, arguments: &str) -> &'static str {
     let json = document(arguments);
     let steps = policy.trace("a", Some(json.root()), counters).steps;
-    let denied = counters
-        .admit(policy, "a", Some(json.root()), Pin::Free(None))
-        .err();
-    assert_eq!(
-        steps.iter().any(|step| step.denies),
-        denied.is_some(),
-        "{arguments}"
-    );
-    assert_eq!(
-        steps.iter().any(|step| step.decides),
-        denied.is_some(),
-        "{arguments}"
-    );
+    let denied = counters.admit(policy, "a", Some(json.root()), Pin::Free(None)).err();
+    assert_eq!(steps.iter().any(|step| step.denies), denied.is_some(), "{arguments}");
+    assert_eq!(steps.iter().any(|step| step.decides), denied.is_some(), "{arguments}");
     denied.map_or("allow", |denied| denied.reason.unwrap_or("deny"))
 }
 
 fn expect(tool: &Value, calls: &[(&str, &str)]) {
     let policy = load(&text(tool));
-    assert_eq!(
-        load(&layout(&text(tool)).unwrap()).digest(),
-        policy.digest()
-    );
+    assert_eq!(load(&layout(&text(tool)).unwrap()).digest(), policy.digest());
     let mut counters = knowing(&policy);
     for (arguments, expected) in calls {
-        assert_eq!(
-            decide(&policy, &mut counters, arguments),
-            *expected,
-            "{arguments}"
-        );
+        assert_eq!(decide(&policy, &mut counters, arguments), *expected, "{arguments}");
     }
 }
 
 #[test]
 fn spellings_of_one_value_are_equal() {
     for (kind, written, normal) in [
-        (
-            Email,
-            "Ben.O'Neil+x@Example.COM",
-            "ben.o'neil+x@example.com",
-        ),
-        (
-            Host,
-            "HTTPS://Docs.Example.com/a/@b?c#d",
-            "docs.example.com",
-        ),
+        (Email, "Ben.O'Neil+x@Example.COM", "ben.o'neil+x@example.com"),
+        (Host, "HTTPS://Docs.Example.com/a/@b?c#d", "docs.example.com"),
         (Host, "www.example.com/a", "www.example.com"),
         (Host, "http://example.com:8080", "example.com:8080"),
-        (
-            Account,
-            "de89 3704 0044 0532 0130 00",
-            "DE89370400440532013000",
-        ),
+        (Account, "de89 3704 0044 0532 0130 00", "DE89370400440532013000"),
         (Id, "Zoë Smith", "Zoë Smith"),
     ] {
         assert_eq!(kind.normalize(written).as_deref(), Some(normal));
@@ -94,33 +65,20 @@ fn spellings_of_one_value_are_equal() {
 
 #[test]
 fn look_alike_padded_and_split_values_equal_no_known_value() {
-    for (kind, known) in [
-        (Email, "kai@a.example"),
-        (Host, "kai.example"),
-        (Account, "KA1234"),
-        (Id, "kai"),
-    ] {
+    for (kind, known) in
+        [(Email, "kai@a.example"), (Host, "kai.example"), (Account, "KA1234"), (Id, "kai")]
+    {
         let (first, rest) = known.split_at(1);
-        for sign in [
-            " ", "\t", "\n", "\0", "\u{a0}", "\u{200b}", "\u{202e}", ",", ";", ".", "%20",
-        ] {
-            for changed in [
-                [sign, known].concat(),
-                [known, sign].concat(),
-                [first, sign, rest].concat(),
-            ] {
-                assert_ne!(
-                    kind.normalize(&changed).as_deref(),
-                    Some(known),
-                    "{changed:?}"
-                );
+        for sign in [" ", "\t", "\n", "\0", "\u{a0}", "\u{200b}", "\u{202e}", ",", ";", ".", "%20"]
+        {
+            for changed in
+                [[sign, known].concat(), [known, sign].concat(), [first, sign, rest].concat()]
+            {
+                assert_ne!(kind.normalize(&changed).as_deref(), Some(known), "{changed:?}");
             }
         }
         for look_alike in ["\u{212a}", "\u{43a}", "\u{ff4b}"] {
-            assert_ne!(
-                kind.normalize(&[look_alike, rest].concat()).as_deref(),
-                Some(known)
-            );
+            assert_ne!(kind.normalize(&[look_alike, rest].concat()).as_deref(), Some(known));
         }
     }
     for url in [
@@ -155,17 +113,11 @@ fn every_element_must_be_in_one_of_the_sets() {
             (r#"{"to":"own@x.example, eve@x.example"}"#, "ask"),
             (r#"{"to":[["own@x.example"]]}"#, "ask"),
             (r#"{"to":{"own@x.example":1}}"#, "ask"),
-            (
-                r#"{"to":"own@x.example","To":"eve@x.example"}"#,
-                "indeterminate",
-            ),
+            (r#"{"to":"own@x.example","To":"eve@x.example"}"#, "indeterminate"),
         ],
     );
     let hidden = r#"{"to":[{"at":"own@x.example"},{"AT":"eve@x.example"}]}"#;
-    expect(
-        &asking(&[when("args.to[*].at", "not_known", "own")]),
-        &[(hidden, "ask")],
-    );
+    expect(&asking(&[when("args.to[*].at", "not_known", "own")]), &[(hidden, "ask")]);
 }
 
 proptest! {
@@ -195,10 +147,7 @@ proptest! {
 
 #[test]
 fn a_rule_asks_always_or_unless_a_place_is_allowed() {
-    expect(
-        &json!({"deny_if": [{"ask": "1h"}]}),
-        &[("{}", "ask"), ("null", "ask")],
-    );
+    expect(&json!({"deny_if": [{"ask": "1h"}]}), &[("{}", "ask"), ("null", "ask")]);
     expect(
         &asking(&[when("args.at", "not_url_in", ["https://a.example/"])]),
         &[
@@ -208,10 +157,7 @@ fn a_rule_asks_always_or_unless_a_place_is_allowed() {
     );
     expect(
         &asking(&[when("args.at", "not_path_in", ["/srv"])]),
-        &[
-            (r#"{"at":"/srv/a"}"#, "allow"),
-            (r#"{"at":"/srv/../etc"}"#, "ask"),
-        ],
+        &[(r#"{"at":"/srv/a"}"#, "allow"), (r#"{"at":"/srv/../etc"}"#, "ask")],
     );
 }
 
@@ -248,10 +194,7 @@ fn limits_count_decimals_and_bytes_exactly() {
 }
 
 fn source() -> Value {
-    let filter = [
-        when("row.state", "eq", "sent"),
-        json!({"path": "row.from", "op": "is_owner"}),
-    ];
+    let filter = [when("row.state", "eq", "sent"), json!({"path": "row.from", "op": "is_owner"})];
     json!({"remember": [{"set": "own", "rows": "result.all", "where": filter, "field": "row.to"}]})
 }
 
@@ -299,35 +242,19 @@ fn no_new_way_into_a_set_or_past_an_approver_counts_as_tightening() {
     let urls = |urls: &[&str]| asking(&[when("args.at", "not_url_in", urls)]);
     let directions = |old: &str, new: &str| {
         Vec::from_iter(
-            diff(document(old).root(), document(new).root())
-                .iter()
-                .map(|it| it.direction),
+            diff(document(old).root(), document(new).root()).iter().map(|it| it.direction),
         )
     };
     for (old, new) in [
         (json!({}), source()),
         (rule(json!({"ask": "1h"})), owner.clone()),
         (owner, session),
-        (
-            limited(json!({"max": 1})),
-            limited(json!({"max": 1, "ask": "1h"})),
-        ),
+        (limited(json!({"max": 1})), limited(json!({"max": 1, "ask": "1h"}))),
         (json!({"wrap": true}), json!({})),
-        (
-            urls(&["https://a.example/"]),
-            urls(&["https://a.example/", "https://b.example/"]),
-        ),
+        (urls(&["https://a.example/"]), urls(&["https://a.example/", "https://b.example/"])),
     ] {
-        assert_eq!(
-            directions(&text(&old), &text(&new)),
-            [Direction::Loosens],
-            "{new}"
-        );
-        assert_eq!(
-            directions(&text(&new), &text(&old)),
-            [Direction::Tightens],
-            "{new}"
-        );
+        assert_eq!(directions(&text(&old), &text(&new)), [Direction::Loosens], "{new}");
+        assert_eq!(directions(&text(&new), &text(&old)), [Direction::Tightens], "{new}");
     }
     let shared = text(&asking(&[when("args.to", "not_known", "all")]));
     for other in [text(&json!({})), shared.replace("true", "false")] {

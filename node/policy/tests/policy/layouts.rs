@@ -19,10 +19,7 @@ fn hold(text: &str) {
         assert_eq!(line.trim_end(), line);
         // Only a line that cannot be broken may be longer: one scalar, with its key.
         let parts = line.trim_start().matches(['{', '[', ',']).count();
-        assert!(
-            line.chars().count() <= 100 || parts <= 1 || line.contains(": \""),
-            "{line}"
-        );
+        assert!(line.chars().count() <= 100 || parts <= 1 || line.contains(": \""), "{line}");
     }
     // The strings and numbers are exactly the same, though possibly reordered.
     let mut before = tokens(text);
@@ -65,14 +62,8 @@ fn every_policy_of_the_corpora_keeps_its_meaning() {
         include_str!("../corpus/paths.jsonl"),
     ] {
         for row in rows(file) {
-            let policy = row
-                .root()
-                .get("policy")
-                .map(|policy| policy.raw().to_owned());
-            let text = row
-                .root()
-                .get("text")
-                .and_then(|text| text.as_str().map(Into::into));
+            let policy = row.root().get("policy").map(|policy| policy.raw().to_owned());
+            let text = row.root().get("text").and_then(|text| text.as_str().map(Into::into));
             let Some(text) = policy.or(text).filter(|text: &String| check(text).is_ok()) else {
                 continue;
             };
@@ -136,13 +127,8 @@ fn fields_are_in_documentation_order_and_short_values_stay_on_one_line() {
 
 #[test]
 fn long_lines_are_broken_where_possible() {
-    let names: Vec<String> = (0..9)
-        .map(|n| format!("\"a_rather_long_tool_{n}\""))
-        .collect();
-    let laid = layout(&format!(
-        r#"{{"version":"1","hide":[{}]}}"#,
-        names.join(",")
-    ));
+    let names: Vec<String> = (0..9).map(|n| format!("\"a_rather_long_tool_{n}\"")).collect();
+    let laid = layout(&format!(r#"{{"version":"1","hide":[{}]}}"#, names.join(",")));
     let wanted = format!(
         "{{\n  \"version\": \"1\",\n  \"hide\": [\n    {}\n  ]\n}}\n",
         names.join(",\n    ")

@@ -86,11 +86,7 @@ fn holds(text: &str) -> usize {
         let Some(denied) = &denied else { continue };
         let pointer = denied.pointer.as_deref().unwrap_or_default();
         for found in of("TB-POL-109") {
-            let rule = found
-                .pointer
-                .split("/conditions")
-                .next()
-                .unwrap_or_default();
+            let rule = found.pointer.split("/conditions").next().unwrap_or_default();
             if pointer.starts_with(&format!("{rule}/")) {
                 let at_most = found.message.contains("only calls that it cannot evaluate");
                 assert!(at_most, "{}", what());
@@ -107,10 +103,8 @@ fn holds(text: &str) -> usize {
 }
 
 fn rule(conditions: &[&str]) -> String {
-    let all: Vec<String> = conditions
-        .iter()
-        .map(|condition| format!(r#"{{"path":"args.x",{condition}}}"#))
-        .collect();
+    let all: Vec<String> =
+        conditions.iter().map(|condition| format!(r#"{{"path":"args.x",{condition}}}"#)).collect();
     format!(r#"{{"conditions":[{}]}}"#, all.join(","))
 }
 
@@ -155,9 +149,7 @@ fn passing(message: &str) -> Vec<String> {
 
 /// Checks that the sample texts in a policy's warnings really pass. Returns their number.
 fn shown_texts_pass(text: &str) -> usize {
-    let Ok(policy) = check(text) else {
-        panic!("does not load: {text}")
-    };
+    let Ok(policy) = check(text) else { panic!("does not load: {text}") };
     let json = document(text);
     let mut tried = 0;
     for found in policy.warnings() {
@@ -190,10 +182,7 @@ fn every_text_that_a_warning_shows_passes() {
     for folder in ["../../deploy/policies", "../cli/tests/offline/data/lint"] {
         for entry in std::fs::read_dir(root.join(folder)).expect("a folder") {
             let path = entry.expect("an entry").path();
-            if path
-                .extension()
-                .is_some_and(|extension| extension == "json")
-            {
+            if path.extension().is_some_and(|extension| extension == "json") {
                 tried += shown_texts_pass(&std::fs::read_to_string(path).expect("a text"));
             }
         }
@@ -204,10 +193,7 @@ fn every_text_that_a_warning_shows_passes() {
 /// The messages of `TB-POL-124` for a policy with these fields.
 fn literal_warnings(members: &str) -> Vec<String> {
     let policy = load(&format!(r#"{{"version":"1",{members}}}"#));
-    let found = policy
-        .warnings()
-        .iter()
-        .filter(|one| one.code == "TB-POL-124");
+    let found = policy.warnings().iter().filter(|one| one.code == "TB-POL-124");
     found.map(|one| one.message.clone()).collect()
 }
 
@@ -219,14 +205,8 @@ fn denying(op: &str, value: &str) -> String {
 #[test]
 fn a_literal_that_is_unlikely_to_match_gets_a_warning() {
     for (members, said) in [
-        (
-            r#""hide":["delete_*"]"#.to_owned(),
-            "`delete_*` looks like a pattern",
-        ),
-        (
-            r#""tools":{"delete_.*":{"deny":"No."}}"#.to_owned(),
-            "like a pattern",
-        ),
+        (r#""hide":["delete_*"]"#.to_owned(), "`delete_*` looks like a pattern"),
+        (r#""tools":{"delete_.*":{"deny":"No."}}"#.to_owned(), "like a pattern"),
         (r#""hide":["del.+"]"#.to_owned(), "like a pattern"),
         (r#""hide":["del_[ab]"]"#.to_owned(), "like a pattern"),
         (r#""hide":["'del'"]"#.to_owned(), "quotes"),
@@ -237,16 +217,10 @@ fn a_literal_that_is_unlikely_to_match_gets_a_warning() {
         (denying("contains", r#""%admin%""#), "like a pattern"),
         (r#""hide":["a,b"]"#.to_owned(), "several names"),
         (r#""hide":["mcp__git__push"]"#.to_owned(), "prefix"),
-        (
-            r#""audit":{"tools":{"*":{"level":"keys"}}}"#.to_owned(),
-            "like a pattern",
-        ),
+        (r#""audit":{"tools":{"*":{"level":"keys"}}}"#.to_owned(), "like a pattern"),
         (r#""tools":{"t":{"only":["a "]}}"#.to_owned(), "white space"),
         (denying("in", r#"["ok","Example AG "]"#), "white space"),
-        (
-            denying("not_in", r#"["Example\u00a0AG"]"#),
-            "no-break space",
-        ),
+        (denying("not_in", r#"["Example\u00a0AG"]"#), "no-break space"),
         (denying("eq", r#""\ufeffDE02""#), "invisible"),
         (denying("eq", r#""“main”""#), "quotes"),
         (denying("eq", r#""pr\u043ed""#), "several scripts"),
@@ -259,20 +233,11 @@ fn a_literal_that_is_unlikely_to_match_gets_a_warning() {
         (denying("regex", r#""\bdrop\b""#), "backspace"),
         (denying("regex", r#""/drop/i""#), "slashes"),
         (denying("regex", r#""^drop$ ""#), "white space"),
-        (
-            denying("eq", "1").replace("args.x", "args.to_*"),
-            "like a pattern",
-        ),
-        (
-            denying("eq", "1").replace(r#""deny_if""#, r#""only":["y"],"deny_if""#),
-            "never denies",
-        ),
+        (denying("eq", "1").replace("args.x", "args.to_*"), "like a pattern"),
+        (denying("eq", "1").replace(r#""deny_if""#, r#""only":["y"],"deny_if""#), "never denies"),
     ] {
         let found = literal_warnings(&members);
-        assert!(
-            matches!(&*found, [one] if one.contains(said)),
-            "{members}: {found:?}"
-        );
+        assert!(matches!(&*found, [one] if one.contains(said)), "{members}: {found:?}");
     }
 }
 
@@ -281,10 +246,7 @@ fn an_intentional_literal_gets_no_warning() {
     for (op, value) in [
         ("in", r#"["%PATH%","up 50%","DROP TABLE a;"]"#),
         ("contains", r#""count(*)""#),
-        (
-            "in",
-            r#"["*","","Müller & Söhne, Inc.","Иван","SELECT *","^1.2.3","می\u200cخواهم"]"#,
-        ),
+        ("in", r#"["*","","Müller & Söhne, Inc.","Иван","SELECT *","^1.2.3","می\u200cخواهم"]"#),
         ("contains", r#""rm -rf *""#),
         ("contains", r#""sudo ""#),
         ("contains", r#""\u200b""#),
@@ -299,11 +261,7 @@ fn an_intentional_literal_gets_no_warning() {
 fn a_variable_gets_a_warning_and_other_dollar_signs_do_not() {
     for (op, value, wanted) in [
         ("eq", r#""${PROD_DB}""#, 1),
-        (
-            "in",
-            r#"["$DB","db-$(STAGE)","{{ .Values.db }}","${{ vars.DB }}"]"#,
-            4,
-        ),
+        ("in", r#"["$DB","db-$(STAGE)","{{ .Values.db }}","${{ vars.DB }}"]"#, 4),
         ("contains", r#""${env:DB}""#, 1),
         ("regex", r#""^${DB}$""#, 1),
         ("path_in", r#"["/home/${USER}"]"#, 1),

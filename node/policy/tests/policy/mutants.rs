@@ -56,26 +56,18 @@ const PIECES: &[&str] = &[
 
 /// A seed policy with a few ranges replaced.
 fn mutant() -> impl Strategy<Value = String> {
-    let change = (
-        any::<prop::sample::Index>(),
-        0_usize..12,
-        prop::sample::select(PIECES),
-    );
-    (
-        prop::sample::select(SEEDS),
-        prop::collection::vec(change, 1..4),
+    let change = (any::<prop::sample::Index>(), 0_usize..12, prop::sample::select(PIECES));
+    (prop::sample::select(SEEDS), prop::collection::vec(change, 1..4)).prop_map(
+        |(seed, changes)| {
+            changes.into_iter().fold(seed.to_owned(), |text, (place, length, piece)| {
+                let mut letters: Vec<char> = text.chars().collect();
+                let from = place.index(letters.len() + 1);
+                let to = (from + length).min(letters.len());
+                letters.splice(from..to, piece.chars());
+                letters.into_iter().collect()
+            })
+        },
     )
-        .prop_map(|(seed, changes)| {
-            changes
-                .into_iter()
-                .fold(seed.to_owned(), |text, (place, length, piece)| {
-                    let mut letters: Vec<char> = text.chars().collect();
-                    let from = place.index(letters.len() + 1);
-                    let to = (from + length).min(letters.len());
-                    letters.splice(from..to, piece.chars());
-                    letters.into_iter().collect()
-                })
-        })
 }
 
 /// Validates one text, and asserts the invariants that hold for any input.
@@ -83,11 +75,7 @@ fn hold(text: &str) {
     let findings = match check(text) {
         Ok(policy) => {
             for tool in ["a", "http_request.post", "delete_pod", "*", ""] {
-                for args in [
-                    "{}",
-                    r#"{"url":1,"A":2}"#,
-                    r#"{"command":["x"],"b":[{"c":1}]}"#,
-                ] {
+                for args in ["{}", r#"{"url":1,"A":2}"#, r#"{"command":["x"],"b":[{"c":1}]}"#] {
                     let args = document(args);
                     let verdict = policy.decide(tool, Some(args.root()));
                     if let Verdict::Deny(cause) = verdict {
@@ -108,19 +96,10 @@ fn hold(text: &str) {
         let place = (finding.line, finding.column);
         assert!(place >= last, "{findings:?}");
         last = place;
-        let line = text
-            .split('\n')
-            .nth(finding.line as usize - 1)
-            .expect("a line of the text");
-        assert!(
-            finding.column as usize <= line.chars().count() + 1,
-            "{finding}"
-        );
+        let line = text.split('\n').nth(finding.line as usize - 1).expect("a line of the text");
+        assert!(finding.column as usize <= line.chars().count() + 1, "{finding}");
         if let Ok(json) = parse(text.to_owned(), &ProfileLimits::CALL) {
-            assert!(
-                resolve(json.root(), &finding.pointer).is_some(),
-                "{finding}\n{text}"
-            );
+            assert!(resolve(json.root(), &finding.pointer).is_some(), "{finding}\n{text}");
         }
     }
 }

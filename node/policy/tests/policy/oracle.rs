@@ -54,9 +54,7 @@ fn text(value: &Tree, name: &str) -> String {
 
 fn wanted() -> u64 {
     let wanted = std::env::var("TOLLBOOK_ORACLE_DECISIONS");
-    wanted.map_or(DECISIONS, |number| {
-        number.parse().expect("a number of decisions")
-    })
+    wanted.map_or(DECISIONS, |number| number.parse().expect("a number of decisions"))
 }
 
 #[test]
@@ -80,18 +78,10 @@ fn compiled_and_naive_agree() {
             assert_eq!(policy.shows(tool), naive::shows(&tree, tool), "{}", what());
             let ours = run(&policy, &mut counters, tool, args_read);
             let theirs = naive::decide(&tree, tool, args.as_ref(), &mut used);
-            *tally
-                .entry(theirs.as_ref().map(|denial| denial.by))
-                .or_default() += 1;
+            *tally.entry(theirs.as_ref().map(|denial| denial.by)).or_default() += 1;
             let ours = ours.map(|ours| (ours.rule, ours.pointer, ours.reason, ours.message));
             let theirs = theirs.map(|denial| {
-                let Denial {
-                    rule,
-                    pointer,
-                    reason,
-                    message,
-                    ..
-                } = denial;
+                let Denial { rule, pointer, reason, message, .. } = denial;
                 (rule, Some(pointer), reason, message)
             });
             assert_eq!(ours, theirs, "{}", what());
@@ -99,9 +89,7 @@ fn compiled_and_naive_agree() {
         }
     }
     assert!(decisions >= wanted);
-    let shares = tally
-        .iter()
-        .map(|(by, count)| (by, *count as f64 * 100.0 / decisions as f64));
+    let shares = tally.iter().map(|(by, count)| (by, *count as f64 * 100.0 / decisions as f64));
     let shares: Vec<_> = shares.collect();
     println!("{decisions} decisions, 0 differences; in a hundred: {shares:.1?}");
     assert_eq!(tally.len(), 10, "{tally:?}");
@@ -117,9 +105,7 @@ fn methods_agree(policy: &Policy, tree: &Tree, text: &str) {
         let patterns = tree.get("methods").and_then(|methods| methods.get(list));
         let patterns = patterns.map(Tree::elements).unwrap_or_default();
         patterns.iter().filter_map(Tree::text).any(|pattern| {
-            let below = pattern
-                .strip_suffix('*')
-                .is_some_and(|prefix| name.starts_with(prefix));
+            let below = pattern.strip_suffix('*').is_some_and(|prefix| name.starts_with(prefix));
             pattern == name || below
         })
     };
@@ -141,31 +127,14 @@ fn methods_agree(policy: &Policy, tree: &Tree, text: &str) {
         let ours = matches!(policy.method(name), MethodDecision::Allow(_));
         assert_eq!(ours, allowed, "{name}\n{text}");
     }
-    for name in [
-        "sampling/createMessage",
-        "roots/list",
-        "elicitation/create",
-        "resources/read",
-    ] {
+    for name in ["sampling/createMessage", "roots/list", "elicitation/create", "resources/read"] {
         let allowed = name != "resources/read" && lists("allow", name) && !lists("deny", name);
         let ours = matches!(policy.server_request(name), MethodDecision::Allow(_));
         assert_eq!(ours, allowed, "{name}\n{text}");
     }
-    for name in [
-        "initialize",
-        "ping",
-        "server/discover",
-        "tools/list",
-        "logging/setLevel",
-    ] {
-        assert!(
-            matches!(policy.method(name), MethodDecision::Pass),
-            "{name}\n{text}"
-        );
+    for name in ["initialize", "ping", "server/discover", "tools/list", "logging/setLevel"] {
+        assert!(matches!(policy.method(name), MethodDecision::Pass), "{name}\n{text}");
     }
-    assert!(matches!(
-        policy.method("notifications/unheard_of"),
-        MethodDecision::Drop
-    ));
+    assert!(matches!(policy.method("notifications/unheard_of"), MethodDecision::Drop));
     assert!(matches!(policy.method("tools/call"), MethodDecision::Call));
 }

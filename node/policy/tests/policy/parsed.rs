@@ -30,10 +30,7 @@ fn decide(policy: &Policy, arguments: &Value) -> (&'static str, String) {
     let json = document(&arguments.to_string());
     let arguments = Some(json.root());
     let trace = policy.trace("t", arguments, &Counters::new());
-    assert_eq!(
-        trace.steps.iter().any(|step| step.denies),
-        trace.denied.is_some()
-    );
+    assert_eq!(trace.steps.iter().any(|step| step.denies), trace.denied.is_some());
     let objections = policy.objections(
         &policy.decide("t", arguments),
         "t",
@@ -41,9 +38,7 @@ fn decide(policy: &Policy, arguments: &Value) -> (&'static str, String) {
         tollbook_policy::CallInputs::UNKNOWN,
     );
     (
-        trace
-            .denied
-            .map_or("allow", |it| it.reason.unwrap_or("deny")),
+        trace.denied.map_or("allow", |it| it.reason.unwrap_or("deny")),
         objections.into_iter().map(|(_, text)| text).collect(),
     )
 }
@@ -71,10 +66,7 @@ fn false_and_indeterminate_both_deny_or_ask_and_name_the_part() {
             json!({"ask": "1h", "conditions": [{"path": "args.x", "op": "exists"}, negated]});
         for (policy, wanted) in [
             (with("require", &positive), ["allow", "deny", "deny"]),
-            (
-                with("deny_if", &negated),
-                ["allow", "deny", "indeterminate"],
-            ),
+            (with("deny_if", &negated), ["allow", "deny", "indeterminate"]),
             (text("deny_if", &asking), ["allow", "ask", "ask"]),
         ] {
             let policy = load(&policy);
@@ -93,14 +85,8 @@ fn a_call_with_two_readings_of_its_fields_cannot_be_approved() {
     let policy = load(&text("deny_if", &rule));
     for (arguments, wanted) in [
         (json!({"command": "$EDITOR", "cwd": "/w"}), "ask"),
-        (
-            json!({"command": "git status", "Command": "other"}),
-            "indeterminate",
-        ),
-        (
-            json!({"command": "git status", "cwd": "/w", "CWD": "/"}),
-            "indeterminate",
-        ),
+        (json!({"command": "git status", "Command": "other"}), "indeterminate"),
+        (json!({"command": "git status", "cwd": "/w", "CWD": "/"}), "indeterminate"),
         (json!({}), "indeterminate"),
     ] {
         assert_eq!(decide(&policy, &arguments).0, wanted, "{arguments}");
@@ -113,10 +99,7 @@ fn a_trace_has_the_objection_without_control_characters() {
     let call = document(r#"{"x": ["SELECT 1", "SELECT * FROM \"other\u202e\n\""]}"#);
     let trace = policy.trace("t", Some(call.root()), &Counters::new());
     let mut rules = trace.steps.iter().flat_map(|step| &step.rules);
-    let objection = rules.next().unwrap().conditions[0]
-        .objection
-        .as_ref()
-        .unwrap();
+    let objection = rules.next().unwrap().conditions[0].objection.as_ref().unwrap();
     assert!(!objection.contains(['\n', '\u{202e}']), "{objection:?}");
 }
 
@@ -124,10 +107,7 @@ fn a_trace_has_the_objection_without_control_characters() {
 fn a_condition_on_all_arguments_needs_no_guard_and_is_not_replayed_from_some() {
     let policy = load(&with("deny_if", &shell("args", "not_shell")));
     assert_eq!(policy.warnings(), []);
-    assert_eq!(
-        decide(&policy, &json!({"command": "git status"})).0,
-        "allow"
-    );
+    assert_eq!(decide(&policy, &json!({"command": "git status"})).0, "allow");
     for arguments in [json!({}), Value::Null] {
         assert_eq!(decide(&policy, &arguments).0, "indeterminate");
     }
@@ -143,20 +123,14 @@ fn too_many_texts_in_one_call_are_denied() {
     for policy in [
         with("require", &sql("args.x[*]", "sql")),
         with("deny_if", &negated),
-        text(
-            "deny_if",
-            &json!({"each": "args.x[*]", "conditions": [negated]}),
-        ),
+        text("deny_if", &json!({"each": "args.x[*]", "conditions": [negated]})),
     ] {
         let policy = load(&policy);
         for (statement, most) in [("SELECT 1", limits::PARSED_VALUES), (&*long, 32)] {
             let of = |count| decide(&policy, &json!({"x": vec![statement; count]}));
             assert_eq!(of(most).0, "allow");
             let (decision, objection) = of(most + 1);
-            assert!(
-                decision != "allow" && objection.contains("at most 64"),
-                "{objection}"
-            );
+            assert!(decision != "allow" && objection.contains("at most 64"), "{objection}");
         }
     }
 }
@@ -167,27 +141,14 @@ fn with_each_the_objection_is_that_of_a_matching_element() {
     let rule = json!({"each": "args.x[*]", "conditions": [live, sql("args.x[*].sql", "not_sql")]});
     let element = |live, table| json!({"live": live, "sql": format!("SELECT * FROM {table}")});
     let call = json!({"x": [element(false, "drafts"), element(true, "salaries")]});
-    assert!(
-        decide(&load(&text("deny_if", &rule)), &call)
-            .1
-            .contains("salaries")
-    );
+    assert!(decide(&load(&text("deny_if", &rule)), &call).1.contains("salaries"));
 }
 
 #[test]
 fn misplaced_conditions_are_reported() {
-    assert_eq!(
-        codes(&with("require", &sql("args.x", "not_sql"))),
-        ["TB-POL-031"]
-    );
-    assert_eq!(
-        codes(&with("require", &shell("args", "not_shell"))),
-        ["TB-POL-031"]
-    );
-    assert_eq!(
-        codes(&with("deny_if", &shell("args", "shell"))),
-        ["TB-POL-125"]
-    );
+    assert_eq!(codes(&with("require", &sql("args.x", "not_sql"))), ["TB-POL-031"]);
+    assert_eq!(codes(&with("require", &shell("args", "not_shell"))), ["TB-POL-031"]);
+    assert_eq!(codes(&with("deny_if", &shell("args", "shell"))), ["TB-POL-125"]);
     let field = json!({"set": "s", "rows": "result.a[*]", "field": "row.b",
         "where": [sql("row.c", "sql")]});
     let policy = json!({"version": "1", "sets": {"s": {"kind": "id"}},
@@ -207,13 +168,7 @@ fn the_conditions_of_one_call_are_limited() {
 fn an_open_pattern_on_a_statement_suggests_the_parser() {
     let pattern = json!({"path": "args.query", "op": "regex", "value": "^SELECT "});
     let policy = load(&with("require", &pattern));
-    assert!(
-        policy.warnings()[0]
-            .help
-            .as_ref()
-            .unwrap()
-            .contains("use `sql`")
-    );
+    assert!(policy.warnings()[0].help.as_ref().unwrap().contains("use `sql`"));
 }
 
 #[test]
@@ -225,11 +180,7 @@ fn a_changed_value_is_never_a_restriction_and_is_shown_by_entry() {
         let new = document(&with(step, &condition));
         let changes = diff(old.root(), new.root());
         assert_eq!(changes[0].direction, Direction::Changes);
-        assert!(
-            changes[0]
-                .text
-                .ends_with(r#"adds `"salaries"` in `tables` and removes nothing"#)
-        );
+        assert!(changes[0].text.ends_with(r#"adds `"salaries"` in `tables` and removes nothing"#));
         assert_eq!(only_restricts(old.root(), new.root()), None);
         assert_eq!(only_restricts(new.root(), old.root()), None);
     }

@@ -112,15 +112,13 @@ fn mutant(bases: &'static [&'static str]) -> impl Strategy<Value = String> {
     );
     let changes = prop::collection::vec(change, 0..4);
     (prop::sample::select(bases), changes).prop_map(|(base, changes)| {
-        changes
-            .into_iter()
-            .fold(base.to_owned(), |text, (at, length, piece)| {
-                let mut letters: Vec<char> = text.chars().collect();
-                let from = at.index(letters.len() + 1);
-                let to = (from + length).min(letters.len());
-                letters.splice(from..to, piece.chars());
-                letters.into_iter().collect()
-            })
+        changes.into_iter().fold(base.to_owned(), |text, (at, length, piece)| {
+            let mut letters: Vec<char> = text.chars().collect();
+            let from = at.index(letters.len() + 1);
+            let to = (from + length).min(letters.len());
+            letters.splice(from..to, piece.chars());
+            letters.into_iter().collect()
+        })
     })
 }
 
@@ -184,9 +182,7 @@ fn normalised(path: &str) -> String {
 fn without_dot_segments(path: &str) -> String {
     let (mut input, mut output) = (path, String::new());
     while !input.is_empty() {
-        let relative = input
-            .strip_prefix("../")
-            .or_else(|| input.strip_prefix("./"));
+        let relative = input.strip_prefix("../").or_else(|| input.strip_prefix("./"));
         if let Some(rest) = relative {
             input = rest;
         } else if input.starts_with("/./") {
@@ -194,11 +190,7 @@ fn without_dot_segments(path: &str) -> String {
         } else if input == "/." {
             input = "/";
         } else if input.starts_with("/../") || input == "/.." {
-            input = if input == "/.." {
-                "/"
-            } else {
-                input.split_at(3).1
-            };
+            input = if input == "/.." { "/" } else { input.split_at(3).1 };
             output.truncate(output.rfind('/').unwrap_or(0));
         } else if input == "." || input == ".." {
             input = "";
@@ -223,16 +215,8 @@ fn is_listed(text: &str) -> bool {
     let (authority, rest) = rest.split_at(end);
     let path = rest.split(['?', '#']).next().expect("a path");
     let (host, port) = authority.rsplit_once(':').unwrap_or((authority, ""));
-    let host = host
-        .rsplit('@')
-        .next()
-        .expect("a host")
-        .to_ascii_lowercase();
-    let port: u32 = if port.is_empty() {
-        443
-    } else {
-        port.parse().expect("a port")
-    };
+    let host = host.rsplit('@').next().expect("a host").to_ascii_lowercase();
+    let port: u32 = if port.is_empty() { 443 } else { port.parse().expect("a port") };
     let below = match host.as_str() {
         "docs.acme.com" => "/",
         "github.com" => "/acme",
@@ -240,16 +224,10 @@ fn is_listed(text: &str) -> bool {
         _ => return false,
     };
     let path = format!("/{}", path.trim_start_matches('/'));
-    let readings = [
-        normalised(&path),
-        normalised(&decoded(&path)),
-        without_dot_segments(&path),
-    ];
+    let readings = [normalised(&path), normalised(&decoded(&path)), without_dot_segments(&path)];
     scheme.eq_ignore_ascii_case("https")
         && port == 443
-        && host
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b))
+        && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b))
         && readings.iter().all(|reading| is_below(reading, below))
 }
 
@@ -266,11 +244,7 @@ fn an_accepted_address_is_the_same_to_a_generic_reader() {
 fn an_accepted_path_stays_inside_after_normalising_or_decoding() {
     let policy = requires("path_in", r#"["/srv/data","docs/"]"#);
     for_accepted(&policy, PATHS, |text| {
-        for reading in [
-            normalised(text),
-            normalised(&decoded(text)),
-            normalised(text.trim()),
-        ] {
+        for reading in [normalised(text), normalised(&decoded(text)), normalised(text.trim())] {
             let below = is_below(&reading, "/srv/data") || is_below(&reading, "docs");
             assert!(below, "{text:?}: {reading}");
         }

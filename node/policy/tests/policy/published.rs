@@ -20,18 +20,12 @@ fn calls(file: &str) -> (usize, usize) {
     for row in rows(file) {
         let row = row.root();
         let name = text(row, "policy").expect("a policy");
-        let (policy, counters) = policies
-            .entry(name.clone())
-            .or_insert_with(|| (seed(&name), Counters::new()));
+        let (policy, counters) =
+            policies.entry(name.clone()).or_insert_with(|| (seed(&name), Counters::new()));
         let tool = text(row, "tool").expect("a tool");
         let denied = run(policy, counters, &tool, row.get("arguments"));
         let verdict = if denied.is_some() { "deny" } else { "allow" };
-        assert_eq!(
-            Some(verdict.to_owned()),
-            text(row, "verdict"),
-            "{}",
-            row.raw()
-        );
+        assert_eq!(Some(verdict.to_owned()), text(row, "verdict"), "{}", row.raw());
         let rule = denied.as_ref().map(|denied| denied.rule.clone());
         assert_eq!(rule, text(row, "rule"), "{}", row.raw());
         if row.get("message").is_some() {
@@ -104,10 +98,7 @@ fn no_known_way_around_passes_the_strict_allowlists() {
         assert_eq!(passes, allowed, "{url}");
     }
     let shell = seed("shell-exec-strict.json");
-    let paths = texts(
-        include_str!("../corpus/path-bypasses.jsonl"),
-        "the relative root",
-    );
+    let paths = texts(include_str!("../corpus/path-bypasses.jsonl"), "the relative root");
     assert!(paths.len() > 30);
     for (path, allowed) in paths {
         let args = serde_json::json!({ "path": path });
@@ -125,47 +116,22 @@ fn no_known_way_around_passes_the_strict_allowlists() {
 #[test]
 fn the_linter_warns_of_the_holes_of_published_allowlists() {
     for (name, codes) in [
-        (
-            "github-issues-unsafe.json",
-            &["TB-POL-119", "TB-POL-104"][..],
-        ),
+        ("github-issues-unsafe.json", &["TB-POL-119", "TB-POL-104"][..]),
         (
             "http-egress-unsafe.json",
-            &[
-                "TB-POL-114",
-                "TB-POL-119",
-                "TB-POL-104",
-                "TB-POL-118",
-                "TB-POL-117",
-            ],
+            &["TB-POL-114", "TB-POL-119", "TB-POL-104", "TB-POL-118", "TB-POL-117"],
         ),
-        (
-            "kubernetes-namespaces-unsafe.json",
-            &["TB-POL-114", "TB-POL-119"],
-        ),
+        ("kubernetes-namespaces-unsafe.json", &["TB-POL-114", "TB-POL-119"]),
         ("refund-over-100-unsafe.json", &["TB-POL-108"]),
         ("refund-over-1000-unsafe.json", &["TB-POL-108"]),
         (
             "shell-exec-unsafe.json",
-            &[
-                "TB-POL-114",
-                "TB-POL-119",
-                "TB-POL-107",
-                "TB-POL-105",
-                "TB-POL-117",
-            ],
+            &["TB-POL-114", "TB-POL-119", "TB-POL-107", "TB-POL-105", "TB-POL-117"],
         ),
-        (
-            "slack-channels-unsafe.json",
-            &["TB-POL-114", "TB-POL-119", "TB-POL-109"],
-        ),
+        ("slack-channels-unsafe.json", &["TB-POL-114", "TB-POL-119", "TB-POL-109"]),
     ] {
         let policy = seed(name);
-        let found: Vec<&str> = policy
-            .warnings()
-            .iter()
-            .map(|finding| finding.code)
-            .collect();
+        let found: Vec<&str> = policy.warnings().iter().map(|finding| finding.code).collect();
         assert_eq!(found, codes, "{name}");
     }
 }

@@ -24,18 +24,16 @@ fn pattern(value: &str) -> Value {
 }
 
 fn examine(policy: &Policy, result: &impl std::fmt::Display) -> FilterOutcome {
-    policy
-        .inspection(Some("t"))
-        .examine(format!(r#"{{"id":"1","result":{result}}}"#).as_bytes())
+    policy.inspection(Some("t")).examine(format!(r#"{{"id":"1","result":{result}}}"#).as_bytes())
 }
 
 /// What a client receives of a result that is one string; `None` if it is blocked.
 fn given(policy: &Policy, text: &str) -> Option<String> {
     match examine(policy, &json!(text)).delivery {
         Delivery::Unchanged => Some(text.to_owned()),
-        Delivery::Redacted(message) => serde_json::from_str::<Value>(&message).unwrap()["result"]
-            .as_str()
-            .map(str::to_owned),
+        Delivery::Redacted(message) => {
+            serde_json::from_str::<Value>(&message).unwrap()["result"].as_str().map(str::to_owned)
+        }
         Delivery::Withheld(_) => None,
     }
 }
@@ -46,10 +44,8 @@ fn reference(pattern: &str) -> Regex {
 
 fn replaced(regex: &Regex, text: &str, with: impl Fn(&str) -> String) -> String {
     let mut rest = text.to_owned();
-    for found in Vec::from_iter(regex.find_iter(text))
-        .iter()
-        .rev()
-        .filter(|found| !found.is_empty())
+    for found in
+        Vec::from_iter(regex.find_iter(text)).iter().rev().filter(|found| !found.is_empty())
     {
         rest.replace_range(found.range(), &with(text.get(found.range()).unwrap()));
     }
@@ -57,11 +53,7 @@ fn replaced(regex: &Regex, text: &str, with: impl Fn(&str) -> String) -> String 
 }
 
 fn of_cases(cases: u32) -> Config {
-    Config {
-        cases,
-        failure_persistence: None,
-        ..Config::default()
-    }
+    Config { cases, failure_persistence: None, ..Config::default() }
 }
 
 proptest! {
@@ -85,12 +77,7 @@ fn exceptions_are_read_as_addresses_and_hosts() {
     for kept in ["(https://a.com/x/1).", "me@A.com", "me@x.b.com"] {
         assert_eq!(given(&policy, kept).unwrap(), kept);
     }
-    for gone in [
-        "https://a.com/x/../y",
-        "https://a.com.evil/x/",
-        "me@x.a.com",
-        "me@xb.com",
-    ] {
+    for gone in ["https://a.com/x/../y", "https://a.com.evil/x/", "me@x.a.com", "me@xb.com"] {
         assert_eq!(given(&policy, gone).unwrap(), "[redacted]");
     }
 }
@@ -102,55 +89,29 @@ fn protocol_keywords_are_ignored_and_a_match_in_a_data_key_blocks() {
         &policy,
         &r#"{"content":[{"type":"text","text":"\u00e9"}],"resultType":"complete","n":1e999}"#,
     );
-    assert_eq!(
-        (plain.delivery, plain.text_bytes),
-        (Delivery::Unchanged, 12)
-    );
-    let data = examine(
-        &policy,
-        &json!({"structuredContent": {"content": [{"type": "text text"}]}}),
-    );
-    assert_eq!(
-        (data.finds, data.text_bytes),
-        (vec![("/tools/t/results/0".into(), 2)], 46)
-    );
-    for result in [
-        r#"{"structuredContent":[{"text":1}]}"#,
-        r#"{"a":{"b":1,"b":2}}"#,
-        r#""\ud800""#,
-    ] {
-        assert!(
-            matches!(examine(&policy, &result).delivery, Delivery::Withheld(_)),
-            "{result}"
-        );
+    assert_eq!((plain.delivery, plain.text_bytes), (Delivery::Unchanged, 12));
+    let data =
+        examine(&policy, &json!({"structuredContent": {"content": [{"type": "text text"}]}}));
+    assert_eq!((data.finds, data.text_bytes), (vec![("/tools/t/results/0".into(), 2)], 46));
+    for result in [r#"{"structuredContent":[{"text":1}]}"#, r#"{"a":{"b":1,"b":2}}"#, r#""\ud800""#]
+    {
+        assert!(matches!(examine(&policy, &result).delivery, Delivery::Withheld(_)), "{result}");
     }
 }
 
 #[test]
 fn searches_of_hostile_texts_terminate() {
     let all = policy(&["hidden", "secrets_v2", "urls", "emails"].map(redact));
-    for (piece, is_found) in [
-        ("eyJ-", false),
-        ("eyJ-AKIAAAAAAAAAAAAAAAAA-", true),
-        ("a@", false),
-        ("1://", false),
-    ] {
+    for (piece, is_found) in
+        [("eyJ-", false), ("eyJ-AKIAAAAAAAAAAAAAAAAA-", true), ("a@", false), ("1://", false)]
+    {
         let result = format!("\"{}\"", piece.repeat((4 << 20) / piece.len()));
         assert_eq!(examine(&all, &result).finds.len(), usize::from(is_found));
     }
     let quadratic = policy(&[pattern(".*x|a")]);
-    assert_eq!(
-        given(&quadratic, &"a".repeat(100_000)).unwrap(),
-        "[redacted]"
-    );
-    assert_eq!(
-        given(&quadratic, &"b ".repeat(1 << 20)).unwrap(),
-        "[redacted]"
-    );
-    assert_eq!(
-        given(&quadratic, &"ax".repeat(1 << 20)).unwrap().len(),
-        2 << 20
-    );
+    assert_eq!(given(&quadratic, &"a".repeat(100_000)).unwrap(), "[redacted]");
+    assert_eq!(given(&quadratic, &"b ".repeat(1 << 20)).unwrap(), "[redacted]");
+    assert_eq!(given(&quadratic, &"ax".repeat(1 << 20)).unwrap().len(), 2 << 20);
     let growing = examine(&policy(&vec![pattern("."); 16]), &json!(vec!["a"; 1000]));
     assert!(matches!(growing.delivery, Delivery::Withheld(_)));
 }
@@ -161,10 +122,7 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
     let policy = check(rules).unwrap();
     let message = |result: &str| format!(r#"{{"id":"1","result":{result}}}"#);
     for (result, expected) in [
-        (
-            r#"{"a":1e999 } "#,
-            Some(r#"{"a":1e999 ,"_meta":{"tollbook/labels":["x"]}} "#),
-        ),
+        (r#"{"a":1e999 } "#, Some(r#"{"a":1e999 ,"_meta":{"tollbook/labels":["x"]}} "#)),
         (
             r#"{"\u005fmeta":{"ä":1},"b":2}"#,
             Some(r#"{"\u005fmeta":{"ä":1,"tollbook/labels":["x"]},"b":2}"#),
@@ -180,11 +138,7 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
     ] {
         let place = examine(&policy, &result).labels_place;
         let labelled = place.and_then(|at| at.insert(message(result).as_bytes(), &["x"]));
-        assert_eq!(
-            labelled,
-            expected.map(|text| message(text).into_bytes()),
-            "{result}"
-        );
+        assert_eq!(labelled, expected.map(|text| message(text).into_bytes()), "{result}");
     }
 }
 
@@ -306,10 +260,7 @@ fn a_chance_match_in_the_base64_of_a_file_is_ignored() {
             (image(&line), true),
             (image(&format!("{line}\r\n{line}\r\nAA==\r\n")), true),
             (json!({"type": "audio", "data": line}), true),
-            (
-                json!({"resource": {"uri": "file:///a", "blob": line}}),
-                true,
-            ),
+            (json!({"resource": {"uri": "file:///a", "blob": line}}), true),
             (image("XY123456"), false),
             (image(&"XY123456\n".repeat(9)), false),
             (image(&format!("key={line}")), false),

@@ -57,15 +57,11 @@ fn no_result_contradicts_the_public_suite() {
     let suite = std::env::var_os("TOLLBOOK_SCHEMA_SUITE").expect("the suite's folder is named");
     for (draft, dialect) in [
         ("draft2020-12", "{"),
-        (
-            "draft7",
-            r#"{"$schema":"http://json-schema.org/draft-07/schema#","#,
-        ),
+        ("draft7", r#"{"$schema":"http://json-schema.org/draft-07/schema#","#),
     ] {
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-        let files = fs::read_dir(Path::new(&suite).join(draft))
-            .unwrap()
-            .map(|file| file.unwrap().path());
+        let files =
+            fs::read_dir(Path::new(&suite).join(draft)).unwrap().map(|file| file.unwrap().path());
         for file in files.filter(|file| file.is_file()) {
             let groups =
                 parse_syntax(fs::read_to_string(&file).unwrap(), &ProfileLimits::CALL).unwrap();
@@ -95,22 +91,14 @@ fn no_result_contradicts_the_public_suite() {
                         case.raw()
                     );
                     let is_evaluated = got == "valid" || got == "invalid";
-                    assert!(
-                        is_evaluated || may_stay_unevaluated(&got, &schema),
-                        "{got}: {schema}"
-                    );
+                    assert!(is_evaluated || may_stay_unevaluated(&got, &schema), "{got}: {schema}");
                     *counts.entry(got).or_default() += 1;
                 }
             }
         }
-        let (all, evaluated) = (
-            counts.values().sum::<usize>(),
-            counts["valid"] + counts["invalid"],
-        );
-        let excluded: usize = EXCLUDED
-            .iter()
-            .filter_map(|keyword| counts.get(*keyword))
-            .sum();
+        let (all, evaluated) =
+            (counts.values().sum::<usize>(), counts["valid"] + counts["invalid"]);
+        let excluded: usize = EXCLUDED.iter().filter_map(|keyword| counts.get(*keyword)).sum();
         println!("{draft}: {evaluated} of {all} judged: {counts:?}");
         assert!(evaluated * 10 >= (all - excluded) * 9);
     }
@@ -126,16 +114,9 @@ fn an_indeterminate_value_never_passes() {
         (json!({"anyOf": [{"maximum": 5}, true]}), "9007199254740993"),
         (json!({"not": {"const": 1}}), "1.00000000000000000001"),
     ] {
-        assert_eq!(
-            verdict(&schema.to_string(), data),
-            "indeterminate",
-            "{schema}"
-        );
+        assert_eq!(verdict(&schema.to_string(), data), "indeterminate", "{schema}");
     }
-    assert_eq!(
-        verdict(r#"{"type":"integer","maximum":9223372036854775807}"#, "1.0"),
-        "valid"
-    );
+    assert_eq!(verdict(r#"{"type":"integer","maximum":9223372036854775807}"#, "1.0"), "valid");
 }
 
 #[test]
@@ -143,19 +124,10 @@ fn an_unbounded_schema_part_is_unchecked_or_runs_out_of_steps() {
     let patterns = (0..65).map(|n| json!({"pattern": n.to_string()}));
     for (schema, wanted) in [
         (json!({"$ref": "#"}), "`$ref` at `#` leads back"),
-        (
-            json!({"items": {"not": {"$ref": "#/items"}}}),
-            "`$ref` at `#/items/not` leads back",
-        ),
+        (json!({"items": {"not": {"$ref": "#/items"}}}), "`$ref` at `#/items/not` leads back"),
         (json!({"$ref": "https://example.com/s"}), "names nothing"),
-        (
-            json!({"items": {"pattern": "(a{1000}){1000}"}}),
-            "`pattern` at `#/items`",
-        ),
-        (
-            json!({"allOf": Vec::from_iter(patterns)}),
-            "`#/allOf/64` is over the limit",
-        ),
+        (json!({"items": {"pattern": "(a{1000}){1000}"}}), "`pattern` at `#/items`"),
+        (json!({"allOf": Vec::from_iter(patterns)}), "`#/allOf/64` is over the limit"),
         (json!({"allOf": vec![true; 40_000]}), "over the limit"),
     ] {
         let fault = first_unchecked(&schema.to_string()).unwrap();
@@ -164,20 +136,14 @@ fn an_unbounded_schema_part_is_unchecked_or_runs_out_of_steps() {
     let doubling =
         (1..60).map(|n| json!({"allOf": vec![json!({"$ref": format!("#/allOf/{n}")}); 2]}));
     let doubling: Vec<Value> = doubling.chain([json!(true)]).collect();
-    assert_eq!(
-        verdict(&json!({"allOf": doubling}).to_string(), "1"),
-        "indeterminate"
-    );
+    assert_eq!(verdict(&json!({"allOf": doubling}).to_string(), "1"), "indeterminate");
 }
 
 #[test]
 fn a_long_valid_list_stays_within_its_steps() {
     let item = json!({"properties": {"n": {"type": "integer"}}, "required": ["n"]});
-    let schema = Schema::compile(
-        &json!({"items": item, "uniqueItems": true}).to_string(),
-        &mut 0,
-    )
-    .unwrap();
+    let schema =
+        Schema::compile(&json!({"items": item, "uniqueItems": true}).to_string(), &mut 0).unwrap();
     let list = Value::from_iter((0..50_000).map(|n| json!({"n": n})));
     assert_eq!(schema.validate(read(&list).root()), Ok(()));
 }
@@ -278,45 +244,26 @@ fn a_value_fails_only_if_it_fails_whatever_an_unchecked_part_says() {
 fn schemas_from_common_generators_are_checked_as_intended() {
     let draft_4 = "http://json-schema.org/draft-04/schema#";
     let optional = json!({"a": {"type": "string", "default": null}});
-    let (twice, inner) = (
-        json!({"$id": "a", "type": "string"}),
-        json!({"$ref": "#/c/b"}),
-    );
+    let (twice, inner) = (json!({"$id": "a", "type": "string"}), json!({"$ref": "#/c/b"}));
     for (schema, good, bad) in [
         (json!({"type": "string", "example": 1}), r#""a""#, "1"),
         (json!({"type": "string", "nullable": true}), "null", "1"),
-        (
-            json!({"$schema": draft_4, "minimum": 1, "exclusiveMinimum": true}),
-            "2",
-            "1",
-        ),
+        (json!({"$schema": draft_4, "minimum": 1, "exclusiveMinimum": true}), "2", "1"),
         (json!({"items": [{"const": 1}]}), "[1,2]", "[2]"),
         (json!({"prefixItems": [twice, twice]}), r#"["a"]"#, "[1]"),
-        (
-            json!({"$ref": "#/c/a", "c": {"a": inner, "b": {"const": 1}}}),
-            "1",
-            "2",
-        ),
+        (json!({"$ref": "#/c/a", "c": {"a": inner, "b": {"const": 1}}}), "1", "2"),
         (
             json!({"properties": {"a": true}, "unevaluatedProperties": false}),
             r#"{"a":1}"#,
             r#"{"b":1}"#,
         ),
-        (
-            json!({"properties": optional}),
-            r#"{"a":null}"#,
-            r#"{"a":1}"#,
-        ),
+        (json!({"properties": optional}), r#"{"a":null}"#, r#"{"a":1}"#),
         (
             json!({"properties": {"a": {"enum": ["x"], "default": ""}}}),
             r#"{"a":""}"#,
             r#"{"a":null}"#,
         ),
-        (
-            json!({"properties": optional, "required": ["a"]}),
-            r#"{"a":"x"}"#,
-            r#"{"a":null}"#,
-        ),
+        (json!({"properties": optional, "required": ["a"]}), r#"{"a":"x"}"#, r#"{"a":null}"#),
     ] {
         let schema = schema.to_string();
         assert_eq!(first_unchecked(&schema), None, "{schema}");
@@ -358,10 +305,7 @@ fn a_recorded_denial_has_only_keys_that_the_schema_declares() {
         let arguments = read(&arguments);
         let misfit = schema.validate_closed(arguments.root()).unwrap_err();
         let message = misfit.recorded_message(Some(&schema), Some(arguments.root()));
-        assert!(
-            message.starts_with(&format!("`arguments{place}` ")),
-            "{message}"
-        );
+        assert!(message.starts_with(&format!("`arguments{place}` ")), "{message}");
     }
 }
 
@@ -385,9 +329,6 @@ fn a_denial_names_the_missing_properties() {
         let arguments = arguments.as_ref().map(|all| all.root());
         let denied = Counters::new().admit(&policy, "t", arguments, Pin::Free(Some(&schema)));
         let message = denied.unwrap_err().message.unwrap();
-        assert_eq!(
-            message.split_once(" Missing: ").unwrap().1,
-            format!("{missing}.")
-        );
+        assert_eq!(message.split_once(" Missing: ").unwrap().1, format!("{missing}."));
     }
 }

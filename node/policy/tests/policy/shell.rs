@@ -33,10 +33,7 @@ fn decide(policy: &Policy, arguments: &Value) -> (&'static str, String) {
 }
 
 fn in_workspace(policy: &Policy, command: &str) -> (&'static str, String) {
-    decide(
-        policy,
-        &json!({"command": command, "cwd": "/work", "workspace": "/work"}),
-    )
+    decide(policy, &json!({"command": command, "cwd": "/work", "workspace": "/work"}))
 }
 
 #[test]
@@ -66,19 +63,10 @@ fn an_objection_names_the_offending_part() {
     for (command, wanted) in [
         ("true | rm a", "`rm` is not an allowed program"),
         ("git push origin", "`git push` is not an allowed command"),
-        (
-            "git commit -an",
-            "`-n` is not an allowed flag in `git commit -an`",
-        ),
-        (
-            "cp a b",
-            "`b` is outside the directories that may be written",
-        ),
+        ("git commit -an", "`-n` is not an allowed flag in `git commit -an`"),
+        ("cp a b", "`b` is outside the directories that may be written"),
         ("cat .e*", "`.e*` could match the excluded name `.env`"),
-        (
-            "echo \"$HOME\" a",
-            "`$HOME` is an expansion that cannot be checked",
-        ),
+        ("echo \"$HOME\" a", "`$HOME` is an expansion that cannot be checked"),
     ] {
         assert_eq!(in_workspace(&policy, command).1, wanted);
     }
@@ -100,14 +88,8 @@ fn paths_are_resolved_only_against_known_directories() {
         ("indeterminate", from("/w/a/../out", "/w")),
         ("false", json!({"command": "cat a", "cwd": "/w"})),
         ("true", json!({"command": "cd /usr && cat a"})),
-        (
-            "indeterminate",
-            json!({"command": "cat a", "workspace": "/w"}),
-        ),
-        (
-            "indeterminate",
-            json!({"command": "true", "Command": "rm a"}),
-        ),
+        ("indeterminate", json!({"command": "cat a", "workspace": "/w"})),
+        ("indeterminate", json!({"command": "true", "Command": "rm a"})),
         ("indeterminate", json!({"command": "true", "cwd": 1})),
         ("indeterminate", json!({})),
         ("indeterminate", json!(["true"])),
@@ -119,18 +101,8 @@ fn paths_are_resolved_only_against_known_directories() {
 #[test]
 fn control_characters_and_replaced_bytes_are_indeterminate() {
     let policy = policy("args");
-    for command in [
-        "echo '\0'",
-        "echo '\x01'",
-        "echo a\r\n",
-        "echo a\u{a0}b",
-        "echo '\u{fffd}'",
-    ] {
-        assert_eq!(
-            in_workspace(&policy, command).0,
-            "indeterminate",
-            "{command:?}"
-        );
+    for command in ["echo '\0'", "echo '\x01'", "echo a\r\n", "echo a\u{a0}b", "echo '\u{fffd}'"] {
+        assert_eq!(in_workspace(&policy, command).0, "indeterminate", "{command:?}");
     }
 }
 
@@ -148,11 +120,7 @@ fn nesting_ends_at_its_limit_on_a_small_stack() {
             ("timeout 1 ", ""),
         ] {
             let decision = |depth, inner| {
-                in_workspace(
-                    &policy,
-                    &(open.repeat(depth) + inner + &close.repeat(depth)),
-                )
-                .0
+                in_workspace(&policy, &(open.repeat(depth) + inner + &close.repeat(depth))).0
             };
             assert_eq!(decision(limits::DEPTH, "true"), "true", "{open}");
             assert_eq!(decision(limits::DEPTH, "true | |"), "indeterminate");
@@ -168,50 +136,26 @@ fn nesting_ends_at_its_limit_on_a_small_stack() {
 fn large_commands_reach_a_limit_but_a_long_here_document_passes() {
     let policy = policy("args");
     let body = "(( $(a) `b` { ' \"\n".repeat(50_000);
-    assert_eq!(
-        in_workspace(&policy, &format!("cat > out/a <<'E'\n{body}E")).0,
-        "true"
-    );
+    assert_eq!(in_workspace(&policy, &format!("cat > out/a <<'E'\n{body}E")).0, "true");
     for (command, limit) in [
         ("a".repeat(limits::COMMAND_BYTES + 1), "bytes"),
         ("true;".repeat(limits::TOKENS), "words and operators"),
-        (
-            format!("echo {}", "$()".repeat(limits::TOKENS)),
-            "words and operators",
-        ),
-        (
-            format!("cat -{}", "n".repeat(limits::SHORT_FLAGS + 1)),
-            "short flags",
-        ),
+        (format!("echo {}", "$()".repeat(limits::TOKENS)), "words and operators"),
+        (format!("cat -{}", "n".repeat(limits::SHORT_FLAGS + 1)), "short flags"),
         ("cd a; cd b; ".repeat(50), "possible working directories"),
-        (
-            format!("cat {}", "a/".repeat(limits::PATH_BYTES)),
-            "bytes in a path",
-        ),
-        (
-            format!("cd {} && cat {}", "a/".repeat(1_000), "a ".repeat(1_000)),
-            "steps",
-        ),
+        (format!("cat {}", "a/".repeat(limits::PATH_BYTES)), "bytes in a path"),
+        (format!("cd {} && cat {}", "a/".repeat(1_000), "a ".repeat(1_000)), "steps"),
     ] {
         let (decision, message) = in_workspace(&policy, &command);
-        assert!(
-            decision == "indeterminate" && message.ends_with(limit),
-            "{message}"
-        );
+        assert!(decision == "indeterminate" && message.ends_with(limit), "{message}");
     }
 }
 
 #[test]
 fn overlapping_wrappers_reach_the_step_limit() {
-    let policy = load(&text(
-        "args",
-        &json!({"commands": vec!["nice <command>"; 8]}),
-    ));
+    let policy = load(&text("args", &json!({"commands": vec!["nice <command>"; 8]})));
     let (decision, message) = in_workspace(&policy, &("nice ".repeat(15) + &"a".repeat(200)));
-    assert!(
-        decision == "indeterminate" && message.ends_with("steps"),
-        "{message}"
-    );
+    assert!(decision == "indeterminate" && message.ends_with("steps"), "{message}");
 }
 
 #[test]
@@ -244,9 +188,6 @@ fn an_invalid_rule_does_not_load_and_says_why() {
         (with("patterns", json!({"a": "("})), "invalid pattern"),
     ] {
         let findings = check(&text("args", &rule)).unwrap_err();
-        assert!(
-            findings.len() == 1 && findings[0].message.contains(wanted),
-            "{findings:?}"
-        );
+        assert!(findings.len() == 1 && findings[0].message.contains(wanted), "{findings:?}");
     }
 }

@@ -54,11 +54,7 @@ fn values_and_keys_of_the_document() {
 fn depth_of_the_document() {
     // The value is nested in seven arrays and objects.
     holds_at(limits::POLICY_DEPTH as usize - 7, "TB-POL-003", |depth| {
-        with_condition(
-            "args.x",
-            "eq",
-            &format!("{}1{}", "[".repeat(depth), "]".repeat(depth)),
-        )
+        with_condition("args.x", "eq", &format!("{}1{}", "[".repeat(depth), "]".repeat(depth)))
     });
 }
 
@@ -79,9 +75,7 @@ fn limits_that_one_call_meets() {
     holds_at(limits::LIMITS_PER_CALL, "TB-POL-073", |count| {
         let own = joined(count - 3, limit);
         let all = joined(3, |index| limit(1_000 + index));
-        with_tools(&format!(
-            r#""t":{{"limits":[{own}]}},"*":{{"limits":[{all}]}}"#
-        ))
+        with_tools(&format!(r#""t":{{"limits":[{own}]}},"*":{{"limits":[{all}]}}"#))
     });
 }
 
@@ -120,9 +114,7 @@ fn patterns() {
             format!(r#"{{"path":"args.x","op":"regex","value":"{pattern}"}}"#)
         };
         let conditions = joined(count, condition);
-        with_tools(&format!(
-            r#""t":{{"deny_if":[{{"conditions":[{conditions}]}}]}}"#
-        ))
+        with_tools(&format!(r#""t":{{"deny_if":[{{"conditions":[{conditions}]}}]}}"#))
     };
     let different = conditions(200, &|index| format!(r"\\pL{{40}}{index}"));
     assert_eq!(errors(&different), ["TB-POL-078"]);
@@ -147,18 +139,9 @@ fn a_text_too_long_to_search_is_indeterminate() {
     for tool in ["r", "d", "n"] {
         assert_eq!(reason(tool, &at), None, "{tool}");
         // The escape takes six bytes in the call, but only one in the text.
-        assert_eq!(
-            reason(
-                tool,
-                &format!("{}\\u0078", at.strip_suffix('x').expect("x"))
-            ),
-            None
-        );
+        assert_eq!(reason(tool, &format!("{}\\u0078", at.strip_suffix('x').expect("x"))), None);
     }
-    for beyond in [
-        format!("{at}x"),
-        format!("{}é", at.strip_suffix('x').expect("x")),
-    ] {
+    for beyond in [format!("{at}x"), format!("{}é", at.strip_suffix('x').expect("x"))] {
         assert_eq!(reason("r", &beyond), Some(None));
         assert_eq!(reason("d", &beyond), Some(Some("indeterminate")));
         assert_eq!(reason("n", &beyond), Some(Some("indeterminate")));

@@ -25,20 +25,8 @@ const EXACT: &[&str] = &[
     "9007199254740991",
     "-9007199254740991",
 ];
-const TEXTS: &[&str] = &[
-    r#""""#,
-    r#""a""#,
-    r#""b""#,
-    r#""ab""#,
-    r#""\u0061""#,
-    r#""A""#,
-    r#""é""#,
-];
-const AMBIGUOUS: &[&str] = &[
-    "9007199254740992",
-    "1.000000000000000001",
-    "9007199254740992.0",
-];
+const TEXTS: &[&str] = &[r#""""#, r#""a""#, r#""b""#, r#""ab""#, r#""\u0061""#, r#""A""#, r#""é""#];
+const AMBIGUOUS: &[&str] = &["9007199254740992", "1.000000000000000001", "9007199254740992.0"];
 const KEYS: &[&str] = &["a", "b", "l", "A", "a b"];
 
 fn value() -> impl Strategy<Value = String> + Clone {
@@ -59,9 +47,7 @@ fn value() -> impl Strategy<Value = String> + Clone {
 }
 
 fn object(members: BTreeMap<String, String>) -> String {
-    let members = members
-        .into_iter()
-        .map(|(key, value)| format!("\"{key}\":{value}"));
+    let members = members.into_iter().map(|(key, value)| format!("\"{key}\":{value}"));
     format!("{{{}}}", members.collect::<Vec<_>>().join(","))
 }
 
@@ -88,19 +74,12 @@ fn condition() -> impl Strategy<Value = String> {
         (one_of(&["lt", "lte", "gt", "gte"]), one_of(EXACT)),
         (one_of(&["in", "not_in"]), list),
         (one_of(&["contains", "not_contains"]), scalar),
-        (
-            one_of(&["regex", "not_regex"]),
-            one_of(&[r#""^a""#, r#""b$""#, r#""^$""#, r#""a""#])
-        ),
+        (one_of(&["regex", "not_regex"]), one_of(&[r#""^a""#, r#""b$""#, r#""^$""#, r#""a""#])),
         (one_of(&["exists"]), one_of(&["true", "false", ""])),
     ];
     (path(), test).prop_map(|(path, (op, value))| {
         let path = path.replace('"', "\\\"");
-        let value = if value.is_empty() {
-            value
-        } else {
-            format!(",\"value\":{value}")
-        };
+        let value = if value.is_empty() { value } else { format!(",\"value\":{value}") };
         format!(r#"{{"path":"{path}","op":"{op}"{value}}}"#)
     })
 }
@@ -120,10 +99,7 @@ fn rules(present: f64) -> impl Strategy<Value = Option<String>> {
 
 /// Limits whose counters begin with `name`, so that no call charges one twice.
 fn limits(name: &'static str) -> impl Strategy<Value = Option<String>> {
-    let limit = (
-        0_u8..6,
-        prop::option::of(one_of(&["args.a", "args.b", "args.l[0]"])),
-    );
+    let limit = (0_u8..6, prop::option::of(one_of(&["args.a", "args.b", "args.l[0]"])));
     prop::option::of(prop::collection::vec(limit, 1..3).prop_map(move |limits| {
         let limits = limits.into_iter().enumerate().map(|(index, (max, from))| {
             let from = from.map(|path| format!(r#","increment_from":"{path}""#));
@@ -142,11 +118,7 @@ fn tool(name: &'static str) -> impl Strategy<Value = String> {
     let deny = prop::option::weighted(0.03, Just("\"no\"".to_owned()));
     (rules(0.25), rules(0.6), limits(name), only, deny).prop_map(
         move |(require, deny_if, limits, only, deny)| {
-            let (only, deny) = if may_refuse {
-                (only, deny)
-            } else {
-                (None, None)
-            };
+            let (only, deny) = if may_refuse { (only, deny) } else { (None, None) };
             let members = [
                 ("require", require),
                 ("deny_if", deny_if),
@@ -171,9 +143,7 @@ pub(crate) fn policy() -> impl Strategy<Value = String> {
     ];
     let star = prop::option::of(tool("*"));
     (default, hide, tool("t"), star).prop_map(|(default, hide, t, star)| {
-        let star = star
-            .map(|star| format!(r#","*":{star}"#))
-            .unwrap_or_default();
+        let star = star.map(|star| format!(r#","*":{star}"#)).unwrap_or_default();
         format!(r#"{{"version":"1"{default}{hide},"tools":{{"t":{t},"empty":{{}}{star}}}}}"#)
     })
 }
@@ -183,8 +153,5 @@ pub(crate) fn call() -> impl Strategy<Value = (String, Option<String>)> {
     let tools = prop_oneof![8 => Just("t"), 1 => prop::sample::select(&["empty", "u", "h", "*"])];
     let key = prop_oneof![6 => one_of(&["a", "b", "l"]), 1 => one_of(KEYS)];
     let args = prop::collection::btree_map(key, value(), 0..4).prop_map(object);
-    (
-        tools.prop_map(str::to_owned),
-        prop::option::weighted(0.95, args),
-    )
+    (tools.prop_map(str::to_owned), prop::option::weighted(0.95, args))
 }

@@ -76,15 +76,8 @@ fn hold(policy: &Policy, counters: &mut Counters, tool: &str, args: Option<Value
     let trace = policy.trace(tool, args, &before);
     let denied = run(policy, counters, tool, args);
     assert_eq!(trace.denied, denied, "{tool} {:?}", args.map(Value::raw));
-    let shown = denied
-        .as_ref()
-        .map(|denied| (denied.rule.clone(), denied.reason));
-    assert_eq!(
-        first_denial(&trace, tool),
-        shown,
-        "{tool} {:?}",
-        args.map(Value::raw)
-    );
+    let shown = denied.as_ref().map(|denied| (denied.rule.clone(), denied.reason));
+    assert_eq!(first_denial(&trace, tool), shown, "{tool} {:?}", args.map(Value::raw));
     let marks = marked(&trace);
     match denied {
         None => assert_eq!(marks, Vec::<String>::new()),
@@ -101,11 +94,8 @@ fn hold(policy: &Policy, counters: &mut Counters, tool: &str, args: Option<Value
             assert!(!is_row || marks[1] == pointer, "{marks:?} {pointer}");
         }
     }
-    for condition in trace
-        .steps
-        .iter()
-        .flat_map(|step| &step.rules)
-        .flat_map(|rule| &rule.conditions)
+    for condition in
+        trace.steps.iter().flat_map(|step| &step.rules).flat_map(|rule| &rule.conditions)
     {
         consistent(condition, args);
     }
@@ -113,10 +103,7 @@ fn hold(policy: &Policy, counters: &mut Counters, tool: &str, args: Option<Value
 
 /// Asserts that the trace of one condition is self-consistent.
 fn consistent(condition: &TracedCondition<'_, '_>, args: Option<Value<'_>>) {
-    assert_eq!(
-        condition.why.is_some(),
-        condition.truth == Truth::Indeterminate
-    );
+    assert_eq!(condition.why.is_some(), condition.truth == Truth::Indeterminate);
     assert_eq!(condition.elements.is_some(), condition.path.contains("[*]"));
     match (condition.seen, condition.why) {
         (TracedValue::Indeterminate, why) => {
@@ -149,10 +136,7 @@ fn consistent(condition: &TracedCondition<'_, '_>, args: Option<Value<'_>>) {
         }
         (TracedValue::Value(_), None) => {}
     }
-    let deciding = condition
-        .elements
-        .as_ref()
-        .and_then(|all| all.deciding.as_ref());
+    let deciding = condition.elements.as_ref().and_then(|all| all.deciding.as_ref());
     let Some((place, TracedValue::Value(value))) = deciding.map(|place| (place, condition.seen))
     else {
         return;
@@ -198,10 +182,7 @@ fn condition_of(
     let (policy, args) = (load(&text), document(args));
     let trace = policy.trace("t", Some(args.root()), &Counters::new());
     let condition = &trace.steps[5].rules[0].conditions[0];
-    let deciding = condition
-        .elements
-        .as_ref()
-        .and_then(|all| all.deciding.clone());
+    let deciding = condition.elements.as_ref().and_then(|all| all.deciding.clone());
     (condition.truth, condition.why, deciding.unwrap_or_default())
 }
 
@@ -216,46 +197,18 @@ fn why_something_is_indeterminate_is_named() {
         ("args.a[*]", "eq", "1", r#"{"a":"x"}"#, NotArray),
         ("args.a", "eq", "1", r#"{"a":"1"}"#, WrongType),
         ("args.a", "lt", "1", r#"{"a":"1"}"#, WrongType),
-        (
-            "args.a",
-            "lt",
-            "1",
-            r#"{"a":9007199254740993}"#,
-            AmbiguousNumber,
-        ),
+        ("args.a", "lt", "1", r#"{"a":9007199254740993}"#, AmbiguousNumber),
         ("args.a", "not_in", "[1]", r#"{"a":1e16}"#, AmbiguousNumber),
         ("args.a", "in", "[\"x\"]", r#"{"a":1}"#, WrongType),
         ("args.a", "eq", "[1]", r#"{"a":[1e16]}"#, AmbiguousNumber),
-        (
-            "args.a",
-            "contains",
-            "1",
-            r#"{"a":[1e16]}"#,
-            AmbiguousNumber,
-        ),
+        ("args.a", "contains", "1", r#"{"a":[1e16]}"#, AmbiguousNumber),
         ("args.a", "contains", "\"x\"", r#"{"a":{}}"#, WrongType),
         ("args.a", "regex", "\"x\"", r#"{"a":7}"#, WrongType),
-        (
-            "args.a",
-            "url_in",
-            "[\"https://a/\"]",
-            r#"{"a":7}"#,
-            WrongType,
-        ),
-        (
-            "args.l[*].a",
-            "eq",
-            "1",
-            r#"{"l":[{"a":2},{"a":2,"A":1}]}"#,
-            KeyFolds,
-        ),
+        ("args.a", "url_in", "[\"https://a/\"]", r#"{"a":7}"#, WrongType),
+        ("args.l[*].a", "eq", "1", r#"{"l":[{"a":2},{"a":2,"A":1}]}"#, KeyFolds),
     ] {
         let (truth, found, _) = condition_of(path, op, value, args);
-        assert_eq!(
-            (truth, found),
-            (Truth::Indeterminate, Some(why)),
-            "{path} {op} {args}"
-        );
+        assert_eq!((truth, found), (Truth::Indeterminate, Some(why)), "{path} {op} {args}");
     }
     let long = format!(r#"{{"a":"{}"}}"#, "x".repeat((1 << 20) + 1));
     let (_, why, _) = condition_of("args.a", "regex", "\"y\"", &long);
@@ -265,21 +218,9 @@ fn why_something_is_indeterminate_is_named() {
 #[test]
 fn the_element_that_decides_is_named_by_its_own_path() {
     for (args, truth, deciding) in [
-        (
-            r#"{"l":[{"a b":2},{"a b":1},{"a b":1}]}"#,
-            Truth::True,
-            "args.l[1][\"a b\"]",
-        ),
-        (
-            r#"{"l":[{"a b":2},{"a b":"1"}]}"#,
-            Truth::Indeterminate,
-            "args.l[1][\"a b\"]",
-        ),
-        (
-            r#"{"l":[{"a b":2},7]}"#,
-            Truth::Indeterminate,
-            "args.l[1][\"a b\"]",
-        ),
+        (r#"{"l":[{"a b":2},{"a b":1},{"a b":1}]}"#, Truth::True, "args.l[1][\"a b\"]"),
+        (r#"{"l":[{"a b":2},{"a b":"1"}]}"#, Truth::Indeterminate, "args.l[1][\"a b\"]"),
+        (r#"{"l":[{"a b":2},7]}"#, Truth::Indeterminate, "args.l[1][\"a b\"]"),
         (r#"{"l":[{"a b":2}]}"#, Truth::False, ""),
         (r#"{"l":[]}"#, Truth::False, ""),
         (r#"{}"#, Truth::False, ""),

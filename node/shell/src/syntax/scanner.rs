@@ -41,9 +41,7 @@ pub(crate) enum ItemRole {
 impl<'a> ShellScript<'a> {
     pub(crate) fn item(&self, word: &ast::Word) -> ShellResult<&ScannedItem<'a>> {
         let index = word.value.parse::<usize>().ok();
-        index
-            .and_then(|index| self.items.get(index))
-            .ok_or_else(|| self.unsupported())
+        index.and_then(|index| self.items.get(index)).ok_or_else(|| self.unsupported())
     }
 
     pub(crate) fn unsupported(&self) -> ShellObjection {
@@ -53,11 +51,7 @@ impl<'a> ShellScript<'a> {
 
 impl ScannedItem<'_> {
     pub(crate) fn word(&self) -> ShellWord<'_> {
-        ShellWord {
-            source: self.source,
-            text: &self.text,
-            form: self.form,
-        }
+        ShellWord { source: self.source, text: &self.text, form: self.form }
     }
 }
 
@@ -87,9 +81,7 @@ impl<'a> ShellScanner<'a> {
 
     /// The text that was consumed since `rest` was `start`.
     pub(super) fn since(&self, start: &'a str) -> &'a str {
-        start
-            .get(..start.len() - self.rest.len())
-            .unwrap_or_default()
+        start.get(..start.len() - self.rest.len()).unwrap_or_default()
     }
 
     /// Skips blanks, and the line continuations next to them. Others could join two tokens.

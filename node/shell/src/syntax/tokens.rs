@@ -61,18 +61,10 @@ pub(crate) fn parse<'a>(
     }
     // NUL ends a C string, and bash uses the next two internally to mark quoting. The last one
     // stands for invalid UTF-8, so the shell may get other bytes.
-    if let Some(c) = ["\0", "\x01", "\x7f", "\u{fffd}"]
-        .iter()
-        .find(|c| text.contains(**c))
-    {
+    if let Some(c) = ["\0", "\x01", "\x7f", "\u{fffd}"].iter().find(|c| text.contains(**c)) {
         return Err(ambiguous(c));
     }
-    ShellScanner {
-        rest: text,
-        depth,
-        tokens,
-    }
-    .script(false)
+    ShellScanner { rest: text, depth, tokens }.script(false)
 }
 
 /// The tokens of one script so far.
@@ -92,8 +84,7 @@ struct ScriptTokens<'a> {
 
 impl<'a> ScriptTokens<'a> {
     fn operator(&mut self, text: &str) {
-        self.tokens
-            .push(Token::Operator(text.into(), self.location.clone()));
+        self.tokens.push(Token::Operator(text.into(), self.location.clone()));
     }
 
     fn word(&mut self, text: String) {
@@ -119,15 +110,9 @@ impl<'a> ShellScanner<'a> {
     /// Scans to the end of the text, or past the `)` that ends a substitution.
     pub(super) fn script(&mut self, is_substitution: bool) -> ShellResult<ShellScript<'a>> {
         let start = self.rest;
-        let mut out = ScriptTokens {
-            is_substitution,
-            ..ScriptTokens::default()
-        };
+        let mut out = ScriptTokens { is_substitution, ..ScriptTokens::default() };
         self.skip_blanks();
-        while self
-            .peek()
-            .is_some_and(|c| c != ')' || !out.closers.is_empty())
-        {
+        while self.peek().is_some_and(|c| c != ')' || !out.closers.is_empty()) {
             self.count_token()?;
             self.token(&mut out)?;
             self.skip_blanks();
@@ -136,24 +121,14 @@ impl<'a> ShellScanner<'a> {
         if self.eat(")") != is_substitution || !out.documents.is_empty() {
             return Err(unparsable(start));
         }
-        let options = ParserOptions {
-            sh_mode: true,
-            ..ParserOptions::default()
-        };
+        let options = ParserOptions { sh_mode: true, ..ParserOptions::default() };
         let tree = parse_tokens(&out.tokens, &options, &SourceInfo::default());
-        Ok(ShellScript {
-            source,
-            tree: tree.map_err(|_| unparsable(source))?,
-            items: out.items,
-        })
+        Ok(ShellScript { source, tree: tree.map_err(|_| unparsable(source))?, items: out.items })
     }
 
     fn token(&mut self, out: &mut ScriptTokens<'a>) -> ShellResult {
         let start = self.rest;
-        if let Some(operator) = AMBIGUOUS_OPERATORS
-            .iter()
-            .find(|it| start.starts_with(**it))
-        {
+        if let Some(operator) = AMBIGUOUS_OPERATORS.iter().find(|it| start.starts_with(**it)) {
             return Err(ambiguous(operator));
         }
         if start.starts_with('#') {
@@ -194,9 +169,7 @@ impl<'a> ShellScanner<'a> {
                 out.closers.push(closer);
                 self.descend()?;
             } else if token == closer {
-                out.closers
-                    .pop_if(|last| *last == closer)
-                    .ok_or_else(|| unparsable(token))?;
+                out.closers.pop_if(|last| *last == closer).ok_or_else(|| unparsable(token))?;
                 self.depth -= 1;
             }
         }
@@ -211,34 +184,23 @@ impl<'a> ShellScanner<'a> {
         let (operator, role) = found.ok_or_else(|| unparsable(start))?;
         self.skip_blanks();
         // zsh has the operator `>!` and the glob `<1-9>`. Digits may begin the next redirection.
-        let after_range = self
-            .rest
-            .trim_start_matches(|c: char| c.is_ascii_digit() || c == '-');
+        let after_range = self.rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '-');
         if self.rest.starts_with(['!', '#']) || after_range.starts_with(['<', '>']) {
             return Err(ambiguous(start));
         }
-        let item = ScannedItem {
-            role,
-            ..self.word()?
-        };
+        let item = ScannedItem { role, ..self.word()? };
         // With other descriptors, `/dev/stdout` could reopen an input file for writing.
         let is_standard = match operator.starts_with('<') {
             true => matches!(descriptor, "" | "0"),
             false => matches!(descriptor, "" | "1" | "2"),
         };
         if !is_standard || (role == ItemRole::Duplicate && !matches!(item.source, "1" | "2")) {
-            return Err(unknown(
-                self.since(start),
-                "is a redirection that cannot be checked",
-            ));
+            return Err(unknown(self.since(start), "is a redirection that cannot be checked"));
         }
         if matches!(operator, "<<" | "<<-") {
             let is_plain = item.form == WordForm::Literal
                 && item.text.starts_with(|c| c != '-')
-                && item
-                    .text
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
+                && item.text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
             if !is_plain || (out.is_substitution && self.peek() != Some('\n')) {
                 return Err(ambiguous(start));
             }
@@ -255,10 +217,7 @@ impl<'a> ShellScanner<'a> {
             let is_quoted = item.source != delimiter;
             loop {
                 if self.rest.is_empty() {
-                    return Err(unknown(
-                        &delimiter,
-                        "is missing at the end of its here-document",
-                    ));
+                    return Err(unknown(&delimiter, "is missing at the end of its here-document"));
                 }
                 let (line, rest) = self.rest.split_once('\n').unwrap_or((self.rest, ""));
                 self.rest = rest;
@@ -271,10 +230,7 @@ impl<'a> ShellScanner<'a> {
                     return Err(ambiguous(line));
                 }
                 if !is_quoted && line.contains(['$', '`', '\\']) {
-                    return Err(unknown(
-                        line,
-                        "is expanded; quote the here-document's delimiter",
-                    ));
+                    return Err(unknown(line, "is expanded; quote the here-document's delimiter"));
                 }
                 item.text.extend([line, "\n"]);
             }

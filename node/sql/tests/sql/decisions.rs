@@ -6,9 +6,7 @@ use tollbook_sql::{SqlDialect, SqlNames, SqlRule, SqlStatementKind};
 pub(crate) fn rule(dialect: SqlDialect, text: &str) -> SqlRule {
     let mut lists = text.split('|').map(str::split_whitespace);
     let kinds = Vec::from_iter(lists.next().into_iter().flatten());
-    let statements = SqlStatementKind::NAMED
-        .into_iter()
-        .filter(|(name, _)| kinds.contains(name));
+    let statements = SqlStatementKind::NAMED.into_iter().filter(|(name, _)| kinds.contains(name));
     let mut lists = lists.map(|mut list| {
         let mut names = SqlNames::default();
         assert!(list.all(|name| names.add(name, dialect)), "{text}");
@@ -60,24 +58,15 @@ fn the_parser_is_pinned() {
 fn an_objection_names_the_offending_part() {
     let rule = rule(SqlDialect::Postgres, "select | t");
     for (text, message) in [
-        (
-            "WITH d AS (DELETE FROM t) SELECT 1",
-            "the statement `DELETE` is not allowed",
-        ),
+        ("WITH d AS (DELETE FROM t) SELECT 1", "the statement `DELETE` is not allowed"),
         ("SELECT * FROM HR.Pay", "the table `hr.pay` is not allowed"),
-        (
-            "SELECT pg_sleep(1)",
-            "the function `pg_sleep` is not allowed",
-        ),
+        ("SELECT pg_sleep(1)", "the function `pg_sleep` is not allowed"),
         ("TABLE t FOR SHARE", "the clause `FOR SHARE` is not allowed"),
         ("SELECT 'é' a b\nc", "invalid or unsupported SQL at `b c`"),
         ("SELECT 1 + * 2", "invalid or unsupported SQL at `* 2`"),
         ("SELECT\u{a0}1", "invalid or unsupported SQL at `\\u{a0}1`"),
         ("SELECT 1 +", "the SQL is incomplete"),
-        (
-            "/*! a */",
-            "`/*! a */` can be read in two ways; remove the comment",
-        ),
+        ("/*! a */", "`/*! a */` can be read in two ways; remove the comment"),
     ] {
         assert_eq!(rule.check(text).unwrap_err().message, message);
     }
@@ -85,12 +74,7 @@ fn an_objection_names_the_offending_part() {
 
 #[test]
 fn a_rule_lists_only_names() {
-    for text in [
-        "", "*", ".*", "a.", "a b", "a*", "a.*.b", "f()", "'a'", "\"a", "a, b",
-    ] {
-        assert!(
-            !SqlNames::default().add(text, SqlDialect::Postgres),
-            "{text}"
-        );
+    for text in ["", "*", ".*", "a.", "a b", "a*", "a.*.b", "f()", "'a'", "\"a", "a, b"] {
+        assert!(!SqlNames::default().add(text, SqlDialect::Postgres), "{text}");
     }
 }

@@ -19,12 +19,7 @@ const SHAPES: &[[&str; 4]] = &[
     ["", "WITH a AS (", "SELECT 1", ") SELECT 1"],
     ["", "INSERT INTO t ", "SELECT 1", ""],
     ["", "UPDATE t SET a = 1 IN (", "SELECT 1", ")"],
-    [
-        "",
-        "MERGE INTO t USING t ON 1 IN (",
-        "SELECT 1",
-        ") WHEN MATCHED THEN DELETE",
-    ],
+    ["", "MERGE INTO t USING t ON 1 IN (", "SELECT 1", ") WHEN MATCHED THEN DELETE"],
     ["", "EXPLAIN ", "SELECT 1", ""],
     ["", "", "SELECT 1", " UNION SELECT 1"],
     ["", "", "SELECT 1", "; SELECT 1"],
@@ -33,12 +28,7 @@ const SHAPES: &[[&str; 4]] = &[
     ["SELECT * FROM ", "", "t", " JOIN t"],
     ["SELECT ", "(", "1", ")"],
     ["SELECT ", "(SELECT ", "1", ")"],
-    [
-        "SELECT ",
-        "EXISTS (SELECT 1 UNION SELECT 1 INTERSECT SELECT ",
-        "1",
-        ")",
-    ],
+    ["SELECT ", "EXISTS (SELECT 1 UNION SELECT 1 INTERSECT SELECT ", "1", ")"],
     ["SELECT ", "ARRAY(SELECT 1 FROM t JOIN t ON ", "1", ")"],
     ["SELECT ", "abs(", "1", ")"],
     ["SELECT ", "a.b(", "1 1", ")"],
@@ -70,9 +60,7 @@ const SHAPES: &[[&str; 4]] = &[
 ];
 
 fn on_a_small_stack(name: &str, test: impl FnOnce() + Send) {
-    let builder = thread::Builder::new()
-        .name(name.into())
-        .stack_size(STACK_BYTES);
+    let builder = thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
     thread::scope(|scope| assert!(builder.spawn_scoped(scope, test).is_ok()));
 }
 
@@ -112,33 +100,16 @@ fn each_limit_is_exact() {
     for (start, open, middle, close, most, message) in [
         ("SELECT ", " ", "1", "", 256 * 1024 - 8, "262144 bytes"),
         ("SELECT ", "1,", "1", "", 9999, "20000 tokens"),
-        (
-            "SELECT ",
-            "-1,",
-            "1",
-            "",
-            3999,
-            "4000 keywords and operators",
-        ),
+        ("SELECT ", "-1,", "1", "", 3999, "4000 keywords and operators"),
         ("SELECT ", "a", "", "", 63, "63 bytes in one name"),
         ("SELECT ", "(", "1", ")", 47, "nested too deeply"),
         // Each level parses its first argument once more.
-        (
-            "SELECT ",
-            "substring(",
-            "1",
-            ", 1, 1, 1)",
-            15,
-            "nested too deeply",
-        ),
+        ("SELECT ", "substring(", "1", ", 1, 1, 1)", 15, "nested too deeply"),
     ] {
         let check = |count| {
             rule.check(&[start, &open.repeat(count), middle, &close.repeat(count)].concat())
         };
         assert_eq!(check(most), Ok(()), "{open}");
-        assert!(
-            check(most + 1).is_err_and(|it| it.message.contains(message)),
-            "{open}"
-        );
+        assert!(check(most + 1).is_err_and(|it| it.message.contains(message)), "{open}");
     }
 }

@@ -109,11 +109,7 @@ mod tests {
         gzip.write_all(&text).unwrap();
         zlib.write_all(&text).unwrap();
         raw.write_all(&text).unwrap();
-        let all = [
-            (true, gzip.finish()),
-            (false, zlib.finish()),
-            (false, raw.finish()),
-        ];
+        let all = [(true, gzip.finish()), (false, zlib.finish()), (false, raw.finish())];
         for (is_gzip, packed) in all.map(|(is_gzip, packed)| (is_gzip, packed.unwrap())) {
             for size in [1, 7, packed.len()] {
                 let made = steps(is_gzip, &packed, size).unwrap();

@@ -30,13 +30,7 @@ pub(super) struct FilteredBody {
 
 impl FilteredBody {
     pub(super) fn new(inner: ReplyBody, filter: impl BodyFilter + 'static) -> Self {
-        Self {
-            inner,
-            filter: Box::new(filter),
-            input: Bytes::new(),
-            is_last: false,
-            yields: false,
-        }
+        Self { inner, filter: Box::new(filter), input: Bytes::new(), is_last: false, yields: false }
     }
 
     pub(super) fn is_done(&self) -> bool {

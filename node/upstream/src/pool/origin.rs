@@ -107,9 +107,7 @@ impl OriginPool {
         match within(shared.clock, admit, permits.acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_closed)) => Err(NotSent::Closed),
-            Err(_passed) => Err(NotSent::PoolFull {
-                connections: shared.limits.connections,
-            }),
+            Err(_passed) => Err(NotSent::PoolFull { connections: shared.limits.connections }),
         }
     }
 
@@ -117,10 +115,7 @@ impl OriginPool {
     fn pop_idle(&self) -> Option<Idle> {
         let (here, mut all) = (Handle::current().id(), self.idle());
         let is_here = |idle: &Idle| idle.connection.runtime == here;
-        let at = all
-            .iter()
-            .rposition(is_here)
-            .or_else(|| all.len().checked_sub(1))?;
+        let at = all.iter().rposition(is_here).or_else(|| all.len().checked_sub(1))?;
         let mut idle = all.remove(at);
         let uses = idle.connection.foreign_uses + 1;
         idle.connection.foreign_uses = if is_here(&idle) { 0 } else { uses };
@@ -151,7 +146,6 @@ impl OriginPool {
 pub(super) fn reap(lane: &Weak<OriginPool>) {
     if let Some(lane) = lane.upgrade() {
         let now = lane.clock.moment();
-        lane.idle()
-            .retain(|idle| idle.until > now && !idle.connection.sender.is_closed());
+        lane.idle().retain(|idle| idle.until > now && !idle.connection.sender.is_closed());
     }
 }

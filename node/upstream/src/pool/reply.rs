@@ -42,11 +42,7 @@ pub struct ReplyBody {
 
 #[derive(Debug)]
 enum BodySource {
-    Connection {
-        incoming: Incoming,
-        lease: Option<Lease>,
-        server_limit: Option<Duration>,
-    },
+    Connection { incoming: Incoming, lease: Option<Lease>, server_limit: Option<Duration> },
     Filtered(Box<FilteredBody>),
     Stdio(Box<dyn Messages>),
 }
@@ -58,11 +54,7 @@ impl ReplyBody {
         server_limit: Option<Duration>,
         clock: Clock,
     ) -> Self {
-        let source = BodySource::Connection {
-            incoming,
-            lease: Some(lease),
-            server_limit,
-        };
+        let source = BodySource::Connection { incoming, lease: Some(lease), server_limit };
         let mut body = Self { source, clock };
         body.finish_at_end();
         body
@@ -117,9 +109,7 @@ impl ReplyBody {
             }
             Ok(whole.freeze())
         };
-        within(clock, deadline, read)
-            .await
-            .unwrap_or(Err(ResponseReadError::TimedOut))
+        within(clock, deadline, read).await.unwrap_or(Err(ResponseReadError::TimedOut))
     }
 
     /// Briefly drains the rest of the body in the background, so that its connection can be reused.
@@ -149,11 +139,7 @@ impl ReplyBody {
     }
 
     fn finish_at_end(&mut self) {
-        if let BodySource::Connection {
-            incoming,
-            lease,
-            server_limit,
-        } = &mut self.source
+        if let BodySource::Connection { incoming, lease, server_limit } = &mut self.source
             && incoming.is_end_stream()
             && let Some(lease) = lease.take()
         {
@@ -179,11 +165,9 @@ impl Body for ReplyBody {
                 let next = messages.poll_next(cx);
                 return next.map(|next| next.map(|bytes| Ok(Frame::data(bytes))));
             }
-            BodySource::Connection {
-                incoming,
-                lease,
-                server_limit,
-            } => (incoming, lease, *server_limit),
+            BodySource::Connection { incoming, lease, server_limit } => {
+                (incoming, lease, *server_limit)
+            }
         };
         match Pin::new(incoming).poll_frame(cx) {
             Poll::Pending => Poll::Pending,

@@ -20,10 +20,7 @@ pub enum SecretError {
     Missing { reference: Reference },
     /// The credential is stored, but this node cannot decrypt it.
     #[error("{reference} cannot be decrypted on this node; see `tollbook seal status`")]
-    Sealed {
-        reference: Reference,
-        source: VaultError,
-    },
+    Sealed { reference: Reference, source: VaultError },
     /// No such variable.
     #[error("{reference} is not set")]
     NotSet { reference: Reference },
@@ -50,8 +47,5 @@ pub enum SecretError {
     Unprintable { reference: Reference },
     /// The file cannot be read.
     #[error("{reference} cannot be read")]
-    Unreadable {
-        reference: Reference,
-        source: io::Error,
-    },
+    Unreadable { reference: Reference, source: io::Error },
 }

@@ -44,11 +44,7 @@ impl Template {
             let reference = Reference::parse(reference).map_err(|wrong| {
                 // Do not echo the text, which may be part of a secret.
                 let is_unread = matches!(wrong, HeaderError::Unreferenced);
-                if is_unread {
-                    HeaderError::Braces
-                } else {
-                    wrong
-                }
+                if is_unread { HeaderError::Braces } else { wrong }
             })?;
             parts.push(TemplatePart::From(reference));
             rest = after;
@@ -100,32 +96,18 @@ mod tests {
         let plain = |text: &'static str| TemplatePart::Text(HeaderValue::from_static(text));
         let cases = [
             ("stored:a", Ok(vec![stored("a")])),
-            (
-                "own:b.c-d",
-                Ok(vec![TemplatePart::From(Reference::Own("b.c-d".into()))]),
-            ),
+            ("own:b.c-d", Ok(vec![TemplatePart::From(Reference::Own("b.c-d".into()))])),
             ("text:eu-1", Ok(vec![plain("eu-1")])),
             ("Bearer {stored:a}", Ok(vec![plain("Bearer "), stored("a")])),
-            (
-                "{stored:a}:{stored:b};",
-                Ok(vec![stored("a"), plain(":"), stored("b"), plain(";")]),
-            ),
-            (
-                "Bearer ${stored:a}",
-                Ok(vec![plain("Bearer "), stored("a")]),
-            ),
+            ("{stored:a}:{stored:b};", Ok(vec![stored("a"), plain(":"), stored("b"), plain(";")])),
+            ("Bearer ${stored:a}", Ok(vec![plain("Bearer "), stored("a")])),
             ("$${stored:a}", Ok(vec![plain("$"), stored("a")])),
             ("Bearer ${TOKEN}", Err(HeaderError::Braces)),
             ("Bearer sk_live_1", Err(HeaderError::Unreferenced)),
             ("Bearer {stored:a", Err(HeaderError::Braces)),
             ("Bearer {sk_live_1}", Err(HeaderError::Braces)),
             ("{}", Err(HeaderError::Braces)),
-            (
-                "stored:",
-                Err(HeaderError::Stored {
-                    name: String::new(),
-                }),
-            ),
+            ("stored:", Err(HeaderError::Stored { name: String::new() })),
             ("{own:a/b}", Err(HeaderError::Stored { name: "a/b".into() })),
             ("text:a\nb", Err(HeaderError::Unreferenced)),
         ];

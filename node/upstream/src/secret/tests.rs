@@ -10,8 +10,7 @@ fn secrets() -> Secrets {
 fn put(path: &Path, bytes: &[u8], mode: u32) {
     let mut file = File::create(path).expect("created");
     file.write_all(bytes).expect("written");
-    file.set_permissions(std::fs::Permissions::from_mode(mode))
-        .expect("permitted");
+    file.set_permissions(std::fs::Permissions::from_mode(mode)).expect("permitted");
 }
 
 /// Expires the cache entry of a file.
@@ -24,9 +23,7 @@ fn forget(secrets: &Secrets, path: &Path) {
 fn a_header_needs_a_reference_and_an_unreserved_name() {
     use HeaderError::{Credential, Environment, Name, Ours, Relative, Shape, Unreferenced};
 
-    let ours = |name: &'static str| Ours {
-        name: HeaderName::from_static(name),
-    };
+    let ours = |name: &'static str| Ours { name: HeaderName::from_static(name) };
     let name = |text: &str| text.to_owned();
     let cases = [
         ("Authorization: file:/etc/t/token", Ok(())),
@@ -35,53 +32,21 @@ fn a_header_needs_a_reference_and_an_unreserved_name() {
         ("Authorization", Err(Shape)),
         ("Authorization: Bearer sk_live_1", Err(Unreferenced)),
         ("Authorization: FILE:/x", Err(Unreferenced)),
-        (
-            "Authorization: file:token",
-            Err(Relative {
-                path: PathBuf::from("token"),
-            }),
-        ),
-        (
-            "Authorization: file:",
-            Err(Relative {
-                path: PathBuf::new(),
-            }),
-        ),
+        ("Authorization: file:token", Err(Relative { path: PathBuf::from("token") })),
+        ("Authorization: file:", Err(Relative { path: PathBuf::new() })),
         ("Authorization: env:", Err(Environment { name: name("") })),
-        (
-            "Authorization: env:A=B",
-            Err(Environment { name: name("A=B") }),
-        ),
-        (
-            "Authorization: cred:../shadow",
-            Err(Credential {
-                name: name("../shadow"),
-            }),
-        ),
-        (
-            "Authorization: cred:a/b",
-            Err(Credential { name: name("a/b") }),
-        ),
-        (
-            "Authorization: cred:..",
-            Err(Credential { name: name("..") }),
-        ),
+        ("Authorization: env:A=B", Err(Environment { name: name("A=B") })),
+        ("Authorization: cred:../shadow", Err(Credential { name: name("../shadow") })),
+        ("Authorization: cred:a/b", Err(Credential { name: name("a/b") })),
+        ("Authorization: cred:..", Err(Credential { name: name("..") })),
         ("Authorization: cred:", Err(Credential { name: name("") })),
-        (
-            "Auth orization: env:A",
-            Err(Name {
-                name: name("Auth orization"),
-            }),
-        ),
+        ("Auth orization: env:A", Err(Name { name: name("Auth orization") })),
         (": env:A", Err(Name { name: name("") })),
         ("Host: env:A", Err(ours("host"))),
         ("content-length: env:A", Err(ours("content-length"))),
         ("Mcp-Name: env:A", Err(ours("mcp-name"))),
         ("Mcp-Session-Id: env:A", Err(ours("mcp-session-id"))),
-        (
-            "Proxy-Authorization: env:A",
-            Err(ours("proxy-authorization")),
-        ),
+        ("Proxy-Authorization: env:A", Err(ours("proxy-authorization"))),
         ("Connection: env:A", Err(ours("connection"))),
     ];
     for (text, expected) in cases {
@@ -112,9 +77,7 @@ fn a_value_is_read_however_it_was_saved_and_never_shown() {
         let secrets = secrets();
         let value = secrets.value(&Reference::File(path.clone()));
         let value = value.expect("readable");
-        let value = value
-            .into_line(&Reference::File(path.clone()))
-            .expect("one line");
+        let value = value.into_line(&Reference::File(path.clone())).expect("one line");
         assert_eq!(value.as_bytes(), b"Bearer sk_live_1");
         assert!(value.is_sensitive());
         assert!(!format!("{value:?} {secrets:?}").contains("sk_live_1"));
@@ -161,16 +124,10 @@ fn each_kind_of_invalid_secret_file_has_its_own_error() {
     }
     let absent = Reference::File(directory.path().join("absent"));
     let absent = secrets().value(&absent);
-    assert!(
-        matches!(absent, Err(SecretError::Unreadable { .. })),
-        "{absent:?}"
-    );
+    assert!(matches!(absent, Err(SecretError::Unreadable { .. })), "{absent:?}");
     let directory = Reference::File(directory.path().to_owned());
     let directory = secrets().value(&directory);
-    assert!(
-        matches!(directory, Err(SecretError::Unreadable { .. })),
-        "{directory:?}"
-    );
+    assert!(matches!(directory, Err(SecretError::Unreadable { .. })), "{directory:?}");
 }
 
 #[test]
@@ -185,10 +142,7 @@ fn a_file_in_the_data_directory_is_rejected_as_a_credential() {
     let secrets = Secrets::new(Clock::default(), &directory.path().join("node"));
     for path in [keys.join("../keys/log.key"), link, key] {
         let refused = secrets.value(&Reference::File(path));
-        assert!(
-            matches!(refused, Err(SecretError::Private { .. })),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, Err(SecretError::Private { .. })), "{refused:?}");
     }
 }
 
@@ -199,27 +153,15 @@ fn a_file_is_cached_briefly_and_then_read_again() {
     let reference = Reference::File(path.clone());
     let secrets = secrets();
     put(&path, b"first", 0o600);
-    assert_eq!(
-        secrets.value(&reference).expect("readable").as_bytes(),
-        b"first"
-    );
+    assert_eq!(secrets.value(&reference).expect("readable").as_bytes(), b"first");
     put(&path, b"second", 0o600);
-    assert_eq!(
-        secrets.value(&reference).expect("remembered").as_bytes(),
-        b"first"
-    );
+    assert_eq!(secrets.value(&reference).expect("remembered").as_bytes(), b"first");
     forget(&secrets, &path);
-    assert_eq!(
-        secrets.value(&reference).expect("read again").as_bytes(),
-        b"second"
-    );
+    assert_eq!(secrets.value(&reference).expect("read again").as_bytes(), b"second");
     put(&path, b"third", 0o644);
     forget(&secrets, &path);
     let result = secrets.value(&reference);
-    assert!(
-        matches!(result, Err(SecretError::Open { .. })),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(SecretError::Open { .. })), "{result:?}");
 }
 
 #[test]
@@ -239,18 +181,10 @@ async fn several_lines_reach_a_variable_and_no_header() {
     let template = Template::parse(&format!("key={{file:{}}}", path.display())).expect("valid");
     let (secrets, grant, mut used) = (secrets(), GrantId([1; 12]), Vec::new());
     let value = secrets.variable(&template, &grant, &mut used).await;
-    assert_eq!(
-        value.expect("readable"),
-        "key={\r\n \"key\": \"one\\ntwo\"\r\n}"
-    );
+    assert_eq!(value.expect("readable"), "key={\r\n \"key\": \"one\\ntwo\"\r\n}");
     let pieces: Vec<String> = used.iter().flat_map(SecretValue::pieces).collect();
     assert_eq!(pieces, ["\"key\": \"one", "two\""]);
     assert!(!format!("{used:?} {secrets:?}").contains("two"));
-    let header = secrets
-        .fill(&template, &grant, (&mut Vec::new(), &mut used))
-        .await;
-    assert!(
-        matches!(header, Err(SecretError::SeveralLines { .. })),
-        "{header:?}"
-    );
+    let header = secrets.fill(&template, &grant, (&mut Vec::new(), &mut used)).await;
+    assert!(matches!(header, Err(SecretError::SeveralLines { .. })), "{header:?}");
 }

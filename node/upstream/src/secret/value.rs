@@ -25,22 +25,16 @@ impl SecretValue {
         let reference = || reference.clone();
         let bytes = Zeroizing::new(text_files::value(bytes).into_owned());
         if bytes.len() > SECRET_BYTES_MAX {
-            return Err(SecretError::TooLong {
-                reference: reference(),
-            });
+            return Err(SecretError::TooLong { reference: reference() });
         }
         if bytes.is_empty() {
-            return Err(SecretError::Empty {
-                reference: reference(),
-            });
+            return Err(SecretError::Empty { reference: reference() });
         }
         let is_control = |byte: &u8| byte.is_ascii_control() && !b"\t\r\n".contains(byte);
         if bytes.iter().any(is_control)
             || str::from_utf8(&bytes).is_ok_and(|text| text.contains(is_unseen))
         {
-            return Err(SecretError::Unprintable {
-                reference: reference(),
-            });
+            return Err(SecretError::Unprintable { reference: reference() });
         }
         Ok(match HeaderValue::from_bytes(&bytes) {
             Ok(mut line) => {
@@ -62,9 +56,7 @@ impl SecretValue {
     pub fn into_line(self, reference: &Reference) -> Result<HeaderValue, SecretError> {
         match self {
             Self::Line(line) => Ok(line),
-            Self::Lines(_) => Err(SecretError::SeveralLines {
-                reference: reference.clone(),
-            }),
+            Self::Lines(_) => Err(SecretError::SeveralLines { reference: reference.clone() }),
         }
     }
 

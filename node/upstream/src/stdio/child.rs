@@ -236,10 +236,7 @@ impl Child {
         };
         let works = self.is_over();
         self.failed.store(by_itself && !works, Ordering::Relaxed);
-        if tokio::time::timeout(ENDS_WITHIN, process.wait())
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(ENDS_WITHIN, process.wait()).await.is_err() {
             terminate(&process);
         }
         let status = process.wait().await;
@@ -327,27 +324,15 @@ impl Child {
         by: Moment,
     ) -> Result<SentMessage, NotSent> {
         let asked = self.routing().ask(id, method, body);
-        let Some(RegisteredRequest {
-            number,
-            body,
-            messages,
-        }) = asked
-        else {
+        let Some(RegisteredRequest { number, body, messages }) = asked else {
             return Err(if self.end.is_cancelled() {
                 NotSent::HandedBack { connections: 1 }
             } else {
-                NotSent::PoolFull {
-                    connections: OPEN_MAX,
-                }
+                NotSent::PoolFull { connections: OPEN_MAX }
             });
         };
         // From here on, dropping this future withdraws the request.
-        let mut awaited = Awaited {
-            child: Arc::clone(self),
-            number,
-            messages,
-            is_done: false,
-        };
+        let mut awaited = Awaited { child: Arc::clone(self), number, messages, is_done: false };
         if let Err(unsent) = self.tell(&body, by).await {
             awaited.is_done = true;
             self.routing().take_back(number);
@@ -367,21 +352,13 @@ impl Child {
         if let Some(notice) = notice {
             self.tell(&notice, by).await?;
         }
-        Ok(SentMessage {
-            awaited: None,
-            discovers: false,
-            opens: false,
-            clock: self.clock,
-        })
+        Ok(SentMessage { awaited: None, discovers: false, opens: false, clock: self.clock })
     }
 
     /// Opens the stream for all further messages that belong to no request.
     pub(super) fn listen(&self) -> Response<ReplyBody> {
         let listener = self.routing().listen();
-        let messages = StdioReply {
-            first: None,
-            rest: Rest::Listener(listener),
-        };
+        let messages = StdioReply { first: None, rest: Rest::Listener(listener) };
         events(messages, self.clock)
     }
 
@@ -429,10 +406,7 @@ impl SentMessage {
         let session = awaited.child.session.clone();
         let mut response = match first {
             Err(_late) if silent < deadline => {
-                let messages = StdioReply {
-                    first: None,
-                    rest: Rest::Answer(awaited),
-                };
+                let messages = StdioReply { first: None, rest: Rest::Answer(awaited) };
                 events(messages, self.clock)
             }
             Err(_late) => return Err(ResponseReadError::TimedOut),
@@ -488,10 +462,7 @@ fn events(messages: StdioReply, clock: Clock) -> Response<ReplyBody> {
 /// A complete, non-streamed response.
 pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<ReplyBody> {
     let has_body = !body.is_empty();
-    let messages = StdioReply {
-        first: Some(body).filter(|_| has_body),
-        rest: Rest::Nothing,
-    };
+    let messages = StdioReply { first: Some(body).filter(|_| has_body), rest: Rest::Nothing };
     let mut response = Response::new(ReplyBody::of_stdio(messages, clock));
     *response.status_mut() = status;
     if has_body {

@@ -58,9 +58,7 @@ impl ChildTable {
 
     /// Removes the servers that have ended, and updates the backoff of those that keep failing.
     pub(super) fn forget_ended(&mut self, now: Moment) {
-        let Self {
-            running, failing, ..
-        } = self;
+        let Self { running, failing, .. } = self;
         running.retain(|child| {
             if !child.end.is_cancelled() {
                 return true;

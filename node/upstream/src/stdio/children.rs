@@ -57,11 +57,7 @@ impl<'a> Backend<'a> {
             Self::Events(events) => {
                 let fixed = events.fixed.iter();
                 let fixed = fixed.flat_map(|one| one.value().references());
-                Box::new(
-                    fixed
-                        .chain(events.target.references())
-                        .chain(events.target.certificate()),
-                )
+                Box::new(fixed.chain(events.target.references()).chain(events.target.certificate()))
             }
             Self::Stdio(stdio) => {
                 let values = stdio.environment.iter();
@@ -115,13 +111,7 @@ impl Children {
         private: &Path,
         means: UpstreamResources,
     ) -> Self {
-        let UpstreamResources {
-            secrets,
-            secret_files,
-            pool,
-            clock,
-            tasks,
-        } = means;
+        let UpstreamResources { secrets, secret_files, pool, clock, tasks } = means;
         let relays = RelayResources::new(pool.clone(), tasks.clone());
         Self {
             launcher: Launcher::new(settings, private, (relays, secret_files), tasks.clone()),
@@ -159,9 +149,7 @@ impl Children {
         let newest = self.all().running.iter().rfind(is_theirs).map(Arc::clone);
         let supervisor = newest.and_then(|child| pid((*child.supervisor.get()?)?));
         let all = supervisor.map(descendants).unwrap_or_default();
-        all.iter()
-            .map(|it| it.as_raw_pid().unsigned_abs())
-            .collect()
+        all.iter().map(|it| it.as_raw_pid().unsigned_abs()).collect()
     }
 
     /// Sends a request to its per-session server, which may have to be started. `may_ask` reflects
@@ -175,11 +163,7 @@ impl Children {
         carried: &mut SentCredentials,
     ) -> Result<Handled, NotSent> {
         *carried = self.kept(kept, &holder).map_err(NotSent::Secret)?;
-        let Outgoing {
-            method,
-            headers,
-            body,
-        } = outgoing;
+        let Outgoing { method, headers, body } = outgoing;
         let text = |name| headers.get(name)?.to_str().ok();
         let session = text(SESSION_ID);
         let version = text(PROTOCOL_VERSION).and_then(Version::of);
@@ -216,11 +200,7 @@ impl Children {
         child.set_request_filter(may_ask);
         if method == Method::DELETE {
             child.end.cancel();
-            return Ok(Handled::Answered(plain(
-                StatusCode::NO_CONTENT,
-                Bytes::new(),
-                self.clock,
-            )));
+            return Ok(Handled::Answered(plain(StatusCode::NO_CONTENT, Bytes::new(), self.clock)));
         }
         if method == Method::GET {
             return Ok(Handled::Answered(child.listen()));
@@ -277,12 +257,7 @@ impl Children {
         let secrets = (&self.secrets, &holder.grant);
         let mut used = Vec::new();
         let headers = events.headers(headers, secrets, &mut used).await?;
-        let child = self.open(
-            events,
-            (headers, used),
-            (holder, session),
-            now.after(OPENS_WITHIN),
-        );
+        let child = self.open(events, (headers, used), (holder, session), now.after(OPENS_WITHIN));
         Ok((child.await?, self.clock.moment().after(by.left(now))))
     }
 
@@ -310,20 +285,14 @@ impl Children {
     ) -> Result<Handled, NotSent> {
         let ServerMessage::Request { id, method } = inspect(body) else {
             // In this era, a client sends only requests over HTTP.
-            return Ok(Handled::Answered(plain(
-                StatusCode::ACCEPTED,
-                Bytes::new(),
-                self.clock,
-            )));
+            return Ok(Handled::Answered(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock)));
         };
         let theirs = |child: &Child| child.holder == holder && child.era == Era::Modern;
         let may_take = |child: &Child| theirs(child) && child.is_current(carried);
         let child = match self.find(|child| may_take(child) && child.has_room()) {
             Some(child) => child,
             None => {
-                let child = self
-                    .start(stdio, (holder, new_session()), Era::Modern)
-                    .await?;
+                let child = self.start(stdio, (holder, new_session()), Era::Modern).await?;
                 child.begun_with(carried.to_vec());
                 child
             }
@@ -389,10 +358,7 @@ impl Children {
 
         // Checked first, so that a failing package is not installed again at every request.
         self.check_backoff(holder)?;
-        let variables = ServerVariables {
-            values: &credentials,
-            secrets: &secrets,
-        };
+        let variables = ServerVariables { values: &credentials, secrets: &secrets };
         let supervisor = self.launcher.prepare(stdio, holder, variables);
         let supervisor = supervisor.map_err(StdioFailure::Start)?;
         let mut all = self.all();
@@ -443,14 +409,8 @@ impl Children {
             end: end.clone(),
         }));
 
-        let child = Child::new(
-            session,
-            holder,
-            Era::Legacy,
-            end,
-            (way, SecretMask::of(&used)),
-            clock,
-        );
+        let child =
+            Child::new(session, holder, Era::Legacy, end, (way, SecretMask::of(&used)), clock);
         let mut all = self.all();
         all.forget_ended(clock.moment());
         if all.closed {
@@ -496,10 +456,7 @@ fn new_session() -> String {
 
 /// The error that an HTTP server would return, in the standard wording that clients recognize.
 fn refused(status: StatusCode, text: &'static str) -> NotSent {
-    NotSent::Refused {
-        status: status.as_u16(),
-        text,
-    }
+    NotSent::Refused { status: status.as_u16(), text }
 }
 
 impl From<StdioFailure> for NotSent {

@@ -107,10 +107,7 @@ impl RelayResources {
         let listener =
             unix::UnixListener::bind_addr(&unix::SocketAddr::from_abstract_name(&name)?)?;
         listener.set_nonblocking(true)?;
-        let spec = NetworkSpec {
-            relay: Some(name),
-            ports: hosts.ports().into_iter().collect(),
-        };
+        let spec = NetworkSpec { relay: Some(name), ports: hosts.ports().into_iter().collect() };
         let secrets = secrets.iter().filter(|it| it.len() >= SECRET_BYTES_MIN);
         let relay = Relay {
             shared: self.clone(),
@@ -166,12 +163,7 @@ async fn receive(
         let mut space = vec![MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(count))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let (mut byte, flags) = ([0], RecvFlags::CMSG_CLOEXEC);
-        rustix::net::recvmsg(
-            &channel,
-            &mut [IoSliceMut::new(&mut byte)],
-            &mut control,
-            flags,
-        )?;
+        rustix::net::recvmsg(&channel, &mut [IoSliceMut::new(&mut byte)], &mut control, flags)?;
         let mut sockets = Vec::new();
         for message in control.drain() {
             if let RecvAncillaryMessage::ScmRights(received) = message {
@@ -276,10 +268,7 @@ impl Relay {
         if !self.hosts.allows(host, Some(port)) {
             return deny(host, ConnectionResult::NotListed);
         }
-        let slots = (
-            self.connections.try_acquire(),
-            self.shared.connections.try_acquire(),
-        );
+        let slots = (self.connections.try_acquire(), self.shared.connections.try_acquire());
         let (Ok(_own), Ok(_shared)) = slots else {
             return deny(host, ConnectionResult::TooMany);
         };
@@ -289,10 +278,7 @@ impl Relay {
             match requested_name(inside, &mut hello).await? {
                 Some(name) if self.hosts.allows(&name, Some(port)) => {}
                 other => {
-                    return deny(
-                        other.as_deref().unwrap_or(host),
-                        ConnectionResult::NotListed,
-                    );
+                    return deny(other.as_deref().unwrap_or(host), ConnectionResult::NotListed);
                 }
             }
         }
@@ -312,9 +298,7 @@ impl Relay {
         let mut outside = outside.map_err(io::Error::other)?;
         inside.set_nodelay(true)?;
         outside.write_all(&hello).await?;
-        tokio::io::copy_bidirectional(inside, &mut outside)
-            .await
-            .map(drop)
+        tokio::io::copy_bidirectional(inside, &mut outside).await.map(drop)
     }
 
     /// Counts an attempt. The server chose the name, so only harmless text is kept of it.
@@ -322,11 +306,7 @@ impl Relay {
         let hide = |host: String, secret: &String| host.replace(secret, "?");
         let host = self.secrets.iter().fold(host.to_owned(), hide);
         let shown = |byte| {
-            if is_name_byte(byte) || byte == b'.' {
-                char::from(byte)
-            } else {
-                '?'
-            }
+            if is_name_byte(byte) || byte == b'.' { char::from(byte) } else { '?' }
         };
         self.shared.counts.add(ConnectionReport {
             server: self.holder.server,
@@ -355,10 +335,7 @@ async fn requested_name(inside: &mut TcpStream, hello: &mut Vec<u8>) -> io::Resu
             match acceptor.accept() {
                 Ok(None) => {}
                 Ok(Some(accepted)) => {
-                    return Ok(accepted
-                        .client_hello()
-                        .server_name()
-                        .map(str::to_ascii_lowercase));
+                    return Ok(accepted.client_hello().server_name().map(str::to_ascii_lowercase));
                 }
                 Err(_) => return Ok(None),
             }

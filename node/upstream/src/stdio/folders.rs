@@ -81,10 +81,7 @@ impl StdioFolders {
     /// The folder of a server's package.
     pub(super) fn package(&self, server: ServerId, command: &PackageCommand) -> PathBuf {
         let server = Uuid::from_bytes(server.0).to_string();
-        self.0
-            .join(PACKAGES)
-            .join(server)
-            .join(package_name(command))
+        self.0.join(PACKAGES).join(server).join(package_name(command))
     }
 
     /// All folders of servers. Blocks.
@@ -95,11 +92,7 @@ impl StdioFolders {
                 let Ok(server) = Uuid::try_parse(&name).map(|id| ServerId(id.into_bytes())) else {
                     continue;
                 };
-                let folder = |path, purpose| ServerFolder {
-                    path,
-                    server,
-                    purpose,
-                };
+                let folder = |path, purpose| ServerFolder { path, server, purpose };
                 for (name, path) in entries(&path).take_while(|_| !kind.is_empty()) {
                     let purpose = match kind {
                         USERS => home_purpose(&name),
@@ -116,10 +109,7 @@ impl StdioFolders {
     /// Moves a folder out of the way, for [`Self::empty_trash`] to delete. It need not exist.
     pub(super) fn discard(&self, path: &Path) -> io::Result<()> {
         let trash = self.0.join(REMOVED);
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&trash)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&trash)?;
         // Moving and emptying a folder needs permissions that the server may have removed. The
         // server may still be running, so no symbolic link is followed.
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -186,20 +176,12 @@ impl ServerFolder {
 
 /// Creates a home, unless it exists.
 pub(super) fn create_home(home: &Path) -> io::Result<()> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(home.join(TEMPORARY))
+    DirBuilder::new().recursive(true).mode(0o700).create(home.join(TEMPORARY))
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
     let all = fs::read_dir(folder).into_iter().flatten().flatten();
-    all.map(|entry| {
-        (
-            entry.file_name().to_string_lossy().into_owned(),
-            entry.path(),
-        )
-    })
+    all.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
 }
 
 fn home_purpose(name: &str) -> Option<FolderPurpose> {
@@ -218,9 +200,7 @@ fn package_name(command: &PackageCommand) -> String {
 /// an owner counts as a user. `None` for any other server.
 pub fn users_of_shared_home(state: &State, server: &Server) -> Option<usize> {
     let stdio = StdioServer::new(server.upstream.stdio()?).ok()?;
-    let grants = state
-        .grants()
-        .filter(|it| it.server == server.id && it.revoked_at.is_none());
+    let grants = state.grants().filter(|it| it.server == server.id && it.revoked_at.is_none());
     let users = || BTreeSet::from_iter(grants.map(|grant| state.account_of(grant))).len();
     (!stdio.has_home_per_user()).then(users)
 }

@@ -56,9 +56,7 @@ impl InstalledCommand {
         match &*text {
             INSTALLED => {}
             "" => {
-                return Err(InstallError::Failed(
-                    "it was interrupted; try again".to_owned(),
-                ));
+                return Err(InstallError::Failed("it was interrupted; try again".to_owned()));
             }
             _ => return Err(InstallError::Failed(text)),
         }

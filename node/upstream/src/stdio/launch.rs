@@ -26,12 +26,8 @@ const THIS_BINARY: &str = "/proc/self/exe";
 /// The node's environment variables that a stdio server inherits.
 const PASSED_ON: [&str; 4] = ["PATH", "LANG", "LC_ALL", "TZ"];
 /// The machine's settings for `npm` and `uv`.
-const INSTALLER_SETTINGS: [&str; 4] = [
-    "/etc/npmrc",
-    "/usr/etc/npmrc",
-    "/usr/local/etc/npmrc",
-    "/etc/uv",
-];
+const INSTALLER_SETTINGS: [&str; 4] =
+    ["/etc/npmrc", "/usr/etc/npmrc", "/usr/local/etc/npmrc", "/etc/uv"];
 /// The timeout for installing a package.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(600);
 
@@ -89,9 +85,7 @@ impl Launcher {
         (relays, secret_files): (RelayResources, Arc<dyn SecretFiles>),
         tasks: TaskTracker,
     ) -> Self {
-        let private = private
-            .canonicalize()
-            .unwrap_or_else(|_| private.to_owned());
+        let private = private.canonicalize().unwrap_or_else(|_| private.to_owned());
         if settings.mode == StdioMode::Sandboxed
             && let Some(folder) = shared_folder(&private)
             && !can_hide(&private)
@@ -123,9 +117,7 @@ impl Launcher {
     ) -> io::Result<Supervisor> {
         let mut spec = self.spec(stdio, self.folders.home(stdio, holder))?;
         let path = variables.values.iter().rfind(|(name, _)| *name == "PATH");
-        let path = path
-            .map(|it| it.1.clone())
-            .or_else(|| std::env::var_os("PATH"));
+        let path = path.map(|it| it.1.clone()).or_else(|| std::env::var_os("PATH"));
         let is_on_machine = |package: &PackageCommand| {
             package.prefers_installed()
                 && find_executable(package.target.as_ref(), path.as_deref()).is_some()
@@ -159,10 +151,7 @@ impl Launcher {
             task: SandboxTask::Check,
             ..spec
         };
-        let output = Command::from(command(&spec, &[]))
-            .stdin(Stdio::null())
-            .output()
-            .await;
+        let output = Command::from(command(&spec, &[])).stdin(Stdio::null()).output().await;
         match output {
             Ok(output) if output.status.success() => None,
             Ok(output) => Some(last_lines(&*output.stderr, &[]).await),
@@ -207,10 +196,7 @@ impl Launcher {
     ) -> io::Result<()> {
         self.folders.discard(&installation.files)?;
         let mut spec = self.spec(stdio, installation.files.clone())?;
-        let values = variables
-            .values
-            .iter()
-            .filter(|it| is_installer_setting(it.0));
+        let values = variables.values.iter().filter(|it| is_installer_setting(it.0));
         let values = Vec::from_iter(values.cloned());
         let texts = || values.iter().filter_map(|it| it.1.to_str());
         // Settings name files such as CA certificates. The server's own folders stay closed.
@@ -220,10 +206,8 @@ impl Launcher {
         (spec.writes, spec.command) = (Vec::new(), package.installer());
         let hosts = stdio.network.as_ref();
         let hosts = hosts.map(|hosts| hosts.with(&package.registries(texts())));
-        let prepared = hosts.map(|it| {
-            self.relays
-                .prepare(it, holder.of_gateway(), variables.secrets)
-        });
+        let prepared =
+            hosts.map(|it| self.relays.prepare(it, holder.of_gateway(), variables.secrets));
         let relay;
         (relay, spec.network) = prepared.transpose()?.unzip();
         let (command, ended) = (command(&spec, &values).into(), CancellationToken::new());
@@ -282,9 +266,7 @@ fn command(spec: &SandboxSpec, variables: &[(&str, OsString)]) -> std::process::
             command.env(name, value);
         }
     }
-    command
-        .env("HOME", &spec.own)
-        .env("TMPDIR", spec.own.join(TEMPORARY));
+    command.env("HOME", &spec.own).env("TMPDIR", spec.own.join(TEMPORARY));
     for (name, value) in variables {
         command.env(format!("{VARIABLE_PREFIX}{name}"), value);
     }
@@ -294,22 +276,13 @@ fn command(spec: &SandboxSpec, variables: &[(&str, OsString)]) -> std::process::
     option("--own", &spec.own);
     option("--private", &spec.private);
     option("--memory", &spec.memory.to_string());
-    spec.secrets
-        .iter()
-        .for_each(|path| option("--secret", path));
+    spec.secrets.iter().for_each(|path| option("--secret", path));
     spec.writes.iter().for_each(|path| option("--write", path));
-    spec.reads
-        .iter()
-        .flatten()
-        .for_each(|path| option("--read", path));
-    spec.package
-        .iter()
-        .for_each(|path| option("--package", path));
+    spec.reads.iter().flatten().for_each(|path| option("--read", path));
+    spec.package.iter().for_each(|path| option("--package", path));
     if let Some(NetworkSpec { relay, ports }) = &spec.network {
         relay.iter().for_each(|name| option("--relay", name));
-        ports
-            .iter()
-            .for_each(|port| option("--port", &port.to_string()));
+        ports.iter().for_each(|port| option("--port", &port.to_string()));
     }
     command.args(spec.reads.as_ref().map(|_| "--limit-reads"));
     command.args(spec.network.as_ref().map(|_| "--limit-network"));

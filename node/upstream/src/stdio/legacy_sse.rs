@@ -72,11 +72,8 @@ impl Events {
         by: Moment,
     ) -> Result<EndpointStream, NotSent> {
         headers.insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
-        let outgoing = Outgoing {
-            method: Method::GET,
-            headers: headers.clone(),
-            body: Bytes::new(),
-        };
+        let outgoing =
+            Outgoing { method: Method::GET, headers: headers.clone(), body: Bytes::new() };
         let sent = pool.send(target, outgoing, by).await?;
         let response = sent.response(by).await;
         let response = response.map_err(|_broken| NotSent::NoStream)?;
@@ -97,11 +94,7 @@ impl Events {
         let endpoint = path.and_then(|path| target.beside(path.trim()));
         headers.remove(ACCEPT);
         headers.insert(CONTENT_TYPE, JSON);
-        Ok(EndpointStream {
-            endpoint: endpoint.ok_or(NotSent::NoStream)?,
-            headers,
-            stream,
-        })
+        Ok(EndpointStream { endpoint: endpoint.ok_or(NotSent::NoStream)?, headers, stream })
     }
 }
 

@@ -51,22 +51,9 @@ impl<'m> IdPositions<'m> {
     /// Finds the IDs in a message. Parts that cannot be parsed have none.
     pub(super) fn of(message: &'m [u8]) -> Self {
         let Envelope { id, params } = serde_json::from_slice(message).unwrap_or_default();
-        let ParamIds {
-            progress,
-            request,
-            meta,
-        } = within(params);
-        let MetaIds {
-            progress: token,
-            subscription,
-        } = within(meta);
-        Self {
-            id,
-            cancelled: request,
-            progress,
-            token,
-            subscription,
-        }
+        let ParamIds { progress, request, meta } = within(params);
+        let MetaIds { progress: token, subscription } = within(meta);
+        Self { id, cancelled: request, progress, token, subscription }
     }
 }
 

@@ -154,11 +154,7 @@ impl Routing {
             events,
             last,
         });
-        Some(RegisteredRequest {
-            number,
-            body: asked,
-            messages,
-        })
+        Some(RegisteredRequest { number, body: asked, messages })
     }
 
     /// Translates the request ID in a client's notification. `None` if the notification cancels a
@@ -280,9 +276,7 @@ impl Routing {
             None => self.newest(asks),
         };
         let whose = open.map(|open| &open.events).or_else(|| self.listener());
-        let kib = u32::try_from(line.len() >> 10)
-            .unwrap_or(u32::MAX)
-            .saturating_add(1);
+        let kib = u32::try_from(line.len() >> 10).unwrap_or(u32::MAX).saturating_add(1);
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(kib) else {
             tracing::warn!(
                 "a client is reading more slowly than its server writes; dropping messages"
@@ -314,11 +308,7 @@ impl Routing {
             let token = open.id.token();
             // Keep the server's JSON type, because some servers turn a number into a string.
             let is_made_text = part.get().starts_with('"') && !token.starts_with('"');
-            let token = if is_made_text {
-                format!("\"{token}\"")
-            } else {
-                token.to_owned()
-            };
+            let token = if is_made_text { format!("\"{token}\"") } else { token.to_owned() };
             Some((number, part, token))
         });
         match told {
@@ -392,23 +382,14 @@ mod tests {
         let mut text = call(&mut routing, r#""é""#, "1");
         assert!(one.body != two.body);
         assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Placed);
-        assert_eq!(
-            last(&mut text.messages).expect("its answer"),
-            r#"{"id":"é","result":{}}"#
-        );
+        assert_eq!(last(&mut text.messages).expect("its answer"), r#"{"id":"é","result":{}}"#);
         assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Nothing);
         assert_eq!(say(&mut routing, &result(99)), LineRoute::Nothing);
-        assert_eq!(
-            say(&mut routing, "Server running on stdio"),
-            LineRoute::Nothing
-        );
+        assert_eq!(say(&mut routing, "Server running on stdio"), LineRoute::Nothing);
         // Some servers turn all IDs into strings.
         let answer = format!(r#"{{"result":{{}},"id":"{}"}}"#, two.number);
         assert_eq!(say(&mut routing, &answer), LineRoute::Placed);
-        assert_eq!(
-            last(&mut two.messages).expect("its answer"),
-            r#"{"result":{},"id":1}"#
-        );
+        assert_eq!(last(&mut two.messages).expect("its answer"), r#"{"result":{},"id":1}"#);
         // An error without an ID can only be for the one open request.
         assert!(one.messages.try_recv().is_err());
         let error = r#"{"id":null,"error":{"code":-32700}}"#;
@@ -445,10 +426,9 @@ mod tests {
             let meta = format!(r#"{{"io.modelcontextprotocol/subscriptionId":{word}}}"#);
             format!(r#"{{"method":"notifications/x","params":{{"_meta":{meta}}}}}"#)
         };
-        for (word, theirs) in [
-            (format!("{}", one.number), "7"),
-            (format!("\"{}\"", one.number), "\"7\""),
-        ] {
+        for (word, theirs) in
+            [(format!("{}", one.number), "7"), (format!("\"{}\"", one.number), "\"7\"")]
+        {
             say(&mut routing, &note(&word));
             assert_eq!(event(&mut one.messages).expect("told"), note(theirs));
         }
@@ -463,11 +443,7 @@ mod tests {
         let mut listener = routing.listen();
         assert_eq!(event(&mut listener).expect("kept until now"), ask);
         let mut one = call(&mut routing, "1", "1");
-        let mut list = asked(
-            &mut routing,
-            TOOLS_LIST,
-            r#"{"id":2,"method":"tools/list"}"#,
-        );
+        let mut list = asked(&mut routing, TOOLS_LIST, r#"{"id":2,"method":"tools/list"}"#);
         assert_eq!(say(&mut routing, ask), LineRoute::Placed);
         assert_eq!(event(&mut one.messages).expect("the call's"), ask);
         assert!(list.messages.try_recv().is_err());
@@ -564,10 +540,7 @@ mod tests {
             all.push(message);
         }
         assert_eq!(all.len(), WAITING_MAX);
-        assert_eq!(
-            routing.room.available_permits(),
-            WAITING_KIB_MAX - all.len() + 1
-        );
+        assert_eq!(routing.room.available_permits(), WAITING_KIB_MAX - all.len() + 1);
         assert!(matches!(all.last(), Some(StdioMessage::Last(_))));
     }
 }

@@ -150,16 +150,11 @@ pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
     let node = getppid();
     let command = server_command(spec)?;
     set_child_subreaper(Some(getpid())).map_err(io::Error::from)?;
-    for (resource, most) in [
-        (Resource::Core, 0),
-        (Resource::Nofile, FILES_MAX),
-        (Resource::Fsize, FILE_BYTES_MAX),
-    ] {
+    for (resource, most) in
+        [(Resource::Core, 0), (Resource::Nofile, FILES_MAX), (Resource::Fsize, FILE_BYTES_MAX)]
+    {
         // This fails if a lower limit is already set, which is just as good.
-        let limit = Rlimit {
-            current: Some(most),
-            maximum: Some(most),
-        };
+        let limit = Rlimit { current: Some(most), maximum: Some(most) };
         setrlimit(resource, limit).unwrap_or_default();
     }
     match spec.task {
@@ -174,10 +169,8 @@ pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
         .env_clear()
         .envs(&command.environment)
         .spawn();
-    let child = child.map_err(|source| SandboxError::Command {
-        command: command.executable,
-        source,
-    })?;
+    let child =
+        child.map_err(|source| SandboxError::Command { command: command.executable, source })?;
     let child = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let child = child.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
     Ok(supervise::supervise(child, node, (spec.memory, &spec.own))?)
@@ -190,10 +183,8 @@ pub fn check_landlock() -> Result<(), SandboxError> {
 
 /// Waits for the server's package, if the node installs one.
 fn server_command(spec: &SandboxSpec) -> Result<SandboxedCommand, SandboxError> {
-    let (executable, arguments) = spec
-        .command
-        .split_first()
-        .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+    let (executable, arguments) =
+        spec.command.split_first().ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
     let (mut environment, mut own) = (BTreeMap::new(), Vec::new());
     for (name, value) in std::env::vars_os() {
         match name.as_bytes().strip_prefix(VARIABLE_PREFIX.as_bytes()) {
@@ -243,9 +234,7 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<(), Sandbo
     match &spec.reads {
         None => reads.push("/".into()),
         Some(listed) => {
-            let listed = listed
-                .iter()
-                .filter(|it| !files::is_inside(it, &spec.writes));
+            let listed = listed.iter().filter(|it| !files::is_inside(it, &spec.writes));
             reads.extend(listed.cloned().chain(code::needed_by(command, &writes)));
         }
     }
@@ -254,9 +243,7 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<(), Sandbo
         Ok(data) => {
             mounts::hide_secrets(&secrets, &writes)?;
             data.hide_except(package.iter().chain([&spec.own]))?;
-            package
-                .iter()
-                .try_for_each(|it| mounts::make_read_only(it))?;
+            package.iter().try_for_each(|it| mounts::make_read_only(it))?;
         }
         Err(error) if spec.network.is_some() => return Err(SandboxError::Network(error)),
         Err(error) if spec.task == SandboxTask::CheckHiding => {
@@ -272,12 +259,7 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<(), Sandbo
     if let Some(network) = &spec.network {
         network::isolate(network, &spec.private).map_err(SandboxError::Network)?;
     }
-    let access = FileAccess {
-        reads,
-        package,
-        writes,
-        denied: visible,
-    };
+    let access = FileAccess { reads, package, writes, denied: visible };
     access.enforce().map_err(SandboxError::Kernel)?;
     if is_limited {
         syscalls::restrict().map_err(SandboxError::Syscalls)?;

@@ -60,11 +60,7 @@ impl StdioSettings {
         ];
         let missing = required.iter().filter(|(is_set, _)| self.strict && !is_set);
         let missing = Vec::from_iter(missing.map(|(_, flag)| *flag)).join(", ");
-        if missing.is_empty() {
-            Ok(())
-        } else {
-            Err(StdioFailure::Strict { missing })
-        }
+        if missing.is_empty() { Ok(()) } else { Err(StdioFailure::Strict { missing }) }
     }
 }
 
@@ -80,8 +76,6 @@ impl StdioMode {
 
     /// Parses a mode's name.
     pub fn named(text: &str) -> Option<Self> {
-        [Self::Sandboxed, Self::Off, Self::Unconfined]
-            .into_iter()
-            .find(|mode| mode.name() == text)
+        [Self::Sandboxed, Self::Off, Self::Unconfined].into_iter().find(|mode| mode.name() == text)
     }
 }

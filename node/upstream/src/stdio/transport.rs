@@ -77,11 +77,7 @@ impl InputChannel {
             Self::Posts(posts) => return posts.send(Bytes::copy_from_slice(body), by).await,
         };
         let (begins, mut begun) = oneshot::channel();
-        let line = StdinLine {
-            bytes: one_line(body),
-            by,
-            begins: Some(begins),
-        };
+        let line = StdinLine { bytes: one_line(body), by, begins: Some(begins) };
         let queued = async {
             lines.send(line).await.ok()?;
             (&mut begun).await.ok()
@@ -102,11 +98,7 @@ impl InputChannel {
     pub(super) fn mention(&self, body: &[u8], by: Moment) {
         match self {
             Self::Lines(lines) => {
-                let line = StdinLine {
-                    bytes: one_line(body),
-                    by,
-                    begins: None,
-                };
+                let line = StdinLine { bytes: one_line(body), by, begins: None };
                 drop(lines.try_send(line));
             }
             Self::Posts(posts) => {
@@ -120,11 +112,7 @@ impl InputChannel {
 
 impl SseMessageEndpoint {
     async fn send(&self, body: Bytes, by: Moment) -> Result<(), NotSent> {
-        let outgoing = Outgoing {
-            method: Method::POST,
-            headers: self.headers.clone(),
-            body,
-        };
+        let outgoing = Outgoing { method: Method::POST, headers: self.headers.clone(), body };
         let sent = self.pool.send(&self.target, outgoing, by).await?;
         let deadline = self.clock.moment().after(TAKEN_WITHIN);
         let end = self.end.clone();
@@ -132,11 +120,7 @@ impl SseMessageEndpoint {
             let taken = async {
                 let response = sent.response(deadline).await.ok()?;
                 let status = response.status();
-                response
-                    .into_body()
-                    .whole(TAKEN_BYTES_MAX, deadline)
-                    .await
-                    .ok()?;
+                response.into_body().whole(TAKEN_BYTES_MAX, deadline).await.ok()?;
                 status.is_success().then_some(())
             };
             if taken.await.is_none() {
@@ -151,9 +135,7 @@ impl SseMessageEndpoint {
 /// A message as one line. JSON has line breaks only between tokens, where a space is equivalent.
 pub fn one_line(body: &[u8]) -> Vec<u8> {
     let ends_line = |byte: u8| matches!(byte, b'\n' | b'\r');
-    let plain = body
-        .iter()
-        .map(|byte| if ends_line(*byte) { b' ' } else { *byte });
+    let plain = body.iter().map(|byte| if ends_line(*byte) { b' ' } else { *byte });
     plain.chain([b'\n']).collect()
 }
 

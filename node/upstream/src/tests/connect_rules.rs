@@ -16,10 +16,7 @@ async fn the_gateway_does_not_connect_to_itself() {
         .server(|_, mut stream, seen| async move { super::drain(&mut stream, &seen).await })
         .await;
     let bench = Bench::with(PoolLimits {
-        ways: ConnectRules {
-            own_ports: vec![target.port()],
-            ..ConnectRules::default()
-        },
+        ways: ConnectRules { own_ports: vec![target.port()], ..ConnectRules::default() },
         ..PoolLimits::default()
     });
     for host in ["127.0.0.1", "localhost"] {
@@ -61,10 +58,7 @@ async fn non_loopback_connections_go_through_the_proxy() {
     let reply = bench.exchange(&url("http://mcp.example:8080/mcp")).await;
     assert_eq!(reply.expect("a reply"), "ok");
     let refused = bench.send(&url("http://other.example/mcp")).await;
-    let status = matches!(
-        refused,
-        Err(NotSent::Connect(ConnectFailure::Proxy { status: 403 }))
-    );
+    let status = matches!(refused, Err(NotSent::Connect(ConnectFailure::Proxy { status: 403 })));
     assert!(status, "{refused:?}");
     // The address that the proxy resolves cannot be checked. A literal address is checked as usual.
     let networks = || vec!["10.0.0.0/8".parse().expect("a network")];
@@ -127,10 +121,8 @@ async fn the_proxy_gets_its_credentials_and_the_server_does_not() {
             assert_eq!(bench.exchange(&url).await.expect("a reply"), "ok");
         } else {
             let refused = bench.send(&url).await;
-            let is_named = matches!(
-                refused,
-                Err(NotSent::Connect(ConnectFailure::ProxyCredentials(_)))
-            );
+            let is_named =
+                matches!(refused, Err(NotSent::Connect(ConnectFailure::ProxyCredentials(_))));
             assert!(is_named, "{refused:?}");
         }
     }

@@ -36,10 +36,7 @@ async fn a_name_without_address_is_unresolved() {
     let bench = Bench::new();
     let target = Target::parse("http://no-such-host.invalid/").expect("a url");
     let result = bench.send(&target).await;
-    assert!(
-        matches!(result, Err(NotSent::Connect(ConnectFailure::Unresolved(_)))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(NotSent::Connect(ConnectFailure::Unresolved(_)))), "{result:?}");
 }
 
 #[tokio::test]
@@ -48,10 +45,7 @@ async fn a_metadata_address_is_forbidden() {
     let target = Target::parse("http://169.254.169.254/latest").expect("a url");
     let result = bench.send(&target).await;
     assert!(
-        matches!(
-            result,
-            Err(NotSent::Connect(ConnectFailure::AddressForbidden { .. }))
-        ),
+        matches!(result, Err(NotSent::Connect(ConnectFailure::AddressForbidden { .. }))),
         "{result:?}"
     );
 }
@@ -59,9 +53,7 @@ async fn a_metadata_address_is_forbidden() {
 /// A listener whose backlog is full, so that the kernel drops further connection attempts.
 async fn deaf() -> (TcpListener, Vec<TcpStream>, Target) {
     let socket = TcpSocket::new_v4().expect("a socket");
-    socket
-        .bind("127.0.0.1:0".parse().expect("an address"))
-        .expect("a free port");
+    socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a free port");
     let listener = socket.listen(1).expect("listening");
     let address = listener.local_addr().expect("bound");
     let mut queued = Vec::new();
@@ -81,17 +73,11 @@ async fn the_admit_deadline_ends_a_connect() {
 
 #[tokio::test]
 async fn the_connect_deadline_ends_a_connect() {
-    let bench = Bench::with(PoolLimits {
-        connect: SHORT,
-        ..PoolLimits::default()
-    });
+    let bench = Bench::with(PoolLimits { connect: SHORT, ..PoolLimits::default() });
     let (_listener, _queued, target) = deaf().await;
     let result = bench.send(&target).await;
     assert!(
-        matches!(
-            result,
-            Err(NotSent::Connect(ConnectFailure::TimedOut { after: SHORT }))
-        ),
+        matches!(result, Err(NotSent::Connect(ConnectFailure::TimedOut { after: SHORT }))),
         "{result:?}"
     );
 }
@@ -117,10 +103,7 @@ async fn not_sent_is_never_reported_if_a_byte_arrived() {
         match bench.send(&target).await {
             Ok(sent) => {
                 let result = sent.response(soon(LONG)).await;
-                assert!(
-                    matches!(result, Err(ResponseReadError::Closed(_))),
-                    "{result:?}"
-                );
+                assert!(matches!(result, Err(ResponseReadError::Closed(_))), "{result:?}");
                 while seen.bytes() == 0 {
                     drained.recv().await.expect("a connection ends");
                 }
@@ -149,13 +132,7 @@ async fn a_request_that_began_is_never_sent_again() {
     }
     use Point::{AfterRequest, AfterTenBytes, MidBody, MidHead, ResetAfterRequest};
 
-    for point in [
-        AfterTenBytes,
-        AfterRequest,
-        MidHead,
-        MidBody,
-        ResetAfterRequest,
-    ] {
+    for point in [AfterTenBytes, AfterRequest, MidHead, MidBody, ResetAfterRequest] {
         let bench = Bench::new();
         let (target, seen) = bench
             .server(move |_, mut stream, seen| async move {
@@ -179,10 +156,7 @@ async fn a_request_that_began_is_never_sent_again() {
             .await;
         let result = bench.exchange(&target).await;
         assert!(
-            matches!(
-                result,
-                Err(ResponseReadError::Closed(_) | ResponseReadError::Connection(_))
-            ),
+            matches!(result, Err(ResponseReadError::Closed(_) | ResponseReadError::Connection(_))),
             "{point:?}: {result:?}"
         );
         assert_eq!(seen.requests(), 1, "{point:?}");
@@ -216,10 +190,7 @@ async fn a_response_that_is_not_http_is_malformed() {
             })
             .await;
         let result = bench.exchange(&target).await;
-        assert!(
-            matches!(result, Err(ResponseReadError::Malformed(_))),
-            "{shown:?}: {result:?}"
-        );
+        assert!(matches!(result, Err(ResponseReadError::Malformed(_))), "{shown:?}: {result:?}");
         assert_eq!(seen.requests(), 1);
     }
 }
@@ -237,10 +208,7 @@ async fn an_unrequested_protocol_upgrade_is_an_error() {
         })
         .await;
     let result = bench.exchange(&target).await;
-    assert!(
-        matches!(result, Err(ResponseReadError::Upgraded)),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(ResponseReadError::Upgraded)), "{result:?}");
 }
 
 #[tokio::test]
@@ -253,24 +221,15 @@ async fn a_slow_head_times_out_and_its_connection_is_dropped() {
             let dropped = dropped.lock().expect("no panic").take();
             async move {
                 read_request(&mut stream, &seen).await.expect("a request");
-                stream
-                    .write_all(b"HTTP/1.1 200 OK\r\n")
-                    .await
-                    .expect("written");
+                stream.write_all(b"HTTP/1.1 200 OK\r\n").await.expect("written");
                 drain(&mut stream, &seen).await;
-                dropped
-                    .expect("one connection")
-                    .send(())
-                    .expect("the test waits");
+                dropped.expect("one connection").send(()).expect("the test waits");
             }
         })
         .await;
     let sent = bench.send(&target).await.expect("sent");
     let result = sent.response(soon(SHORT)).await;
-    assert!(
-        matches!(result, Err(ResponseReadError::TimedOut)),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(ResponseReadError::TimedOut)), "{result:?}");
     dropping.await.expect("the server sees its client go");
     assert_eq!(seen.requests(), 1);
 }
@@ -289,10 +248,7 @@ async fn a_body_that_never_ends_times_out() {
     let sent = bench.send(&target).await.expect("sent");
     let response = sent.response(soon(LONG)).await.expect("a head");
     let result = response.into_body().whole(100, soon(SHORT)).await;
-    assert!(
-        matches!(result, Err(ResponseReadError::TimedOut)),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(ResponseReadError::TimedOut)), "{result:?}");
 }
 
 #[tokio::test]
@@ -312,10 +268,9 @@ async fn a_reply_over_its_limit_is_refused_declared_or_not() {
             let result = response.into_body().whole(limit, soon(LONG)).await;
             match fits {
                 true => assert_eq!(result.expect("whole"), "eleven byte"),
-                false => assert!(matches!(
-                    result,
-                    Err(ResponseReadError::TooLarge { limit: 10, .. })
-                )),
+                false => {
+                    assert!(matches!(result, Err(ResponseReadError::TooLarge { limit: 10, .. })))
+                }
             }
         }
     }
@@ -329,18 +284,13 @@ async fn shut(gateway: &SendGuard) -> Shut {
 #[tokio::test]
 async fn the_send_guard_blocks_the_first_byte_after_the_deadline() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let near = TcpStream::connect(listener.local_addr().expect("bound"))
-        .await
-        .expect("connected");
+    let near = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connected");
     let (mut far, _peer) = listener.accept().await.expect("accepted");
     let gateway = SendGuard::new(Clock::default());
     let mut gated = GuardedSocket::new(near, Arc::clone(&gateway), false);
 
     gateway.arm(soon(LONG));
-    gated
-        .write_all(b"first")
-        .await
-        .expect("before the deadline");
+    gated.write_all(b"first").await.expect("before the deadline");
     assert_eq!(shut(&gateway).await, Shut::Sent);
     gateway.disarm();
 
@@ -349,46 +299,31 @@ async fn the_send_guard_blocks_the_first_byte_after_the_deadline() {
     while Clock::default().moment() < admit {
         std::hint::spin_loop();
     }
-    let error = gated
-        .write_all(b"late")
-        .await
-        .expect_err("after the deadline");
+    let error = gated.write_all(b"late").await.expect_err("after the deadline");
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
     assert_eq!(shut(&gateway).await, Shut::Unsent);
     gated.write_all(b"later").await.expect_err("for good");
     gated.shutdown().await.expect("closing is no byte");
 
     let mut received = Vec::new();
-    far.read_to_end(&mut received)
-        .await
-        .expect("read to the end");
+    far.read_to_end(&mut received).await.expect("read to the end");
     assert_eq!(received, b"first");
 }
 
 #[tokio::test]
 async fn a_shut_send_guard_stays_shut() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let near = TcpStream::connect(listener.local_addr().expect("bound"))
-        .await
-        .expect("connected");
+    let near = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connected");
     let (mut far, _peer) = listener.accept().await.expect("accepted");
     let gateway = SendGuard::new(Clock::default());
     let mut gated = GuardedSocket::new(near, Arc::clone(&gateway), false);
     gateway.arm(soon(LONG));
     assert_eq!(shut(&gateway).await, Shut::Unsent);
-    gated
-        .write_all(b"no")
-        .await
-        .expect_err("shut before the first byte");
+    gated.write_all(b"no").await.expect_err("shut before the first byte");
     gateway.disarm();
-    gated
-        .write_all(b"no")
-        .await
-        .expect_err("disarming does not open it");
+    gated.write_all(b"no").await.expect_err("disarming does not open it");
     drop(gated);
     let mut received = Vec::new();
-    far.read_to_end(&mut received)
-        .await
-        .expect("read to the end");
+    far.read_to_end(&mut received).await.expect("read to the end");
     assert_eq!(received, b"");
 }

@@ -56,9 +56,7 @@ impl Seen {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(LONG, closed)
-            .await
-            .expect("every connection is closed in time");
+        tokio::time::timeout(LONG, closed).await.expect("every connection is closed in time");
     }
 
     fn requests(&self) -> usize {
@@ -80,10 +78,7 @@ impl Bench {
     fn with(limits: PoolLimits) -> Self {
         let tasks = TaskTracker::new();
         let tls = tls_config(rustls::RootCertStore::empty());
-        Self {
-            pool: Pool::new(limits, tls, tasks.clone(), Clock::default()),
-            tasks,
-        }
+        Self { pool: Pool::new(limits, tls, tasks.clone(), Clock::default()), tasks }
     }
 
     /// A server that runs `script` for each connection, with the connection's number from 0.
@@ -135,11 +130,7 @@ fn soon(later: Duration) -> Moment {
 fn post(body: &str) -> Outgoing {
     let mut headers = HeaderMap::new();
     headers.insert("content-type", "application/json".parse().expect("a value"));
-    Outgoing {
-        method: Method::POST,
-        headers,
-        body: Bytes::from(body.to_owned()),
-    }
+    Outgoing { method: Method::POST, headers, body: Bytes::from(body.to_owned()) }
 }
 
 /// Reads one request, head and body; `None` when the client ends before it does.
@@ -148,9 +139,7 @@ async fn read_request<R: AsyncRead + Unpin>(stream: &mut R, seen: &Seen) -> Opti
     let whole = loop {
         let text = String::from_utf8_lossy(&bytes).into_owned();
         if let Some((head, body)) = text.split_once("\r\n\r\n") {
-            let length = head
-                .lines()
-                .find_map(|line| line.strip_prefix("content-length: "));
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let length: usize = length.unwrap_or("0").parse().expect("a length");
             if body.len() >= length {
                 break text;

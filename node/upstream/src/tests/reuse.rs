@@ -20,9 +20,7 @@ async fn answer_all(mut stream: TcpStream, seen: Arc<Seen>, reply: &'static [u8]
 #[tokio::test]
 async fn five_hundred_requests_share_one_connection() {
     let bench = Bench::new();
-    let (target, seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
+    let (target, seen) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
     for _ in 0..500 {
         assert_eq!(bench.exchange(&target).await.expect("a reply"), "ok");
     }
@@ -41,34 +39,17 @@ async fn every_framing_is_read_in_full_and_connections_are_reused_if_possible() 
             "a bc",
             1,
         ),
-        (
-            b"HTTP/1.1 103 Early\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok",
-            "ok",
-            1,
-        ),
-        (
-            b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\nok",
-            "ok",
-            3,
-        ),
-        (
-            b"HTTP/1.1 200 OK\r\nkeep-alive: timeout=1\r\ncontent-length: 2\r\n\r\nok",
-            "ok",
-            3,
-        ),
+        (b"HTTP/1.1 103 Early\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok", "ok", 1),
+        (b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\nok", "ok", 3),
+        (b"HTTP/1.1 200 OK\r\nkeep-alive: timeout=1\r\ncontent-length: 2\r\n\r\nok", "ok", 3),
     ];
     for (reply, body, connections) in cases {
         let bench = Bench::new();
-        let (target, seen) = bench
-            .server(move |_, stream, seen| answer_all(stream, seen, reply))
-            .await;
+        let (target, seen) =
+            bench.server(move |_, stream, seen| answer_all(stream, seen, reply)).await;
         let shown = String::from_utf8_lossy(reply);
         for _ in 0..3 {
-            assert_eq!(
-                bench.exchange(&target).await.expect("a reply"),
-                body,
-                "{shown}"
-            );
+            assert_eq!(bench.exchange(&target).await.expect("a reply"), body, "{shown}");
         }
         assert_eq!(seen.connections(), connections, "{shown}");
         assert_eq!(seen.requests(), 3, "{shown}");
@@ -85,9 +66,7 @@ async fn the_request_on_the_wire_is_framed_by_us_alone() {
             let tell = tell.lock().expect("no panic").take();
             async move {
                 let request = read_request(&mut stream, &seen).await.expect("a request");
-                tell.expect("one connection")
-                    .send(request)
-                    .expect("the test waits");
+                tell.expect("one connection").send(request).expect("the test waits");
                 stream.write_all(OK).await.expect("written");
             }
         })
@@ -103,15 +82,9 @@ async fn the_request_on_the_wire_is_framed_by_us_alone() {
         ("upgrade", "h2c"),
         ("x-a", "kept"),
     ] {
-        outgoing
-            .headers
-            .append(name, value.parse().expect("a value"));
+        outgoing.headers.append(name, value.parse().expect("a value"));
     }
-    let sent = bench
-        .pool
-        .send(&target, outgoing, soon(LONG))
-        .await
-        .expect("sent");
+    let sent = bench.pool.send(&target, outgoing, soon(LONG)).await.expect("sent");
     sent.response(soon(LONG)).await.expect("a reply");
     let request = told.await.expect("the server tells");
     let mut lines: Vec<&str> = request.split("\r\n").collect();
@@ -194,13 +167,8 @@ async fn unsolicited_data_is_not_taken_for_the_next_response() {
 
 #[tokio::test]
 async fn an_idle_connection_is_closed_in_time() {
-    let bench = Bench::with(PoolLimits {
-        idle: SHORT,
-        ..PoolLimits::default()
-    });
-    let (target, seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
+    let bench = Bench::with(PoolLimits { idle: SHORT, ..PoolLimits::default() });
+    let (target, seen) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
     bench.exchange(&target).await.expect("a reply");
     seen.none_open().await;
     bench.exchange(&target).await.expect("a reply");
@@ -209,10 +177,7 @@ async fn an_idle_connection_is_closed_in_time() {
 
 #[tokio::test]
 async fn all_servers_share_the_limit_on_idle_connections() {
-    let bench = Bench::with(PoolLimits {
-        idle_connections: 1,
-        ..PoolLimits::default()
-    });
+    let bench = Bench::with(PoolLimits { idle_connections: 1, ..PoolLimits::default() });
     let serve = || bench.server(|_, stream, seen| answer_all(stream, seen, OK));
     let ((first, kept), (second, closed)) = (serve().await, serve().await);
     for target in [&first, &second, &first, &second] {
@@ -225,9 +190,7 @@ async fn all_servers_share_the_limit_on_idle_connections() {
 async fn a_body_dropped_before_its_end_costs_its_connection() {
     let bench = Bench::new();
     let reply = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3\r\na b\r\n";
-    let (target, seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, reply))
-        .await;
+    let (target, seen) = bench.server(|_, stream, seen| answer_all(stream, seen, reply)).await;
     for connections in 1..4 {
         let sent = bench.send(&target).await.expect("sent");
         let response = sent.response(soon(LONG)).await.expect("a head");
@@ -241,14 +204,9 @@ async fn a_body_dropped_before_its_end_costs_its_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_never_exceed_the_limit() {
-    let bench = Bench::with(PoolLimits {
-        connections: 4,
-        ..PoolLimits::default()
-    });
+    let bench = Bench::with(PoolLimits { connections: 4, ..PoolLimits::default() });
     let bench = Arc::new(bench);
-    let (target, seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
+    let (target, seen) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
     let clients = TaskTracker::new();
     for _ in 0..64 {
         let (bench, target) = (Arc::clone(&bench), target.clone());
@@ -267,25 +225,13 @@ async fn connections_never_exceed_the_limit() {
 
 #[tokio::test]
 async fn a_full_pool_refuses_at_the_deadline_and_serves_again_when_freed() {
-    let bench = Bench::with(PoolLimits {
-        connections: 1,
-        ..PoolLimits::default()
-    });
-    let (target, seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
+    let bench = Bench::with(PoolLimits { connections: 1, ..PoolLimits::default() });
+    let (target, seen) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
     let held = bench.send(&target).await.expect("sent");
     let result = bench.pool.send(&target, post("x"), soon(SHORT)).await;
-    assert!(
-        matches!(result, Err(NotSent::PoolFull { connections: 1 })),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(NotSent::PoolFull { connections: 1 })), "{result:?}");
     let response = held.response(soon(LONG)).await.expect("a reply");
-    response
-        .into_body()
-        .whole(2, soon(LONG))
-        .await
-        .expect("whole");
+    response.into_body().whole(2, soon(LONG)).await.expect("whole");
     bench.exchange(&target).await.expect("a reply");
     assert_eq!(seen.requests(), 2);
     assert_eq!(seen.connections(), 1);
@@ -293,24 +239,13 @@ async fn a_full_pool_refuses_at_the_deadline_and_serves_again_when_freed() {
 
 #[tokio::test]
 async fn too_many_origins_are_refused_until_one_has_no_connection_left() {
-    let limits = PoolLimits {
-        origins: 1,
-        idle: SHORT,
-        ..PoolLimits::default()
-    };
+    let limits = PoolLimits { origins: 1, idle: SHORT, ..PoolLimits::default() };
     let bench = Bench::with(limits);
-    let (first, seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
-    let (second, _) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
+    let (first, seen) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
+    let (second, _) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
     bench.exchange(&first).await.expect("a reply");
     let result = bench.send(&second).await;
-    assert!(
-        matches!(result, Err(NotSent::TooManyOrigins { origins: 1 })),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(NotSent::TooManyOrigins { origins: 1 })), "{result:?}");
     seen.none_open().await;
     bench.exchange(&second).await.expect("a reply");
 }
@@ -321,39 +256,24 @@ async fn a_closed_pool_finishes_in_flight_requests_and_ends_its_tasks() {
     let tls = tls_config(rustls::RootCertStore::empty());
     let pool = Pool::new(PoolLimits::default(), tls, tasks.clone(), Clock::default());
     let bench = Bench::new();
-    let (target, _seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
-    let idle = pool
-        .send(&target, post("x"), soon(LONG))
-        .await
-        .expect("sent");
-    let busy = pool
-        .send(&target, post("x"), soon(LONG))
-        .await
-        .expect("sent");
+    let (target, _seen) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
+    let idle = pool.send(&target, post("x"), soon(LONG)).await.expect("sent");
+    let busy = pool.send(&target, post("x"), soon(LONG)).await.expect("sent");
     let reply = idle.response(soon(LONG)).await.expect("a reply");
     reply.into_body().whole(2, soon(LONG)).await.expect("whole");
     pool.close();
     let result = pool.send(&target, post("x"), soon(LONG)).await;
     assert!(matches!(result, Err(NotSent::Closed)), "{result:?}");
     let reply = busy.response(soon(LONG)).await.expect("a reply");
-    assert_eq!(
-        reply.into_body().whole(2, soon(LONG)).await.expect("whole"),
-        "ok"
-    );
+    assert_eq!(reply.into_body().whole(2, soon(LONG)).await.expect("whole"), "ok");
     tasks.close();
-    tokio::time::timeout(LONG, tasks.wait())
-        .await
-        .expect("all drivers end");
+    tokio::time::timeout(LONG, tasks.wait()).await.expect("all drivers end");
 }
 
 #[tokio::test]
 async fn a_connection_is_replaced_only_if_another_runtime_keeps_using_it() {
     let bench = Arc::new(Bench::new());
-    let (target, seen) = bench
-        .server(|_, stream, seen| answer_all(stream, seen, OK))
-        .await;
+    let (target, seen) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let other = builder.worker_threads(1).enable_all().build().unwrap();
     let there = || {

@@ -16,9 +16,7 @@ type ReceivedCounts = Arc<Mutex<HashMap<String, usize>>>;
 
 /// A deterministic pseudo-random number.
 fn mixed(seed: usize) -> usize {
-    let mut x = u64::try_from(seed)
-        .expect("fits")
-        .wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mut x = u64::try_from(seed).expect("fits").wrapping_add(0x9e37_79b9_7f4a_7c15);
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     usize::try_from((x ^ (x >> 31)) % 1_000_003).expect("fits")
@@ -38,19 +36,11 @@ async fn moody(number: usize, mut stream: TcpStream, seen: Arc<Seen>, audit_log:
             return;
         };
         let name = request.rsplit("\r\n").next().expect("a body").to_owned();
-        *audit_log
-            .lock()
-            .expect("no panic")
-            .entry(name.clone())
-            .or_insert(0) += 1;
+        *audit_log.lock().expect("no panic").entry(name.clone()).or_insert(0) += 1;
         let reply = format!(
             "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n{}\r\n{name}",
             name.len(),
-            if mood == 2 {
-                "connection: close\r\n"
-            } else {
-                ""
-            }
+            if mood == 2 { "connection: close\r\n" } else { "" }
         );
         let cut = match mood {
             3 => 0,
@@ -66,10 +56,7 @@ async fn moody(number: usize, mut stream: TcpStream, seen: Arc<Seen>, audit_log:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_answer_agrees_with_what_the_server_saw() {
-    let bench = Arc::new(Bench::with(PoolLimits {
-        connections: 6,
-        ..PoolLimits::default()
-    }));
+    let bench = Arc::new(Bench::with(PoolLimits { connections: 6, ..PoolLimits::default() }));
     let audit_log = ReceivedCounts::default();
     let kept = Arc::clone(&audit_log);
     let (target, _seen) = bench
@@ -84,14 +71,7 @@ async fn every_answer_agrees_with_what_the_server_saw() {
         clients.spawn(async move {
             for request in 0..REQUESTS {
                 let name = format!("r{client}-{request}");
-                let times = || {
-                    audit_log
-                        .lock()
-                        .expect("no panic")
-                        .get(&name)
-                        .copied()
-                        .unwrap_or(0)
-                };
+                let times = || audit_log.lock().expect("no panic").get(&name).copied().unwrap_or(0);
                 let class = match bench.pool.send(&target, post(&name), soon(LONG)).await {
                     Err(_not_sent) => {
                         assert_eq!(times(), 0, "{name} was said to be not sent");
@@ -116,10 +96,7 @@ async fn every_answer_agrees_with_what_the_server_saw() {
     clients.close();
     clients.wait().await;
     let audit_log = audit_log.lock().expect("no panic");
-    assert!(
-        audit_log.values().all(|times| *times == 1),
-        "sent twice: {audit_log:?}"
-    );
+    assert!(audit_log.values().all(|times| *times == 1), "sent twice: {audit_log:?}");
     let tally = *tally.lock().expect("no panic");
     // Both successes and failures must have occurred, or the test proves nothing.
     assert!(tally[1] > CLIENTS * REQUESTS / 2, "{tally:?}");

@@ -30,10 +30,7 @@ fn trusting(limits: PoolLimits) -> Bench {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(ROOT)).expect("a root");
     let tasks = TaskTracker::new();
-    Bench {
-        pool: Pool::new(limits, tls_config(roots), tasks.clone(), Clock::default()),
-        tasks,
-    }
+    Bench { pool: Pool::new(limits, tls_config(roots), tasks.clone(), Clock::default()), tasks }
 }
 
 /// A TLS server that serves up to `requests` requests on each connection and then closes it.
@@ -81,10 +78,7 @@ async fn an_untrusted_server_gets_no_byte_of_the_request() {
     let bench = Bench::new();
     let (target, seen) = server(&bench, 1).await;
     let result = bench.send(&target).await;
-    assert!(
-        matches!(result, Err(NotSent::Connect(ConnectFailure::Tls(_)))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(NotSent::Connect(ConnectFailure::Tls(_)))), "{result:?}");
     assert_eq!(seen.bytes(), 0);
 }
 
@@ -93,10 +87,7 @@ async fn a_certificate_for_another_name_is_refused() {
     let bench = trusting(PoolLimits::default());
     let (target, seen) = server(&bench, 1).await;
     let result = bench.send(&at("127.0.0.1", &target)).await;
-    assert!(
-        matches!(result, Err(NotSent::Connect(ConnectFailure::Tls(_)))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(NotSent::Connect(ConnectFailure::Tls(_)))), "{result:?}");
     assert_eq!(seen.bytes(), 0);
 }
 
@@ -105,30 +96,20 @@ async fn a_server_that_speaks_no_tls_is_told_apart() {
     let bench = trusting(PoolLimits::default());
     let (target, _seen) = bench
         .server(|_, mut stream, seen| async move {
-            stream
-                .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
-                .await
-                .expect("written");
+            stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.expect("written");
             drain(&mut stream, &seen).await;
         })
         .await;
     let result = bench.send(&at("localhost", &target)).await;
-    assert!(
-        matches!(result, Err(NotSent::Connect(ConnectFailure::Tls(_)))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(NotSent::Connect(ConnectFailure::Tls(_)))), "{result:?}");
 }
 
 #[tokio::test]
 async fn a_silent_handshake_ends_at_the_admit_deadline() {
     let bench = trusting(PoolLimits::default());
-    let (target, _seen) = bench
-        .server(|_, mut stream, seen| async move { drain(&mut stream, &seen).await })
-        .await;
-    let result = bench
-        .pool
-        .send(&at("localhost", &target), post("x"), soon(SHORT))
-        .await;
+    let (target, _seen) =
+        bench.server(|_, mut stream, seen| async move { drain(&mut stream, &seen).await }).await;
+    let result = bench.pool.send(&at("localhost", &target), post("x"), soon(SHORT)).await;
     assert!(matches!(result, Err(NotSent::DeadlinePassed)), "{result:?}");
 }
 

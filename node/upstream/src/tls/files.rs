@@ -135,10 +135,7 @@ pub(super) fn read<T>(
         Ok(_) => parse(&bytes),
         Err(error) => Err(TlsFileFault::Read(error)),
     };
-    parsed.map_err(|fault| TlsFileError {
-        path: path.to_owned(),
-        fault,
-    })
+    parsed.map_err(|fault| TlsFileError { path: path.to_owned(), fault })
 }
 
 /// The certificate blocks of a PEM file, without comments and keys, and with plain line ends.
@@ -150,11 +147,7 @@ pub(super) fn certificate_blocks(bytes: &[u8]) -> Result<String, TlsFileFault> {
         if body.contains('-') {
             return Err(TlsFileFault::Damaged);
         }
-        for line in [BEGIN]
-            .into_iter()
-            .chain(body.split_whitespace())
-            .chain([END])
-        {
+        for line in [BEGIN].into_iter().chain(body.split_whitespace()).chain([END]) {
             blocks.push_str(line);
             blocks.push('\n');
         }

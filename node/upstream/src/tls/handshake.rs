@@ -22,20 +22,16 @@ pub fn explain_handshake(error: &io::Error, name_ca: &str) -> String {
     }
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "the rare faults keep the library's words"
-)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "the rare faults keep the library's words")]
 fn certificate(fault: &CertificateError, name_ca: &str) -> String {
     match fault {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
             "the issuer of its certificate is not trusted; {name_ca}, and check that the server \
              sends its intermediate certificates"
         ),
-        CertificateError::ExpiredContext { not_after, .. } => format!(
-            "its certificate expired on {}; renew it",
-            utc(not_after.as_secs())
-        ),
+        CertificateError::ExpiredContext { not_after, .. } => {
+            format!("its certificate expired on {}; renew it", utc(not_after.as_secs()))
+        }
         CertificateError::NotValidYetContext { not_before, .. } => format!(
             "its certificate is not valid before {}; check this machine's clock",
             utc(not_before.as_secs())

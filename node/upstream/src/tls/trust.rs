@@ -40,10 +40,7 @@ pub fn trust() -> ServerTrust {
 impl ServerTrust {
     fn of(roots: RootCertStore) -> Self {
         let roots = Arc::new(roots);
-        Self {
-            config: tls_config(Arc::clone(&roots)),
-            roots,
-        }
+        Self { config: tls_config(Arc::clone(&roots)), roots }
     }
 
     /// These CAs and, if there is one, `private` too.

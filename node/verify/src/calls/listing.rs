@@ -17,9 +17,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The maximum column width. Longer values overflow their column.
 const WIDTH_MAX: usize = 60;
 
-const TABLE_HEADS: [&str; 9] = [
-    "TIME", "CALL", "USER", "GRANT", "SERVER", "TOOL", "DECISION", "OUTCOME", "RULE",
-];
+const TABLE_HEADS: [&str; 9] =
+    ["TIME", "CALL", "USER", "GRANT", "SERVER", "TOOL", "DECISION", "OUTCOME", "RULE"];
 const CSV_HEADS: &str = "time,call,index,user,grant,client,server,method,tool,decision,policy,\
                          rule,reason,message,request,outcome,cause,duration_us,bytes";
 
@@ -135,12 +134,10 @@ impl CallListing {
             row.outcome.as_deref().unwrap_or("-"),
             row.rule.as_deref().unwrap_or("-"),
         ];
-        let payloads = self
-            .wanted(payloads(row))
-            .map(|(status, value)| match value {
-                Some(value) => Cow::Borrowed(value),
-                None => Cow::Owned(format!("({status})")),
-            });
+        let payloads = self.wanted(payloads(row)).map(|(status, value)| match value {
+            Some(value) => Cow::Borrowed(value),
+            None => Cow::Owned(format!("({status})")),
+        });
         let cells = cells.into_iter().map(Cow::Borrowed).chain(payloads);
         cells.map(|cell| escape_line(&cell).into_owned()).collect()
     }
@@ -209,9 +206,6 @@ impl CallListing {
 
 /// The status and the text of the arguments, and of the result.
 fn payloads(row: &CallRow) -> [(&str, Option<&str>); 2] {
-    [
-        (&row.arguments_status, &row.arguments),
-        (&row.result_status, &row.result),
-    ]
-    .map(|(status, value)| (&**status, value.as_deref().map(RawValue::get)))
+    [(&row.arguments_status, &row.arguments), (&row.result_status, &row.result)]
+        .map(|(status, value)| (&**status, value.as_deref().map(RawValue::get)))
 }

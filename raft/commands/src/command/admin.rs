@@ -39,11 +39,7 @@ pub enum AdminCommand {
         to: String,
     },
     /// Accepts exactly these tool definitions, now or when the server lists them.
-    ToolsPin {
-        actor: String,
-        server: ServerId,
-        hashes: ToolHashes,
-    },
+    ToolsPin { actor: String, server: ServerId, hashes: ToolHashes },
     /// Approves a call or a change, with a reason.
     Approve {
         /// The approver.
@@ -66,10 +62,9 @@ impl AdminCommand {
     /// See [`super::Command::version`].
     pub(super) fn version(&self) -> u16 {
         match self {
-            Self::RoleAssign { role, .. }
-            | Self::SsoRole {
-                role: Some(role), ..
-            } => role.staff.role.version().max(CHANGE_SETS),
+            Self::RoleAssign { role, .. } | Self::SsoRole { role: Some(role), .. } => {
+                role.staff.role.version().max(CHANGE_SETS)
+            }
             Self::ToolReject { .. } => ANNOTATIONS,
             Self::SsoRole { .. }
             | Self::UserRename { .. }

@@ -46,12 +46,7 @@ impl From<Intent> for IntentFrom {
 
 impl From<(Intent, Vec<PlaintextArgument>)> for IntentFrom {
     fn from((intent, clear): (Intent, Vec<PlaintextArgument>)) -> Self {
-        Self {
-            intent,
-            clear,
-            from: None,
-            resumes: None,
-        }
+        Self { intent, clear, from: None, resumes: None }
     }
 }
 

@@ -57,10 +57,7 @@ impl CaptureSetting {
     };
 
     /// The setting that a new cluster is given.
-    pub const NEW_CLUSTER: Self = Self {
-        level: CaptureLevel::Arguments,
-        ..Self::OFF
-    };
+    pub const NEW_CLUSTER: Self = Self { level: CaptureLevel::Arguments, ..Self::OFF };
 }
 
 /// A payload that was to be captured.

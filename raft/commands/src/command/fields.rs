@@ -129,9 +129,7 @@ pub struct IntentParts {
 
 impl IntentParts {
     pub fn context(&self, call: CallId) -> Option<&CallContext> {
-        self.contexts
-            .iter()
-            .find_map(|(of, context)| (*of == call).then_some(context))
+        self.contexts.iter().find_map(|(of, context)| (*of == call).then_some(context))
     }
 
     pub fn new(asked: IntentFrom, fields: impl IntoIterator<Item = IntentField>) -> Self {
@@ -221,20 +219,14 @@ impl Command {
         if version >= PAYLOADS || fields.iter().any(|field| field.version() >= PAYLOADS) {
             return Self::IntentWith(asked, fields);
         }
-        let IntentParts {
-            asked,
-            under,
-            controls,
-            ..
-        } = IntentParts::new(asked, fields);
+        let IntentParts { asked, under, controls, .. } = IntentParts::new(asked, fields);
         match under {
             _ if !controls.is_empty() => Self::IntentControlled(asked, under, controls),
             Some(under) => Self::IntentSignedIn(asked, under),
             None if version >= GARBAGE_COLLECTION => Self::IntentFrom(asked),
-            None if version >= EVIDENCE && !asked.clear.is_empty() => Self::IntentClear {
-                intent: asked.intent,
-                clear: asked.clear,
-            },
+            None if version >= EVIDENCE && !asked.clear.is_empty() => {
+                Self::IntentClear { intent: asked.intent, clear: asked.clear }
+            }
             None => Self::Intent(asked.intent),
         }
     }
@@ -246,27 +238,14 @@ impl Command {
         if version >= PAYLOADS || fields.iter().any(|field| field.version() >= PAYLOADS) {
             return Self::OutcomeWith(outcome, fields);
         }
-        let OutcomeParts {
-            cause,
-            asks,
-            credentials,
-            inspected,
-            ..
-        } = OutcomeParts::new(fields);
+        let OutcomeParts { cause, asks, credentials, inspected, .. } = OutcomeParts::new(fields);
         match (inspected, asks, cause) {
-            (Some(inspected), asks, cause) => Self::OutcomeInspected {
-                outcome,
-                cause,
-                asks,
-                credentials,
-                inspected,
-            },
-            (None, asks, cause) if !credentials.is_empty() => Self::OutcomeSent {
-                outcome,
-                cause,
-                asks,
-                credentials,
-            },
+            (Some(inspected), asks, cause) => {
+                Self::OutcomeInspected { outcome, cause, asks, credentials, inspected }
+            }
+            (None, asks, cause) if !credentials.is_empty() => {
+                Self::OutcomeSent { outcome, cause, asks, credentials }
+            }
             (None, Some(asks), _) if version >= GARBAGE_COLLECTION => {
                 Self::OutcomeAsks { outcome, asks }
             }

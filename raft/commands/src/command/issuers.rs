@@ -117,9 +117,7 @@ impl IssuerUse {
 impl IssuerSettings {
     /// The rules for one subject, in order.
     pub fn rules_of<'s>(&'s self, subject: &str) -> impl Iterator<Item = &'s IssuerRule> {
-        self.rules
-            .iter()
-            .filter(move |rule| rule.subject == subject)
+        self.rules.iter().filter(move |rule| rule.subject == subject)
     }
 }
 
@@ -127,10 +125,7 @@ impl IssuerProof {
     /// What audit records say about the caller.
     #[must_use]
     pub fn recorded(&self) -> RecordedWorkload<'_> {
-        RecordedWorkload {
-            issuer: &self.issuer,
-            subject: &self.subject,
-        }
+        RecordedWorkload { issuer: &self.issuer, subject: &self.subject }
     }
 }
 

@@ -16,11 +16,7 @@ pub enum KnownCommand {
     /// Stores a holder's key, unless the holder has one.
     KeyPut(SetHolder, HolderKey),
     /// Adds all of these values or none, and replaces those that the set has.
-    Add {
-        actor: String,
-        source: ValueSource,
-        values: SealedValues,
-    },
+    Add { actor: String, source: ValueSource, values: SealedValues },
     /// Removes values. Their fingerprints keep results from adding them again.
     Remove {
         actor: String,

@@ -19,10 +19,7 @@ impl LockId {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_id = text.len() == ID_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-        u32::from_str_radix(text, 16)
-            .ok()
-            .filter(|_| is_id)
-            .map(Self)
+        u32::from_str_radix(text, 16).ok().filter(|_| is_id).map(Self)
     }
 }
 
@@ -55,12 +52,7 @@ pub enum LockSource {
 }
 
 impl LockSource {
-    pub const ALL: [Self; 4] = [
-        Self::Administrator,
-        Self::Responder,
-        Self::Policy,
-        Self::Recovery,
-    ];
+    pub const ALL: [Self; 4] = [Self::Administrator, Self::Responder, Self::Policy, Self::Recovery];
 
     /// The source's name in records, metrics and the admin API.
     #[must_use]

@@ -22,11 +22,7 @@ pub enum PartCommand {
         prefix: String,
     },
     /// Removes a server from a grant that has a token.
-    Remove {
-        actor: String,
-        grant: GrantId,
-        server: ServerId,
-    },
+    Remove { actor: String, grant: GrantId, server: ServerId },
     /// Sets the servers of a user's SSO grant for all servers, and creates the grants that are
     /// missing. A server whose grant was revoked is left out.
     SsoServers {

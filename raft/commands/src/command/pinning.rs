@@ -87,13 +87,7 @@ impl Tool {
 
 impl ToolVariants {
     pub fn none(server: ServerId, name: String) -> Self {
-        Self {
-            server,
-            name,
-            accepted: Vec::new(),
-            waiting: Vec::new(),
-            callers: BTreeMap::new(),
-        }
+        Self { server, name, accepted: Vec::new(), waiting: Vec::new(), callers: BTreeMap::new() }
     }
 
     pub fn is_empty(&self) -> bool {

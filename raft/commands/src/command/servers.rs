@@ -179,29 +179,17 @@ impl Upstream {
     #[must_use]
     pub fn stdio(&self) -> Option<StdioDefinition<'_>> {
         let (command, environment, writes, options) = match self {
-            Self::Stdio {
-                command,
-                environment,
-                writes,
-            } => (command, environment, writes, &[][..]),
-            Self::Sandboxed {
-                command,
-                environment,
-                writes,
-                options,
-            } => (command, environment, writes, options.as_slice()),
+            Self::Stdio { command, environment, writes } => (command, environment, writes, &[][..]),
+            Self::Sandboxed { command, environment, writes, options } => {
+                (command, environment, writes, options.as_slice())
+            }
             Self::Endpoint { .. }
             | Self::Extended { .. }
             | Self::Hooks
             | Self::Http { .. }
             | Self::Passing { .. } => return None,
         };
-        Some(StdioDefinition {
-            command,
-            environment,
-            writes,
-            options,
-        })
+        Some(StdioDefinition { command, environment, writes, options })
     }
 
     #[must_use]
@@ -247,11 +235,7 @@ impl Upstream {
 
     #[must_use]
     pub fn options(&self) -> &[ServerOption] {
-        if let Self::Extended { options, .. } = self {
-            options
-        } else {
-            &[]
-        }
+        if let Self::Extended { options, .. } = self { options } else { &[] }
     }
 
     /// The PEM certificates of the server's private CA.

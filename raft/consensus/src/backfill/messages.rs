@@ -24,11 +24,7 @@ pub(crate) enum SegmentsRequest {
     /// response.
     List { below: u64 },
     /// Bytes of a segment.
-    Read {
-        segment: u64,
-        offset: u64,
-        length: u32,
-    },
+    Read { segment: u64, offset: u64, length: u32 },
     /// Bytes of a payload file. From cluster version 14 on.
     Payloads { file: u64, offset: u64, length: u32 },
     /// The index of the first record whose payload the peer retains, as 8 bytes. From cluster
@@ -63,21 +59,13 @@ impl SegmentsRequest {
                 out.put_u8(LIST);
                 out.put_u64(below);
             }
-            Self::Read {
-                segment,
-                offset,
-                length,
-            } => {
+            Self::Read { segment, offset, length } => {
                 out.put_u8(READ);
                 out.put_u64(segment);
                 out.put_u64(offset);
                 out.put_u32(length);
             }
-            Self::Payloads {
-                file,
-                offset,
-                length,
-            } => {
+            Self::Payloads { file, offset, length } => {
                 out.put_u8(PAYLOADS);
                 out.put_u64(file);
                 out.put_u64(offset);
@@ -90,9 +78,7 @@ impl SegmentsRequest {
 
     pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let request = match head(&mut bytes)? {
-            LIST => Self::List {
-                below: bytes.try_get_u64().ok()?,
-            },
+            LIST => Self::List { below: bytes.try_get_u64().ok()? },
             READ => Self::Read {
                 segment: bytes.try_get_u64().ok()?,
                 offset: bytes.try_get_u64().ok()?,
@@ -165,25 +151,19 @@ fn head(bytes: &mut &[u8]) -> Option<u8> {
 pub fn answer<E: Engine>(engine: &E, message: &[u8]) -> Bytes {
     let answer = match SegmentsRequest::decode(message) {
         Some(SegmentsRequest::List { below }) => SegmentsAnswer::List(list(engine, below)),
-        Some(SegmentsRequest::Read {
-            segment,
-            offset,
-            length,
-        }) => read(engine, segment, offset, length).unwrap_or_else(|error| {
-            // A failed read corrupts nothing, so the node keeps running.
-            tracing::error!(
-                segment,
-                offset,
-                %error,
-                "cannot read an audit log segment that a peer requested"
-            );
-            SegmentsAnswer::Refused
-        }),
-        Some(SegmentsRequest::Payloads {
-            file,
-            offset,
-            length,
-        }) => {
+        Some(SegmentsRequest::Read { segment, offset, length }) => {
+            read(engine, segment, offset, length).unwrap_or_else(|error| {
+                // A failed read corrupts nothing, so the node keeps running.
+                tracing::error!(
+                    segment,
+                    offset,
+                    %error,
+                    "cannot read an audit log segment that a peer requested"
+                );
+                SegmentsAnswer::Refused
+            })
+        }
+        Some(SegmentsRequest::Payloads { file, offset, length }) => {
             let length = usize::try_from(length.min(READ_BYTES_LIMIT)).unwrap_or(0);
             of_payloads(engine.payloads().read(file, offset, length))
         }
@@ -218,11 +198,7 @@ fn list<E: Engine>(engine: &E, below: u64) -> Vec<ListedSegment> {
         .iter()
         .zip(next)
         .filter(|(held, _)| held.extent == Extent::Whole && held.segment < below)
-        .map(|(held, next)| ListedSegment {
-            segment: held.segment,
-            next,
-            bytes: held.bytes,
-        })
+        .map(|(held, next)| ListedSegment { segment: held.segment, next, bytes: held.bytes })
         .collect();
     list.reverse();
     list.truncate(usize::try_from(LIST_ENTRIES_LIMIT).unwrap_or(usize::MAX));
@@ -248,16 +224,8 @@ mod tests {
     fn messages_are_read_back_and_others_refused() {
         let requests = [
             SegmentsRequest::List { below: 7 },
-            SegmentsRequest::Read {
-                segment: 1,
-                offset: 2,
-                length: 3,
-            },
-            SegmentsRequest::Payloads {
-                file: 1,
-                offset: 2,
-                length: 3,
-            },
+            SegmentsRequest::Read { segment: 1, offset: 2, length: 3 },
+            SegmentsRequest::Payloads { file: 1, offset: 2, length: 3 },
             SegmentsRequest::Expired,
         ];
         for request in requests {
@@ -268,11 +236,7 @@ mod tests {
             }
             assert_eq!(SegmentsRequest::decode(&[&bytes[..], &[0]].concat()), None);
         }
-        let listed = ListedSegment {
-            segment: 1,
-            next: 2,
-            bytes: 3,
-        };
+        let listed = ListedSegment { segment: 1, next: 2, bytes: 3 };
         let list = vec![listed; 3];
         for answer in [
             SegmentsAnswer::Bytes(Bytes::from_static(b"abc")),
@@ -282,10 +246,7 @@ mod tests {
             assert_eq!(SegmentsAnswer::decode(&answer.encode()), Some(answer));
         }
         let bytes = SegmentsAnswer::List(list).encode();
-        assert_eq!(
-            SegmentsAnswer::decode(&bytes.slice(..bytes.len() - 1)),
-            None
-        );
+        assert_eq!(SegmentsAnswer::decode(&bytes.slice(..bytes.len() - 1)), None);
         let too_many = SegmentsAnswer::List(vec![listed; LIST_ENTRIES_LIMIT as usize + 2]);
         assert_eq!(SegmentsAnswer::decode(&too_many.encode()), None);
         assert_eq!(SegmentsAnswer::decode(&Bytes::from_static(&[2, 0])), None);

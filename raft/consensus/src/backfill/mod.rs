@@ -95,9 +95,7 @@ pub struct Backfill<E> {
 
 impl<E: Engine> std::fmt::Debug for Backfill<E> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Backfill")
-            .field("reach", &*self.reach.borrow())
-            .finish_non_exhaustive()
+        f.debug_struct("Backfill").field("reach", &*self.reach.borrow()).finish_non_exhaustive()
     }
 }
 
@@ -195,11 +193,7 @@ impl<E: Engine> Backfill<E> {
     /// node's state is installed.
     pub(crate) fn doubt(&self, head: &Head) {
         let (from, _) = head.segment();
-        self.reach.send_replace(BackfillProgress {
-            whole: false,
-            from,
-            bytes_missing: None,
-        });
+        self.reach.send_replace(BackfillProgress { whole: false, from, bytes_missing: None });
     }
 
     /// Publishes the current [`BackfillProgress`]. `bytes` is the amount still to fetch, if known.
@@ -286,16 +280,9 @@ impl<E: Engine> Backfill<E> {
             let at = incoming.bytes();
             let length = bytes.saturating_sub(at).min(READ_BYTES_LIMIT.into());
             let length = u32::try_from(length).unwrap_or(READ_BYTES_LIMIT);
-            let ours = if with_ours {
-                self.read_ours(segment, at, length)?
-            } else {
-                Bytes::new()
-            };
-            let chunk = if ours.is_empty() {
-                self.read(node, segment, at, length).await?
-            } else {
-                ours
-            };
+            let ours = if with_ours { self.read_ours(segment, at, length)? } else { Bytes::new() };
+            let chunk =
+                if ours.is_empty() { self.read(node, segment, at, length).await? } else { ours };
             if chunk.is_empty() {
                 break;
             }
@@ -327,11 +314,7 @@ impl<E: Engine> Backfill<E> {
             self.look(None);
             return Ok(BackfillRoundResult::Whole);
         }
-        Ok(if filled {
-            BackfillRoundResult::Some
-        } else {
-            BackfillRoundResult::Nothing
-        })
+        Ok(if filled { BackfillRoundResult::Some } else { BackfillRoundResult::Nothing })
     }
 
     /// Deletes the local segments before a gap that has been pruned, and so can no longer be
@@ -420,11 +403,7 @@ impl<E: Engine> Backfill<E> {
         offset: u64,
         length: u32,
     ) -> Result<Bytes, PeerFetchError> {
-        let request = SegmentsRequest::Read {
-            segment,
-            offset,
-            length,
-        };
+        let request = SegmentsRequest::Read { segment, offset, length };
         match ask(&self.fetch, node, request).await {
             Some(SegmentsAnswer::Bytes(bytes)) if bytes.len() as u64 <= u64::from(length) => {
                 Ok(bytes)
@@ -445,11 +424,7 @@ impl<E: Engine> Backfill<E> {
             let ours = held.binary_search_by_key(&listed.segment, |held| held.segment);
             let ours = ours.ok().and_then(|at| held.get(at));
             let ours = ours.map_or(0, |held| held.bytes);
-            if is_missing {
-                listed.bytes.saturating_sub(ours)
-            } else {
-                0
-            }
+            if is_missing { listed.bytes.saturating_sub(ours) } else { 0 }
         });
         missing.fold(0, u64::saturating_add)
     }
@@ -486,10 +461,7 @@ pub(crate) async fn ask(
     let answer = timeout(limits::ANSWER_WAIT, answer).await.ok()??;
     let read = SegmentsAnswer::decode(&answer);
     if read.is_none() {
-        tracing::warn!(
-            node,
-            "cannot decode a member's response to a segment request"
-        );
+        tracing::warn!(node, "cannot decode a member's response to a segment request");
     }
     read
 }
@@ -503,10 +475,7 @@ fn missing<E: Engine>(engine: &E, pruned: u64) -> Vec<SegmentGap> {
 
 /// The newest gap that ends before the record index `below`.
 fn newest_hole(holes: Vec<SegmentGap>, below: u64) -> Option<SegmentGap> {
-    holes
-        .into_iter()
-        .rev()
-        .find(|hole| hole.until.records < below)
+    holes.into_iter().rev().find(|hole| hole.until.records < below)
 }
 
 fn reach_of(holes: &[SegmentGap], bytes: Option<u64>) -> BackfillProgress {
@@ -520,11 +489,7 @@ fn reach_of(holes: &[SegmentGap], bytes: Option<u64>) -> BackfillProgress {
 /// The position in its segment at which `head` ends.
 pub(crate) fn head_place(head: &Head) -> HeadPosition {
     let (segment, bytes) = head.segment();
-    HeadPosition {
-        segment,
-        bytes,
-        hash: head.chain(),
-    }
+    HeadPosition { segment, bytes, hash: head.chain() }
 }
 
 fn chain_place(head: &Head) -> ChainPosition {

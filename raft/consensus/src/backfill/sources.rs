@@ -30,12 +30,7 @@ pub(crate) struct BackfillPeers {
 
 impl BackfillPeers {
     pub(crate) fn new(me: NodeId, peers: Peers, metrics: MetricsReceiver) -> Self {
-        Self {
-            me,
-            peers,
-            metrics,
-            offered: Arc::default(),
-        }
+        Self { me, peers, metrics, offered: Arc::default() }
     }
 
     /// Records the members of an offered snapshot.
@@ -73,9 +68,7 @@ impl BackfillPeers {
             return Box::pin(std::future::ready(None));
         };
         let request = PeerRequest::Segments(message);
-        let answer = self
-            .peers
-            .call(node, peer, &request, Urgency::Bulk, ANSWER_WAIT);
+        let answer = self.peers.call(node, peer, &request, Urgency::Bulk, ANSWER_WAIT);
         Box::pin(async move {
             match answer.await {
                 Ok(PeerAnswer::Segments(answer)) => Some(answer),

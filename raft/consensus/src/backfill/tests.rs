@@ -28,13 +28,7 @@ fn between(source: Memory, target: Memory) -> Backfill<Memory> {
         let answer = answer(&source, &message);
         Box::pin(async { Some(answer) })
     });
-    Backfill::new(
-        Arc::new(target),
-        fetch,
-        Arc::new(|| vec![1]),
-        FAST,
-        Arc::new(|| 0),
-    )
+    Backfill::new(Arc::new(target), fetch, Arc::new(|| vec![1]), FAST, Arc::new(|| 0))
 }
 
 pub(crate) async fn fetch_head(
@@ -54,11 +48,7 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        Self {
-            disk: Disk::new(),
-            clock: Arc::new(AtomicU64::new(1_700_000_000_000_000)),
-            boot: 0,
-        }
+        Self { disk: Disk::new(), clock: Arc::new(AtomicU64::new(1_700_000_000_000_000)), boot: 0 }
     }
 
     fn open(&self) -> Memory {
@@ -71,13 +61,8 @@ impl Node {
         let clock = Arc::clone(&self.clock);
         let clock = Arc::new(move || Micros(clock.fetch_add(TICK_US, Ordering::Relaxed)));
         let mut options = ClusterOptions::new(1, self.boot, clock);
-        options.replay = FlushPolicy {
-            bytes: u64::MAX,
-            entries: 5,
-            keep: 2,
-            held: 0,
-            ..FlushPolicy::default()
-        };
+        options.replay =
+            FlushPolicy { bytes: u64::MAX, entries: 5, keep: 2, held: 0, ..FlushPolicy::default() };
         options.on_failure = Arc::new(|_| {});
         let runtime = runtime();
         runtime.block_on(async {

@@ -49,11 +49,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let signed = params.self_signed(key.signs())?;
         let certificate = CaCertificate::from_der(signed.der())?;
-        Ok(Self {
-            cluster,
-            key,
-            certificate,
-        })
+        Ok(Self { cluster, key, certificate })
     }
 
     /// Parses the output of [`Self::to_pem`]. The caller supplies the cluster ID.
@@ -66,11 +62,7 @@ impl Authority {
         if !is_for(&certificate.der, key.signs())? {
             return Err(CertError::ForeignKey);
         }
-        let authority = Self {
-            cluster,
-            key,
-            certificate,
-        };
+        let authority = Self { cluster, key, certificate };
         // The subject, which contains the cluster ID, is derived from the key for each issued
         // certificate. A CA certificate with another subject would not match their issuer.
         let probe = authority.issue(1, &authority.key.proved(), Micros(0), BACKDATE)?;
@@ -124,10 +116,8 @@ impl Authority {
         params.subject_alt_names = vec![SanType::DnsName(name.try_into()?)];
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let mut issuer = CertificateParams::default();
         issuer.distinguished_name = self::subject(&self.cluster, &self.key);
@@ -174,7 +164,5 @@ fn params(
 }
 
 fn seconds(now: Micros, life: Duration) -> Result<u64, CertError> {
-    (now.0 / 1_000_000)
-        .checked_add(life.as_secs())
-        .ok_or(CertError::Time)
+    (now.0 / 1_000_000).checked_add(life.as_secs()).ok_or(CertError::Time)
 }

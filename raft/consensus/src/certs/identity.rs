@@ -59,14 +59,7 @@ impl PeerIdentity {
             let last = UnixTime::since_unix_epoch(last);
             check(&trusted, &certificate, role, last)?;
         }
-        Ok(Self {
-            cluster,
-            node,
-            key,
-            certificate,
-            trusted,
-            expires,
-        })
+        Ok(Self { cluster, node, key, certificate, trusted, expires })
     }
 
     /// Parses the output of [`Self::to_pem`].
@@ -83,10 +76,8 @@ impl PeerIdentity {
         let Some((own, trusted)) = certificates.split_first() else {
             return Err(CertError::Pem { wanted });
         };
-        let trusted = trusted
-            .iter()
-            .map(|der| CaCertificate::from_der(der))
-            .collect::<Result<_, _>>()?;
+        let trusted =
+            trusted.iter().map(|der| CaCertificate::from_der(der)).collect::<Result<_, _>>()?;
         Self::new(cluster, node, PeerKey::from_pem(text)?, own, trusted)
     }
 
@@ -96,9 +87,7 @@ impl PeerIdentity {
     pub fn to_pem(&self) -> Zeroizing<String> {
         let key = self.key.to_pem();
         let authorities = self.trusted.iter().map(CaCertificate::to_pem);
-        let public: Vec<_> = std::iter::once(pem(&self.certificate))
-            .chain(authorities)
-            .collect();
+        let public: Vec<_> = std::iter::once(pem(&self.certificate)).chain(authorities).collect();
         // Preallocate: a reallocation would leave copies of the key in memory.
         let public = public.concat();
         let mut text = Zeroizing::new(String::with_capacity(key.len() + public.len()));
@@ -157,8 +146,6 @@ impl PeerIdentity {
     /// can find the CA by its fingerprint.
     pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
         let authorities = self.trusted.iter().map(|trusted| trusted.der.clone());
-        std::iter::once(self.certificate.clone())
-            .chain(authorities)
-            .collect()
+        std::iter::once(self.certificate.clone()).chain(authorities).collect()
     }
 }

@@ -45,9 +45,7 @@ impl PeerKey {
             .map_err(|_| CertError::Pem { wanted })?;
         let der = Zeroizing::new(der);
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;
-        Ok(Self {
-            pair: Zeroizing::new(pair),
-        })
+        Ok(Self { pair: Zeroizing::new(pair) })
     }
 
     /// The key in PEM format. Store this in a file that only the node's user can read.
@@ -77,9 +75,7 @@ impl PeerKey {
     /// The public key for a CA on the same node, which needs no proof of possession.
     #[must_use]
     pub fn proved(&self) -> ProvedKey {
-        ProvedKey {
-            public: self.public(),
-        }
+        ProvedKey { public: self.public() }
     }
 
     pub(crate) fn signs(&self) -> &KeyPair {

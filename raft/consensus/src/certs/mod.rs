@@ -81,11 +81,7 @@ pub enum CertError {
     Time,
     /// A PEM text or a token ID exceeds its limit.
     #[error("{bytes} bytes of {what}; the limit is {limit}")]
-    TooLong {
-        what: &'static str,
-        bytes: usize,
-        limit: usize,
-    },
+    TooLong { what: &'static str, bytes: usize, limit: usize },
     /// No trusted CA has signed the certificate for this use.
     #[error("the certificate is not trusted")]
     Untrusted(#[from] webpki::Error),

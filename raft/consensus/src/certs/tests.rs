@@ -22,9 +22,7 @@ fn authority() -> Authority {
 
 fn identity(authority: &Authority, node: NodeId) -> PeerIdentity {
     let key = PeerKey::generate().unwrap();
-    let certificate = authority
-        .issue(node, &key.proved(), NOW, CERTIFICATE_LIFE)
-        .unwrap();
+    let certificate = authority.issue(node, &key.proved(), NOW, CERTIFICATE_LIFE).unwrap();
     let trusted = vec![authority.certificate().clone()];
     PeerIdentity::new(CLUSTER, node, key, &certificate, trusted).unwrap()
 }
@@ -96,10 +94,7 @@ fn node_and_ca_certificates_are_not_interchangeable() {
     let authority = authority();
     let node = identity(&authority, 7);
     let text = node.to_pem();
-    assert!(matches!(
-        Authority::from_pem(CLUSTER, &text),
-        Err(CertError::ForeignKey)
-    ));
+    assert!(matches!(Authority::from_pem(CLUSTER, &text), Err(CertError::ForeignKey)));
     let ca = CertificateDer::from(authority.certificate().der());
     let trusted = [authority.certificate().clone()];
     assert!(check(&trusted, &ca, ConnectionEnd::Listener, at(NOW)).is_err());
@@ -110,10 +105,7 @@ fn pem_encodings_round_trip() {
     let made = authority();
     let read = Authority::from_pem(CLUSTER, &made.to_pem()).unwrap();
     assert_eq!(read.certificate(), made.certificate());
-    assert_eq!(
-        read.certificate().fingerprint(),
-        made.certificate().fingerprint()
-    );
+    assert_eq!(read.certificate().fingerprint(), made.certificate().fingerprint());
     // Nodes that trust the original CA accept certificates from the parsed copy.
     let key = PeerKey::generate().unwrap();
     let certificate = read.issue(7, &key.proved(), NOW, CERTIFICATE_LIFE).unwrap();
@@ -129,10 +121,7 @@ fn pem_encodings_round_trip() {
 #[test]
 fn a_ca_of_another_cluster_is_rejected() {
     let text = authority().to_pem();
-    assert!(matches!(
-        Authority::from_pem([2; 16], &text),
-        Err(CertError::ForeignKey)
-    ));
+    assert!(matches!(Authority::from_pem([2; 16], &text), Err(CertError::ForeignKey)));
 }
 
 #[test]
@@ -140,9 +129,7 @@ fn an_inconsistent_identity_is_rejected() {
     let authority = authority();
     let trusted = || vec![authority.certificate().clone()];
     let key = PeerKey::generate().unwrap();
-    let certificate = authority
-        .issue(7, &key.proved(), NOW, CERTIFICATE_LIFE)
-        .unwrap();
+    let certificate = authority.issue(7, &key.proved(), NOW, CERTIFICATE_LIFE).unwrap();
     let key = || PeerKey::from_pem(&key.to_pem()).unwrap();
     let made = PeerIdentity::new(CLUSTER, 8, key(), &certificate, trusted());
     assert!(matches!(made, Err(CertError::AnotherNode { .. })));

@@ -100,10 +100,7 @@ pub(crate) fn check(
     role: ConnectionEnd,
     now: UnixTime,
 ) -> Result<(), CertError> {
-    let anchors = trusted
-        .iter()
-        .map(CaCertificate::anchor)
-        .collect::<Result<Vec<_>, _>>()?;
+    let anchors = trusted.iter().map(CaCertificate::anchor).collect::<Result<Vec<_>, _>>()?;
     let usage = match role {
         ConnectionEnd::Dialer => KeyUsage::client_auth(),
         ConnectionEnd::Listener => KeyUsage::server_auth(),
@@ -151,13 +148,11 @@ pub(super) fn is_for(
 /// The Ed25519 key that a certificate is for.
 pub(crate) fn key_of(certificate: &CertificateDer<'_>) -> Result<[u8; 32], CertError> {
     /// The DER bytes that precede the key (RFC 8410, section 4).
-    const PREFIX: [u8; 12] = [
-        0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00,
-    ];
+    const PREFIX: [u8; 12] =
+        [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
     let certified = EndEntityCert::try_from(certificate)?.subject_public_key_info();
     let key = certified.strip_prefix(&PREFIX);
-    key.and_then(|key| key.try_into().ok())
-        .ok_or(CertError::ForeignKey)
+    key.and_then(|key| key.try_into().ok()).ok_or(CertError::ForeignKey)
 }
 
 /// Encodes a certificate as PEM.

@@ -25,16 +25,10 @@ impl CosignQuorum {
         voters: BTreeMap<NodeId, VerifierKey>,
     ) -> Result<Self, TrustError> {
         let majority = voters.len() / 2 + 1;
-        let nodes: Vec<(String, VerifierKey)> = voters
-            .iter()
-            .map(|(node, key)| (format!("n{node}"), key.clone()))
-            .collect();
+        let nodes: Vec<(String, VerifierKey)> =
+            voters.iter().map(|(node, key)| (format!("n{node}"), key.clone())).collect();
         let text = cluster_text(std::slice::from_ref(log), &nodes, majority)?;
-        Ok(Self {
-            trust: Trust::parse(text.as_bytes())?,
-            voters,
-            majority,
-        })
+        Ok(Self { trust: Trust::parse(text.as_bytes())?, voters, majority })
     }
 
     /// Whether `note` is this checkpoint, signed by the audit log's key and cosigned by a majority.
@@ -146,11 +140,7 @@ mod tests {
     }
 
     fn checkpoint() -> Checkpoint {
-        Checkpoint {
-            origin: "o.example".to_owned(),
-            size: 3,
-            root: [1; 32],
-        }
+        Checkpoint { origin: "o.example".to_owned(), size: 3, root: [1; 32] }
     }
 
     fn round(voters: u8) -> CosignRound {
@@ -172,10 +162,7 @@ mod tests {
                 panic!("{majority} of {voters} are enough");
             };
             assert!(round.rule.holds(&checkpoint(), &note));
-            let other = Checkpoint {
-                size: 4,
-                ..checkpoint()
-            };
+            let other = Checkpoint { size: 4, ..checkpoint() };
             assert!(!round.rule.holds(&other, &note));
         }
     }
@@ -186,10 +173,7 @@ mod tests {
         let good = key(1).cosign(&checkpoint(), 5);
         assert_eq!(round.signed(1, good.clone()), Ok(()));
         assert_eq!(round.signed(1, key(1).cosign(&checkpoint(), 6)), Ok(()));
-        let other = Checkpoint {
-            root: [2; 32],
-            ..checkpoint()
-        };
+        let other = Checkpoint { root: [2; 32], ..checkpoint() };
         for (node, line, error) in [
             (2, good, NoteError::Unsigned),
             (2, key(2).cosign(&other, 5), NoteError::Signature),
@@ -210,13 +194,7 @@ mod tests {
         round.differs(2, [3; 32]);
         assert_eq!(round.standing(), RoundStatus::Open);
         round.differs(3, [2; 32]);
-        let divergence = Divergence {
-            size: 3,
-            own: [1; 32],
-            other: [2; 32],
-            node: 2,
-            note: None,
-        };
+        let divergence = Divergence { size: 3, own: [1; 32], other: [2; 32], node: 2, note: None };
         assert_eq!(round.standing(), RoundStatus::Contradicted(divergence));
     }
 

@@ -48,9 +48,7 @@ impl Seals {
             return SealPosition::Ahead;
         }
         let found = self.0.iter().find(|checkpoint| checkpoint.size == size);
-        found.map_or(SealPosition::Gone, |checkpoint| {
-            SealPosition::Sealed(checkpoint.root)
-        })
+        found.map_or(SealPosition::Gone, |checkpoint| SealPosition::Sealed(checkpoint.root))
     }
 }
 
@@ -59,11 +57,7 @@ mod tests {
     use super::*;
 
     fn checkpoint(size: u64, root: u8) -> Checkpoint {
-        Checkpoint {
-            origin: "o".to_owned(),
-            size,
-            root: [root; 32],
-        }
+        Checkpoint { origin: "o".to_owned(), size, root: [root; 32] }
     }
 
     #[test]

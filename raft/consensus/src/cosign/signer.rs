@@ -133,17 +133,10 @@ impl Signer {
         let Some(log) = log.filter(|_| !self.diverged) else {
             return Ok(());
         };
-        let checkpoint = Checkpoint {
-            origin: log.name().to_owned(),
-            size: sealed.size,
-            root: sealed.root,
-        };
+        let checkpoint =
+            Checkpoint { origin: log.name().to_owned(), size: sealed.size, root: sealed.root };
         // The checkpoint to sign must be exactly the one that the state sealed.
-        assert_eq!(
-            checkpoint.body().as_bytes(),
-            sealed.body,
-            "our key is the sealed log's own"
-        );
+        assert_eq!(checkpoint.body().as_bytes(), sealed.body, "our key is the sealed log's own");
         if let Err(before) = self.seals.add(checkpoint.clone()) {
             return self.diverge(self.contradicted(&checkpoint, before)).await;
         }
@@ -163,11 +156,7 @@ impl Signer {
     }
 
     async fn asked_for(&mut self, request: QueuedRequest) -> Result<(), CosignError> {
-        let QueuedRequest {
-            from,
-            message,
-            reply,
-        } = request;
+        let QueuedRequest { from, message, reply } = request;
         let (CosignRequest::Cosign { note } | CosignRequest::Keep { note }) = &message;
         let checkpoint = match self.open(note) {
             Ok(checkpoint) => checkpoint,
@@ -182,11 +171,7 @@ impl Signer {
             }
         };
         let place = self.seals.place(checkpoint.size);
-        let claim = |note| Claim {
-            from,
-            checkpoint,
-            note,
-        };
+        let claim = |note| Claim { from, checkpoint, note };
         match message {
             CosignRequest::Cosign { note } if place == SealPosition::Ahead && !self.diverged => {
                 if self.waiting.len() == COSIGN_WAITING_LIMIT
@@ -234,9 +219,7 @@ impl Signer {
             SealPosition::Sealed(_) if self.open(&claim.note).is_err() => Ok(CosignAnswer::Refused),
             SealPosition::Sealed(_) if !self.vouches() => Ok(CosignAnswer::Behind),
             SealPosition::Sealed(root) if root != claim.checkpoint.root => {
-                let Claim {
-                    from, checkpoint, ..
-                } = claim;
+                let Claim { from, checkpoint, .. } = claim;
                 tracing::error!(
                     from,
                     size = checkpoint.size,
@@ -248,9 +231,9 @@ impl Signer {
                 Ok(CosignAnswer::Differs { root })
             }
             SealPosition::Sealed(_) => Ok(match self.promise(&claim.checkpoint).await? {
-                PromiseResult::Kept => CosignAnswer::Signed {
-                    line: self.own_line(&claim.checkpoint),
-                },
+                PromiseResult::Kept => {
+                    CosignAnswer::Signed { line: self.own_line(&claim.checkpoint) }
+                }
                 PromiseResult::Past => CosignAnswer::Passed,
                 PromiseResult::Otherwise => CosignAnswer::Stopped,
             }),
@@ -458,11 +441,7 @@ impl Signer {
         kept.map_err(CosignError::Notebook)?;
         self.settled = self.settled.max(size);
         self.kept.send_replace(size);
-        if self
-            .round
-            .as_ref()
-            .is_some_and(|round| round.size() <= size)
-        {
+        if self.round.as_ref().is_some_and(|round| round.size() <= size) {
             self.end_round();
         }
         Ok(())

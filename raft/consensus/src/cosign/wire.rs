@@ -154,10 +154,7 @@ mod tests {
 
     fn messages() -> Vec<CosignRequest> {
         let note = || "o\n1\nr\n\n— o c2ln\n".to_owned();
-        vec![
-            CosignRequest::Cosign { note: note() },
-            CosignRequest::Keep { note: note() },
-        ]
+        vec![CosignRequest::Cosign { note: note() }, CosignRequest::Keep { note: note() }]
     }
 
     fn answers() -> Vec<CosignAnswer> {
@@ -168,9 +165,7 @@ mod tests {
             CosignAnswer::Later,
             CosignAnswer::Passed,
             CosignAnswer::Refused,
-            CosignAnswer::Signed {
-                line: "— o/n1 c2ln\n".to_owned(),
-            },
+            CosignAnswer::Signed { line: "— o/n1 c2ln\n".to_owned() },
             CosignAnswer::Stopped,
         ]
     }
@@ -180,13 +175,8 @@ mod tests {
         let messages = messages();
         let answers = answers();
         let encoded = messages.iter().map(CosignRequest::encode);
-        let encoded: Vec<Bytes> = encoded
-            .chain(answers.iter().map(CosignAnswer::encode))
-            .collect();
-        let hex: Vec<String> = encoded
-            .iter()
-            .map(|bytes| tollbook_audit::hex(bytes))
-            .collect();
+        let encoded: Vec<Bytes> = encoded.chain(answers.iter().map(CosignAnswer::encode)).collect();
+        let hex: Vec<String> = encoded.iter().map(|bytes| tollbook_audit::hex(bytes)).collect();
         assert_eq!(hex, GOLDEN.lines().collect::<Vec<_>>());
         let (asked, answered) = encoded.split_at(messages.len());
         for (bytes, message) in asked.iter().zip(&messages) {
@@ -207,26 +197,16 @@ mod tests {
         }
         let version = Err(WireError::Version { version: 2 });
         assert_eq!(CosignRequest::decode(&[2, COSIGN, b'x']), version);
-        assert_eq!(
-            CosignAnswer::decode(&[2, KEPT]).map(|_| ()),
-            version.map(|_| ())
-        );
+        assert_eq!(CosignAnswer::decode(&[2, KEPT]).map(|_| ()), version.map(|_| ()));
         for kind in [BEHIND, KEPT, LATER, PASSED, REFUSED, STOPPED] {
             let long = CosignAnswer::decode(&[VERSION, kind, 0]);
             assert_eq!(long, Err(WireError::Malformed), "{kind}");
         }
         for length in [0, 31, 33] {
             let body = message(DIFFERS, &vec![1; length]);
-            assert_eq!(
-                CosignAnswer::decode(&body),
-                Err(WireError::Malformed),
-                "{length}"
-            );
+            assert_eq!(CosignAnswer::decode(&body), Err(WireError::Malformed), "{length}");
         }
-        assert_eq!(
-            CosignRequest::decode(&[VERSION, KEEP, 0xff]),
-            Err(WireError::Malformed)
-        );
+        assert_eq!(CosignRequest::decode(&[VERSION, KEEP, 0xff]), Err(WireError::Malformed));
     }
 
     #[test]

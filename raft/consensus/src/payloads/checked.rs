@@ -35,8 +35,7 @@ impl RecordRanges {
         {
             self.0.remove(&start);
             let rests = [(start, range.start), (range.end, end)];
-            self.0
-                .extend(rests.into_iter().filter(|(start, end)| start < end));
+            self.0.extend(rests.into_iter().filter(|(start, end)| start < end));
         }
     }
 

@@ -140,8 +140,7 @@ impl PayloadRepair {
         }
         self.notice_damage();
         let floor = pruned.max(expired_before(&*self.engine).unwrap_or(0));
-        self.deferred
-            .retain(|deferred| deferred.records.end > floor);
+        self.deferred.retain(|deferred| deferred.records.end > floor);
         self.publish(floor..size, snapshots);
         self.repair(floor..size).await?;
         self.save()?;
@@ -222,10 +221,8 @@ impl PayloadRepair {
             let wanted = wanted.filter(|(index, _)| records.contains(index));
             for run in runs(wanted) {
                 for (index, _) in self.obtain(run).await {
-                    let failed = failed.get_or_insert(DeferredRecords {
-                        records: index..index,
-                        lacking: 0,
-                    });
+                    let failed =
+                        failed.get_or_insert(DeferredRecords { records: index..index, lacking: 0 });
                     failed.records.end = index.saturating_add(1);
                     failed.lacking += 1;
                 }
@@ -356,9 +353,7 @@ impl PayloadRepair {
             return;
         };
         match self.payloads.expire(end.min(expired)) {
-            Ok(()) => self
-                .deferred
-                .retain(|deferred| deferred.records.end > end.min(expired)),
+            Ok(()) => self.deferred.retain(|deferred| deferred.records.end > end.min(expired)),
             Err(error) => warn(&error, "cannot mark payloads as expired"),
         }
     }

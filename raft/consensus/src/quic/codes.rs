@@ -118,10 +118,7 @@ pub(super) struct StreamLost {
 
 impl StreamLost {
     pub(super) fn new(reason: &str) -> Self {
-        Self {
-            undelivered: false,
-            reason: reason.to_owned(),
-        }
+        Self { undelivered: false, reason: reason.to_owned() }
     }
 
     fn code(code: VarInt) -> Self {
@@ -177,10 +174,7 @@ pub(super) fn reason(error: &ConnectionError) -> String {
         }
         ConnectionError::ConnectionClosed(close) => match alert(close.error_code.into()) {
             Some(alert) => refused(alert),
-            None => format!(
-                "its QUIC transport closed the connection: {}",
-                close.error_code
-            ),
+            None => format!("its QUIC transport closed the connection: {}", close.error_code),
         },
         ConnectionError::ApplicationClosed(close) => QuicCloseCode::read(close.error_code)
             .map_or_else(|| unknown(close.error_code), |code| code.text().to_owned()),

@@ -78,11 +78,7 @@ impl FrameReader {
     }
 
     fn held(&self) -> &[u8] {
-        if self.joined.is_empty() {
-            &self.whole
-        } else {
-            &self.joined
-        }
+        if self.joined.is_empty() { &self.whole } else { &self.joined }
     }
 
     fn split(&mut self, bytes: usize) -> Bytes {

@@ -93,9 +93,7 @@ pub async fn ask_to_join(
     }
     let local = |reason: String| JoinError::Local { reason };
     let config = config(fingerprint, clock).map_err(|error| local(error.to_string()))?;
-    let not_found = || JoinError::Address {
-        address: address.to_owned(),
-    };
+    let not_found = || JoinError::Address { address: address.to_owned() };
     let found = timeout(within.min(HANDSHAKE_TIME), lookup_host(address)).await;
     let found = found.map_err(|_| not_found())?.map_err(|_| not_found())?;
     let mut last = not_found();
@@ -106,12 +104,10 @@ pub async fn ask_to_join(
         };
         let endpoint = Endpoint::client(any).map_err(|error| local(error.to_string()))?;
         let asked = async {
-            let connection = connect(&endpoint, config.clone(), at)
-                .await
-                .map_err(|reason| {
-                    let address = address.to_owned();
-                    JoinError::Unreachable { address, reason }
-                })?;
+            let connection = connect(&endpoint, config.clone(), at).await.map_err(|reason| {
+                let address = address.to_owned();
+                JoinError::Unreachable { address, reason }
+            })?;
             ask(&connection, address, fingerprint, request.clone()).await
         };
         let asked = timeout(within, asked).await;
@@ -121,9 +117,7 @@ pub async fn ask_to_join(
             Ok(Err(error @ JoinError::Unreachable { .. })) => error,
             Ok(done) => return done,
             Err(_) => {
-                return Err(JoinError::Late {
-                    address: address.to_owned(),
-                });
+                return Err(JoinError::Late { address: address.to_owned() });
             }
         };
     }
@@ -135,9 +129,8 @@ async fn connect(
     config: quinn::ClientConfig,
     at: SocketAddr,
 ) -> Result<Connection, String> {
-    let connecting = endpoint
-        .connect_with(config, at, ANY_NODE)
-        .map_err(|error| error.to_string())?;
+    let connecting =
+        endpoint.connect_with(config, at, ANY_NODE).map_err(|error| error.to_string())?;
     match timeout(HANDSHAKE_TIME, connecting).await {
         Ok(Ok(connection)) => Ok(connection),
         Ok(Err(error)) => Err(super::codes::reason(&error)),
@@ -248,9 +241,7 @@ pub(super) async fn answer(shared: &Arc<QuicShared>, connection: &Connection) {
             drop(permit);
             answer
         });
-        let answer = answer
-            .await
-            .map_err(|_| StreamLost::new("cannot produce a response"))?;
+        let answer = answer.await.map_err(|_| StreamLost::new("cannot produce a response"))?;
         let answer = Some(answer).filter(|answer| answer.len() <= JOIN_ANSWER_BYTES_LIMIT);
         let answer = answer.ok_or_else(|| StreamLost::new("the response is too long"))?;
         say(&mut writer, &[], answer).await?;

@@ -54,10 +54,7 @@ enum LinkState {
 }
 
 enum LinkLookup {
-    Dial(
-        watch::Sender<Option<DialResult>>,
-        watch::Receiver<Option<DialResult>>,
-    ),
+    Dial(watch::Sender<Option<DialResult>>, watch::Receiver<Option<DialResult>>),
     Down(Arc<str>),
     Up(LiveConnection),
     Wait(watch::Receiver<Option<DialResult>>),
@@ -186,11 +183,7 @@ async fn dial(
     match &dialled {
         Ok(_) => {
             add(&shared.counts.dialled);
-            info!(
-                node = to.node,
-                address = to.peer.peer_address,
-                "connected to a peer"
-            );
+            info!(node = to.node, address = to.peer.peer_address, "connected to a peer");
         }
         Err(reason) => {
             add(&shared.counts.dials_failed);
@@ -242,7 +235,7 @@ async fn handshake(
         Err(code) => {
             close(&connection, code);
             return Err(
-                "its certificate is for another node, or does not have the member's key".into(),
+                "its certificate is for another node, or does not have the member's key".into()
             );
         }
     };

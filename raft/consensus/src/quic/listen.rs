@@ -134,13 +134,8 @@ async fn answer(
             refuse(shared, send, receive, QuicCloseCode::Busy);
             continue;
         };
-        let streams = stream(
-            Arc::clone(shared),
-            node,
-            (send, receive),
-            permit,
-            Arc::clone(service),
-        );
+        let streams =
+            stream(Arc::clone(shared), node, (send, receive), permit, Arc::clone(service));
         drop(shared.tasks.spawn(streams));
     }
 }
@@ -201,12 +196,7 @@ async fn call(
         Ok(Ok(message)) => message,
         Ok(Err(failure)) => return give_up(shared, writer, reader, failure),
         Err(_) => {
-            return give_up(
-                shared,
-                writer,
-                reader,
-                ReadFailure::Refused(QuicCloseCode::Malformed),
-            );
+            return give_up(shared, writer, reader, ReadFailure::Refused(QuicCloseCode::Malformed));
         }
     };
     // Runs to completion even if the dialer gives up, because handlers are not cancel-safe.
@@ -217,11 +207,7 @@ async fn call(
         return;
     }
     if let Err(lost) = say(&mut writer, &[], answer).await {
-        debug!(
-            node,
-            reason = lost.reason,
-            "cannot send a response to a peer"
-        );
+        debug!(node, reason = lost.reason, "cannot send a response to a peer");
     }
 }
 

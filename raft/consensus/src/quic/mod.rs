@@ -118,9 +118,7 @@ impl From<PeerTlsError> for QuicError {
         match error {
             PeerTlsError::Certificate(error) => Self::Certificate(error),
             PeerTlsError::Rustls(_) | PeerTlsError::Suite(_) | PeerTlsError::Verifier(_) => {
-                Self::Tls {
-                    reason: error.to_string(),
-                }
+                Self::Tls { reason: error.to_string() }
             }
         }
     }
@@ -138,9 +136,7 @@ pub struct Quic {
 
 impl fmt::Debug for Quic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Quic")
-            .field("address", &self.address)
-            .finish_non_exhaustive()
+        f.debug_struct("Quic").field("address", &self.address).finish_non_exhaustive()
     }
 }
 
@@ -150,16 +146,8 @@ impl Quic {
     /// # Errors
     /// When the port cannot be bound, or the identity cannot be used for TLS.
     pub fn bind(settings: QuicSettings) -> Result<Arc<Self>, QuicError> {
-        let QuicSettings {
-            listen,
-            identity,
-            clock,
-            on_join,
-        } = settings;
-        let bind = |source| QuicError::Bind {
-            address: listen,
-            source,
-        };
+        let QuicSettings { listen, identity, clock, on_join } = settings;
+        let bind = |source| QuicError::Bind { address: listen, source };
         let socket = UdpSocket::bind(listen).map_err(bind)?;
         let address = socket.local_addr().map_err(bind)?;
         let config = tls::endpoint(identity.key());
@@ -211,10 +199,7 @@ impl Quic {
         }
         let joins = self.shared.on_join.is_some();
         let tls = PeerTls::new(Arc::new(identity), &self.shared.clock, joins)?;
-        info!(
-            expires = tls.identity.expires().0,
-            "replaced the node's certificate"
-        );
+        info!(expires = tls.identity.expires().0, "replaced the node's certificate");
         self.shared.replace(tls);
         Ok(())
     }
@@ -274,10 +259,7 @@ impl PeerTransport for Quic {
                 return;
             }
         };
-        let running = RunningEndpoint {
-            endpoint: endpoint.clone(),
-            handle: Handle::current(),
-        };
+        let running = RunningEndpoint { endpoint: endpoint.clone(), handle: Handle::current() };
         if self.shared.running.set(running).is_err() {
             error!("the peer transport was started twice");
             return;
@@ -348,10 +330,9 @@ async fn call(
     match timeout_at(deadline, exchange).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(CallFailure::Unsent(lost))) => Err(unreachable(to, &lost.reason)),
-        Ok(Err(CallFailure::Sent(lost))) => Err(LinkError::Broken {
-            node: to.node,
-            reason: lost.reason,
-        }),
+        Ok(Err(CallFailure::Sent(lost))) => {
+            Err(LinkError::Broken { node: to.node, reason: lost.reason })
+        }
         Err(_) => Err(late(shared, to, &live.connection, heard)),
     }
 }

@@ -266,10 +266,7 @@ impl HandshakeSlots {
             return HandshakeAdmission::Prove;
         }
         slots.insert(address, same + 1);
-        HandshakeAdmission::Free(HandshakePermit {
-            slots: Arc::clone(self),
-            address,
-        })
+        HandshakeAdmission::Free(HandshakePermit { slots: Arc::clone(self), address })
     }
 }
 
@@ -311,10 +308,7 @@ mod tests {
             taken.push(slot);
         }
         assert_eq!(taken.len(), HANDSHAKES_PER_ADDRESS_LIMIT);
-        assert!(matches!(
-            slots.take(address(2), true),
-            HandshakeAdmission::Free(_)
-        ));
+        assert!(matches!(slots.take(address(2), true), HandshakeAdmission::Free(_)));
         taken.clear();
         assert!(slots.0.lock().is_empty());
     }
@@ -339,13 +333,7 @@ mod tests {
             taken.push(slot);
         }
         assert_eq!(taken.len(), super::super::limits::HANDSHAKES_UNPROVED_LIMIT);
-        assert!(matches!(
-            slots.take(address(2), false),
-            HandshakeAdmission::Prove
-        ));
-        assert!(matches!(
-            slots.take(address(2), true),
-            HandshakeAdmission::Free(_)
-        ));
+        assert!(matches!(slots.take(address(2), false), HandshakeAdmission::Prove));
+        assert!(matches!(slots.take(address(2), true), HandshakeAdmission::Free(_)));
     }
 }

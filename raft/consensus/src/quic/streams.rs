@@ -112,12 +112,7 @@ pub(super) struct StreamReader {
 
 impl StreamReader {
     pub(super) fn new(stream: RecvStream, budget: &Arc<Semaphore>) -> Self {
-        Self {
-            stream,
-            frames: FrameReader::default(),
-            budget: Arc::clone(budget),
-            counted: None,
-        }
+        Self { stream, frames: FrameReader::default(), budget: Arc::clone(budget), counted: None }
     }
 
     pub(super) async fn opening(&mut self) -> Result<StreamPreamble, ReadFailure> {
@@ -185,10 +180,7 @@ impl StreamReader {
     /// Charges the buffered part of a long message to the budget shared by all streams.
     fn count(&mut self) -> Result<(), ReadFailure> {
         let units = self.frames.len() / MESSAGE_BYTES_FREE;
-        let counted = self
-            .counted
-            .as_ref()
-            .map_or(0, OwnedSemaphorePermit::num_permits);
+        let counted = self.counted.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let Some(more) = units.checked_sub(counted).filter(|more| *more > 0) else {
             return Ok(());
         };
@@ -207,10 +199,7 @@ impl StreamReader {
     fn with_count(&mut self, message: Bytes) -> Bytes {
         match self.counted.take() {
             None => message,
-            Some(counted) => Bytes::from_owner(BudgetedMessage {
-                message,
-                _counted: counted,
-            }),
+            Some(counted) => Bytes::from_owner(BudgetedMessage { message, _counted: counted }),
         }
     }
 }
@@ -274,10 +263,7 @@ pub(super) async fn say(
     let length = length(&message).ok_or_else(|| StreamLost::new("the message is too long"))?;
     let ahead = Bytes::from([ahead, &length].concat());
     writer.write(&mut [ahead, message]).await?;
-    writer
-        .finish()
-        .map(drop)
-        .ok_or_else(|| StreamLost::new("the stream has ended"))
+    writer.finish().map(drop).ok_or_else(|| StreamLost::new("the stream has ended"))
 }
 
 /// Whether a failed call may have been delivered.
@@ -300,17 +286,11 @@ pub(super) async fn call(
     let (send, receive) = opened.map_err(|error| CallFailure::Unsent(error.into()))?;
     let mut writer = StreamWriter::new(send, urgency);
     let ahead = write_opening((StreamKind::Call, urgency));
-    say(&mut writer, &ahead, message)
-        .await
-        .map_err(CallFailure::Unsent)?;
+    say(&mut writer, &ahead, message).await.map_err(CallFailure::Unsent)?;
     let mut reader = StreamReader::new(receive, budget);
     reader.only(limit(urgency)).await.map_err(|failure| {
         let lost = StreamLost::from(failure);
-        if lost.undelivered {
-            CallFailure::Unsent(lost)
-        } else {
-            CallFailure::Sent(lost)
-        }
+        if lost.undelivered { CallFailure::Unsent(lost) } else { CallFailure::Sent(lost) }
     })
 }
 
@@ -393,10 +373,7 @@ async fn write_all(
             let length = length(&message).filter(|_| message.len() <= limit(urgency));
             let Some(length) = length else {
                 let (bytes, limit) = (message.len(), limit(urgency));
-                warn!(
-                    bytes,
-                    limit, "a message is too long to send; closed its stream"
-                );
+                warn!(bytes, limit, "a message is too long to send; closed its stream");
                 writer.reset(QuicCloseCode::TooLong);
                 return;
             };

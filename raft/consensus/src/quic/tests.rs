@@ -53,18 +53,12 @@ async fn a_replaced_connection_closes_after_its_last_stream() {
     let (one, two) = (node(&authority, 1), node(&authority, 2));
     let to = Addressee {
         node: 2,
-        peer: Peer {
-            peer_address: two.local_address().to_string(),
-            ..Peer::default()
-        },
+        peer: Peer { peer_address: two.local_address().to_string(), ..Peer::default() },
     };
     let deadline = || Instant::now() + DONE_WITHIN;
     let live = links::connection(&one.shared, &to, deadline()).await;
     let old = live.unwrap().connection;
-    let channel = one
-        .open(to.clone(), Urgency::Usual, DONE_WITHIN)
-        .await
-        .unwrap();
+    let channel = one.open(to.clone(), Urgency::Usual, DONE_WITHIN).await.unwrap();
     let text = one.identity().to_pem();
     let same = PeerIdentity::from_pem(CLUSTER, 1, &text).unwrap();
     one.set_identity(same).unwrap();

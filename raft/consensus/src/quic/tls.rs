@@ -57,9 +57,7 @@ pub(super) struct PeerTls {
 
 impl fmt::Debug for PeerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerTls")
-            .field("identity", &self.identity)
-            .finish_non_exhaustive()
+        f.debug_struct("PeerTls").field("identity", &self.identity).finish_non_exhaustive()
     }
 }
 
@@ -270,10 +268,7 @@ struct ResetKey(Zeroizing<[u8; 32]>);
 
 impl HmacKey for ResetKey {
     fn sign(&self, data: &[u8], signature_out: &mut [u8]) {
-        blake3::Hasher::new_keyed(&self.0)
-            .update(data)
-            .finalize_xof()
-            .fill(signature_out);
+        blake3::Hasher::new_keyed(&self.0).update(data).finalize_xof().fill(signature_out);
     }
 
     fn signature_len(&self) -> usize {

@@ -33,18 +33,12 @@ fn header() -> PeerHeader {
 }
 
 fn log_id(index: u64) -> LogId {
-    let leader_id = LeaderId {
-        term: 5,
-        node_id: 2,
-    };
+    let leader_id = LeaderId { term: 5, node_id: 2 };
     LogId { leader_id, index }
 }
 
 fn vote() -> Vote {
-    Vote {
-        leader_id: log_id(0).leader_id,
-        committed: true,
-    }
+    Vote { leader_id: log_id(0).leader_id, committed: true }
 }
 
 fn peer() -> Peer {
@@ -63,14 +57,8 @@ fn membership() -> RaftMembership {
 }
 
 fn append() -> AppendEntriesRequest<crate::types::TypeConfig> {
-    let entry = |index, payload| LogEntry {
-        log_id: log_id(index),
-        payload,
-    };
-    let batch = Proposal {
-        stamp: 1_700_000_000_000_001,
-        batch: Bytes::from_static(b"a batch"),
-    };
+    let entry = |index, payload| LogEntry { log_id: log_id(index), payload };
+    let batch = Proposal { stamp: 1_700_000_000_000_001, batch: Bytes::from_static(b"a batch") };
     AppendEntriesRequest {
         vote: vote(),
         prev_log_id: Some(log_id(40)),
@@ -84,11 +72,7 @@ fn append() -> AppendEntriesRequest<crate::types::TypeConfig> {
 }
 
 fn requests() -> Vec<(&'static str, PeerRequest)> {
-    let heartbeat = AppendEntriesRequest {
-        entries: Vec::new(),
-        prev_log_id: None,
-        ..append()
-    };
+    let heartbeat = AppendEntriesRequest { entries: Vec::new(), prev_log_id: None, ..append() };
     let mut request = VoteRequest::new(vote(), Some(log_id(41)));
     let meta = SnapshotMeta {
         last_log_id: Some(log_id(41)),
@@ -98,12 +82,8 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
     let learner = MemberChange::AddLearner { node, peer: peer() };
     let wanted = request.clone();
     request.leadership_transfer = true;
-    let snapshot = |again| PeerRequest::Snapshot {
-        vote: vote(),
-        meta: meta.clone(),
-        bytes: 1 << 33,
-        again,
-    };
+    let snapshot =
+        |again| PeerRequest::Snapshot { vote: vote(), meta: meta.clone(), bytes: 1 << 33, again };
     let bytes = Bytes::from_static(b"some bytes");
     vec![
         ("append", PeerRequest::Append(append())),
@@ -111,15 +91,9 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
         ("ask", PeerRequest::Ask(bytes.clone())),
         ("add learner", PeerRequest::Change(learner)),
         ("connect", PeerRequest::Connect),
-        (
-            "promote",
-            PeerRequest::Change(MemberChange::Promote { node }),
-        ),
+        ("promote", PeerRequest::Change(MemberChange::Promote { node })),
         ("remove", PeerRequest::Change(MemberChange::Remove { node })),
-        (
-            "hand over",
-            PeerRequest::Change(MemberChange::Transfer { node }),
-        ),
+        ("hand over", PeerRequest::Change(MemberChange::Transfer { node })),
         ("forward", PeerRequest::Forward(bytes.clone())),
         ("pre-vote", PeerRequest::PreVote(wanted)),
         ("read index", PeerRequest::ReadIndex),
@@ -137,18 +111,10 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
 
 fn answers() -> Vec<(String, PeerAnswer)> {
     let bytes = Bytes::from_static(b"some bytes");
-    let impossible = ChangeError::Impossible {
-        reason: "no".into(),
-    };
+    let impossible = ChangeError::Impossible { reason: "no".into() };
     let leader = Some(2);
-    let changed = TransferLeaderError::VoteChanged {
-        expected: vote(),
-        actual: vote(),
-    };
-    let flushed = TransferLeaderError::LogNotFlushed {
-        expected: Some(log_id(2)),
-        actual: None,
-    };
+    let changed = TransferLeaderError::VoteChanged { expected: vote(), actual: vote() };
+    let flushed = TransferLeaderError::LogNotFlushed { expected: Some(log_id(2)), actual: None };
     let mut answers = vec![
         PeerAnswer::Appended(Ok(Some(log_id(41)))),
         PeerAnswer::Appended(Err(StreamAppendError::Conflict(log_id(41)))),
@@ -185,19 +151,14 @@ fn answers() -> Vec<(String, PeerAnswer)> {
     ];
     answers.extend(refusals.map(PeerAnswer::Refused));
     let named = answers.into_iter().enumerate();
-    named
-        .map(|(at, answer)| (format!("answer {at}"), answer))
-        .collect()
+    named.map(|(at, answer)| (format!("answer {at}"), answer)).collect()
 }
 
 fn messages() -> Vec<(String, Bytes)> {
     let header = header();
-    let asked = requests()
-        .into_iter()
-        .map(|(name, request)| (name.to_owned(), request.encode(&header)));
-    let answered = answers()
-        .into_iter()
-        .map(|(name, answer)| (name, answer.encode(&header)));
+    let asked =
+        requests().into_iter().map(|(name, request)| (name.to_owned(), request.encode(&header)));
+    let answered = answers().into_iter().map(|(name, answer)| (name, answer.encode(&header)));
     asked.chain(answered).collect()
 }
 
@@ -211,10 +172,7 @@ fn again(name: &str, message: &Bytes) -> Result<Bytes, StoredBytesError> {
 }
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a golden file needs no durability"
-)]
+#[expect(clippy::disallowed_methods, reason = "a golden file needs no durability")]
 fn messages_match_the_golden_file() {
     let lines: String = messages()
         .iter()
@@ -242,10 +200,7 @@ fn changed_bytes_and_truncation_are_detected() {
             let mut changed = BytesMut::from(message.as_ref());
             changed[at] ^= 0x41;
             assert!(again(&name, &changed.freeze()).is_err(), "{name} at {at}");
-            assert!(
-                again(&name, &message.slice(..at)).is_err(),
-                "{name} to {at}"
-            );
+            assert!(again(&name, &message.slice(..at)).is_err(), "{name} to {at}");
         }
     }
 }

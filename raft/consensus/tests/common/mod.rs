@@ -167,11 +167,7 @@ impl Machine {
             self.exercised.state_flushes += stats.state_flushes;
             self.exercised.frames_compared += stats.frames_compared;
             assert_eq!(died.load(Ordering::Relaxed), self.disk.is_dead());
-            if self.disk.is_dead() {
-                Outcome::Died
-            } else {
-                Outcome::Orderly
-            }
+            if self.disk.is_dead() { Outcome::Died } else { Outcome::Orderly }
         })
     }
 
@@ -181,13 +177,8 @@ impl Machine {
         let frames = Arc::clone(&self.frames);
         let died = Arc::clone(died);
         let mut options = ClusterOptions::new(1, self.boot, clock);
-        options.replay = FlushPolicy {
-            bytes: u64::MAX,
-            entries: 5,
-            keep: 2,
-            held: 0,
-            ..FlushPolicy::default()
-        };
+        options.replay =
+            FlushPolicy { bytes: u64::MAX, entries: 5, keep: 2, held: 0, ..FlushPolicy::default() };
         options.max_signed = self.signed;
         options.on_failure = Arc::new(move |_| died.store(true, Ordering::Relaxed));
         options.on_frames = Some(Arc::new(move |index, made: &[Frame]| {
@@ -209,11 +200,7 @@ impl Machine {
                 software: "genesis-1".into(),
                 prior: None,
             };
-            self.commit(
-                cluster,
-                vec![(Command::Genesis(genesis), "genesis-1".into())],
-            )
-            .await;
+            self.commit(cluster, vec![(Command::Genesis(genesis), "genesis-1".into())]).await;
         }
         for round in 0..4 {
             let name = format!("life-{}-round-{round}", self.boot);
@@ -221,8 +208,7 @@ impl Machine {
             let together = (0..3).map(|n| start(format!("{name}-{n}"))).collect();
             self.commit(cluster, together).await;
             self.commit(cluster, vec![server(&name)]).await;
-            self.commit(cluster, vec![(Command::Seal, "\"seal\"".into())])
-                .await;
+            self.commit(cluster, vec![(Command::Seal, "\"seal\"".into())]).await;
             self.note_signed(&cluster.sealed().borrow().clone());
         }
     }
@@ -231,10 +217,7 @@ impl Machine {
         let names = (0..limits::QUEUED_COMMANDS_LIMIT + 10).map(|n| format!("flood-{n}-"));
         let commands: Vec<_> = names.map(start).collect();
         // Nothing else runs on this thread until the first await.
-        let waiting: Vec<_> = commands
-            .iter()
-            .map(|(command, _)| cluster.commit(command))
-            .collect();
+        let waiting: Vec<_> = commands.iter().map(|(command, _)| cluster.commit(command)).collect();
         let mut refused = 0;
         for ((_, text), result) in commands.into_iter().zip(join_all(waiting).await) {
             match result {
@@ -255,9 +238,7 @@ impl Machine {
         }
         let mut rows = Vec::new();
         let engine = Memory::open(&self.disk).unwrap();
-        engine
-            .each_row(&mut |key, value| rows.push((key.to_vec(), value.to_vec())))
-            .unwrap();
+        engine.each_row(&mut |key, value| rows.push((key.to_vec(), value.to_vec()))).unwrap();
         let stored = State::load(rows.into_iter()).unwrap();
         cluster.read(|state| assert_eq!(*state, stored));
     }
@@ -304,10 +285,7 @@ impl Machine {
         assert_eq!(records.len() as u64, size);
         for (index, text) in &self.acknowledged {
             let record = &records[at(*index)];
-            assert!(
-                record.contains(text.as_str()),
-                "{index}: {text} in {record}"
-            );
+            assert!(record.contains(text.as_str()), "{index}: {text} in {record}");
         }
     }
 
@@ -317,10 +295,7 @@ impl Machine {
         let records = self.records();
         assert!(self.served > 0);
         for (index, text) in &self.acknowledged {
-            assert!(
-                records[at(*index)].contains(text.as_str()),
-                "{index}: {text}"
-            );
+            assert!(records[at(*index)].contains(text.as_str()), "{index}: {text}");
         }
         let signed = self.signed.unwrap();
         let mut tree = Tree::new();
@@ -331,16 +306,13 @@ impl Machine {
     }
 
     fn has_torn_tail(&self) -> bool {
-        self.disk
-            .segments()
-            .last_key_value()
-            .is_some_and(|(_, bytes)| {
-                let mut rest = bytes.as_slice();
-                while let Ok(Some(frame)) = next_frame(rest) {
-                    rest = &rest[frame.bytes.len()..];
-                }
-                !rest.is_empty()
-            })
+        self.disk.segments().last_key_value().is_some_and(|(_, bytes)| {
+            let mut rest = bytes.as_slice();
+            while let Ok(Some(frame)) = next_frame(rest) {
+                rest = &rest[frame.bytes.len()..];
+            }
+            !rest.is_empty()
+        })
     }
 
     /// Reads all records, and verifies the hash chain.
@@ -357,11 +329,7 @@ impl Machine {
                 assert_eq!((header.frame_no, header.prev_frame_hash), (frame_no, chain));
                 assert_eq!(header.first_index, records.len() as u64);
                 assert!(made[&header.log_index].contains(&frame.hash));
-                records.extend(
-                    frame
-                        .records()
-                        .map(|r| String::from_utf8(r.to_vec()).unwrap()),
-                );
+                records.extend(frame.records().map(|r| String::from_utf8(r.to_vec()).unwrap()));
                 chain = frame.hash;
                 frame_no += 1;
                 rest = &rest[frame.bytes.len()..];
@@ -374,11 +342,7 @@ impl Machine {
 
 /// A runtime with a paused clock, which advances when all tasks are idle.
 pub(crate) fn runtime() -> Runtime {
-    Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap()
+    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
 }
 
 fn at(index: u64) -> usize {
@@ -386,27 +350,17 @@ fn at(index: u64) -> usize {
 }
 
 fn start(software: String) -> (Command, String) {
-    (
-        Command::NodeStop {
-            software: software.clone(),
-        },
-        software,
-    )
+    (Command::NodeStop { software: software.clone() }, software)
 }
 
 fn server(name: &str) -> (Command, String) {
     let mut id = [0; 16];
-    id.iter_mut()
-        .zip(name.bytes().rev())
-        .for_each(|(to, from)| *to = from);
+    id.iter_mut().zip(name.bytes().rev()).for_each(|(to, from)| *to = from);
     let put = ServerPut {
         actor: "test".into(),
         server: ServerId(id),
         name: name.into(),
-        upstream: Upstream::Http {
-            url: "http://127.0.0.1:1/".into(),
-            headers: Vec::new(),
-        },
+        upstream: Upstream::Http { url: "http://127.0.0.1:1/".into(), headers: Vec::new() },
         expected: 0,
     };
     (Command::ServerPut(put), name.into())

@@ -43,11 +43,7 @@ pub(crate) fn node_key(node: NodeId) -> NodeKey {
 }
 
 pub(crate) fn checkpoint(size: u64, root: Root) -> Checkpoint {
-    Checkpoint {
-        origin: ORIGIN.to_owned(),
-        size,
-        root,
-    }
+    Checkpoint { origin: ORIGIN.to_owned(), size, root }
 }
 
 /// The root of the cluster's audit log at a size.
@@ -306,15 +302,7 @@ impl World {
         self.net().reachable.insert(node, cosigner.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(run);
-        self.nodes.insert(
-            node,
-            Running {
-                sealed,
-                cosigner,
-                told,
-                tasks,
-            },
-        );
+        self.nodes.insert(node, Running { sealed, cosigner, told, tasks });
     }
 
     /// Aborts a node's task, as a crash does.
@@ -409,19 +397,14 @@ impl World {
 }
 
 pub(crate) fn reach(hole: Option<u64>) -> watch::Receiver<BackfillProgress> {
-    let reach = BackfillProgress {
-        whole: hole.is_none(),
-        from: hole.unwrap_or(0),
-        bytes_missing: None,
-    };
+    let reach =
+        BackfillProgress { whole: hole.is_none(), from: hole.unwrap_or(0), bytes_missing: None };
     watch::Sender::new(reach).subscribe()
 }
 
 pub(crate) fn rule(voters: &BTreeSet<NodeId>) -> Trust {
-    let nodes: Vec<(String, VerifierKey)> = voters
-        .iter()
-        .map(|node| (format!("n{node}"), node_key(*node).verifier()))
-        .collect();
+    let nodes: Vec<(String, VerifierKey)> =
+        voters.iter().map(|node| (format!("n{node}"), node_key(*node).verifier())).collect();
     let text = cluster_text(&[log_key().verifier()], &nodes, voters.len() / 2 + 1).unwrap();
     Trust::parse(text.as_bytes()).unwrap()
 }
@@ -430,9 +413,7 @@ fn view(net: &Net, node: NodeId) -> ClusterView {
     let voters = net.voters.iter();
     ClusterView {
         leads: net.leaders.contains(&node),
-        voters: voters
-            .map(|node| (*node, node_key(*node).verifier()))
-            .collect(),
+        voters: voters.map(|node| (*node, node_key(*node).verifier())).collect(),
         members: net.members.iter().copied().collect(),
     }
 }

@@ -17,14 +17,8 @@ const EXPIRED_WITHIN: Duration = Duration::from_secs(11);
 impl Nodes {
     /// Three voters that write too little for a purge by size.
     async fn quiet() -> Self {
-        let replay = FlushPolicy {
-            rotate_every: ROTATE_EVERY,
-            ..FlushPolicy::default()
-        };
-        let nodes = Self {
-            replay: Some(replay),
-            ..Self::default()
-        };
+        let replay = FlushPolicy { rotate_every: ROTATE_EVERY, ..FlushPolicy::default() };
+        let nodes = Self { replay: Some(replay), ..Self::default() };
         let mut nodes = nodes.found().await;
         for node in [2, 3] {
             nodes.start(node).await;
@@ -66,11 +60,7 @@ fn entries_stay_for_one_interval_and_leave_within_two() {
 
         let steps = nodes.disks[&1].steps();
         sleep(ROTATE_EVERY).await;
-        assert_eq!(
-            nodes.disks[&1].steps(),
-            steps,
-            "an idle node writes nothing"
-        );
+        assert_eq!(nodes.disks[&1].steps(), steps, "an idle node writes nothing");
         let transfer = MemberChange::Transfer { node: 2 };
         nodes.at(1).change(transfer).await.unwrap();
         nodes.work(3, 2).await;

@@ -60,19 +60,13 @@ impl Nodes {
     /// One node with payloads in many files and segments, most of them beyond its Raft log.
     async fn with_payloads() -> Self {
         let nodes = Self::one().await;
-        let start = Command::NodeStart {
-            software: "test".into(),
-            start: 1,
-            speaks: MAX_CLUSTER_VERSION,
-        };
+        let start =
+            Command::NodeStart { software: "test".into(), start: 1, speaks: MAX_CLUSTER_VERSION };
         let server = Command::ServerPut(ServerPut {
             actor: "test".into(),
             server: SERVER,
             name: "shop".into(),
-            upstream: Upstream::Http {
-                url: "http://127.0.0.1:1/".into(),
-                headers: Vec::new(),
-            },
+            upstream: Upstream::Http { url: "http://127.0.0.1:1/".into(), headers: Vec::new() },
             expected: 0,
         });
         let grant = Command::GrantPut(GrantPut {
@@ -87,14 +81,7 @@ impl Nodes {
             expires: None,
             expected: 0,
         });
-        for command in [
-            start,
-            Command::Version {
-                version: MAX_CLUSTER_VERSION,
-            },
-            server,
-            grant,
-        ] {
+        for command in [start, Command::Version { version: MAX_CLUSTER_VERSION }, server, grant] {
             nodes.at(1).commit(&command).await.unwrap();
         }
         for number in 0..CALLS {
@@ -207,11 +194,7 @@ fn a_payload_that_no_node_has_is_reported_until_its_file_is_put_back() {
         let intact = nodes.disks[&1].payloads();
         nodes.disks[&1].edit_payloads(|files| files.get_mut(&payload.file).unwrap()[0] ^= 1);
         nodes.join(2).await;
-        let lacking = PayloadStatus {
-            complete: false,
-            lacking: 1,
-            first_lacking: Some(index),
-        };
+        let lacking = PayloadStatus { complete: false, lacking: 1, first_lacking: Some(index) };
         for node in [1, 2] {
             assert_eq!(nodes.settled(node).await, lacking);
         }

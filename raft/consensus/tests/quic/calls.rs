@@ -55,9 +55,7 @@ async fn a_large_message_arrives_whole() {
         .map(|at| u8::try_from(at.wrapping_mul(2_654_435_761) >> 24).unwrap())
         .collect();
     let hash = blake3::hash(&message);
-    let answer = one
-        .quic
-        .call(two.target(), message, Urgency::Usual, DONE_WITHIN);
+    let answer = one.quic.call(two.target(), message, Urgency::Usual, DONE_WITHIN);
     assert_eq!(answer.await.unwrap(), &hash.as_bytes()[..]);
 }
 
@@ -66,23 +64,15 @@ async fn a_message_above_the_limit_of_its_urgency_is_not_sent() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let two = Node::new(identity(&authority, 2));
-    for (urgency, limit) in [
-        (Urgency::Urgent, 64 << 10),
-        (Urgency::Bulk, 8 << 20),
-        (Urgency::Usual, 64 << 20),
-    ] {
+    for (urgency, limit) in
+        [(Urgency::Urgent, 64 << 10), (Urgency::Bulk, 8 << 20), (Urgency::Usual, 64 << 20)]
+    {
         let message = Bytes::from(vec![0; limit + 1]);
-        let refused = one
-            .quic
-            .call(two.target(), message, urgency, DONE_WITHIN)
-            .await;
+        let refused = one.quic.call(two.target(), message, urgency, DONE_WITHIN).await;
         let reason = unreachable(refused.unwrap_err());
         assert_eq!(
             reason,
-            format!(
-                "the message is {} bytes long; the limit is {limit}",
-                limit + 1
-            )
+            format!("the message is {} bytes long; the limit is {limit}", limit + 1)
         );
     }
     assert_eq!(two.calls(), 0);
@@ -98,10 +88,7 @@ async fn an_oversized_response_fails_the_call_but_not_the_connection() {
         TestPeerService::calling(|_, _| async { Bytes::from(vec![0; (64 << 10) + 1]) }),
     );
     let message = Bytes::from_static(b"a");
-    let call = |urgency| {
-        one.quic
-            .call(two.target(), message.clone(), urgency, DONE_WITHIN)
-    };
+    let call = |urgency| one.quic.call(two.target(), message.clone(), urgency, DONE_WITHIN);
     let found = call(Urgency::Urgent).await;
     assert!(matches!(found, Err(LinkError::Broken { node: 2, .. })));
     assert_eq!(call(Urgency::Usual).await.unwrap().len(), (64 << 10) + 1);
@@ -131,10 +118,7 @@ async fn a_slow_response_times_out_without_closing_the_connection() {
     );
     let slow = Bytes::from_static(b"slow");
     let within = Duration::from_millis(700);
-    let late = one
-        .quic
-        .call(two.target(), slow, Urgency::Usual, within)
-        .await;
+    let late = one.quic.call(two.target(), slow, Urgency::Usual, within).await;
     assert_eq!(late, Err(LinkError::Late { node: 2 }));
     assert_eq!(one.call(&two.target(), "quick").await.unwrap(), "quick");
     go.notify_one();
@@ -153,10 +137,7 @@ async fn a_silent_peer_is_dialled_again() {
     let (tell, told) = tokio::sync::oneshot::channel();
     let (end, ended) = tokio::sync::oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async move {
             let serving = TestPeerService::calling(move |_, message| {
                 let released = Arc::clone(&released);
@@ -176,10 +157,7 @@ async fn a_silent_peer_is_dialled_again() {
     assert_eq!(one.call(&to, "a").await.unwrap(), "a");
     let block = Bytes::from_static(b"block");
     let within = Duration::from_millis(200);
-    let blocked = || {
-        one.quic
-            .call(to.clone(), block.clone(), Urgency::Usual, within)
-    };
+    let blocked = || one.quic.call(to.clone(), block.clone(), Urgency::Usual, within);
     assert_eq!(blocked().await, Err(LinkError::Late { node: 2 }));
     if one.quic.stats().silent == 0 {
         // The first call's packet was acknowledged before the thread blocked. Later ones are not.
@@ -218,9 +196,7 @@ async fn a_timeout_during_the_dial_is_reported_as_unreachable() {
     let dead = std::net::UdpSocket::bind(loopback(0)).unwrap();
     let to = target(2, dead.local_addr().unwrap());
     let within = Duration::from_millis(20);
-    let found = one
-        .quic
-        .call(to.clone(), Bytes::new(), Urgency::Urgent, within);
+    let found = one.quic.call(to.clone(), Bytes::new(), Urgency::Urgent, within);
     let reason = unreachable(found.await.unwrap_err());
     assert_eq!(reason, "the connection attempt timed out");
     let opened = one.quic.open(to, Urgency::Usual, within).await;
@@ -301,9 +277,7 @@ async fn binding_a_used_port_fails_and_an_unstarted_transport_cannot_call() {
     let again = Quic::bind(settings(one.local_address().port())).unwrap_err();
     assert!(again.to_string().contains("127.0.0.1"), "{again}");
     let to = target(2, loopback(1));
-    let found = one
-        .call(to, Bytes::new(), Urgency::Usual, DONE_WITHIN)
-        .await;
+    let found = one.call(to, Bytes::new(), Urgency::Usual, DONE_WITHIN).await;
     unreachable(found.unwrap_err());
     one.close().await;
 }

@@ -43,10 +43,7 @@ async fn a_different_node_at_the_address_is_rejected() {
     let two = Node::new(identity(&authority, 2));
     let to = target(3, two.quic.local_address());
     let reason = unreachable(one.call(&to, "a").await.unwrap_err());
-    assert!(
-        reason.starts_with("this node rejected its certificate or handshake"),
-        "{reason}"
-    );
+    assert!(reason.starts_with("this node rejected its certificate or handshake"), "{reason}");
     assert!(reason.contains("not valid for name"), "{reason}");
     assert_eq!(two.calls(), 0);
 }
@@ -56,23 +53,13 @@ async fn an_expired_certificate_is_rejected_as_expired_on_either_side() {
     let authority = authority();
     let (early, late) = (Time::new(), Time::new());
     late.forward(CERTIFICATE_LIFE + Duration::from_secs(1));
-    let node = |id, time| {
-        Node::with(
-            identity(&authority, id),
-            TestPeerService::echo(),
-            time,
-            0,
-            None,
-        )
-    };
+    let node =
+        |id, time| Node::with(identity(&authority, id), TestPeerService::echo(), time, 0, None);
     // The node whose clock is past the expiry rejects the other's certificate, both as the listener
     // and as the dialer.
     let (here, there) = (node(1, &early), node(2, &late));
     let reason = unreachable(here.call(&there.target(), "a").await.unwrap_err());
-    assert_eq!(
-        reason,
-        "it rejected this node's certificate: it has expired"
-    );
+    assert_eq!(reason, "it rejected this node's certificate: it has expired");
     let reason = unreachable(there.call(&here.target(), "a").await.unwrap_err());
     assert!(reason.contains("certificate expired"), "{reason}");
     assert_eq!((here.calls(), there.calls()), (0, 0));
@@ -121,21 +108,13 @@ async fn a_certificate_that_names_no_node_or_two_or_another_clusters_is_refused(
     let (one, three, other) = (one.as_str(), three.as_str(), other.as_str());
     let bad: [&[&str]; 4] = [&[], &[one, three], &[other], &["join.tollbook.internal"]];
     for names in bad {
-        let raw = RawDialer::new(
-            &authority,
-            Some(forged(&authority, names)),
-            "tollbook-peer/1",
-        );
+        let raw = RawDialer::new(&authority, Some(forged(&authority, names)), "tollbook-peer/1");
         let connection = raw.connect(&two.target()).await;
         assert_eq!(closed_with(&connection).await, 3, "{names:?}");
     }
     assert_eq!(two.quic.stats().accepted, 0);
     // A forged certificate with a valid name is accepted, so the names caused the rejections.
-    let raw = RawDialer::new(
-        &authority,
-        Some(forged(&authority, &[one])),
-        "tollbook-peer/1",
-    );
+    let raw = RawDialer::new(&authority, Some(forged(&authority, &[one])), "tollbook-peer/1");
     let connection = raw.connect(&two.target()).await;
     let mut greeting = connection.accept_uni().await.unwrap();
     assert_eq!(greeting.read_to_end(8).await.unwrap(), [1]);
@@ -145,12 +124,8 @@ async fn a_certificate_that_names_no_node_or_two_or_another_clusters_is_refused(
 fn renewed(identity: &PeerIdentity, by: &Authority, trusted: &[&Authority]) -> PeerIdentity {
     let key = identity.key().proved();
     let now = Time::new().now();
-    let certificate = by
-        .issue(identity.node(), &key, now, CERTIFICATE_LIFE)
-        .unwrap();
-    identity
-        .renewed(&certificate, certificates(trusted))
-        .unwrap()
+    let certificate = by.issue(identity.node(), &key, now, CERTIFICATE_LIFE).unwrap();
+    identity.renewed(&certificate, certificates(trusted)).unwrap()
 }
 
 #[tokio::test]
@@ -201,11 +176,7 @@ async fn a_connection_ends_when_its_certificate_is_no_longer_trusted() {
     let (old, young) = (authority(), authority());
     let one = Node::new(identity_of(&old, 1, &[&old, &young]));
     let two = Node::new(identity_of(&young, 2, &[&old, &young]));
-    let mut channel = one
-        .quic
-        .open(two.target(), Urgency::Usual, DONE_WITHIN)
-        .await
-        .unwrap();
+    let mut channel = one.quic.open(two.target(), Urgency::Usual, DONE_WITHIN).await.unwrap();
     // Renewal alone breaks nothing.
     let renewal = renewed(&two.quic.identity(), &young, &[&old, &young]);
     two.quic.set_identity(renewal).unwrap();
@@ -213,10 +184,7 @@ async fn a_connection_ends_when_its_certificate_is_no_longer_trusted() {
     assert_eq!(channel.receive.recv().await.unwrap(), "a");
     let drops_old = renewed(&two.quic.identity(), &young, &[&young]);
     two.quic.set_identity(drops_old).unwrap();
-    assert_eq!(
-        timeout(DONE_WITHIN, channel.receive.recv()).await.unwrap(),
-        None
-    );
+    assert_eq!(timeout(DONE_WITHIN, channel.receive.recv()).await.unwrap(), None);
     let reason = unreachable(one.call(&two.target(), "a").await.unwrap_err());
     let wanted = "it rejected this node's certificate: the peer does not trust its CA";
     assert_eq!(reason, wanted);
@@ -227,30 +195,14 @@ async fn a_connection_ends_when_its_certificate_expires() {
     let authority = authority();
     let time = Time::new();
     let one = Node::new(identity(&authority, 1));
-    let two = Node::with(
-        identity(&authority, 2),
-        TestPeerService::echo(),
-        &time,
-        0,
-        None,
-    );
-    let mut channel = one
-        .quic
-        .open(two.target(), Urgency::Usual, DONE_WITHIN)
-        .await
-        .unwrap();
+    let two = Node::with(identity(&authority, 2), TestPeerService::echo(), &time, 0, None);
+    let mut channel = one.quic.open(two.target(), Urgency::Usual, DONE_WITHIN).await.unwrap();
     time.forward(CERTIFICATE_LIFE + Duration::from_secs(1));
     // Set the same identity again, only to make the connections verify their certificates.
     two.quic.set_identity(copy(&two.quic.identity())).unwrap();
-    assert_eq!(
-        timeout(DONE_WITHIN, channel.receive.recv()).await.unwrap(),
-        None
-    );
+    assert_eq!(timeout(DONE_WITHIN, channel.receive.recv()).await.unwrap(), None);
     let reason = unreachable(one.call(&two.target(), "a").await.unwrap_err());
-    assert_eq!(
-        reason,
-        "it rejected this node's certificate: it has expired"
-    );
+    assert_eq!(reason, "it rejected this node's certificate: it has expired");
 }
 
 #[tokio::test]
@@ -258,15 +210,9 @@ async fn an_identity_of_another_node_is_not_set() {
     let authority = authority();
     let one = Node::new(identity(&authority, 1));
     let set = one.quic.set_identity(identity(&authority, 2));
-    assert!(matches!(
-        set,
-        Err(QuicError::AnotherNode { node: 1, given: 2 })
-    ));
+    assert!(matches!(set, Err(QuicError::AnotherNode { node: 1, given: 2 })));
     let quic: &Quic = &one.quic;
-    assert_eq!(
-        (quic.identity().node(), quic.identity().cluster()),
-        (1, CLUSTER)
-    );
+    assert_eq!((quic.identity().node(), quic.identity().cluster()), (1, CLUSTER));
 }
 
 /// Every member holds the CA's key, and a removed member once did. It can issue a certificate in
@@ -282,20 +228,14 @@ async fn a_members_name_on_another_key_is_refused_at_both_ends() {
 
     let refused = forged.call(&one.target(), "let me").await.unwrap_err();
     let reason = unreachable(refused);
-    assert!(
-        reason.contains("is not for a node of its cluster"),
-        "{reason}"
-    );
+    assert!(reason.contains("is not for a node of its cluster"), "{reason}");
     assert_eq!(one.calls(), 0);
     assert_eq!(two.call(&one.target(), "hello").await.unwrap(), "2:hello");
 
     let mut there = forged.target();
     there.peer.certificate = callback_verifier;
     let reason = unreachable(one.call(&there, "secret").await.unwrap_err());
-    assert!(
-        reason.contains("does not have the member's key"),
-        "{reason}"
-    );
+    assert!(reason.contains("does not have the member's key"), "{reason}");
     assert_eq!(forged.calls(), 0);
     let mut there = two.target();
     there.peer.certificate = callback_verifier;

@@ -37,9 +37,7 @@ async fn ten_thousand_messages_keep_their_order_both_ways() {
         }
         assert_eq!(receive.recv().await, None);
     };
-    timeout(DONE_WITHIN, async { tokio::join!(sending, receiving) })
-        .await
-        .unwrap();
+    timeout(DONE_WITHIN, async { tokio::join!(sending, receiving) }).await.unwrap();
 }
 
 #[tokio::test]
@@ -153,11 +151,7 @@ async fn a_message_above_the_limit_ends_the_channel_and_not_the_connection() {
     let one = Node::new(identity(&authority, 1));
     let two = Node::new(identity(&authority, 2));
     let mut channel = one.open(&two.target(), Urgency::Urgent).await;
-    channel
-        .send
-        .send(Bytes::from(vec![0; 64 << 10]))
-        .await
-        .unwrap();
+    channel.send.send(Bytes::from(vec![0; 64 << 10])).await.unwrap();
     assert_eq!(channel.receive.recv().await.unwrap().len(), 64 << 10);
     let long = Bytes::from(vec![0; (64 << 10) + 1]);
     channel.send.send(long).await.unwrap();
@@ -176,12 +170,6 @@ async fn channels_end_with_the_transport() {
     two.quic.close().await;
     assert_eq!(channel.receive.recv().await, None);
     timeout(DONE_WITHIN, channel.send.closed()).await.unwrap();
-    let opened = one
-        .quic
-        .open(two.target(), Urgency::Usual, DONE_WITHIN)
-        .await;
-    assert!(matches!(
-        opened,
-        Err(LinkError::Unreachable { node: 2, .. })
-    ));
+    let opened = one.quic.open(two.target(), Urgency::Usual, DONE_WITHIN).await;
+    assert!(matches!(opened, Err(LinkError::Unreachable { node: 2, .. })));
 }

@@ -65,9 +65,7 @@ pub(crate) fn authority() -> Authority {
 /// A node identity issued by `by`, which trusts `trusted`.
 pub(crate) fn identity_of(by: &Authority, node: NodeId, trusted: &[&Authority]) -> PeerIdentity {
     let key = PeerKey::generate().unwrap();
-    let certificate = by
-        .issue(node, &key.proved(), Micros(NOW), CERTIFICATE_LIFE)
-        .unwrap();
+    let certificate = by.issue(node, &key.proved(), Micros(NOW), CERTIFICATE_LIFE).unwrap();
     PeerIdentity::new(CLUSTER, node, key, &certificate, certificates(trusted)).unwrap()
 }
 
@@ -81,10 +79,7 @@ pub(crate) fn copy(identity: &PeerIdentity) -> PeerIdentity {
 }
 
 pub(crate) fn certificates(authorities: &[&Authority]) -> Vec<CaCertificate> {
-    authorities
-        .iter()
-        .map(|authority| authority.certificate().clone())
-        .collect()
+    authorities.iter().map(|authority| authority.certificate().clone()).collect()
 }
 
 type Answers = Box<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
@@ -122,30 +117,21 @@ impl TestPeerService {
 
     /// Like `echo`, but only for peers that hold one of these keys.
     pub(crate) fn for_keys(keys: &[[u8; 32]]) -> Self {
-        Self {
-            keys: Some(keys.to_vec()),
-            ..Self::echo()
-        }
+        Self { keys: Some(keys.to_vec()), ..Self::echo() }
     }
 
     pub(crate) fn calling<F>(call: impl Fn(NodeId, Bytes) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Bytes> + Send + 'static,
     {
-        Self {
-            call: Box::new(move |from, message| Box::pin(call(from, message))),
-            ..Self::echo()
-        }
+        Self { call: Box::new(move |from, message| Box::pin(call(from, message))), ..Self::echo() }
     }
 
     pub(crate) fn opening<F>(open: impl Fn(NodeId, Channel) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        Self {
-            open: Box::new(move |from, channel| Box::pin(open(from, channel))),
-            ..Self::echo()
-        }
+        Self { open: Box::new(move |from, channel| Box::pin(open(from, channel))), ..Self::echo() }
     }
 }
 
@@ -201,11 +187,7 @@ impl Node {
         })
         .unwrap();
         quic.serve(Arc::<TestPeerService>::clone(&serving));
-        Self {
-            quic,
-            serving,
-            node,
-        }
+        Self { quic, serving, node }
     }
 
     pub(crate) fn target(&self) -> Addressee {
@@ -218,28 +200,17 @@ impl Node {
 
     pub(crate) async fn call(&self, to: &Addressee, message: &str) -> Result<String, LinkError> {
         let message = Bytes::copy_from_slice(message.as_bytes());
-        let answer = self
-            .quic
-            .call(to.clone(), message, Urgency::Usual, DONE_WITHIN);
+        let answer = self.quic.call(to.clone(), message, Urgency::Usual, DONE_WITHIN);
         Ok(String::from_utf8(answer.await?.to_vec()).unwrap())
     }
 
     pub(crate) async fn open(&self, to: &Addressee, urgency: Urgency) -> Channel {
-        self.quic
-            .open(to.clone(), urgency, DONE_WITHIN)
-            .await
-            .unwrap()
+        self.quic.open(to.clone(), urgency, DONE_WITHIN).await.unwrap()
     }
 }
 
 pub(crate) fn target(node: NodeId, address: SocketAddr) -> Addressee {
-    Addressee {
-        node,
-        peer: Peer {
-            peer_address: address.to_string(),
-            ..Peer::default()
-        },
-    }
+    Addressee { node, peer: Peer { peer_address: address.to_string(), ..Peer::default() } }
 }
 
 /// Asserts that the error is `Unreachable`, so nothing was delivered, and returns its reason.
@@ -291,9 +262,7 @@ impl RawDialer {
     pub(crate) fn connecting(&self, to: &Addressee) -> quinn::Connecting {
         let name = format!("node-{}.{}.tollbook.internal", to.node, "c1".repeat(16));
         let address = to.peer.peer_address.parse().unwrap();
-        self.endpoint
-            .connect_with(self.config.clone(), address, &name)
-            .unwrap()
+        self.endpoint.connect_with(self.config.clone(), address, &name).unwrap()
     }
 
     pub(crate) async fn connect(&self, to: &Addressee) -> Connection {

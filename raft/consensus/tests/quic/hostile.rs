@@ -126,9 +126,7 @@ async fn garbage_datagrams_change_nothing() {
             datagram[1..5].copy_from_slice(&[0, 0, 0, 1]);
             datagram[5] = 8;
         }
-        stranger
-            .send_to(&datagram, two.quic.local_address())
-            .unwrap();
+        stranger.send_to(&datagram, two.quic.local_address()).unwrap();
     }
     assert_eq!(one.call(&two.target(), "b").await.unwrap(), "1:b");
     assert_eq!(one.quic.stats().dialled, 1);

@@ -25,13 +25,7 @@ fn asking(by: &Authority, time: &Time) -> (Node, Arc<AtomicU64>) {
             Box::pin(async move { [b"welcome, ", &request[..]].concat().into() })
         }
     });
-    let node = Node::with(
-        identity(by, 7),
-        TestPeerService::echo(),
-        time,
-        0,
-        Some(hook),
-    );
+    let node = Node::with(identity(by, 7), TestPeerService::echo(), time, 0, Some(hook));
     (node, count)
 }
 
@@ -41,14 +35,7 @@ async fn ask(
 ) -> Result<tollbook_raft::JoinExchange, JoinError> {
     let address = node.quic.local_address().to_string();
     let request = Bytes::from_static(b"me");
-    ask_to_join(
-        &address,
-        fingerprint,
-        request,
-        &Time::new().clock(),
-        DONE_WITHIN,
-    )
-    .await
+    ask_to_join(&address, fingerprint, request, &Time::new().clock(), DONE_WITHIN).await
 }
 
 fn unasked(error: JoinError) -> String {
@@ -75,25 +62,15 @@ async fn a_node_that_knows_the_fingerprint_is_answered() {
 async fn no_join_request_is_sent_to_a_node_of_another_ca() {
     let (ours, theirs) = (authority(), authority());
     let (node, count) = asking(&theirs, &Time::new());
-    let reason = unasked(
-        ask(&node, ours.certificate().fingerprint())
-            .await
-            .unwrap_err(),
-    );
+    let reason = unasked(ask(&node, ours.certificate().fingerprint()).await.unwrap_err());
     assert!(reason.contains("UnknownIssuer"), "{reason}");
     // Nor to a node that presents the right CA along with a certificate from another CA.
     let hook: JoinHook = Arc::new(|_, _| Box::pin(async { Bytes::new() }));
     let shows = identity_of(&theirs, 7, &[&theirs, &ours]);
     let node = Node::with(shows, TestPeerService::echo(), &Time::new(), 0, Some(hook));
-    let reason = unasked(
-        ask(&node, ours.certificate().fingerprint())
-            .await
-            .unwrap_err(),
-    );
+    let reason = unasked(ask(&node, ours.certificate().fingerprint()).await.unwrap_err());
     assert!(reason.contains("UnknownIssuer"), "{reason}");
-    ask(&node, theirs.certificate().fingerprint())
-        .await
-        .unwrap();
+    ask(&node, theirs.certificate().fingerprint()).await.unwrap();
     assert_eq!(count.load(Ordering::Relaxed), 0);
 }
 
@@ -105,14 +82,7 @@ async fn no_join_request_is_sent_to_a_node_with_an_expired_certificate() {
     let address = node.quic.local_address().to_string();
     time.forward(CERTIFICATE_LIFE + Duration::from_secs(1));
     let fingerprint = authority.certificate().fingerprint();
-    let asked = ask_to_join(
-        &address,
-        fingerprint,
-        Bytes::new(),
-        &time.clock(),
-        DONE_WITHIN,
-    )
-    .await;
+    let asked = ask_to_join(&address, fingerprint, Bytes::new(), &time.clock(), DONE_WITHIN).await;
     let reason = unasked(asked.unwrap_err());
     assert!(reason.contains("xpired"), "{reason}");
     assert_eq!(count.load(Ordering::Relaxed), 0);
@@ -122,11 +92,7 @@ async fn no_join_request_is_sent_to_a_node_with_an_expired_certificate() {
 async fn a_node_that_takes_no_joins_says_so() {
     let authority = authority();
     let node = Node::new(identity(&authority, 7));
-    let reason = unasked(
-        ask(&node, authority.certificate().fingerprint())
-            .await
-            .unwrap_err(),
-    );
+    let reason = unasked(ask(&node, authority.certificate().fingerprint()).await.unwrap_err());
     assert_eq!(reason, "it does not support this protocol");
 }
 
@@ -149,10 +115,7 @@ async fn the_join_and_peer_protocols_cannot_be_mixed() {
     // A client with an unknown protocol fails the handshake.
     let raw = RawDialer::showing(&authority, &member, "h3");
     let refused = raw.connecting(&node.target()).await.unwrap_err();
-    assert!(matches!(
-        refused,
-        quinn::ConnectionError::ConnectionClosed(_)
-    ));
+    assert!(matches!(refused, quinn::ConnectionError::ConnectionClosed(_)));
     assert_eq!(count.load(Ordering::Relaxed), 0);
     assert_eq!((node.calls(), node.quic.stats().accepted), (0, 0));
 }
@@ -174,13 +137,7 @@ async fn concurrent_joins_are_limited() {
         }
     });
     let shows = identity(&authority, 7);
-    let node = Arc::new(Node::with(
-        shows,
-        TestPeerService::echo(),
-        &Time::new(),
-        0,
-        Some(hook),
-    ));
+    let node = Arc::new(Node::with(shows, TestPeerService::echo(), &Time::new(), 0, Some(hook)));
     let fingerprint = authority.certificate().fingerprint();
     let mut asking = tokio::task::JoinSet::new();
     for _ in 0..8 {
@@ -203,18 +160,9 @@ async fn a_request_above_the_limit_is_not_sent() {
     let request = Bytes::from(vec![0; (64 << 10) + 1]);
     let clock = Time::new().clock();
     let asked = ask_to_join("127.0.0.1:1", fingerprint, request, &clock, DONE_WITHIN).await;
-    assert!(matches!(
-        asked,
-        Err(JoinError::TooLong { limit: 65_536, .. })
-    ));
+    assert!(matches!(asked, Err(JoinError::TooLong { limit: 65_536, .. })));
     let request = Bytes::new();
-    let asked = ask_to_join(
-        "no-such-host.invalid:1",
-        fingerprint,
-        request,
-        &clock,
-        DONE_WITHIN,
-    )
-    .await;
+    let asked =
+        ask_to_join("no-such-host.invalid:1", fingerprint, request, &clock, DONE_WITHIN).await;
     assert!(matches!(asked, Err(JoinError::Address { .. })));
 }

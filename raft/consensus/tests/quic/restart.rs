@@ -22,10 +22,8 @@ impl Process {
         let (kill, killed) = oneshot::channel();
         let (tell, told) = oneshot::channel();
         let thread = thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap();
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async move {
                 let node = Node::with(identity, TestPeerService::echo(), &Time::new(), port, None);
                 tell.send(node.target()).unwrap();
@@ -35,11 +33,7 @@ impl Process {
             drop(runtime);
         });
         let target = told.await.unwrap();
-        Self {
-            kill,
-            thread,
-            target,
-        }
+        Self { kill, thread, target }
     }
 
     fn kill(self) -> Addressee {

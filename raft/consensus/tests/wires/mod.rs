@@ -46,9 +46,8 @@ impl InMemoryNetwork {
     ) -> Result<Arc<dyn PeerMessageHandler>, LinkError> {
         let cut = self.cut.lock().unwrap();
         let services = self.services.lock().unwrap();
-        let service = services
-            .get(&to.node)
-            .filter(|_| !cut.contains(&from) && !cut.contains(&to.node));
+        let service =
+            services.get(&to.node).filter(|_| !cut.contains(&from) && !cut.contains(&to.node));
         service.cloned().ok_or_else(|| LinkError::Unreachable {
             node: to.node,
             address: to.peer.peer_address.clone(),
@@ -81,9 +80,7 @@ impl InMemoryNetwork {
                 if wires.service(from, &to).is_err() || onward.send(message).await.is_err() {
                     return;
                 }
-                wires
-                    .pieces
-                    .fetch_add(usize::from(is_piece), Ordering::Relaxed);
+                wires.pieces.fetch_add(usize::from(is_piece), Ordering::Relaxed);
             }
         });
         carried
@@ -111,9 +108,7 @@ impl PeerTransport for Wire {
                 return Err(LinkError::Late { node: to.node });
             }
             let answer = service?.call(from, message);
-            timeout(within, answer)
-                .await
-                .map_err(|_| LinkError::Late { node: to.node })
+            timeout(within, answer).await.map_err(|_| LinkError::Late { node: to.node })
         })
     }
 
@@ -130,10 +125,7 @@ impl PeerTransport for Wire {
             let (send, sent) = mpsc::channel(CHANNEL_MESSAGES);
             let (answer, answered) = mpsc::channel(CHANNEL_MESSAGES);
             let receive = wires.carry(from, &to, answered);
-            let channel = Channel {
-                send: answer,
-                receive: wires.carry(from, &to, sent),
-            };
+            let channel = Channel { send: answer, receive: wires.carry(from, &to, sent) };
             tokio::spawn(service.open(from, channel));
             Ok(Channel { send, receive })
         })

@@ -23,13 +23,7 @@ impl Gateway {
                 continue;
             }
             let rule = |seen: Vec<_>, ask| {
-                [DeferredRule {
-                    rule: 0,
-                    indeterminate: false,
-                    seen: seen.into(),
-                    ask,
-                }]
-                .into()
+                [DeferredRule { rule: 0, indeterminate: false, seen: seen.into(), ask }].into()
             };
             let mut controls = AdmissionControls::default();
             let tool = match rng.below(10) {
@@ -43,10 +37,7 @@ impl Gateway {
                 }
                 4..=6 => {
                     controls.open = rule(Vec::new(), Some((10, APPROVER_COUNT)));
-                    controls.exact = Some(ExactCall::Sealed {
-                        digest: [1; 32],
-                        parts: Vec::new(),
-                    });
+                    controls.exact = Some(ExactCall::Sealed { digest: [1; 32], parts: Vec::new() });
                     "refund"
                 }
                 _ => {
@@ -61,9 +52,8 @@ impl Gateway {
 
     async fn controlled_call(&self, tool: &str, controls: AdmissionControls, rng: &mut Rng) {
         let (call, labels) = (self.numbers.call(), controls.labels.clone());
-        let Some(intent) = self
-            .cluster
-            .read(|state| workload::controlled_intent(state, call, tool, controls))
+        let Some(intent) =
+            self.cluster.read(|state| workload::controlled_intent(state, call, tool, controls))
         else {
             return;
         };
@@ -71,16 +61,9 @@ impl Gateway {
             && let Command::Outcome(outcome) = workload::outcome(call, rng)
         {
             self.history.sent(call, self.trace.now_us());
-            let text_bytes = if outcome.never_reached {
-                0
-            } else {
-                rng.between(1, SEEN_LIMIT)
-            };
-            let inspected = InspectionSummary {
-                labels,
-                text_bytes,
-                ..InspectionSummary::default()
-            };
+            let text_bytes = if outcome.never_reached { 0 } else { rng.between(1, SEEN_LIMIT) };
+            let inspected =
+                InspectionSummary { labels, text_bytes, ..InspectionSummary::default() };
             let outcome = Command::OutcomeInspected {
                 outcome,
                 cause: None,
@@ -105,17 +88,10 @@ fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
             token: TokenHash([number; 32]),
             expires: Micros(u64::MAX),
         };
-        return ToolCommand::RolePut {
-            actor: "sim".into(),
-            staff,
-            replaces: None,
-        };
+        return ToolCommand::RolePut { actor: "sim".into(), staff, replaces: None };
     }
     // A change of the server voids requests, which stay stored until they expire.
-    match state
-        .requests()
-        .find(|request| request.status != ApprovalStatus::Void)
-    {
+    match state.requests().find(|request| request.status != ApprovalStatus::Void) {
         Some(request) => ToolCommand::Decide {
             user,
             request: request.id.clone(),

@@ -22,30 +22,19 @@ impl Gateway {
                 continue;
             };
             // The run's last grant has no user, and only calls server 0, so no lock matches it.
-            let user = self
-                .cluster
-                .read(|state| state.grant_history(&grant.id)?.user);
+            let user = self.cluster.read(|state| state.grant_history(&grant.id)?.user);
             let mut target = match rng.below(3) {
                 0 => LockTarget {
                     server: Some(workload::server_id(SERVERS - 1)),
                     ..LockTarget::default()
                 },
-                1 if user.is_some() => LockTarget {
-                    user,
-                    ..LockTarget::default()
-                },
-                _ => LockTarget {
-                    grant: Some(grant.id),
-                    ..LockTarget::default()
-                },
+                1 if user.is_some() => LockTarget { user, ..LockTarget::default() },
+                _ => LockTarget { grant: Some(grant.id), ..LockTarget::default() },
             };
-            target.tool = rng
-                .chance(300)
-                .then(|| if rng.chance(500) { "post" } else { "other" }.to_owned());
-            let (actor, id) = (
-                "sim".to_owned(),
-                LockId(u32::try_from(rng.below(1 << 32)).unwrap_or(0)),
-            );
+            target.tool =
+                rng.chance(300).then(|| if rng.chance(500) { "post" } else { "other" }.to_owned());
+            let (actor, id) =
+                ("sim".to_owned(), LockId(u32::try_from(rng.below(1 << 32)).unwrap_or(0)));
             let terms = LockTerms {
                 id,
                 target,
@@ -54,10 +43,7 @@ impl Gateway {
                 author: actor.clone(),
                 until: Some(Micros(now.0 + rng.between(100_000, 2_000_000))),
             };
-            let add = LockCommand::Add {
-                actor: actor.clone(),
-                terms,
-            };
+            let add = LockCommand::Add { actor: actor.clone(), terms };
             drop(self.commit(&add.into()).await);
             if rng.chance(500) {
                 sleep(Duration::from_millis(rng.between(1, 500))).await;

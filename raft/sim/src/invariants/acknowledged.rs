@@ -30,11 +30,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
             Err(_) => Ok(()),
         };
         held.map_err(|what| {
-            format!(
-                "node {} at {} ms: {what}",
-                attempt.node,
-                attempt.asked_us / 1000
-            )
+            format!("node {} at {} ms: {what}", attempt.node, attempt.asked_us / 1000)
         })?;
     }
     Ok(())
@@ -85,10 +81,9 @@ fn told(
             Some(entry) if entry.kind() == "seal" => Ok(()),
             Some(_) | None => Err(format!("record {} was told to be a seal", size - 1)),
         },
-        CommandResult::Put {
-            revision,
-            changed: true,
-        } => is_put(audit_log, &attempt.command, *revision),
+        CommandResult::Put { revision, changed: true } => {
+            is_put(audit_log, &attempt.command, *revision)
+        }
         // None of these leaves an intent.
         CommandResult::Stale
         | CommandResult::Full(_)
@@ -160,30 +155,20 @@ fn is_put(audit_log: &AuditLog, command: &Command, revision: u64) -> Result<(), 
             && entry.text("target") == target
             && entry.number("revision") == revision
     });
-    if found {
-        Ok(())
-    } else {
-        Err(format!(
-            "{action} of {target} in revision {revision} is lost"
-        ))
-    }
+    if found { Ok(()) } else { Err(format!("{action} of {target} in revision {revision} is lost")) }
 }
 
 fn refused(attempt: &Attempt, intents: &BTreeMap<&str, usize>) -> Result<(), String> {
     let Some(Intent { elements, .. }) = attempt.intent() else {
         return Ok(());
     };
-    elements
-        .iter()
-        .try_for_each(|element| has_no_intent(element.call, intents))
+    elements.iter().try_for_each(|element| has_no_intent(element.call, intents))
 }
 
 fn has_no_intent(call: CallId, intents: &BTreeMap<&str, usize>) -> Result<(), String> {
     let call = call_text(call);
     match intents.get(call.as_str()) {
         None => Ok(()),
-        Some(index) => Err(format!(
-            "call {call} was refused, and has an intent at {index}"
-        )),
+        Some(index) => Err(format!("call {call} was refused, and has an intent at {index}")),
     }
 }

@@ -45,11 +45,8 @@ fn live<'a>(calls: &mut BTreeMap<&'a str, CallLifecycle>, entry: &'a Entry) -> R
     let call = entry.text("call");
     match entry.kind() {
         "intent" => {
-            let life = if entry.is_admission() {
-                CallLifecycle::Open
-            } else {
-                CallLifecycle::Denied
-            };
+            let life =
+                if entry.is_admission() { CallLifecycle::Open } else { CallLifecycle::Denied };
             match calls.insert(call, life) {
                 None => Ok(()),
                 Some(_) => Err(format!("call {call} has two intents")),
@@ -58,11 +55,7 @@ fn live<'a>(calls: &mut BTreeMap<&'a str, CallLifecycle>, entry: &'a Entry) -> R
         "outcome" => {
             let late = entry.value.get("late").is_some();
             let unknown = entry.text("status") == "unknown";
-            let next = if unknown {
-                CallLifecycle::Unknown
-            } else {
-                CallLifecycle::Ended
-            };
+            let next = if unknown { CallLifecycle::Unknown } else { CallLifecycle::Ended };
             match calls.insert(call, next) {
                 Some(CallLifecycle::Open) if !late => Ok(()),
                 Some(CallLifecycle::Unknown) if late && !unknown => Ok(()),

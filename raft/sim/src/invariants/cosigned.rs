@@ -72,10 +72,9 @@ fn is_durable(size: u64, disk: &Disk) -> Result<(), String> {
         // Entries that a durable state covers may have been purged.
         None => Ok(()),
         Some(last) if last >= newest.1 => Ok(()),
-        Some(last) => Err(format!(
-            "it is of entry {}, and the durable log ends at {last}",
-            newest.1
-        )),
+        Some(last) => {
+            Err(format!("it is of entry {}, and the durable log ends at {last}", newest.1))
+        }
     }
 }
 

@@ -14,16 +14,11 @@ pub(super) struct Frames(BTreeMap<u64, (u64, Vec<[u8; 32]>)>);
 impl Frames {
     pub(super) fn applied(&mut self, node: u64, index: u64, made: &[Frame]) -> Result<(), String> {
         let hashes: Vec<[u8; 32]> = made.iter().map(|frame| frame.hash).collect();
-        let (first, known) = self
-            .0
-            .entry(index)
-            .or_insert_with(|| (node, hashes.clone()));
+        let (first, known) = self.0.entry(index).or_insert_with(|| (node, hashes.clone()));
         if *known == hashes {
             Ok(())
         } else {
-            Err(format!(
-                "of entry {index} node {first} and node {node} made different frames"
-            ))
+            Err(format!("of entry {index} node {first} and node {node} made different frames"))
         }
     }
 }
@@ -41,9 +36,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
             let (ours, bytes) = (whole(ours), whole(bytes));
             let length = ours.len().min(bytes.len());
             if ours.get(..length) != bytes.get(..length) {
-                return Err(format!(
-                    "segment {name} of node {first} and of node {other} differ"
-                ));
+                return Err(format!("segment {name} of node {first} and of node {other} differ"));
             }
         }
     }

@@ -47,13 +47,8 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
         let user = users.get(grant).copied().flatten();
         let is_locked = locks.values().any(|LockTerms { target, until, .. }| {
             until.is_none_or(|until| entry.number("t") < until.0)
-                && target
-                    .server
-                    .is_none_or(|it| server_text(it) == entry.text("server"))
-                && target
-                    .tool
-                    .as_ref()
-                    .is_none_or(|it| it == entry.text("tool"))
+                && target.server.is_none_or(|it| server_text(it) == entry.text("server"))
+                && target.tool.as_ref().is_none_or(|it| it == entry.text("tool"))
                 && target.user.is_none_or(|it| user == Some(&it.to_string()))
                 && target
                     .grant
@@ -61,19 +56,11 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
                     .is_none_or(|it| it == grant || it == whole_grant(grant))
         });
         if is_locked != (entry.text("reason") == "locked") {
-            let fault = if is_locked {
-                "ignores a lock"
-            } else {
-                "is denied without a lock"
-            };
-            return Err(format!(
-                "the call of grant {grant} in record {index} {fault}"
-            ));
+            let fault = if is_locked { "ignores a lock" } else { "is denied without a lock" };
+            return Err(format!("the call of grant {grant} in record {index} {fault}"));
         }
     }
     unseen.pop_first().map_or(Ok(()), |(id, node)| {
-        Err(format!(
-            "node {node} acknowledged lock {id}, which is not in the audit log"
-        ))
+        Err(format!("node {node} acknowledged lock {id}, which is not in the audit log"))
     })
 }

@@ -117,10 +117,7 @@ pub(crate) struct Evidence<'a> {
 }
 
 /// An invariant's name and its end-of-run check.
-type Check = (
-    &'static str,
-    fn(&Evidence<'_>, &InvariantMonitor) -> Result<(), String>,
-);
+type Check = (&'static str, fn(&Evidence<'_>, &InvariantMonitor) -> Result<(), String>);
 
 /// The end-of-run checks. Other invariants are checked continuously, or by [`Healing`].
 const CHECKS: [Check; 12] = [

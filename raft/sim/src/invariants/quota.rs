@@ -121,9 +121,7 @@ impl Tally {
             let at = at.ok_or_else(|| format!("{refund} is given back, and was not held"))?;
             let (key, _) = held.swap_remove(at);
             let used = self.used.entry(key).or_default();
-            *used = used
-                .checked_sub(amount)
-                .ok_or("more is given back than was used")?;
+            *used = used.checked_sub(amount).ok_or("more is given back than was used")?;
         }
         Ok(())
     }

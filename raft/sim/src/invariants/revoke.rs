@@ -32,10 +32,7 @@ fn in_the_audit_log(evidence: &Evidence<'_>) -> Result<(), String> {
         }
     }
     let acknowledged = acknowledgements(evidence);
-    match acknowledged
-        .keys()
-        .find(|grant| !revoked.contains(grant_text(**grant).as_str()))
-    {
+    match acknowledged.keys().find(|grant| !revoked.contains(grant_text(**grant).as_str())) {
         Some(grant) => Err(format!(
             "the revoke of grant {} was acknowledged and is not in the book",
             grant_text(*grant)
@@ -52,9 +49,7 @@ fn as_clients_saw_it(evidence: &Evidence<'_>) -> Result<(), String> {
             continue;
         };
         let admitted = matches!(attempt.result(), Some(CommandResult::Admitted(_)));
-        let after = acknowledged
-            .get(&intent.grant)
-            .is_some_and(|told| attempt.asked_us > *told);
+        let after = acknowledged.get(&intent.grant).is_some_and(|told| attempt.asked_us > *told);
         if admitted && after {
             return Err(format!(
                 "node {} admitted a call of grant {} that was asked for after the revoke was \

@@ -11,10 +11,7 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
     for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let now = entry.number("t");
         delivered.extend(
-            entry
-                .list("seen")
-                .iter()
-                .filter_map(|pair| Some((now, pair.get(1)?.as_u64()?))),
+            entry.list("seen").iter().filter_map(|pair| Some((now, pair.get(1)?.as_u64()?))),
         );
         if entry.text("action") == "owner_review" {
             delivered.clear();

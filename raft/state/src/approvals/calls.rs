@@ -51,11 +51,7 @@ impl ApprovalRequest {
     }
 
     fn bytes(&self) -> usize {
-        self.parts
-            .iter()
-            .map(Vec::len)
-            .chain([size_of_val(&*self.rules)])
-            .sum()
+        self.parts.iter().map(Vec::len).chain([size_of_val(&*self.rules)]).sum()
     }
 }
 
@@ -111,20 +107,15 @@ impl State {
     /// The requests of one grant.
     pub fn requests_of(&self, grant: GrantId) -> impl Iterator<Item = &ApprovalRequest> {
         let from = self.tools.requests_by_grant.range((grant, String::new())..);
-        from.take_while(move |(of, _)| *of == grant)
-            .filter_map(|(_, id)| self.request(id))
+        from.take_while(move |(of, _)| *of == grant).filter_map(|(_, id)| self.request(id))
     }
 
     /// Every value that a data key encrypts, with the ID and version that it is bound to.
     pub fn sealed_values(&self) -> impl Iterator<Item = (CredentialId, u64, &[u8])> {
         let parts = self.requests().flat_map(|request| {
-            (0..)
-                .zip(&request.parts)
-                .map(|(at, part)| (CredentialId(request.call.0), at, &**part))
+            (0..).zip(&request.parts).map(|(at, part)| (CredentialId(request.call.0), at, &**part))
         });
-        self.credentials()
-            .map(|one| (one.id, one.version, &*one.sealed))
-            .chain(parts)
+        self.credentials().map(|one| (one.id, one.version, &*one.sealed)).chain(parts)
     }
 
     /// The ID for a new request of a grant; `None` if a system limit is reached.
@@ -135,16 +126,10 @@ impl State {
         let has_room = self.requests_of(grant).filter(waits).count() < limits::WAITING_PER_GRANT
             && self.tools.requests.len() < limits::REQUESTS
             && self.tools.request_bytes < limits::REQUESTS_BYTES;
-        let letter = |byte: &u8| {
-            ALPHABET
-                .get(usize::from(byte & 31))
-                .copied()
-                .map(char::from)
-        };
+        let letter = |byte: &u8| ALPHABET.get(usize::from(byte & 31)).copied().map(char::from);
         let random = Sha256::digest(call.0);
-        let mut ids = random
-            .windows(ID_CHARS)
-            .map(|bytes| bytes.iter().filter_map(letter).collect());
+        let mut ids =
+            random.windows(ID_CHARS).map(|bytes| bytes.iter().filter_map(letter).collect());
         ids.find(|id: &String| has_room && self.request(id).is_none())
     }
 
@@ -266,11 +251,7 @@ impl State {
             if self.has_enough_votes(&request) {
                 request.status = ApprovalStatus::Approved;
                 request.leave_time_to_call(entry.t);
-                for values in review
-                    .remember
-                    .into_iter()
-                    .filter(|_| request.options.remembers)
-                {
+                for values in review.remember.into_iter().filter(|_| request.options.remembers) {
                     self.remember(entry, user, ValueSource::Approval(request.call), values);
                 }
             }
@@ -287,12 +268,8 @@ impl State {
         request: &ApprovalRequest,
         approves: bool,
     ) -> Result<(), ApprovalFailure> {
-        let staff = self
-            .role_assignment_of(user)
-            .filter(|staff| self.now() < staff.expires);
-        let owner = self
-            .grant(&request.grant)
-            .and_then(|grant| grant.owner.as_ref());
+        let staff = self.role_assignment_of(user).filter(|staff| self.now() < staff.expires);
+        let owner = self.grant(&request.grant).and_then(|grant| grant.owner.as_ref());
         let is_user = |name: &String| self.may_be_named(user, name);
         if let Some(proof) = proof {
             self.may_confirm(user, approves.then_some(proof), request)?;
@@ -301,23 +278,21 @@ impl State {
             return Err(ApprovalFailure::Suspended);
         }
         let uses_role = proof.is_none();
-        Err(
-            if uses_role && staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
-                ApprovalFailure::NoRole
-            } else if uses_role && !self.may_decide_for(user, &request.grant) {
-                ApprovalFailure::Limited
-            } else if request.status == ApprovalStatus::Void || !self.is_current(request) {
-                ApprovalFailure::Void
-            } else if uses_role && owner.is_some_and(is_user) {
-                ApprovalFailure::Owner
-            } else if request.status == ApprovalStatus::Refused {
-                ApprovalFailure::Refused
-            } else if approves && request.approvers.iter().any(is_user) {
-                ApprovalFailure::Twice
-            } else {
-                return Ok(());
-            },
-        )
+        Err(if uses_role && staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
+            ApprovalFailure::NoRole
+        } else if uses_role && !self.may_decide_for(user, &request.grant) {
+            ApprovalFailure::Limited
+        } else if request.status == ApprovalStatus::Void || !self.is_current(request) {
+            ApprovalFailure::Void
+        } else if uses_role && owner.is_some_and(is_user) {
+            ApprovalFailure::Owner
+        } else if request.status == ApprovalStatus::Refused {
+            ApprovalFailure::Refused
+        } else if approves && request.approvers.iter().any(is_user) {
+            ApprovalFailure::Twice
+        } else {
+            return Ok(());
+        })
     }
 
     /// Checks that the user may decide as the grant's owner. A rejection needs no `proof`.
@@ -327,17 +302,11 @@ impl State {
         proof: Option<OwnerProof>,
         request: &ApprovalRequest,
     ) -> Result<(), ApprovalFailure> {
-        let grant = self
-            .grant(&request.grant)
-            .filter(|it| self.is_owned_by(it.owner.as_deref(), user));
+        let grant =
+            self.grant(&request.grant).filter(|it| self.is_owned_by(it.owner.as_deref(), user));
         let grant = grant.ok_or(ApprovalFailure::NoRole)?;
         let needed = request.options.owner.ok_or(ApprovalFailure::Owner)?;
-        let lock = self.lock_on(
-            grant.server,
-            Some(&grant.id),
-            Some(&request.tool),
-            self.now(),
-        );
+        let lock = self.lock_on(grant.server, Some(&grant.id), Some(&request.tool), self.now());
         match proof {
             Some(proof) if proof < needed => Err(ApprovalFailure::NotFresh),
             Some(_) if lock.is_some() => Err(ApprovalFailure::Locked),
@@ -365,11 +334,7 @@ impl State {
             request.status != ApprovalStatus::Void && !self.is_current(request)
         };
         let outdated = match of {
-            Some(grant) => self
-                .requests_of(grant)
-                .filter(is_outdated)
-                .cloned()
-                .collect(),
+            Some(grant) => self.requests_of(grant).filter(is_outdated).cloned().collect(),
             None => self.requests().filter(is_outdated).cloned().collect(),
         };
         self.void(entry, outdated);
@@ -396,23 +361,16 @@ impl State {
     }
 
     pub(crate) fn reseal_request(&mut self, entry: &mut Entry, value: Resealed) -> Option<()> {
-        let mut request = self
-            .requests()
-            .find(|request| request.call.0 == value.credential.0)?
-            .clone();
-        *request
-            .parts
-            .get_mut(usize::try_from(value.version).ok()?)? = value.sealed;
+        let mut request =
+            self.requests().find(|request| request.call.0 == value.credential.0)?.clone();
+        *request.parts.get_mut(usize::try_from(value.version).ok()?)? = value.sealed;
         self.request_put(entry, request);
         Some(())
     }
 
     pub(crate) fn forget_requests(&mut self, entry: &mut Entry) {
         let oldest = self.tools.requests_by_end.iter().take(limits::FORGET_ROWS);
-        let over: Vec<_> = oldest
-            .take_while(|(until, _)| *until <= entry.t)
-            .cloned()
-            .collect();
+        let over: Vec<_> = oldest.take_while(|(until, _)| *until <= entry.t).cloned().collect();
         for (_, id) in over {
             self.request_remove(entry, id);
         }

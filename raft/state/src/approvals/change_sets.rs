@@ -61,21 +61,16 @@ impl State {
         let destinations = self.destinations();
         let destinations = destinations.map(|one| encode(&("destination", one.revision)));
         let all = servers.chain(policies).chain(grants).chain(roles);
-        let several = self
-            .grants_after("")
-            .filter(|one| one.has_token() && self.has_parts(&one.id));
+        let several =
+            self.grants_after("").filter(|one| one.has_token() && self.has_parts(&one.id));
         let parts = several.flat_map(|grant| self.parts_of(grant));
         let parts = parts.map(|(prefix, part)| encode(&("part", part.id, &*prefix)));
-        let bound = self
-            .grants_after("")
-            .filter_map(|one| Some((one.id, self.binding(&one.id)?)));
+        let bound = self.grants_after("").filter_map(|one| Some((one.id, self.binding(&one.id)?)));
         let bindings = bound.map(|binding| encode(&("binding", binding)));
         let shadows = self.shadows().filter(|_| self.version() >= STALE_CHANGES);
         let shadows = shadows.map(|one| encode(&("shadow", &one.name, one.digest)));
         let sets = self.sets_of(SetHolder::Shared).map(|(name, values)| {
-            let values = values
-                .iter()
-                .map(|(hash, it)| (hash, it.until.map(|time| time.0)));
+            let values = values.iter().map(|(hash, it)| (hash, it.until.map(|time| time.0)));
             encode(&("set", name, Vec::from_iter(values)))
         });
         let scim = self.scim_setting();
@@ -90,9 +85,7 @@ impl State {
             .chain(parts)
             .chain(bindings)
             .chain(issuers);
-        let hash = all
-            .chain([settings])
-            .fold(Sha256::new(), Sha256::chain_update);
+        let hash = all.chain([settings]).fold(Sha256::new(), Sha256::chain_update);
         hash.finalize().into()
     }
 
@@ -183,10 +176,7 @@ fn recipient(command: &Command) -> Option<&str> {
 fn selected_user(command: &Command) -> Option<&str> {
     if let Command::Tools(inner) = command
         && let ToolCommand::RoleRemove { user, .. }
-        | ToolCommand::Review {
-            account: Account::Owner(user),
-            ..
-        } = &**inner
+        | ToolCommand::Review { account: Account::Owner(user), .. } = &**inner
     {
         Some(user)
     } else if let Command::Admin(inner) = command
@@ -199,9 +189,7 @@ fn selected_user(command: &Command) -> Option<&str> {
         Some(owner)
     } else if let Command::Vault(
         VaultCommand::OwnerRemove { owner, .. }
-        | VaultCommand::CredentialRemove {
-            owner: Some(owner), ..
-        },
+        | VaultCommand::CredentialRemove { owner: Some(owner), .. },
     ) = command
     {
         Some(owner)
@@ -216,10 +204,7 @@ fn fits_in_a_set(command: &Command) -> bool {
     if let Command::Console(inner) = command
         && let ConsoleCommand::Propose(_, change, _) = &**inner
     {
-        return matches!(
-            change,
-            ProposedChange::Policy(_) | ProposedChange::Setting(..)
-        );
+        return matches!(change, ProposedChange::Policy(_) | ProposedChange::Setting(..));
     }
     !is_routine(command)
 }

@@ -37,10 +37,7 @@ impl State {
     /// Which changes need two-person approval.
     #[must_use]
     pub fn two_person(&self) -> TwoPersonMode {
-        self.console
-            .control
-            .as_ref()
-            .map_or(TwoPersonMode::Never, |control| control.setting)
+        self.console.control.as_ref().map_or(TwoPersonMode::Never, |control| control.setting)
     }
 
     /// The most recent use of break-glass.
@@ -77,16 +74,15 @@ impl State {
         match (kind, self.two_person()) {
             (Proposal, _) => true,
             (_, Never) => false,
-            (Tightening(than), Loosens) | (Restricting(than), Loosens | Everything) => self
-                .policy(policy)
-                .is_none_or(|policy| policy.digest != than),
+            (Tightening(than), Loosens) | (Restricting(than), Loosens | Everything) => {
+                self.policy(policy).is_none_or(|policy| policy.digest != than)
+            }
             _ => true,
         }
     }
 
     pub(crate) fn is_active(&self, put: &PolicyPut) -> bool {
-        self.policy(&put.name)
-            .is_some_and(|policy| policy.digest == put.digest)
+        self.policy(&put.name).is_some_and(|policy| policy.digest == put.digest)
     }
 
     /// Rejects removing one of the last two approvers while two-person approval is enabled.
@@ -94,11 +90,7 @@ impl State {
         let is_needed = self.two_person() != TwoPersonMode::Never
             && self.approvers().count() <= 2
             && self.is_approver(user);
-        if is_needed {
-            Err(CommandResult::NotDecided(ApprovalFailure::TooFew))
-        } else {
-            Ok(())
-        }
+        if is_needed { Err(CommandResult::NotDecided(ApprovalFailure::TooFew)) } else { Ok(()) }
     }
 
     /// Rejects a stricter setting if there are fewer than two approvers.
@@ -190,9 +182,8 @@ impl State {
 
     fn make_room_for_change(&mut self, entry: &mut Entry) -> Result<(), CommandResult> {
         if self.console.changes.len() >= limits::CHANGES {
-            let decided = self
-                .change_requests()
-                .filter(|one| one.status != ApprovalStatus::Waiting);
+            let decided =
+                self.change_requests().filter(|one| one.status != ApprovalStatus::Waiting);
             let id = decided
                 .min_by_key(|one| one.asked)
                 .ok_or(CommandResult::Full(Bound::Changes))?
@@ -211,15 +202,10 @@ impl State {
         id: &str,
         ruling: ApproverRuling<'_>,
     ) -> CommandStepResult {
-        within(
-            "reason",
-            ruling.reason().map_or(0, str::len),
-            limits::REASON_BYTES,
-        )?;
+        within("reason", ruling.reason().map_or(0, str::len), limits::REASON_BYTES)?;
         let request = self.console.changes.get(id);
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
-        self.may_decide_change(user, &request, ruling)
-            .map_err(CommandResult::NotDecided)?;
+        self.may_decide_change(user, &request, ruling).map_err(CommandResult::NotDecided)?;
         let first = self.next_index(entry);
         let action = if ruling.approves() {
             self.approve_change(entry, user, &mut request)?
@@ -245,11 +231,7 @@ impl State {
             Err(ApprovalFailure::Suspended)
         } else if !self.is_approver(user) {
             let is_limited = !self.role_servers(user).is_empty();
-            Err(if is_limited {
-                ApprovalFailure::Limited
-            } else {
-                ApprovalFailure::NoRole
-            })
+            Err(if is_limited { ApprovalFailure::Limited } else { ApprovalFailure::NoRole })
         } else if request.status != ApprovalStatus::Waiting {
             Err(ApprovalFailure::Outdated)
         } else if ruling.approves() && is_user(request.change.actor()) {
@@ -313,10 +295,8 @@ impl State {
     ) -> Result<(), CommandResult> {
         within("reason", reason.len(), limits::REASON_BYTES)?;
         self.admin_event(entry, actor, "break_glass", &reason);
-        self.console.control.get_or_insert_default().broken = Some(BreakGlassUse {
-            time: entry.t,
-            reason,
-        });
+        self.console.control.get_or_insert_default().broken =
+            Some(BreakGlassUse { time: entry.t, reason });
         entry.touch(Row::Console(ConsoleRow::Control));
         Ok(())
     }
@@ -343,10 +323,7 @@ impl State {
                         (("log", setting.name()), (old, self.two_person_fields()));
                     self.described_record(entry, (&actor, "second_person"), object, &fields);
                 }
-                Ok(CommandResult::Put {
-                    revision: 0,
-                    changed,
-                })
+                Ok(CommandResult::Put { revision: 0, changed })
             }
         }
     }
@@ -449,11 +426,7 @@ impl State {
 
     pub(crate) fn forget_changes(&mut self, entry: &mut Entry) {
         let now = entry.t;
-        for (id, _) in self
-            .console
-            .changes
-            .extract_if(.., |_, request| request.until <= now)
-        {
+        for (id, _) in self.console.changes.extract_if(.., |_, request| request.until <= now) {
             entry.touch(Row::Console(ConsoleRow::Change(id)));
         }
     }
@@ -474,8 +447,5 @@ impl ChangeRequest {
 /// Whether a change failed because its objects have changed. Other failures, such as a system
 /// limit, may clear on a retry.
 const fn is_outdated(failure: &CommandResult) -> bool {
-    !matches!(
-        failure,
-        CommandResult::Full(_) | CommandResult::NotDecided(_)
-    )
+    !matches!(failure, CommandResult::Full(_) | CommandResult::NotDecided(_))
 }

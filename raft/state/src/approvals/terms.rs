@@ -21,10 +21,7 @@ use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
 pub(crate) fn may_void_approvals(command: &Command) -> bool {
     if let Command::Tools(command) = command {
         use ToolCommand::{RolePut, RoleRemove, ServerPut};
-        matches!(
-            **command,
-            ServerPut(..) | RolePut { .. } | RoleRemove { .. }
-        )
+        matches!(**command, ServerPut(..) | RolePut { .. } | RoleRemove { .. })
     } else if let Command::Admin(_) = command {
         true
     } else if let Command::OAuth(command) = command {

@@ -98,9 +98,9 @@ impl State {
                     && self.needs_two_person_approval(&put.name, kind)
             }
             ProposedChange::Setting(_, setting) => *setting < self.two_person(),
-            ProposedChange::Set(set) => set.commands().map_or(true, |commands| {
-                commands.iter().any(|one| self.needs_approval(one))
-            }),
+            ProposedChange::Set(set) => set
+                .commands()
+                .map_or(true, |commands| commands.iter().any(|one| self.needs_approval(one))),
             ProposedChange::Action(..) => self.two_person() == TwoPersonMode::Everything,
         }
     }
@@ -110,11 +110,7 @@ impl State {
     #[must_use]
     pub fn approvals_needed(&self, author: &str) -> u8 {
         let is_user = self.role_assignment_of(author).is_some() && !author.starts_with(TOKEN_ACTOR);
-        if is_user || self.two_person() != TwoPersonMode::Everything {
-            1
-        } else {
-            2
-        }
+        if is_user || self.two_person() != TwoPersonMode::Everything { 1 } else { 2 }
     }
 
     /// The short list of changes that can only take access away.
@@ -152,9 +148,7 @@ impl State {
             (&old.label, &old.owner, old.server) == (&put.label, &put.owner, put.server)
                 && (old.token, old.not_before) == (put.token, put.not_before)
                 && (put.policy.is_none() || put.policy == old.policy)
-                && old
-                    .expires
-                    .is_none_or(|old| put.expires.is_some_and(|new| new <= old))
+                && old.expires.is_none_or(|old| put.expires.is_some_and(|new| new <= old))
         })
     }
 

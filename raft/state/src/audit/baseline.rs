@@ -93,16 +93,8 @@ impl State {
             Begin, End, EndedGrant, Grant, Issuer, Lock, Policy, Role, Server, Suspension, Tool,
             User, Value,
         };
-        let last = if self.has_suspensions() {
-            Suspension(String::new())
-        } else {
-            End
-        };
-        let values = if self.known.is_empty() {
-            last.clone()
-        } else {
-            Value(FIRST_VALUE)
-        };
+        let last = if self.has_suspensions() { Suspension(String::new()) } else { End };
+        let values = if self.known.is_empty() { last.clone() } else { Value(FIRST_VALUE) };
         Some(match cursor {
             Begin => {
                 self.describe(entry, ("begin", "log", ""), 0, &DescribedFields::new());
@@ -115,15 +107,13 @@ impl State {
                     Server(FIRST_SERVER)
                 }
             }
-            Issuer(from) => self
-                .describe_issuer(entry, &from)
-                .map_or(User(UserId(0)), Issuer),
-            User(from) => self
-                .describe_user(entry, from)
-                .map_or(EndedGrant(GrantId([0; 12])), User),
-            EndedGrant(from) => self
-                .describe_ended_grant(entry, from)
-                .map_or(Server(FIRST_SERVER), EndedGrant),
+            Issuer(from) => self.describe_issuer(entry, &from).map_or(User(UserId(0)), Issuer),
+            User(from) => {
+                self.describe_user(entry, from).map_or(EndedGrant(GrantId([0; 12])), User)
+            }
+            EndedGrant(from) => {
+                self.describe_ended_grant(entry, from).map_or(Server(FIRST_SERVER), EndedGrant)
+            }
             Server(from) => {
                 let mut ids = self.servers.range(from..).map(|(id, _)| *id);
                 ids.next().inspect(|id| self.describe_server(entry, *id));
@@ -132,17 +122,13 @@ impl State {
             Tool(server, name) => {
                 let mut tools = self.tools_from(server, &name);
                 tools.next().inspect(|tool| self.describe_tool(entry, tool));
-                let next = tools
-                    .next()
-                    .map(|tool| Tool(tool.server, tool.name.clone()));
+                let next = tools.next().map(|tool| Tool(tool.server, tool.name.clone()));
                 next.unwrap_or(Policy(String::new(), 0))
             }
-            Policy(name, revision) => self
-                .describe_policy(entry, &name, revision)
-                .unwrap_or(Role(String::new())),
-            Role(from) => self
-                .describe_role(entry, &from)
-                .map_or(Grant(GrantId([0; 12])), Role),
+            Policy(name, revision) => {
+                self.describe_policy(entry, &name, revision).unwrap_or(Role(String::new()))
+            }
+            Role(from) => self.describe_role(entry, &from).map_or(Grant(GrantId([0; 12])), Role),
             Grant(from) => {
                 let all = self.grants.range(from..).map(|(_, grant)| grant);
                 let mut all = all.filter(|grant| grant.revoked_at.is_none());
@@ -150,18 +136,12 @@ impl State {
                     let object = ("grant", &*text::grant(&grant.id), &*grant.label);
                     self.describe(entry, object, grant.revision, &self.grant_fields(&grant.id));
                 }
-                let after = if self.has_locks() {
-                    Lock(LockId(0))
-                } else {
-                    values
-                };
+                let after = if self.has_locks() { Lock(LockId(0)) } else { values };
                 all.next().map_or(after, |grant| Grant(grant.id))
             }
             Lock(from) => self.describe_lock(entry, from).map_or(values, Lock),
             Value(from) => self.describe_values(entry, &from).map_or(last, Value),
-            Suspension(from) => self
-                .describe_suspension(entry, &from)
-                .map_or(End, Suspension),
+            Suspension(from) => self.describe_suspension(entry, &from).map_or(End, Suspension),
             End => {
                 self.describe(entry, ("end", "log", ""), 0, &DescribedFields::new());
                 return None;
@@ -239,12 +219,7 @@ impl State {
         let mut all = self.locks.starting_at(from).map(|lock| &lock.terms);
         let terms = all.next()?;
         let (target, title) = (terms.id.to_string(), self.lock_title(&terms.target));
-        self.describe(
-            entry,
-            ("lock", &target, &title),
-            0,
-            &self.lock_fields(terms.id),
-        );
+        self.describe(entry, ("lock", &target, &title), 0, &self.lock_fields(terms.id));
         all.next().map(|terms| terms.id)
     }
 
@@ -314,13 +289,7 @@ impl State {
     ) {
         let set = fields.iter().filter(|(_, value)| !value.is_empty());
         let set: Vec<_> = set.map(|(name, value)| (*name, value.as_str())).collect();
-        let record = BaselineRecord {
-            object,
-            target,
-            name,
-            revision,
-            fields: &set,
-        };
+        let record = BaselineRecord { object, target, name, revision, fields: &set };
         self.write(entry, None, &Record::Baseline(record));
     }
 }

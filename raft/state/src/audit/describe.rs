@@ -24,9 +24,7 @@ pub(crate) type BeforeAndAfter = (DescribedFields, DescribedFields);
 
 /// Name, old value and new value of each field that is set on either side.
 pub(crate) fn compare((before, after): &BeforeAndAfter) -> Vec<(&str, &str, &str)> {
-    let only_before = before
-        .iter()
-        .filter(|(name, _)| value(after, name).is_none());
+    let only_before = before.iter().filter(|(name, _)| value(after, name).is_none());
     let names = after.iter().chain(only_before).map(|(name, _)| *name);
     let side = |fields, name| value(fields, name).unwrap_or_default();
     names
@@ -59,10 +57,7 @@ pub(crate) fn credential(user: Option<&str>, version: u64) -> DescribedFields {
     if version == 0 {
         return DescribedFields::new();
     }
-    Vec::from([
-        ("user", user.unwrap_or_default().into()),
-        ("version", version.to_string()),
-    ])
+    Vec::from([("user", user.unwrap_or_default().into()), ("version", version.to_string())])
 }
 
 pub(crate) fn vault(vault: Option<&VaultRow>) -> DescribedFields {
@@ -133,19 +128,14 @@ impl State {
     }
 
     pub(crate) fn connector_fields(&self, server: &ServerId) -> DescribedFields {
-        self.connector(server)
-            .map_or_else(DescribedFields::new, |connector| {
-                let accounts = if connector.each_owner {
-                    "per_user"
-                } else {
-                    "shared"
-                };
-                Vec::from([
-                    ("url", redact::url(&connector.url)),
-                    ("accounts", accounts.into()),
-                    ("settings", redact::oauth_settings(&connector.settings)),
-                ])
-            })
+        self.connector(server).map_or_else(DescribedFields::new, |connector| {
+            let accounts = if connector.each_owner { "per_user" } else { "shared" };
+            Vec::from([
+                ("url", redact::url(&connector.url)),
+                ("accounts", accounts.into()),
+                ("settings", redact::oauth_settings(&connector.settings)),
+            ])
+        })
     }
 
     pub(crate) fn join_token_fields(&self, id: &JoinTokenId) -> DescribedFields {
@@ -176,13 +166,7 @@ impl State {
         let (digest, chunks) = (&hex(digest), text_chunks(text));
         let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
         for (part, chunk) in (1..=parts).zip(chunks) {
-            let record = TextRecord {
-                of,
-                digest,
-                part,
-                parts,
-                chunk,
-            };
+            let record = TextRecord { of, digest, part, parts, chunk };
             self.write(entry, None, &Record::Text(record));
         }
     }

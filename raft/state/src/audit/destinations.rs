@@ -17,10 +17,7 @@ use crate::rows::Row;
 use crate::{GATEWAY_ACTOR, State, limits};
 
 /// The result of a command that had nothing to change.
-pub(crate) const UNCHANGED: CommandResult = CommandResult::Put {
-    revision: 0,
-    changed: false,
-};
+pub(crate) const UNCHANGED: CommandResult = CommandResult::Put { revision: 0, changed: false };
 
 /// A destination as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,35 +70,26 @@ impl State {
         command: ExportCommand,
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
-            ExportCommand::DestinationPut {
-                actor,
-                name,
-                settings,
-                skips_existing,
-            } => self.destination_put(entry, &actor, (name, settings), skips_existing),
+            ExportCommand::DestinationPut { actor, name, settings, skips_existing } => {
+                self.destination_put(entry, &actor, (name, settings), skips_existing)
+            }
             ExportCommand::DestinationRemove { actor, name } => {
                 self.destination_remove(entry, &actor, &name)
             }
-            ExportCommand::Delivered {
-                name,
-                revision,
-                position,
-            } => self.delivered(entry, name, revision, position),
-            ExportCommand::RetentionPut {
-                actor,
-                retention_us,
-            } => self.retention_put(entry, &actor, retention_us),
+            ExportCommand::Delivered { name, revision, position } => {
+                self.delivered(entry, name, revision, position)
+            }
+            ExportCommand::RetentionPut { actor, retention_us } => {
+                self.retention_put(entry, &actor, retention_us)
+            }
             ExportCommand::HoldPut { actor, hold } => self.hold_put(entry, &actor, hold),
             ExportCommand::HoldRemove { actor, name } => self.hold_remove(entry, &actor, &name),
             ExportCommand::PruneExpired { pruned, since } => {
                 self.prune_expired(entry, GATEWAY_ACTOR, pruned, since)
             }
-            ExportCommand::PruneUnexported {
-                actor,
-                pruned,
-                since,
-                reason,
-            } => self.prune_unexported(entry, &actor, (pruned, since), &reason),
+            ExportCommand::PruneUnexported { actor, pruned, since, reason } => {
+                self.prune_unexported(entry, &actor, (pruned, since), &reason)
+            }
             ExportCommand::Evict { previous, evicted } => self.evict(entry, previous, evicted),
         };
         result
@@ -138,12 +126,7 @@ impl State {
             None => position_at(self.pruned().map_or(0, |pruned| pruned.before)),
         };
         let old = self.destination_fields(&name);
-        let destination = Destination {
-            name: name.clone(),
-            revision,
-            settings,
-            position,
-        };
+        let destination = Destination { name: name.clone(), revision, settings, position };
         self.destinations.insert(name.clone(), destination);
         let fields = (old, self.destination_fields(&name));
         self.described_record(entry, (actor, "destination_put"), (&name, &name), &fields);
@@ -210,10 +193,7 @@ impl State {
     }
 
     pub(crate) fn destination_fields(&self, name: &str) -> DescribedFields {
-        let Some(Destination {
-            settings, position, ..
-        }) = self.destination(name)
-        else {
+        let Some(Destination { settings, position, .. }) = self.destination(name) else {
             return DescribedFields::new();
         };
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
@@ -224,10 +204,7 @@ impl State {
         Vec::from([
             ("type", settings.kind.name().into()),
             ("url", url(&settings.url)),
-            (
-                "format",
-                settings.format.map_or("", |one| one.name()).into(),
-            ),
+            ("format", settings.format.map_or("", |one| one.name()).into()),
             ("credential", text(&settings.credential)),
             ("ca_sha256", text(&ca)),
             ("events", events.join(", ")),
@@ -239,8 +216,5 @@ impl State {
 }
 
 const fn position_at(next: u64) -> DeliveryPosition {
-    DeliveryPosition {
-        next,
-        oldest_needed: next,
-    }
+    DeliveryPosition { next, oldest_needed: next }
 }

@@ -56,10 +56,7 @@ pub(crate) struct BatchProposer {
 
 impl From<BatchId> for BatchProposer {
     fn from(place: BatchId) -> Self {
-        Self {
-            node: place.node,
-            boot: place.boot,
-        }
+        Self { node: place.node, boot: place.boot }
     }
 }
 
@@ -140,10 +137,7 @@ impl State {
     /// Index that the next record will have.
     pub(crate) fn next_index(&self, entry: &Entry) -> u64 {
         let pending = u64::try_from(entry.pending.len()).expect("a length fits 64 bits");
-        self.head
-            .as_ref()
-            .map_or(0, Head::size)
-            .saturating_add(pending)
+        self.head.as_ref().map_or(0, Head::size).saturating_add(pending)
     }
 
     /// Packs the pending records into frames. The very first records also create the audit log's
@@ -158,10 +152,7 @@ impl State {
             entry.frames.extend(head.append(&meta, &records));
             return;
         }
-        let origin = self
-            .origin
-            .as_ref()
-            .expect("no record is made before the genesis record");
+        let origin = self.origin.as_ref().expect("no record is made before the genesis record");
         let (head, frames) = Head::begin(&origin.origin, &meta, &records);
         self.head = Some(head);
         entry.frames.extend(frames);
@@ -226,19 +217,11 @@ pub(crate) struct PolicyName {
 impl PolicyName {
     pub(crate) fn of(policy: &Policy) -> Self {
         let PolicyDigest(digest) = policy.digest;
-        Self {
-            name: policy.name.clone(),
-            revision: policy.revision,
-            digest: audit::hex(&digest),
-        }
+        Self { name: policy.name.clone(), revision: policy.revision, digest: audit::hex(&digest) }
     }
 
     pub(crate) fn as_ref(&self) -> record::PolicyRef<'_> {
-        record::PolicyRef {
-            name: &self.name,
-            revision: self.revision,
-            digest: &self.digest,
-        }
+        record::PolicyRef { name: &self.name, revision: self.revision, digest: &self.digest }
     }
 }
 
@@ -282,11 +265,6 @@ fn point_at_frames(result: &mut CommandResult, frames: &[Frame]) {
 
 fn frame_of(index: u64, frames: &[Frame]) -> [u8; 32] {
     let after = frames.partition_point(|frame| frame.first_index <= index);
-    let at = after
-        .checked_sub(1)
-        .expect("the entry's first frame begins at or before its records");
-    frames
-        .get(at)
-        .expect("one of the entry's frames holds its record")
-        .hash
+    let at = after.checked_sub(1).expect("the entry's first frame begins at or before its records");
+    frames.get(at).expect("one of the entry's frames holds its record").hash
 }

@@ -16,9 +16,7 @@ use crate::{State, limits};
 impl State {
     /// All grants that a user has had, including parts, and revoked and deleted grants.
     pub fn grants_of_user(&self, user: UserId) -> impl Iterator<Item = GrantId> {
-        let theirs = self
-            .grant_histories()
-            .filter(move |it| it.user == Some(user));
+        let theirs = self.grant_histories().filter(move |it| it.user == Some(user));
         theirs.map(|history| history.grant)
     }
 
@@ -32,9 +30,7 @@ impl State {
         let all = grants.flat_map(|grant| {
             let waiting = self.requests_of(grant).filter(|it| !it.parts.is_empty());
             let waiting = waiting.map(|request| day_of(request.asked));
-            self.days_with_keys(grant)
-                .chain(waiting)
-                .map(move |day| (grant, day))
+            self.days_with_keys(grant).chain(waiting).map(move |day| (grant, day))
         });
         all.filter(|(_, day)| period.contains(day)).collect()
     }
@@ -44,9 +40,7 @@ impl State {
     pub fn grants_of_unknown_users(&self) -> impl Iterator<Item = GrantId> {
         let plain = self.day_keys.keys().map(|(grant, _)| grant);
         let all: BTreeSet<_> = plain.chain(self.sealed_keys.grants.keys()).collect();
-        all.into_iter()
-            .copied()
-            .filter(|grant| self.grant_history(grant).is_none())
+        all.into_iter().copied().filter(|grant| self.grant_history(grant).is_none())
     }
 
     pub(crate) fn user_erase(
@@ -59,27 +53,15 @@ impl State {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let keys = self.erasable(self.grants_of_user(id), period);
         let holder = SetHolder::User(id);
-        let user = self
-            .user(&id)
-            .filter(|_| !keys.is_empty() || self.holder_key(holder).is_some());
+        let user = self.user(&id).filter(|_| !keys.is_empty() || self.holder_key(holder).is_some());
         let user = user.ok_or(CommandResult::NotFound)?;
         within("day keys", keys.len(), limits::ERASED_KEYS)?;
-        if keys
-            .iter()
-            .any(|(grant, day)| self.hold_on(grant, *day).is_some())
-        {
+        if keys.iter().any(|(grant, day)| self.hold_on(grant, *day).is_some()) {
             return Err(Rejection::Held.into());
         }
         let date = |day: &u32| {
-            let start = Micros(
-                u64::from(*day)
-                    .saturating_mul(DAY_US)
-                    .min(limits::TIME_US_MAX),
-            );
-            describe::time(Some(start))
-                .chars()
-                .take_while(|it| *it != 'T')
-                .collect()
+            let start = Micros(u64::from(*day).saturating_mul(DAY_US).min(limits::TIME_US_MAX));
+            describe::time(Some(start)).chars().take_while(|it| *it != 'T').collect()
         };
         let fields = Vec::from([
             ("from", date(period.start())),
@@ -96,10 +78,7 @@ impl State {
         self.clear_sets(entry, actor, holder);
         // A recheck of calls that are under a legal hold needs the key.
         let left = self.erasable(self.grants_of_user(id), &(0..=u32::MAX));
-        if left
-            .iter()
-            .all(|(grant, day)| self.hold_on(grant, *day).is_none())
-        {
+        if left.iter().all(|(grant, day)| self.hold_on(grant, *day).is_none()) {
             self.known.erase(entry, holder);
         }
         Ok(erased)

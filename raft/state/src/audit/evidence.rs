@@ -65,11 +65,7 @@ impl State {
             }
         }
         let query = (!query.is_empty()).then_some(query);
-        let record = Record::Access(record::Access {
-            actor,
-            action,
-            query,
-        });
+        let record = Record::Access(record::Access { actor, action, query });
         let first = self.write(entry, None, &record);
         CommandResult::Recorded { first, count: 1 }
     }
@@ -115,15 +111,11 @@ impl State {
         let after = upto.map_or(ops::Bound::Unbounded, ops::Bound::Excluded);
         let untold = self.gs.range((after, ops::Bound::Unbounded));
         let untold = untold.filter(|(grant, gs)| self.counted.get(*grant) != Some(*gs));
-        let untold: Vec<(GrantId, u64)> = untold
-            .map(|(grant, gs)| (*grant, *gs))
-            .take(limits::CENSUS_GRANTS)
-            .collect();
+        let untold: Vec<(GrantId, u64)> =
+            untold.map(|(grant, gs)| (*grant, *gs)).take(limits::CENSUS_GRANTS).collect();
         self.write_census(entry, &untold);
         let today = day_of(entry.t);
-        let rest = untold
-            .last()
-            .filter(|_| untold.len() == limits::CENSUS_GRANTS);
+        let rest = untold.last().filter(|_| untold.len() == limits::CENSUS_GRANTS);
         let upto = rest.map(|(grant, _)| *grant);
         let day = today.saturating_sub(u32::from(upto.is_some()));
         self.census = Some(CensusProgress { day, upto });
@@ -142,9 +134,7 @@ impl State {
         }
         let first = self.next_index(entry);
         let grants: BTreeSet<&GrantId> = grants.iter().collect();
-        let counted = grants
-            .iter()
-            .filter_map(|id| Some((**id, *self.gs.get(*id)?)));
+        let counted = grants.iter().filter_map(|id| Some((**id, *self.gs.get(*id)?)));
         self.write_census(entry, &counted.collect::<Vec<_>>());
         // A deleted grant may have had records, so only existing grants are reported as unused.
         let is_unused = |id: &GrantId| self.grants.contains_key(id) && !self.gs.contains_key(id);
@@ -159,25 +149,17 @@ impl State {
         for part in unused.chunks(tollbook_audit::limits::UNUSED_MAX) {
             let names: Vec<String> = part.iter().map(text::grant).collect();
             let unused: Vec<&str> = names.iter().map(String::as_str).collect();
-            let record = record::CensusRecord {
-                grants: &[],
-                unused: &unused,
-            };
+            let record = record::CensusRecord { grants: &[], unused: &unused };
             self.write(entry, None, &Record::Census(record));
         }
     }
 
     pub(crate) fn write_census(&self, entry: &mut Entry, counted: &[(GrantId, u64)]) {
         for part in counted.chunks(tollbook_audit::limits::CENSUS_MAX) {
-            let names: Vec<(String, u64)> = part
-                .iter()
-                .map(|(grant, gs)| (text::grant(grant), *gs))
-                .collect();
+            let names: Vec<(String, u64)> =
+                part.iter().map(|(grant, gs)| (text::grant(grant), *gs)).collect();
             let grants: Vec<(&str, u64)> = names.iter().map(|(id, gs)| (&**id, *gs)).collect();
-            let record = record::CensusRecord {
-                grants: &grants,
-                unused: &[],
-            };
+            let record = record::CensusRecord { grants: &grants, unused: &[] };
             self.write(entry, None, &Record::Census(record));
         }
     }
@@ -203,11 +185,7 @@ impl State {
         // A user of that name must not make a pruning look like an eviction.
         let is_reserved = actor == ARCHIVE_ACTOR && self.version() >= CUSTODY;
         let record = Record::Prune(record::PruneRecord {
-            actor: if is_reserved {
-                "user tollbook archive"
-            } else {
-                actor
-            },
+            actor: if is_reserved { "user tollbook archive" } else { actor },
             before: pruned.before,
             objects: &objects,
         });

@@ -61,10 +61,7 @@ impl State {
             began: entry.t,
         });
         let (file, at) = (current.file, current.bytes);
-        self.payload_file = Some(PayloadFile {
-            bytes: at.saturating_add(length),
-            ..current
-        });
+        self.payload_file = Some(PayloadFile { bytes: at.saturating_add(length), ..current });
         match entry.payloads.last_mut() {
             Some(write) if write.file == file => write.bytes.extend_from_slice(ciphertext),
             Some(_) | None => {

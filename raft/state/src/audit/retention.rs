@@ -34,9 +34,7 @@ impl State {
     /// from that time on may be, whichever user it belongs to.
     #[must_use]
     pub fn earliest_hold(&self) -> Option<(&LegalHold, Micros)> {
-        let starts = self
-            .legal_holds()
-            .map(|one| (one, one.from.unwrap_or_default()));
+        let starts = self.legal_holds().map(|one| (one, one.from.unwrap_or_default()));
         starts.min_by_key(|(_, from)| *from)
     }
 
@@ -126,10 +124,8 @@ impl State {
         let result = applied(self.prune_before(entry, actor, pruned, since))?;
         let skipped = self.skip_exports_to(entry, before);
         if !skipped.is_empty() {
-            let fields = Vec::from([
-                ("exports", skipped.join(", ")),
-                ("before", before.to_string()),
-            ]);
+            let fields =
+                Vec::from([("exports", skipped.join(", ")), ("before", before.to_string())]);
             let action = (actor, "retention_override");
             self.described_record(entry, action, ("log", reason), &(Vec::new(), fields));
         }
@@ -142,12 +138,7 @@ impl State {
         actor: &str,
         hold: LegalHold,
     ) -> CommandStepResult {
-        for name in hold
-            .users
-            .iter()
-            .map(|user| &**user)
-            .chain([actor, &hold.name])
-        {
+        for name in hold.users.iter().map(|user| &**user).chain([actor, &hold.name]) {
             within("name", name.len(), limits::NAME_BYTES)?;
         }
         within("users", hold.users.len(), limits::HOLD_USERS)?;
@@ -186,9 +177,7 @@ impl State {
     /// for another name covers all users from then on.
     pub(crate) fn rename_in_holds(&mut self, entry: &mut Entry, actor: &str, from: &str, to: &str) {
         let names = |hold: &LegalHold, name| hold.users.iter().any(|it| may_be_same_user(it, name));
-        let holds = self
-            .legal_holds()
-            .filter(|one| names(one, from) && !names(one, to));
+        let holds = self.legal_holds().filter(|one| names(one, from) && !names(one, to));
         for mut hold in holds.cloned().collect::<Vec<_>>() {
             hold.users.push(to.into());
             if hold.users.len() > limits::HOLD_USERS {

@@ -99,10 +99,8 @@ impl DenialDetails {
     /// Whether this counts towards an automatic lock. Approvals, quotas and quarantine do not,
     /// because an honest agent meets them too.
     fn is_policy_denial(&self) -> bool {
-        matches!(
-            self.by,
-            DeniedBy::Policy(Cause::Default | Cause::Hidden | Cause::Rule { .. })
-        ) && matches!(self.reason, None | Some("indeterminate"))
+        matches!(self.by, DeniedBy::Policy(Cause::Default | Cause::Hidden | Cause::Rule { .. }))
+            && matches!(self.reason, None | Some("indeterminate"))
     }
 }
 
@@ -146,9 +144,7 @@ impl State {
         }
         if !parts.auto_locks.is_empty() {
             self.lock_for_tools(entry, parts);
-            parties = self
-                .parties(&revisions)
-                .expect("a lock changes no revision");
+            parties = self.parties(&revisions).expect("a lock changes no revision");
         }
         let round = self.round(asked);
         let kept = round.map_or_else(Vec::new, |round| round.held.clone());
@@ -159,14 +155,9 @@ impl State {
         };
         let shadowed = |ruling| Some((ruling, self.shadow_decision(parties.grant, ruling)?));
         let shadows = parts.shadows.iter().filter_map(shadowed);
-        let shadows = shadows
-            .map(|(ruling, verdict)| (ruling.call, verdict))
-            .collect();
+        let shadows = shadows.map(|(ruling, verdict)| (ruling.call, verdict)).collect();
         let parts = &RecordedIntent { parts, shadows };
-        if evaluated
-            .iter()
-            .any(|evaluated| matches!(evaluated, EvaluatedElement::Deny(_)))
-        {
+        if evaluated.iter().any(|evaluated| matches!(evaluated, EvaluatedElement::Deny(_))) {
             return self.record_denials(entry, parts, evaluated);
         }
         let bound = self.bound_reached(&intent.grant, evaluated.len(), &tally);
@@ -237,12 +228,7 @@ impl State {
             if self.grants.contains_key(grant) {
                 let gs = self.next_gs(entry, grant);
                 let grant = &text::grant(grant);
-                let record = audit::record::RefusedRecord {
-                    gs,
-                    grant,
-                    reason,
-                    count: *count,
-                };
+                let record = audit::record::RefusedRecord { gs, grant, reason, count: *count };
                 self.write(entry, None, &Record::Refused(record));
             } else {
                 self.deny_auth_record(entry, SOURCE_UNKNOWN, reason, None, *count);
@@ -276,10 +262,7 @@ impl State {
     fn parties(&self, decided: &Revisions) -> Option<GrantAndPolicy<'_>> {
         let grant = self.grants.get(&decided.grant)?;
         let server = self.servers.get(&decided.server)?;
-        let policy = grant
-            .policy
-            .as_deref()
-            .and_then(|name| self.policies.get(name));
+        let policy = grant.policy.as_deref().and_then(|name| self.policies.get(name));
         let same = grant.revision == decided.grant_revision
             && grant.server == decided.server
             && server.revision == decided.server_revision
@@ -300,11 +283,7 @@ impl State {
             if used || !calls.insert(element.call) {
                 return Err(Rejection::DuplicateCall);
             }
-            too_large(
-                "commitments",
-                element.commitments.len(),
-                limits::COMMITMENTS,
-            )?;
+            too_large("commitments", element.commitments.len(), limits::COMMITMENTS)?;
             for (path, _) in &element.commitments {
                 too_large("commitment path", path.len(), limits::COMMITMENT_PATH_BYTES)?;
             }
@@ -372,12 +351,7 @@ impl State {
                 held: kept.into_iter().chain(new).collect(),
             });
             entry.touch(Row::Open(call));
-            calls.push(AdmittedCall {
-                call,
-                t,
-                index,
-                frame: [0; 32],
-            });
+            calls.push(AdmittedCall { call, t, index, frame: [0; 32] });
         }
         self.consume_round(entry, &recorded.parts.asked);
         CommandResult::Admitted(calls)
@@ -416,18 +390,8 @@ impl State {
             if ruling.is_policy_denial() {
                 self.count_denial(entry, recorded.parts, call);
             }
-            let DenialDetails {
-                by,
-                rule,
-                pointer,
-                reason,
-                message,
-                request,
-                hint,
-            } = ruling;
-            let named = request
-                .as_ref()
-                .map(|request| (request.id.clone(), request.until));
+            let DenialDetails { by, rule, pointer, reason, message, request, hint } = ruling;
+            let named = request.as_ref().map(|request| (request.id.clone(), request.until));
             if let Some(new) = request.filter(|request| self.request(&request.id).is_none()) {
                 self.request_put(entry, *new);
             }
@@ -466,10 +430,7 @@ impl State {
         let resumes = self.round(asked).map(|round| text::call(&round.call));
         let gs = self.next_gs(entry, &intent.grant);
         let grant = self.grants.get(&intent.grant).expect("admission found it");
-        let server = self
-            .servers
-            .get(&intent.server)
-            .expect("admission found it");
+        let server = self.servers.get(&intent.server).expect("admission found it");
         let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
         let policy = policy.map(PolicyName::of);
         let (keys, unnamed) = argument_keys(element);
@@ -482,9 +443,7 @@ impl State {
         let rpc_id = text::hex_option(element.rpc_id.as_ref());
         let sign_in = parts.under.map(|under| text::sign_in(&under.id));
         let checks = parts.sender.as_ref().and_then(|sender| sender.checks());
-        let task_of = self
-            .task_of(parts, element.call)
-            .map(|task| text::call(&task.call));
+        let task_of = self.task_of(parts, element.call).map(|task| text::call(&task.call));
         let record = Record::Intent(IntentRecord {
             gs,
             grant: &text::grant(&intent.grant),
@@ -513,13 +472,8 @@ impl State {
             sign_in: sign_in.as_deref(),
             request,
             payload,
-            shadow: shadows
-                .iter()
-                .find_map(|(of, it)| (*of == element.call).then_some(*it)),
-            sender: parts
-                .sender
-                .as_ref()
-                .map(|it| it.recorded(checks.as_deref())),
+            shadow: shadows.iter().find_map(|(of, it)| (*of == element.call).then_some(*it)),
+            sender: parts.sender.as_ref().map(|it| it.recorded(checks.as_deref())),
             context: self.recorded_context(parts, element.call, server, task_of.as_deref()),
         });
         self.write(entry, Some(&element.call), &record)
@@ -569,16 +523,9 @@ impl State {
         grant: Option<&GrantId>,
         count: u64,
     ) {
-        let grant = grant
-            .filter(|grant| self.grants.contains_key(grant))
-            .map(text::grant);
+        let grant = grant.filter(|grant| self.grants.contains_key(grant)).map(text::grant);
         let grant = grant.as_deref();
-        let record = audit::record::DenyAuth {
-            source,
-            reason,
-            grant,
-            count,
-        };
+        let record = audit::record::DenyAuth { source, reason, grant, count };
         self.write(entry, None, &Record::DenyAuth(record));
     }
 
@@ -633,10 +580,7 @@ fn check_fields(parts: &IntentParts) -> Result<(), Rejection> {
     let (payloads, calls) = (&parts.payloads, parts.asked.intent.elements.len());
     too_large("payloads", payloads.len(), calls)?;
     too_large("inputs", parts.inputs.len(), calls)?;
-    parts
-        .inputs
-        .iter()
-        .try_for_each(|(_, of)| check_inputs(of))?;
+    parts.inputs.iter().try_for_each(|(_, of)| check_inputs(of))?;
     payloads.iter().try_for_each(|(_, of)| check_payload(of))
 }
 
@@ -729,10 +673,9 @@ fn cause_ruling(
         hint: None,
     };
     match (cause, policy) {
-        (Cause::NoPolicy, None) => Ok(DenialDetails {
-            reason: Some("no_policy"),
-            ..place("/default", None)
-        }),
+        (Cause::NoPolicy, None) => {
+            Ok(DenialDetails { reason: Some("no_policy"), ..place("/default", None) })
+        }
         (Cause::NoPolicy, Some(_)) | (_, None) => Err(Rejection::Decision),
         (Cause::Default | Cause::Method { listed: false }, Some(_)) => {
             Ok(place("/default", Some("/default")))
@@ -749,26 +692,16 @@ fn cause_ruling(
         }
         (Cause::NoSchema(rule), Some(policy)) => {
             let row = row(&policy.rules, rule)?;
-            Ok(DenialDetails {
-                reason: Some("no_schema"),
-                ..place(&row.rule, Some(&row.pointer))
-            })
+            Ok(DenialDetails { reason: Some("no_schema"), ..place(&row.rule, Some(&row.pointer)) })
         }
-        (Cause::NotCaptured(why), Some(_)) => Ok(DenialDetails {
-            reason: Some(why.name()),
-            ..place("/audit/required", None)
-        }),
+        (Cause::NotCaptured(why), Some(_)) => {
+            Ok(DenialDetails { reason: Some(why.name()), ..place("/audit/required", None) })
+        }
         (Cause::Hidden, Some(_)) => {
             let tool = element.tool.as_deref().unwrap_or_default();
             Ok(place(&format!("/hide/{tool}"), Some("/hide")))
         }
-        (
-            Cause::Rule {
-                rule,
-                indeterminate,
-            },
-            Some(policy),
-        ) => {
+        (Cause::Rule { rule, indeterminate }, Some(policy)) => {
             let row = row(&policy.rules, rule)?;
             Ok(DenialDetails {
                 reason: indeterminate.then_some("indeterminate"),

@@ -57,9 +57,7 @@ impl State {
     pub(crate) fn forget_handles(&mut self, entry: &mut Entry, grant: GrantId) {
         let all = (grant, Handle([0; 16]))..=(grant, Handle([0xff; 16]));
         let handles = self.handles.range(all);
-        let handles: Vec<_> = handles
-            .map(|((_, handle), order)| (*handle, *order))
-            .collect();
+        let handles: Vec<_> = handles.map(|((_, handle), order)| (*handle, *order)).collect();
         for (handle, order) in handles {
             self.handles.remove(&(grant, handle));
             self.forget_task(entry, grant, handle);

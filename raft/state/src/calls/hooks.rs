@@ -81,14 +81,10 @@ impl HookFacts {
         }
         self.remove(entry, key);
         let Some(fact) = fact else { return Ok(DONE) };
-        for (holder, most) in [
-            (Some(key.holder), limits::HOOK_FACTS_PER_HOLDER),
-            (None, limits::HOOK_FACTS),
-        ] {
-            let full = self
-                .queues
-                .get(&(holder, key.kind))
-                .filter(|queue| queue.len() >= most);
+        for (holder, most) in
+            [(Some(key.holder), limits::HOOK_FACTS_PER_HOLDER), (None, limits::HOOK_FACTS)]
+        {
+            let full = self.queues.get(&(holder, key.kind)).filter(|queue| queue.len() >= most);
             if let Some(&(_, oldest)) = full.and_then(BTreeSet::first) {
                 self.remove(entry, oldest);
             }
@@ -100,19 +96,14 @@ impl HookFacts {
 
     /// Removes one expired fact, if there is any.
     pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
-        let of_kinds = self
-            .queues
-            .iter()
-            .take_while(|((holder, _), _)| holder.is_none());
-        let expired = of_kinds
-            .filter_map(|(_, queue)| queue.first())
-            .find(|(since, key)| {
-                let lifetime = match key.kind {
-                    HookFactKind::Workspace => limits::HOOK_WORKSPACE_US,
-                    HookFactKind::Call | HookFactKind::Conversation => limits::HOOK_CALL_US,
-                };
-                entry.t.0.saturating_sub(since.0) >= lifetime
-            });
+        let of_kinds = self.queues.iter().take_while(|((holder, _), _)| holder.is_none());
+        let expired = of_kinds.filter_map(|(_, queue)| queue.first()).find(|(since, key)| {
+            let lifetime = match key.kind {
+                HookFactKind::Workspace => limits::HOOK_WORKSPACE_US,
+                HookFactKind::Call | HookFactKind::Conversation => limits::HOOK_CALL_US,
+            };
+            entry.t.0.saturating_sub(since.0) >= lifetime
+        });
         if let Some(&(_, key)) = expired {
             self.remove(entry, key);
         }
@@ -133,9 +124,7 @@ impl State {
         let HookFact::Call(call, _) = stored.fact else {
             return None;
         };
-        self.settled
-            .contains_key(&call)
-            .then_some((call, stored.since))
+        self.settled.contains_key(&call).then_some((call, stored.since))
     }
 
     /// The conversation that a hook of the same user has announced for this MCP call.
@@ -144,15 +133,8 @@ impl State {
         grant: &GrantId,
         context: &CallContext,
     ) -> Option<&str> {
-        let id = context
-            .tool_call
-            .as_ref()
-            .filter(|_| !self.hooks.facts.is_empty())?;
-        let key = HookKey::new(
-            HookFactKind::Conversation,
-            self.holder_of(grant)?,
-            id.as_bytes(),
-        );
+        let id = context.tool_call.as_ref().filter(|_| !self.hooks.facts.is_empty())?;
+        let key = HookKey::new(HookFactKind::Conversation, self.holder_of(grant)?, id.as_bytes());
         match self.hook_fact(&key)? {
             HookFact::Conversation(conversation) => Some(conversation),
             HookFact::Workspace { .. } | HookFact::Call(..) => None,

@@ -54,9 +54,6 @@ pub(super) fn recorded_inputs(used: &DecisionInputs) -> RecordedInputs<'_> {
     RecordedInputs {
         groups: used.groups.as_deref(),
         local_time: used.time.as_ref().map(|(_, text)| &**text),
-        claims: used
-            .claims
-            .as_ref()
-            .map(|(commitment, ciphertext)| (commitment, &*ciphertext.0)),
+        claims: used.claims.as_ref().map(|(commitment, ciphertext)| (commitment, &*ciphertext.0)),
     }
 }

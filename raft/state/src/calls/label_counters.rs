@@ -35,16 +35,12 @@ struct HourlyLabelCounter<'a> {
 
 impl HourlyLabelCounter<'_> {
     fn total(&self, now: u64) -> u64 {
-        let counted = self
-            .bytes
-            .iter()
-            .take(HOURS.saturating_sub(hours_between(self.hour, now)));
+        let counted = self.bytes.iter().take(HOURS.saturating_sub(hours_between(self.hour, now)));
         counted.fold(0, |all, bytes| all.saturating_add(*bytes))
     }
 
     fn add(&mut self, now: u64, bytes: u64) {
-        self.bytes
-            .splice(..0, core::iter::repeat_n(0, hours_between(self.hour, now)));
+        self.bytes.splice(..0, core::iter::repeat_n(0, hours_between(self.hour, now)));
         self.bytes.resize(self.bytes.len().clamp(1, HOURS), 0);
         self.hour = self.hour.max(now);
         if let Some(newest) = self.bytes.first_mut() {
@@ -71,10 +67,7 @@ fn unpack(packed: &[u8]) -> Result<Vec<HourlyLabelCounter<'_>>, CodecError> {
 fn pack(sums: &[HourlyLabelCounter<'_>]) -> Option<(u64, Box<[u8]>)> {
     Some((
         newest(sums)?,
-        postcard::to_extend(sums, Vec::with_capacity(256))
-            .ok()?
-            .as_slice()
-            .into(),
+        postcard::to_extend(sums, Vec::with_capacity(256)).ok()?.as_slice().into(),
     ))
 }
 
@@ -95,9 +88,7 @@ impl ToolTables {
 
     fn sums_of(&self, account: &Account) -> Vec<HourlyLabelCounter<'_>> {
         let packed = self.sums.get(account);
-        packed
-            .and_then(|packed| unpack(packed).ok())
-            .unwrap_or_default()
+        packed.and_then(|packed| unpack(packed).ok()).unwrap_or_default()
     }
 
     /// Moves the label counters of one account to another, adding to any that it has.
@@ -106,10 +97,7 @@ impl ToolTables {
             return;
         };
         let moved = unpack(&packed).unwrap_or_default();
-        let empty = moved.iter().map(|sum| HourlyLabelCounter {
-            bytes: Vec::new(),
-            ..*sum
-        });
+        let empty = moved.iter().map(|sum| HourlyLabelCounter { bytes: Vec::new(), ..*sum });
         self.change_sums(entry, new, empty.collect(), |sum| {
             if let Some(other) = moved.iter().find(|other| other.label == sum.label) {
                 sum.merge(other);
@@ -138,10 +126,8 @@ impl ToolTables {
         sums.retain(|sum| sum.total(hour_of(entry.t)) > 0);
         let (after, packed) = pack(&sums).unzip();
         if before != after {
-            self.sums_by_hour
-                .remove(&(before.unwrap_or(0), account.clone()));
-            self.sums_by_hour
-                .extend(after.map(|hour| (hour, account.clone())));
+            self.sums_by_hour.remove(&(before.unwrap_or(0), account.clone()));
+            self.sums_by_hour.extend(after.map(|hour| (hour, account.clone())));
         }
         match (packed, self.sums.get_mut(&account)) {
             (Some(packed), Some(stored)) => *stored = packed,
@@ -165,31 +151,22 @@ impl State {
     /// The bytes that a user has received under one label, as of the replicated time.
     pub(crate) fn label_total(&self, account: &Account, label: &str) -> u64 {
         let packed = self.tools.sums.get(account);
-        packed.map_or(0, |packed| {
-            in_place::total(packed, label, hour_of(self.now()))
-        })
+        packed.map_or(0, |packed| in_place::total(packed, label, hour_of(self.now())))
     }
 
     /// The account of the user with this name, or else of the ownerless grant with this name or ID.
     #[must_use]
     pub fn account_named(&self, name: &str) -> Option<Account> {
-        let owned = self
-            .grants()
-            .find(|grant| self.is_owned_by(grant.owner.as_deref(), name));
+        let owned = self.grants().find(|grant| self.is_owned_by(grant.owner.as_deref(), name));
         let by_id = || self.grant(&GrantId(name.as_bytes().try_into().ok()?));
-        let ownerless = self
-            .grant_by_label(name)
-            .or_else(by_id)
-            .filter(|grant| grant.owner.is_none());
+        let ownerless =
+            self.grant_by_label(name).or_else(by_id).filter(|grant| grant.owner.is_none());
         owned.or(ownerless).map(|grant| self.account_of(grant))
     }
 
     /// The label counters of all users in their stored encoding, for a restore.
     pub fn stored_sums(&self) -> impl Iterator<Item = (&Account, &[u8])> {
-        self.tools
-            .sums
-            .iter()
-            .map(|(account, packed)| (account, &**packed))
+        self.tools.sums.iter().map(|(account, packed)| (account, &**packed))
     }
 
     /// The system limit that these calls' labels would exceed, if any. Only admission is limited:
@@ -227,11 +204,7 @@ impl State {
         labels: &[Label],
         bytes: u64,
     ) {
-        let Some(grant) = self
-            .grants
-            .get(grant)
-            .filter(|_| !labels.is_empty() && bytes > 0)
-        else {
+        let Some(grant) = self.grants.get(grant).filter(|_| !labels.is_empty() && bytes > 0) else {
             return;
         };
         let (since, hour) = (self.next_index(entry), hour_of(entry.t));
@@ -240,18 +213,13 @@ impl State {
         if packed.is_some_and(|packed| in_place::add(packed, labels, hour, bytes).is_some()) {
             return entry.touch(Row::Tools(ToolRow::Sums(account)));
         }
-        let fresh = labels.iter().map(|label| HourlyLabelCounter {
-            label,
-            since,
-            hour,
-            bytes: Vec::new(),
+        let fresh =
+            labels.iter().map(|label| HourlyLabelCounter { label, since, hour, bytes: Vec::new() });
+        self.tools.change_sums(entry, account, fresh.collect(), |sum| {
+            if labels.iter().any(|label| label == sum.label) {
+                sum.add(hour, bytes);
+            }
         });
-        self.tools
-            .change_sums(entry, account, fresh.collect(), |sum| {
-                if labels.iter().any(|label| label == sum.label) {
-                    sum.add(hour, bytes);
-                }
-            });
     }
 
     /// Counts text that no outcome will count, and writes a record that explains the new totals.
@@ -288,9 +256,7 @@ impl State {
         let account = self.account_of(grant);
         self.tools.change_sums(entry, account, Vec::new(), |sum| {
             let has_it = sum.since <= open.index && labels.iter().any(|label| label == sum.label);
-            let of_hour = sum
-                .bytes
-                .get_mut(hours_between(hour_of(open.admitted), sum.hour));
+            let of_hour = sum.bytes.get_mut(hours_between(hour_of(open.admitted), sum.hour));
             if let Some(bytes) = of_hour.filter(|_| has_it) {
                 *bytes = bytes.saturating_sub(1);
             }
@@ -317,9 +283,7 @@ impl State {
             }
         };
         let mut seen = self.label_totals(&account, entry.t).into_iter();
-        let revision = seen
-            .find(|(known, _)| *known == label)
-            .map_or(0, |(_, total)| total);
+        let revision = seen.find(|(known, _)| *known == label).map_or(0, |(_, total)| total);
         self.tools.change_sums(entry, account, Vec::new(), |sum| {
             if sum.label == label {
                 sum.bytes.clear();
@@ -340,10 +304,7 @@ impl State {
                 after: None,
             },
         );
-        Ok(CommandResult::Put {
-            revision,
-            changed: revision > 0,
-        })
+        Ok(CommandResult::Put { revision, changed: revision > 0 })
     }
 
     pub(crate) fn sums_restore(
@@ -354,8 +315,7 @@ impl State {
     ) -> CommandStepResult {
         let sums = unpack(packed)
             .map_err(|error| CommandResult::Rejected(Rejection::Undecodable(error)))?;
-        self.tools
-            .change_sums(entry, account.clone(), sums, |sum| sum.since = 0);
+        self.tools.change_sums(entry, account.clone(), sums, |sum| sum.since = 0);
         if self.version() >= USER_KEYS
             && let Some(key) = keyed(&account)
         {
@@ -395,22 +355,12 @@ mod tests {
 
     /// Generates amounts that are often near a boundary between varint lengths.
     fn amount() -> impl Strategy<Value = u64> {
-        prop_oneof![
-            0..3_u64,
-            120..135_u64,
-            16_380..16_390_u64,
-            Just(u64::MAX - 1),
-            any::<u64>()
-        ]
+        prop_oneof![0..3_u64, 120..135_u64, 16_380..16_390_u64, Just(u64::MAX - 1), any::<u64>()]
     }
 
     fn sums() -> impl Strategy<Value = Vec<HourlyLabelCounter<'static>>> {
         let age = prop_oneof![4 => Just(0), 1 => 0..30_u64];
-        vec(
-            (any::<u64>(), age, vec(amount(), 0..=HOURS)),
-            1..=LABELS.len(),
-        )
-        .prop_map(|all| {
+        vec((any::<u64>(), age, vec(amount(), 0..=HOURS)), 1..=LABELS.len()).prop_map(|all| {
             let sum = |(label, (since, age, bytes)): (_, (_, u64, _))| HourlyLabelCounter {
                 label,
                 since,

@@ -129,10 +129,7 @@ impl State {
         let Some(settled) = self.forget_settled(entry, &outcome.call) else {
             return CommandResult::NotOpen;
         };
-        let late = OutcomeToRecord {
-            late: true,
-            ..ending(outcome, said, settled.grant, &[])
-        };
+        let late = OutcomeToRecord { late: true, ..ending(outcome, said, settled.grant, &[]) };
         self.ending(entry, &late)
     }
 
@@ -177,9 +174,7 @@ impl State {
             CloseReason::Shutdown => "shutdown",
         };
         for (_, call) in calls {
-            let open = self
-                .open_remove(entry, &call)
-                .expect("it was open when it was listed");
+            let open = self.open_remove(entry, &call).expect("it was open when it was listed");
             self.request_settle(entry, &open, true);
             self.remember_settled(entry, call, open.grant);
             let ending = OutcomeToRecord {
@@ -210,9 +205,7 @@ impl State {
             finds.extend(of.finds.iter().map(|(rule, count)| (&**rule, *count)));
             seen.extend(of.labels.iter().map(|label| (&**label, of.text_bytes)));
         }
-        let delivered = ending
-            .inspected
-            .and_then(|of| text::hex_option(of.delivered.as_ref()));
+        let delivered = ending.inspected.and_then(|of| text::hex_option(of.delivered.as_ref()));
         let removal = ending.inspected.and_then(|of| of.removal);
         let credentials = ending.credentials.iter();
         let credentials: Vec<_> = credentials.map(|(name, at)| (&**name, *at)).collect();
@@ -254,10 +247,7 @@ impl State {
     fn open_remove(&mut self, entry: &mut Entry, call: &CallId) -> Option<OpenCall> {
         let open = self.open.remove(call)?;
         entry.touch(Row::Open(*call));
-        let of = self
-            .open_of
-            .get_mut(&open.grant)
-            .expect("an open call is counted");
+        let of = self.open_of.get_mut(&open.grant).expect("an open call is counted");
         *of = of.saturating_sub(1);
         if *of == 0 {
             self.open_of.remove(&open.grant);
@@ -275,8 +265,7 @@ impl State {
         let order = self.meta.settled;
         self.meta.settled = order.saturating_add(1);
         self.settled_order.insert(order, call);
-        self.settled
-            .insert(call, SettledCall { call, grant, order });
+        self.settled.insert(call, SettledCall { call, grant, order });
         entry.touch(Row::Settled(call));
     }
 

@@ -63,14 +63,7 @@ impl<'a> PendingCharges<'a> {
         t: Micros,
         kept: Vec<QuotaReservation>,
     ) -> Self {
-        Self {
-            state,
-            grant,
-            t,
-            added: BTreeMap::new(),
-            waived: Vec::new(),
-            kept,
-        }
+        Self { state, grant, t, added: BTreeMap::new(), waived: Vec::new(), kept }
     }
 
     /// Reserves all charges of one call. On failure it reserves none, and returns the failing
@@ -83,10 +76,7 @@ impl<'a> PendingCharges<'a> {
         for (charge, limit) in charges {
             if let Err(why) = self.reserve_one(charge, limit, &mut held) {
                 self.undo(held);
-                return Err(ExceededLimit {
-                    row: charge.limit,
-                    why,
-                });
+                return Err(ExceededLimit { row: charge.limit, why });
             }
         }
         Ok(held)
@@ -97,16 +87,10 @@ impl<'a> PendingCharges<'a> {
         let Decision::Allow { charges } = decision else {
             return false;
         };
-        let policy = self
-            .grant
-            .policy
-            .as_deref()
-            .and_then(|name| self.state.policy(name));
+        let policy = self.grant.policy.as_deref().and_then(|name| self.state.policy(name));
         let limit = policy.and_then(|policy| policy.limits.get(row as usize));
         let charge = charges.iter().copied().find(|charge| charge.limit == row);
-        let tried = self
-            .reserve(charge.zip(limit).into_iter())
-            .map(|held| self.undo(held));
+        let tried = self.reserve(charge.zip(limit).into_iter()).map(|held| self.undo(held));
         tried.is_err_and(|exceeded| exceeded.why != LimitFailure::Amount)
     }
 
@@ -128,14 +112,8 @@ impl<'a> PendingCharges<'a> {
         let amount = amount.saturating_sub(paid);
         let added = self.added.get(&key).copied().unwrap_or_default();
         let used = self.state.counters.get(&key).copied().unwrap_or_default();
-        let total = used
-            .checked_add(added)
-            .and_then(|used| used.checked_add(amount));
-        let max = if self.waived.contains(&charge.limit) {
-            limits::AMOUNT_MAX
-        } else {
-            limit.max
-        };
+        let total = used.checked_add(added).and_then(|used| used.checked_add(amount));
+        let max = if self.waived.contains(&charge.limit) { limits::AMOUNT_MAX } else { limit.max };
         if amount > max {
             return Err(LimitFailure::OverMax);
         }
@@ -220,12 +198,7 @@ impl State {
         policy
             .into_iter()
             .flat_map(|policy| &policy.limits)
-            .map(move |limit| {
-                (
-                    limit,
-                    self.counters.get(&tally.key(limit)).copied().unwrap_or(0),
-                )
-            })
+            .map(move |limit| (limit, self.counters.get(&tally.key(limit)).copied().unwrap_or(0)))
     }
 
     /// Adds a tally's reservations to the counters.
@@ -233,9 +206,7 @@ impl State {
         for (key, amount) in added {
             entry.touch(Row::Counter(key.clone()));
             let used = self.counters.entry(key).or_default();
-            *used = used
-                .checked_add(amount)
-                .expect("the tally kept it within `max`");
+            *used = used.checked_add(amount).expect("the tally kept it within `max`");
         }
     }
 
@@ -259,10 +230,7 @@ impl State {
                 *used = used.saturating_sub(amount);
             }
             entry.touch(Row::Counter(hold.key.clone()));
-            refunds.push(QuotaReservation {
-                key: hold.key,
-                amount,
-            });
+            refunds.push(QuotaReservation { key: hold.key, amount });
         }
         refunds
     }

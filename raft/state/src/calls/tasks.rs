@@ -85,20 +85,12 @@ impl State {
         origin: TaskOrigin,
         text: Option<String>,
     ) -> CommandStepResult {
-        within(
-            "tool",
-            origin.tool.as_ref().map_or(0, String::len),
-            limits::TOOL_NAME_BYTES,
-        )?;
+        within("tool", origin.tool.as_ref().map_or(0, String::len), limits::TOOL_NAME_BYTES)?;
         if self.task_policy(&origin.policy).is_none() {
             let text = text.ok_or(CommandResult::Stale)?;
             within("text", text.len(), limits::POLICY_BYTES)?;
             self.tools.make_room_for_policy(entry);
-            let policy = TaskPolicy {
-                digest: origin.policy,
-                text,
-                kept: entry.t,
-            };
+            let policy = TaskPolicy { digest: origin.policy, text, kept: entry.t };
             entry.touch(Row::Tools(self.tools.insert_task_policy(policy)));
         }
         applied(self.handles_put(entry, origin.grant, [origin.handle].into()))?;
@@ -108,8 +100,7 @@ impl State {
 
     /// The task that a call is about.
     pub(super) fn task_of(&self, parts: &IntentParts, call: CallId) -> Option<&TaskCall> {
-        self.task_calls
-            .get(&(parts.asked.intent.grant, parts.context(call)?.task?))
+        self.task_calls.get(&(parts.asked.intent.grant, parts.context(call)?.task?))
     }
 
     /// The tool that a lock is compared with. A lock on a tool also stops the requests about its
@@ -120,9 +111,8 @@ impl State {
         element: &'a Element,
     ) -> Option<&'a str> {
         element.tool.as_deref().or_else(|| {
-            let task = self
-                .task_of(parts, element.call)
-                .filter(|_| element.method != "tasks/cancel");
+            let task =
+                self.task_of(parts, element.call).filter(|_| element.method != "tasks/cancel");
             task?.tool.as_deref()
         })
     }
@@ -151,16 +141,9 @@ impl State {
                 self.late_outcome(entry, &outcome, &said);
             }
             (TaskReport::Started(tool), _) if self.owns_handle(&grant, &handle) => {
-                let tool = tool
-                    .clone()
-                    .filter(|it| it.len() <= limits::LOCKED_TOOL_BYTES);
-                let task = TaskCall {
-                    grant,
-                    handle,
-                    call: open.call,
-                    tool,
-                    admitted: open.admitted,
-                };
+                let tool = tool.clone().filter(|it| it.len() <= limits::LOCKED_TOOL_BYTES);
+                let task =
+                    TaskCall { grant, handle, call: open.call, tool, admitted: open.admitted };
                 self.task_calls.insert((grant, handle), task);
                 entry.touch(Row::TaskCall(grant, handle));
             }

@@ -15,21 +15,9 @@ impl State {
         let Some(seen) = self.seen.get_mut(&key) else {
             self.forget_boots(entry, place.node);
             let first = entry.meta.log_index;
-            let BatchId {
-                node,
-                boot,
-                sequence,
-            } = place;
-            self.seen.insert(
-                key,
-                AppliedSequences {
-                    node,
-                    boot,
-                    first,
-                    highest: sequence,
-                    mask: 1,
-                },
-            );
+            let BatchId { node, boot, sequence } = place;
+            self.seen
+                .insert(key, AppliedSequences { node, boot, first, highest: sequence, mask: 1 });
             entry.touch(Row::Seen(node, boot));
             return true;
         };
@@ -61,19 +49,14 @@ impl State {
 impl AppliedSequences {
     /// Marks `sequence` as applied, and returns whether it was new.
     fn note(&mut self, sequence: u64) -> bool {
-        if let Some(ahead) = sequence
-            .checked_sub(self.highest)
-            .filter(|ahead| *ahead > 0)
-        {
+        if let Some(ahead) = sequence.checked_sub(self.highest).filter(|ahead| *ahead > 0) {
             let shift = u32::try_from(ahead).unwrap_or(u32::MAX);
             self.mask = self.mask.checked_shl(shift).unwrap_or(0) | 1;
             self.highest = sequence;
             return true;
         }
         let behind = self.highest.saturating_sub(sequence);
-        let bit = u32::try_from(behind)
-            .ok()
-            .and_then(|behind| 1_u64.checked_shl(behind));
+        let bit = u32::try_from(behind).ok().and_then(|behind| 1_u64.checked_shl(behind));
         match bit {
             Some(bit) if self.mask & bit == 0 => {
                 self.mask |= bit;

@@ -18,11 +18,8 @@ impl State {
         if let Err(rejection) = check(&genesis) {
             return CommandResult::Rejected(rejection);
         }
-        let members: Vec<(u32, &str)> = genesis
-            .members
-            .iter()
-            .map(|(node, key)| (*node, key.as_str()))
-            .collect();
+        let members: Vec<(u32, &str)> =
+            genesis.members.iter().map(|(node, key)| (*node, key.as_str())).collect();
         let record = Record::Genesis(audit::record::GenesisRecord {
             origin: &genesis.origin,
             log_key: &genesis.log_key,
@@ -54,30 +51,17 @@ impl State {
 /// Checks that the genesis record can hold every text untruncated, because the audit log's identity
 /// is derived from it.
 fn check(genesis: &Genesis) -> Result<(), Rejection> {
-    let Genesis {
-        origin,
-        log_key,
-        members,
-        software,
-        prior,
-    } = genesis;
+    let Genesis { origin, log_key, members, software, prior } = genesis;
     too_large("origin", origin.len(), limits::ORIGIN_BYTES)?;
     too_large("members", members.len(), limits::GENESIS_MEMBERS)?;
     too_large("software", software.len(), limits::NAME_BYTES)?;
     let texts = [Some(log_key), prior.as_ref()];
-    for text in texts
-        .into_iter()
-        .flatten()
-        .chain(members.iter().map(|(_, key)| key))
-    {
+    for text in texts.into_iter().flatten().chain(members.iter().map(|(_, key)| key)) {
         too_large("text", text.len(), limits::GENESIS_TEXT_BYTES)?;
     }
     // With line feeds in these texts, two different audit logs could have the same ID.
     let keys = members.iter().map(|(_, key)| key);
-    [origin, log_key]
-        .into_iter()
-        .chain(keys)
-        .try_for_each(|text| line(text))
+    [origin, log_key].into_iter().chain(keys).try_for_each(|text| line(text))
 }
 
 /// Rejects a text that is empty or contains a control character.
@@ -91,9 +75,5 @@ pub(crate) fn line(text: &str) -> Result<(), Rejection> {
 
 /// Rejects a `size` that exceeds `limit`.
 pub(crate) fn too_large(what: &'static str, size: usize, limit: usize) -> Result<(), Rejection> {
-    if size > limit {
-        Err(Rejection::TooLarge { what, limit })
-    } else {
-        Ok(())
-    }
+    if size > limit { Err(Rejection::TooLarge { what, limit }) } else { Ok(()) }
 }

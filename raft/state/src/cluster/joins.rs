@@ -28,10 +28,7 @@ impl State {
         self.prune_join_tokens(entry);
         if let Some(old) = self.join_tokens.get(&put.id) {
             return if (old.hash, old.expires) == (put.hash, put.expires) {
-                CommandResult::Put {
-                    revision,
-                    changed: false,
-                }
+                CommandResult::Put { revision, changed: false }
             } else {
                 CommandResult::Conflict { revision }
             };
@@ -61,10 +58,7 @@ impl State {
         };
         let fields = (DescribedFields::new(), self.join_token_fields(&put.id));
         self.described_change(entry, &fields, &change);
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 
     pub(crate) fn join(&mut self, entry: &mut Entry, join: Join) -> CommandResult {
@@ -184,10 +178,8 @@ impl State {
             token.expires.0.saturating_add(limits::JOIN_TOKEN_KEEP_US) <= entry.t.0
         };
         let tokens = self.join_tokens.values();
-        let ids: alloc::vec::Vec<JoinTokenId> = tokens
-            .filter(|token| over(token))
-            .map(|token| token.id)
-            .collect();
+        let ids: alloc::vec::Vec<JoinTokenId> =
+            tokens.filter(|token| over(token)).map(|token| token.id).collect();
         for id in ids {
             self.join_tokens.remove(&id);
             entry.touch(Row::JoinToken(id));
@@ -213,11 +205,7 @@ fn check(join: &Join) -> Result<(), Rejection> {
         ("name", &join.name, limits::NAME_BYTES),
         ("peer_address", &join.peer_address, limits::ADDRESS_BYTES),
         ("data_address", &join.data_address, limits::ADDRESS_BYTES),
-        (
-            "verifier_key",
-            &join.verifier_key,
-            limits::GENESIS_TEXT_BYTES,
-        ),
+        ("verifier_key", &join.verifier_key, limits::GENESIS_TEXT_BYTES),
     ] {
         too_large(what, text.len(), limit)?;
         line(text)?;

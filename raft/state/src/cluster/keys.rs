@@ -64,11 +64,7 @@ impl State {
         entry: &mut Entry,
         rotation: LogKeyRotation,
     ) -> CommandStepResult {
-        let LogKeyRotation {
-            actor,
-            signatures,
-            plugin_key,
-        } = rotation;
+        let LogKeyRotation { actor, signatures, plugin_key } = rotation;
         within("actor", actor.len(), limits::NAME_BYTES)?;
         if let Some(name) = &plugin_key {
             within("plugin_key", name.len(), limits::NAME_BYTES)?;
@@ -110,11 +106,7 @@ impl State {
         entry.touch(Row::LogKeyChanges);
         entry.changed.log_key = true;
         let mut after = self.log_key_fields();
-        let reason = if change.is_planned() {
-            "planned"
-        } else {
-            "leaked"
-        };
+        let reason = if change.is_planned() { "planned" } else { "leaked" };
         after.push(("reason", reason.into()));
         let action = (actor.as_str(), "log_key_rotate");
         self.described_record(entry, action, ("log", ""), &(before, after));

@@ -38,10 +38,8 @@ impl State {
                 key: &member.key,
             })
             .collect();
-        let record = Record::Config(ConfigRecord {
-            epoch: self.begin_epoch(entry),
-            members: &named,
-        });
+        let record =
+            Record::Config(ConfigRecord { epoch: self.begin_epoch(entry), members: &named });
         self.write(entry, None, &record);
     }
 
@@ -76,10 +74,7 @@ impl State {
 
     /// Records a change of leader. Called for a blank entry, which is a new leader's first.
     pub(crate) fn lead(&mut self, entry: &mut Entry) {
-        let lead = Some(LeaderTerm {
-            term: entry.meta.term,
-            node: entry.meta.node,
-        });
+        let lead = Some(LeaderTerm { term: entry.meta.term, node: entry.meta.node });
         if self.cluster.lead >= lead {
             return;
         }

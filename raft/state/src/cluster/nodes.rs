@@ -19,14 +19,7 @@ use crate::{State, limits};
 impl BatchProposer {
     /// Builds the start record of the proposing node.
     pub(crate) fn start(self, software: String, start: u64, speaks: u16) -> NodeBoot {
-        NodeBoot {
-            node: self.node,
-            start,
-            boot: self.boot,
-            software,
-            speaks,
-            refused: Vec::new(),
-        }
+        NodeBoot { node: self.node, start, boot: self.boot, software, speaks, refused: Vec::new() }
     }
 }
 
@@ -47,10 +40,7 @@ impl State {
         } else if !self.room_for_start(entry) {
             return CommandResult::Full(Bound::Nodes);
         }
-        let by = BatchProposer {
-            node: new.node,
-            boot: new.boot,
-        };
+        let by = BatchProposer { node: new.node, boot: new.boot };
         self.start_record(entry, "start", &new);
         entry.touch(Row::Start(new.node));
         self.starts.insert(new.node, new);
@@ -139,10 +129,7 @@ impl State {
     ) -> CommandResult {
         let current = self.version();
         if version <= current {
-            return CommandResult::Put {
-                revision: u64::from(current),
-                changed: false,
-            };
+            return CommandResult::Put { revision: u64::from(current), changed: false };
         }
         let members = &self.cluster.members.nodes;
         if members.is_empty() {
@@ -187,9 +174,6 @@ impl State {
         if reaches(PAYLOADS) || reaches(USER_IDS) {
             self.baseline_after_upgrade(entry);
         }
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 }

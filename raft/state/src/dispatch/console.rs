@@ -28,11 +28,8 @@ pub(crate) struct ConsoleTables {
 
 impl ConsoleTables {
     pub(crate) fn rows(&self) -> impl Iterator<Item = ConsoleRow> {
-        let former = self
-            .former
-            .keys()
-            .cloned()
-            .map(|(name, revision)| ConsoleRow::Former(name, revision));
+        let former =
+            self.former.keys().cloned().map(|(name, revision)| ConsoleRow::Former(name, revision));
         former
             .chain(self.control.iter().map(|_| ConsoleRow::Control))
             .chain(self.changes.keys().cloned().map(ConsoleRow::Change))
@@ -80,21 +77,12 @@ impl State {
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             ConsoleCommand::Propose(id, change, kind) => self.propose(entry, id, change, kind),
-            ConsoleCommand::Decide {
-                user,
-                request,
-                refusal,
-            } => self.decide_change(
-                entry,
-                &user,
-                &request,
-                ApproverRuling::of(refusal.as_deref()),
-            ),
-            ConsoleCommand::Force {
-                actor,
-                setting,
-                reason,
-            } => self.force(entry, &actor, setting, reason),
+            ConsoleCommand::Decide { user, request, refusal } => {
+                self.decide_change(entry, &user, &request, ApproverRuling::of(refusal.as_deref()))
+            }
+            ConsoleCommand::Force { actor, setting, reason } => {
+                self.force(entry, &actor, setting, reason)
+            }
             ConsoleCommand::TicketPut(ticket) => self.ticket_put(entry, ticket),
             ConsoleCommand::TicketUse(hash, next) => self.ticket_use(entry, &hash, next),
         };

@@ -102,38 +102,27 @@ impl State {
             OAuthCommand::SsoUserRestore(sso_user) => self.sso_user_restore(entry, &sso_user),
             OAuthCommand::OwnerAllow { actor, owner } => self.owner_allow(entry, &actor, &owner),
             OAuthCommand::CodePut(code) => self.code_put(entry, code),
-            OAuthCommand::Redeem {
-                id,
-                proof,
-                grant,
-                terms,
-            } => self.redeem(entry, id, proof, grant, terms),
-            OAuthCommand::Refresh {
-                id,
-                presented,
-                terms,
-            } => self.refresh(entry, id, presented, terms),
+            OAuthCommand::Redeem { id, proof, grant, terms } => {
+                self.redeem(entry, id, proof, grant, terms)
+            }
+            OAuthCommand::Refresh { id, presented, terms } => {
+                self.refresh(entry, id, presented, terms)
+            }
             OAuthCommand::End { actor, id, why } => Ok(self.end_sign_in(entry, &actor, id, why)),
-            OAuthCommand::ConnectorPut {
-                actor,
-                connector,
-                credentials,
-            } => self.connector_put(entry, &actor, connector, credentials),
+            OAuthCommand::ConnectorPut { actor, connector, credentials } => {
+                self.connector_put(entry, &actor, connector, credentials)
+            }
             OAuthCommand::ConnectorRemove { actor, server } => {
                 Ok(self.connector_remove(entry, &actor, server))
             }
-            OAuthCommand::Connect {
-                server,
-                connector,
-                tokens,
-            } => self.connect(entry, server, connector, tokens),
+            OAuthCommand::Connect { server, connector, tokens } => {
+                self.connect(entry, server, connector, tokens)
+            }
             OAuthCommand::Lease(of) => self.lease_put(entry, of),
             OAuthCommand::Renewed { tokens, groups } => self.renewed(entry, tokens, groups),
-            OAuthCommand::RenewalFailed {
-                of,
-                lease,
-                unanswered,
-            } => self.renewal_failed(entry, of, lease, unanswered),
+            OAuthCommand::RenewalFailed { of, lease, unanswered } => {
+                self.renewal_failed(entry, of, lease, unanswered)
+            }
             OAuthCommand::SignedOut(of) => self.signed_out(entry, of),
             OAuthCommand::Asserted(put) => self.asserted_sign_in(entry, *put),
         };

@@ -104,66 +104,36 @@ impl State {
             ToolCommand::ListedTo(listing, caller) => {
                 self.tools_listed(entry, listing, Some(&caller))
             }
-            ToolCommand::AcceptDefinitions {
-                actor,
-                server,
-                hash,
-                definitions,
-            } => self.definitions_accept(entry, &actor, server, hash, &definitions),
+            ToolCommand::AcceptDefinitions { actor, server, hash, definitions } => {
+                self.definitions_accept(entry, &actor, server, hash, &definitions)
+            }
             ToolCommand::VariantsRestore(variants) => self.variants_restore(entry, variants),
-            ToolCommand::Accept {
-                actor,
-                server,
-                hash,
-                tools,
-            } => self.tools_accept(entry, &actor, server, hash, &tools),
-            ToolCommand::RolePut {
-                actor,
-                staff,
-                replaces,
-            } => self.role_put(entry, &actor, staff, replaces),
+            ToolCommand::Accept { actor, server, hash, tools } => {
+                self.tools_accept(entry, &actor, server, hash, &tools)
+            }
+            ToolCommand::RolePut { actor, staff, replaces } => {
+                self.role_put(entry, &actor, staff, replaces)
+            }
             ToolCommand::RoleRemove { actor, user } => self
                 .check_approver_removable(&user)
                 .map(|()| self.role_remove(entry, &actor, &user)),
-            ToolCommand::Decide {
-                user,
-                request,
-                refusal,
-            } => self.decide(
-                entry,
-                user,
-                &request,
-                ApproverRuling::of(refusal.as_deref()),
-                None,
-            ),
-            ToolCommand::Reject {
-                user,
-                request,
-                reason,
-                message,
-            } => self.decide(
-                entry,
-                user,
-                &request,
-                ApproverRuling::Reject(&reason),
-                Some(message),
-            ),
-            ToolCommand::Review {
-                actor,
-                account,
-                label,
-                reason,
-            } => self.review(entry, &actor, account, &label, &reason),
+            ToolCommand::Decide { user, request, refusal } => {
+                self.decide(entry, user, &request, ApproverRuling::of(refusal.as_deref()), None)
+            }
+            ToolCommand::Reject { user, request, reason, message } => {
+                self.decide(entry, user, &request, ApproverRuling::Reject(&reason), Some(message))
+            }
+            ToolCommand::Review { actor, account, label, reason } => {
+                self.review(entry, &actor, account, &label, &reason)
+            }
             ToolCommand::TaskPut(origin, text) => self.task_put(entry, origin, text),
             ToolCommand::InventoryRestore(inventory, tools) => {
                 self.inventory_restore(entry, inventory, tools)
             }
             ToolCommand::SumsRestore(account, sums) => self.sums_restore(entry, account, &sums),
-            ToolCommand::Seen {
-                grant,
-                labels,
-                bytes,
-            } => self.seen_early(entry, grant, &labels, bytes),
+            ToolCommand::Seen { grant, labels, bytes } => {
+                self.seen_early(entry, grant, &labels, bytes)
+            }
         };
         result
     }

@@ -49,9 +49,7 @@ impl TrustedIssuer {
         let is_kept = keeps_keys
             && (&old.issuer, old.usage, &old.audience) == (&new.issuer, new.usage, &new.audience)
             && old.max_lifetime_seconds <= new.max_lifetime_seconds
-            && old
-                .rules_of(subject)
-                .all(|rule| new_rules.next() == Some(rule));
+            && old.rules_of(subject).all(|rule| new_rules.next() == Some(rule));
         self.subjects.get(subject).copied().filter(|_| is_kept)
     }
 
@@ -103,8 +101,7 @@ impl State {
     /// The unrevoked grant with this name, if it was created for this issuer.
     #[must_use]
     pub fn issuer_grant(&self, issuer: &str, name: &str) -> Option<&Grant> {
-        self.grant_by_label(name)
-            .filter(|grant| grant.issuer() == Some(issuer))
+        self.grant_by_label(name).filter(|grant| grant.issuer() == Some(issuer))
     }
 
     /// The user whose personal credentials a grant's calls may use. The owner of a grant for an
@@ -173,12 +170,9 @@ impl State {
         command: IssuerCommand,
     ) -> CommandStepResult {
         match command {
-            IssuerCommand::Put {
-                actor,
-                name,
-                settings,
-                expected,
-            } => self.issuer_put(entry, (&actor, &name), settings, expected),
+            IssuerCommand::Put { actor, name, settings, expected } => {
+                self.issuer_put(entry, (&actor, &name), settings, expected)
+            }
             IssuerCommand::Remove { actor, name } => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
                 let before = self.issuer_fields(&name);
@@ -219,12 +213,8 @@ impl State {
             let kept = old.and_then(|old| old.keeps(&rule.subject, &settings));
             (rule.subject.clone(), kept.unwrap_or(revision))
         });
-        let issuer = TrustedIssuer {
-            name: name.into(),
-            revision,
-            subjects: subjects.collect(),
-            settings,
-        };
+        let issuer =
+            TrustedIssuer { name: name.into(), revision, subjects: subjects.collect(), settings };
         let (before, (text, digest)) = (self.issuer_fields(name), issuer.text());
         self.issuers.insert(name.into(), Arc::new(issuer));
         self.record_issuer(entry, (actor, "issuer_put"), name, before);

@@ -28,10 +28,9 @@ pub(crate) struct AdminChange<'a> {
 impl State {
     /// The unrevoked grants whose names sort after `name`, ordered by name.
     pub fn grants_after(&self, name: &str) -> impl Iterator<Item = &Grant> {
-        let later = self.grant_labels.range::<str, _>((
-            core::ops::Bound::Excluded(name),
-            core::ops::Bound::Unbounded,
-        ));
+        let later = self
+            .grant_labels
+            .range::<str, _>((core::ops::Bound::Excluded(name), core::ops::Bound::Unbounded));
         later.filter_map(|(_, id)| self.grants.get(id))
     }
 
@@ -39,10 +38,7 @@ impl State {
         if let Err(rejection) = check(&put) {
             return CommandResult::Rejected(rejection);
         }
-        let known = put
-            .policy
-            .as_ref()
-            .is_none_or(|name| self.policies.contains_key(name));
+        let known = put.policy.as_ref().is_none_or(|name| self.policies.contains_key(name));
         let is_for_all = put.server == ServerId::ALL && put.policy.is_none();
         let has_server =
             self.servers.contains_key(&put.server) || (is_for_all && self.version() >= GRANT_PARTS);
@@ -87,10 +83,7 @@ impl State {
             revision,
         };
         if old == Some(&grant) {
-            return CommandResult::Put {
-                revision,
-                changed: false,
-            };
+            return CommandResult::Put { revision, changed: false };
         }
         grant.revision = revision.saturating_add(1);
         self.grant_change(entry, &put.actor, "grant_put", grant)
@@ -118,19 +111,13 @@ impl State {
             return CommandResult::Conflict { revision };
         }
         if old.token == rotate.token {
-            return CommandResult::Put {
-                revision,
-                changed: false,
-            };
+            return CommandResult::Put { revision, changed: false };
         }
         if rotate.expected.is_some_and(|expected| expected != revision) {
             return CommandResult::Conflict { revision };
         }
         let mut grant = old.clone();
-        let former = FormerToken {
-            token: grant.token,
-            until: rotate.overlap_until,
-        };
+        let former = FormerToken { token: grant.token, until: rotate.overlap_until };
         // This invalidates any earlier former token, so at most two tokens are valid at once.
         grant.former = (entry.t < former.until).then_some(former);
         grant.token = rotate.token;
@@ -150,10 +137,7 @@ impl State {
             return CommandResult::NotFound;
         };
         if old.revoked_at.is_some() {
-            return CommandResult::Put {
-                revision: old.revision,
-                changed: false,
-            };
+            return CommandResult::Put { revision: old.revision, changed: false };
         }
         let revision = old.revision;
         if expected.is_some_and(|expected| expected != revision) {
@@ -213,23 +197,12 @@ impl State {
         self.described_change(
             entry,
             &(old, self.grant_fields(&id)),
-            &AdminChange {
-                actor,
-                action,
-                target,
-                name,
-                revision,
-                before,
-                after,
-            },
+            &AdminChange { actor, action, target, name, revision, before, after },
         );
         if let Some(former) = former.filter(|_| self.has_parts(&id)) {
             self.update_parts(entry, actor, &former);
         }
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 
     pub(crate) fn change(&mut self, entry: &mut Entry, change: &AdminChange<'_>) {
@@ -244,15 +217,7 @@ impl State {
         change: &AdminChange<'_>,
     ) {
         let fields = self.describes_changes().then(|| describe::compare(fields));
-        let AdminChange {
-            actor,
-            action,
-            target,
-            name,
-            revision,
-            before,
-            after,
-        } = *change;
+        let AdminChange { actor, action, target, name, revision, before, after } = *change;
         let before = text::hex_option(before.as_ref());
         let after = text::hex_option(after.as_ref());
         let record = Record::Admin(AdminRecord {
@@ -271,27 +236,12 @@ impl State {
     /// Records an administrator's action that changes no object.
     pub(crate) fn admin_event(&mut self, entry: &mut Entry, actor: &str, action: &str, name: &str) {
         let (target, revision, before, after) = ("log", 0, None, None);
-        self.change(
-            entry,
-            &AdminChange {
-                actor,
-                action,
-                target,
-                name,
-                revision,
-                before,
-                after,
-            },
-        );
+        self.change(entry, &AdminChange { actor, action, target, name, revision, before, after });
     }
 }
 
 fn check(put: &GrantPut) -> Result<(), Rejection> {
     too_large("actor", put.actor.len(), limits::NAME_BYTES)?;
     too_large("label", put.label.len(), limits::NAME_BYTES)?;
-    too_large(
-        "owner",
-        put.owner.as_ref().map_or(0, |text| text.len()),
-        limits::NAME_BYTES,
-    )
+    too_large("owner", put.owner.as_ref().map_or(0, |text| text.len()), limits::NAME_BYTES)
 }

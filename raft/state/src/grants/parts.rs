@@ -48,8 +48,7 @@ impl PartTables {
         let grant = row.grant;
         self.remove(&grant);
         let others = row.parts.iter().filter(|(_, part)| *part != grant);
-        self.parent_of
-            .extend(others.map(|(_, part)| (*part, grant)));
+        self.parent_of.extend(others.map(|(_, part)| (*part, grant)));
         self.rows.insert(grant, row);
         Row::Parts(grant)
     }
@@ -130,8 +129,7 @@ impl State {
         let own = server.map(|server| (default_prefix(&server.name), grant));
         let listed = row.into_iter().flat_map(|row| &row.parts);
         let listed = listed.filter_map(|(prefix, id)| Some((prefix.into(), self.grant(id)?)));
-        own.into_iter()
-            .chain(listed.filter(|(_, part)| part.revoked_at == grant.revoked_at))
+        own.into_iter().chain(listed.filter(|(_, part)| part.revoked_at == grant.revoked_at))
     }
 
     /// The active part of a grant that has this prefix.
@@ -151,10 +149,7 @@ impl State {
     pub fn ids_under(&self, grant: GrantId) -> impl Iterator<Item = GrantId> {
         let has_token = self.grant(&grant).is_some_and(Grant::has_token);
         let row = self.parts.rows.get(&grant).filter(|_| has_token);
-        let parts = row
-            .into_iter()
-            .flat_map(|row| &row.parts)
-            .map(|(_, id)| *id);
+        let parts = row.into_iter().flat_map(|row| &row.parts).map(|(_, id)| *id);
         core::iter::once(grant).chain(parts.filter(move |id| *id != grant))
     }
 
@@ -174,24 +169,15 @@ impl State {
         command: PartCommand,
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
-            PartCommand::Add {
-                actor,
-                grant,
-                owner,
-                part,
-                prefix,
-            } => self.part_add(entry, &actor, (grant, owner.as_deref()), (prefix, part)),
-            PartCommand::Remove {
-                actor,
-                grant,
-                server,
-            } => self.part_remove(entry, &actor, grant, server),
-            PartCommand::SsoServers {
-                owner,
-                rules,
-                grant,
-                parts,
-            } => self.sso_servers(entry, (&owner, rules), grant, parts),
+            PartCommand::Add { actor, grant, owner, part, prefix } => {
+                self.part_add(entry, &actor, (grant, owner.as_deref()), (prefix, part))
+            }
+            PartCommand::Remove { actor, grant, server } => {
+                self.part_remove(entry, &actor, grant, server)
+            }
+            PartCommand::SsoServers { owner, rules, grant, parts } => {
+                self.sso_servers(entry, (&owner, rules), grant, parts)
+            }
         };
         result
     }
@@ -204,14 +190,10 @@ impl State {
         }
         let own = || GrantParts {
             grant: id,
-            parts: self
-                .parts_of(grant)
-                .map(|(name, _)| (name.into(), id))
-                .collect(),
+            parts: self.parts_of(grant).map(|(name, _)| (name.into(), id)).collect(),
         };
         let mut row = self.parts.rows.get(&id).cloned().unwrap_or_else(own);
-        row.parts
-            .retain(|(_, part)| self.grant(part).is_some() || self.has_day_keys(*part));
+        row.parts.retain(|(_, part)| self.grant(part).is_some() || self.has_day_keys(*part));
         Ok((grant.clone(), row))
     }
 
@@ -249,10 +231,7 @@ impl State {
         if others.len() >= limits::GRANT_SERVERS || row.parts.len() >= 4 * limits::GRANT_SERVERS {
             return Err(CommandResult::Full(Bound::GrantServers));
         }
-        let (label, before) = (
-            format!("{}/{prefix}", grant.label),
-            self.endpoint_fields(&grant),
-        );
+        let (label, before) = (format!("{}/{prefix}", grant.label), self.endpoint_fields(&grant));
         if !is_own {
             within("label", label.len(), limits::NAME_BYTES)?;
             if let Some(holder) = self.grant_by_label(&label) {
@@ -368,16 +347,8 @@ impl State {
         grant: &Grant,
         before: describe::DescribedFields,
     ) -> CommandResult {
-        let (fields, target) = (
-            (before, self.endpoint_fields(grant)),
-            text::grant(&grant.id),
-        );
-        self.described_record(
-            entry,
-            (actor, "endpoint_set"),
-            (&target, &grant.label),
-            &fields,
-        )
+        let (fields, target) = ((before, self.endpoint_fields(grant)), text::grant(&grant.id));
+        self.described_record(entry, (actor, "endpoint_set"), (&target, &grant.label), &fields)
     }
 
     /// Whether `put` would separate a part from its grant. Of a part only the policy can change.
@@ -429,7 +400,5 @@ impl State {
 }
 
 const fn conflict(grant: &Grant) -> CommandResult {
-    CommandResult::Conflict {
-        revision: grant.revision,
-    }
+    CommandResult::Conflict { revision: grant.revision }
 }

@@ -59,15 +59,11 @@ impl State {
                 fields.push(("user", name));
                 (fields, None)
             }
-            ReviewedAccess::SsoRule {
-                summary, policy, ..
-            } => {
+            ReviewedAccess::SsoRule { summary, policy, .. } => {
                 let revision = self.sign_in_rules()?.revision.to_string();
                 let fields = [("rule", summary.clone()), ("rules_revision", revision)];
                 let mut fields = Vec::from(fields);
-                let scim = self
-                    .scim_setting()
-                    .filter(|it| it.is_enabled && !it.groups.is_empty());
+                let scim = self.scim_setting().filter(|it| it.is_enabled && !it.groups.is_empty());
                 let mapping = scim.map(|it| hex(&Sha256::digest(encode(&it.groups))));
                 fields.extend(mapping.map(|digest| ("scim_digest", digest)));
                 (fields, policy.as_ref())

@@ -34,10 +34,7 @@ pub(crate) enum StoredSender {
 impl SenderTables {
     /// A copy with only the bindings, which administrators configure.
     pub(crate) fn configuration(&self) -> Self {
-        Self {
-            bindings: self.bindings.clone(),
-            ..Self::default()
-        }
+        Self { bindings: self.bindings.clone(), ..Self::default() }
     }
 
     pub(crate) fn insert(&mut self, stored: StoredSender) -> Row {
@@ -89,11 +86,7 @@ impl SenderTables {
         let keys = self.keys.keys().copied().map(SenderRow::Key);
         let proofs = self.proofs.iter().copied().map(SenderRow::Proof);
         let assertions = self.assertions.keys().copied().map(SenderRow::Assertion);
-        bindings
-            .chain(keys)
-            .chain(proofs)
-            .chain(assertions)
-            .map(Row::Sender)
+        bindings.chain(keys).chain(proofs).chain(assertions).map(Row::Sender)
     }
 
     /// Removes a few of the proofs that have expired.
@@ -154,18 +147,10 @@ impl State {
         command: SenderCommand,
     ) -> CommandStepResult {
         match command {
-            SenderCommand::Bind {
-                actor,
-                grant,
-                binding,
-            } => self.bind(entry, &actor, grant, binding),
-            SenderCommand::Redeem {
-                key,
-                id,
-                proof,
-                grant,
-                terms,
-            } => {
+            SenderCommand::Bind { actor, grant, binding } => {
+                self.bind(entry, &actor, grant, binding)
+            }
+            SenderCommand::Redeem { key, id, proof, grant, terms } => {
                 within("key", key.len(), limits::NAME_BYTES)?;
                 let result = self.redeem(entry, id, proof, grant, terms)?;
                 if self.sign_in(&id).is_some() {

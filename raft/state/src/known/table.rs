@@ -74,10 +74,7 @@ pub(crate) struct KnownTables {
 impl KnownTables {
     /// A copy with only the keys and the shared sets.
     pub(crate) fn configuration(&self) -> Self {
-        let shared = self
-            .sets
-            .iter()
-            .take_while(|((holder, _), _)| *holder == SetHolder::Shared);
+        let shared = self.sets.iter().take_while(|((holder, _), _)| *holder == SetHolder::Shared);
         Self {
             keys: self.keys.clone(),
             sets: shared.map(|(id, set)| (id.clone(), set.clone())).collect(),
@@ -87,13 +84,8 @@ impl KnownTables {
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
         let keys = self.keys.keys().copied().map(KnownRow::Key);
-        let values = self
-            .starting_at(&FIRST_VALUE)
-            .map(|(id, _)| KnownRow::Value(id));
-        let blocks = self
-            .filters
-            .keys()
-            .map(|(holder, at)| KnownRow::Supplied(*holder, *at));
+        let values = self.starting_at(&FIRST_VALUE).map(|(id, _)| KnownRow::Value(id));
+        let blocks = self.filters.keys().map(|(holder, at)| KnownRow::Supplied(*holder, *at));
         keys.chain(values).chain(blocks).map(Row::from)
     }
 
@@ -128,8 +120,7 @@ impl KnownTables {
         let (first, hash) = ((*holder, name.clone()), *hash);
         self.sets.range(first.clone()..).flat_map(move |(id, set)| {
             let from = if *id == first { hash } else { FIRST_VALUE.2 };
-            set.range(from..)
-                .map(|(hash, value)| ((id.0, id.1.clone(), *hash), value))
+            set.range(from..).map(|(hash, value)| ((id.0, id.1.clone(), *hash), value))
         })
     }
 
@@ -144,12 +135,8 @@ impl KnownTables {
 
     pub(super) fn insert(&mut self, id: ValueId, value: KnownValue) -> Row {
         self.take(&id);
-        self.by_end
-            .extend(value.until.map(|until| (until, id.clone())));
-        self.sets
-            .entry((id.0, id.1.clone()))
-            .or_default()
-            .insert(id.2, value);
+        self.by_end.extend(value.until.map(|until| (until, id.clone())));
+        self.sets.entry((id.0, id.1.clone())).or_default().insert(id.2, value);
         self.count = self.count.saturating_add(1);
         KnownRow::Value(id).into()
     }
@@ -170,16 +157,12 @@ impl KnownTables {
 
     /// Returns whether the value was stored.
     pub(super) fn remove(&mut self, entry: &mut Entry, id: &ValueId) -> bool {
-        self.take(id)
-            .inspect(|_| entry.touch(KnownRow::Value(id.clone()).into()))
-            .is_some()
+        self.take(id).inspect(|_| entry.touch(KnownRow::Value(id.clone()).into())).is_some()
     }
 
     /// Removes all of a holder's values, and returns their number.
     pub(super) fn clear(&mut self, entry: &mut Entry, holder: SetHolder) -> usize {
-        let all = self
-            .starting_at(&(holder, FIRST_VALUE.1, FIRST_VALUE.2))
-            .map(|(id, _)| id);
+        let all = self.starting_at(&(holder, FIRST_VALUE.1, FIRST_VALUE.2)).map(|(id, _)| id);
         let own = Vec::from_iter(all.take_while(|id| id.0 == holder));
         own.iter().filter(|id| self.remove(entry, id)).count()
     }
@@ -210,9 +193,8 @@ impl KnownTables {
         all: &[ValueFingerprint],
     ) {
         let has_filter = holder != SetHolder::Shared && self.keys.contains_key(&holder);
-        for ValueFingerprint { word, bits } in all
-            .iter()
-            .filter(|it| has_filter && it.word < limits::SUPPLIED_WORDS)
+        for ValueFingerprint { word, bits } in
+            all.iter().filter(|it| has_filter && it.word < limits::SUPPLIED_WORDS)
         {
             let at = word / BLOCK_WORDS;
             let block = self.filters.entry((holder, at)).or_default();
@@ -228,16 +210,11 @@ impl KnownTables {
         let blocks = self.filters.range((holder, 0)..=(holder, u16::MAX));
         let words = blocks
             .flat_map(|((_, at), block)| (at.saturating_mul(BLOCK_WORDS)..=u16::MAX).zip(*block));
-        words
-            .filter(|(_, bits)| *bits != 0)
-            .map(|(word, bits)| ValueFingerprint { word, bits })
+        words.filter(|(_, bits)| *bits != 0).map(|(word, bits)| ValueFingerprint { word, bits })
     }
 
     pub(super) fn clear_supplied(&mut self, entry: &mut Entry, holder: SetHolder) {
-        for ((_, at), _) in self
-            .filters
-            .extract_if((holder, 0)..=(holder, u16::MAX), |_, _| true)
-        {
+        for ((_, at), _) in self.filters.extract_if((holder, 0)..=(holder, u16::MAX), |_, _| true) {
             entry.touch(KnownRow::Supplied(holder, at).into());
         }
     }
@@ -264,17 +241,12 @@ impl State {
     #[must_use]
     pub fn known_values(&self, holder: SetHolder, set: &str) -> &StoredSet {
         static EMPTY: StoredSet = BTreeMap::new();
-        self.known
-            .sets
-            .get(&(holder, Label::new(set)))
-            .unwrap_or(&EMPTY)
+        self.known.sets.get(&(holder, Label::new(set))).unwrap_or(&EMPTY)
     }
 
     #[must_use]
     pub fn is_known(&self, holder: SetHolder, set: &str, hash: &ValueHash, now: Micros) -> bool {
-        self.known_values(holder, set)
-            .get(hash)
-            .is_some_and(|value| value.is_active(now))
+        self.known_values(holder, set).get(hash).is_some_and(|value| value.is_active(now))
     }
 
     /// Whether an agent of the holder may have supplied a value with this fingerprint.
@@ -294,11 +266,7 @@ impl State {
     #[must_use]
     pub fn supplied_percent(&self, holder: SetHolder) -> u32 {
         const ALL_BITS: u32 = limits::SUPPLIED_WORDS as u32 * u64::BITS;
-        let set: u32 = self
-            .known
-            .supplied(holder)
-            .map(|word| word.bits.count_ones())
-            .sum();
+        let set: u32 = self.known.supplied(holder).map(|word| word.bits.count_ones()).sum();
         set.saturating_mul(100) / ALL_BITS
     }
 }

@@ -21,8 +21,7 @@ impl State {
     #[must_use]
     pub fn write_once_rows(&self) -> EncodedRows {
         let rows = self.rows().filter(|row| is_write_once(kind(row)));
-        rows.filter_map(|row| Some((row.key(), self.value(&row)?)))
-            .collect()
+        rows.filter_map(|row| Some((row.key(), self.value(&row)?))).collect()
     }
 }
 

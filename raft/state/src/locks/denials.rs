@@ -36,18 +36,11 @@ impl State {
     /// Places the locks that the tools of an intent set off, so that these calls are denied too.
     pub(crate) fn lock_for_tools(&mut self, entry: &mut Entry, parts: &IntentParts) {
         let intent = &parts.asked.intent;
-        let rules = || {
-            parts
-                .auto_locks
-                .iter()
-                .filter(|rule| rule.threshold.is_none())
-        };
+        let rules = || parts.auto_locks.iter().filter(|rule| rule.threshold.is_none());
         let first = intent.elements.iter().find(|element| {
             let tool = element.tool.as_deref();
             rules().any(|rule| rule.call == element.call)
-                && self
-                    .lock_on(intent.server, Some(&intent.grant), tool, entry.t)
-                    .is_none()
+                && self.lock_on(intent.server, Some(&intent.grant), tool, entry.t).is_none()
         });
         let Some(first) = first else { return };
         for rule in rules().filter(|rule| rule.call == first.call) {
@@ -62,9 +55,7 @@ impl State {
         let thresholds: BTreeSet<_> = rules().filter_map(|rule| rule.threshold).collect();
         // An earlier call of the same batch may have placed a lock.
         if thresholds.is_empty()
-            || self
-                .lock_on(intent.server, Some(&intent.grant), None, entry.t)
-                .is_some()
+            || self.lock_on(intent.server, Some(&intent.grant), None, entry.t).is_some()
         {
             return;
         }
@@ -105,13 +96,7 @@ impl State {
             grant: user.is_none().then(|| self.whole_grant(grant)),
             ..LockTarget::default()
         };
-        let mut id = LockId(
-            rule.call
-                .0
-                .last_chunk()
-                .copied()
-                .map_or(0, u32::from_be_bytes),
-        );
+        let mut id = LockId(rule.call.0.last_chunk().copied().map_or(0, u32::from_be_bytes));
         while self.lock(id).is_some() {
             id.0 = id.0.wrapping_add(1);
         }

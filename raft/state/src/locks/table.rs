@@ -80,8 +80,7 @@ impl LockTable {
     pub(crate) fn insert(&mut self, lock: StoredLock) -> Row {
         let id = lock.terms.id;
         self.index(&lock.terms.target, |ids| ids.insert(id));
-        self.by_end
-            .extend(lock.terms.until.map(|until| (until, id)));
+        self.by_end.extend(lock.terms.until.map(|until| (until, id)));
         self.rows.insert(id, lock);
         Row::Lock(id)
     }
@@ -126,11 +125,7 @@ impl LockTable {
             parent.and_then(|grant| self.by_grant.get(&grant)),
             grant.and_then(|grant| self.by_grant.get(&grant)),
         ];
-        let mut locks = candidates
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(|id| self.get(*id));
+        let mut locks = candidates.into_iter().flatten().flatten().filter_map(|id| self.get(*id));
         locks.find(|lock| lock.is_active(now) && request.matches(&lock.terms.target))
     }
 

@@ -17,10 +17,7 @@ impl State {
         }
         let old = self.policies.get(&put.name);
         if let Some(old) = old.filter(|old| old.digest == put.digest) {
-            return CommandResult::Put {
-                revision: old.revision,
-                changed: false,
-            };
+            return CommandResult::Put { revision: old.revision, changed: false };
         }
         let revision = old.map_or(0, |old| old.revision);
         if put.expected.is_some_and(|expected| expected != revision) {
@@ -69,16 +66,10 @@ impl State {
         if let Some(policy) = self.policy(&put.name) {
             self.record_text(entry, "policy", &policy.digest.0, &policy.text);
         }
-        if self
-            .shadow(&put.name)
-            .is_some_and(|shadow| shadow.digest == put.digest)
-        {
+        if self.shadow(&put.name).is_some_and(|shadow| shadow.digest == put.digest) {
             self.shadow_remove(entry, &put.actor, &put.name);
         }
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 
     /// Fails while an unrevoked grant uses the policy, because that grant would then deny every
@@ -102,10 +93,7 @@ impl State {
             .filter(|grant| grant.policy.as_ref() == Some(&name) && grant.revoked_at.is_none());
         if let Some(first) = users.next() {
             let others = u64::try_from(users.count()).expect("a count fits 64 bits");
-            return CommandResult::InUse {
-                grant: first.id,
-                count: others.saturating_add(1),
-            };
+            return CommandResult::InUse { grant: first.id, count: others.saturating_add(1) };
         }
         self.shadow_remove(entry, actor, &name);
         let row = Row::Policy(name.clone());
@@ -131,33 +119,17 @@ impl State {
         if !entry.changed.policies.contains(&name) {
             entry.changed.policies.push(name);
         }
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 }
 
 impl Policy {
     /// The `past` of this policy's next revision.
     fn history(&self) -> alloc::vec::Vec<PastRevision> {
-        let forget = self
-            .past
-            .len()
-            .saturating_add(1)
-            .saturating_sub(limits::POLICY_HISTORY);
+        let forget = self.past.len().saturating_add(1).saturating_sub(limits::POLICY_HISTORY);
         let (revision, digest, applied) = (self.revision, self.digest, self.applied);
-        let this = PastRevision {
-            revision,
-            digest,
-            applied,
-        };
-        self.past
-            .iter()
-            .copied()
-            .skip(forget)
-            .chain([this])
-            .collect()
+        let this = PastRevision { revision, digest, applied };
+        self.past.iter().copied().skip(forget).chain([this]).collect()
     }
 }
 
@@ -167,24 +139,10 @@ pub(crate) fn check(put: &PolicyPut) -> Result<(), Rejection> {
     too_large("text", put.text.len(), limits::POLICY_BYTES)?;
     let rows = put.rules.len().saturating_add(put.limits.len());
     too_large("rows", rows, limits::POLICY_ROWS)?;
-    for RuleRow {
-        rule,
-        pointer,
-        message,
-    } in &put.rules
-    {
+    for RuleRow { rule, pointer, message } in &put.rules {
         check_texts(rule, pointer, message.as_deref())?;
     }
-    for LimitRow {
-        rule,
-        pointer,
-        message,
-        counter,
-        max,
-        window: _,
-        scope: _,
-    } in &put.limits
-    {
+    for LimitRow { rule, pointer, message, counter, max, window: _, scope: _ } in &put.limits {
         check_texts(rule, pointer, message.as_deref())?;
         too_large("counter", counter.len(), limits::COUNTER_BYTES)?;
         if *max > limits::AMOUNT_MAX {

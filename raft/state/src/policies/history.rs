@@ -13,8 +13,7 @@ use crate::{State, limits};
 impl ConsoleTables {
     pub(crate) fn insert_former(&mut self, former: FormerText) -> ConsoleRow {
         let row = ConsoleRow::Former(former.name.clone(), former.revision);
-        self.former
-            .insert((former.name.clone(), former.revision), former);
+        self.former.insert((former.name.clone(), former.revision), former);
         row
     }
 
@@ -60,12 +59,7 @@ impl State {
     pub(crate) fn keep_former(
         &mut self,
         entry: &mut Entry,
-        Policy {
-            name,
-            revision,
-            text,
-            ..
-        }: Policy,
+        Policy { name, revision, text, .. }: Policy,
     ) {
         if self.version() < CONSOLE {
             return;
@@ -78,12 +72,7 @@ impl State {
             text,
             replaced,
         })));
-        let bytes: usize = self
-            .console
-            .former
-            .values()
-            .map(|former| former.text.len())
-            .sum();
+        let bytes: usize = self.console.former.values().map(|former| former.text.len()).sum();
         let mut excess = bytes.saturating_sub(limits::FORMER_TEXTS_BYTES);
         if excess == 0 {
             return;

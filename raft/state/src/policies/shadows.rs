@@ -51,12 +51,7 @@ impl State {
         command: ShadowCommand,
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
-            ShadowCommand::Put {
-                actor,
-                name,
-                digest,
-                text,
-            } => {
+            ShadowCommand::Put { actor, name, digest, text } => {
                 let shadow = ShadowPolicy {
                     name,
                     digest,

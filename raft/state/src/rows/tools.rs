@@ -84,14 +84,8 @@ impl ApprovalRequest {
     }
 
     pub(crate) fn from_row(row: &[u8]) -> Result<Self, CodecError> {
-        let with_terms = |(request, terms)| Self {
-            terms: Some(terms),
-            ..request
-        };
-        let with_options = |(rest, options)| Self {
-            options,
-            ..with_terms(rest)
-        };
+        let with_terms = |(request, terms)| Self { terms: Some(terms), ..request };
+        let with_options = |(rest, options)| Self { options, ..with_terms(rest) };
         decode(row)
             .or_else(|_trailing| decode(row).map(with_terms))
             .or_else(|_trailing| decode(row).map(with_options))

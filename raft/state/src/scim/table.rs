@@ -73,8 +73,7 @@ impl ScimTables {
             ScimRecord::Group(group) => {
                 let (id, external) = (group.id, group.external_id.clone());
                 self.remove_group(id);
-                self.groups_by_name
-                    .insert(UserKey::of(&group.display_name), id);
+                self.groups_by_name.insert(UserKey::of(&group.display_name), id);
                 self.by_external_id.extend(external.map(|it| (it, id)));
                 self.groups.insert(id, group);
                 ScimRow::Group(id)
@@ -101,8 +100,7 @@ impl ScimTables {
 
     pub(super) fn remove_group(&mut self, id: ScimId) -> Option<ScimGroup> {
         let group = self.groups.remove(&id)?;
-        self.groups_by_name
-            .remove(&UserKey::of(&group.display_name));
+        self.groups_by_name.remove(&UserKey::of(&group.display_name));
         if let Some(external) = group.external_id.clone() {
             self.by_external_id.remove(&(external, id));
         }

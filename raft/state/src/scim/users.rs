@@ -90,10 +90,7 @@ impl State {
         let unused = unused.into_iter().filter(|_| !new.is_active);
         let earlier = used.into_iter().chain(unused);
         let earlier = earlier.take(limits::SCIM_FORMER_NAMES);
-        Ok(core::iter::once(&new.user_name)
-            .chain(earlier)
-            .cloned()
-            .collect())
+        Ok(core::iter::once(&new.user_name).chain(earlier).cloned().collect())
     }
 
     pub(super) fn scim_user_delete(&mut self, entry: &mut Entry, id: ScimId) -> CommandStepResult {
@@ -122,8 +119,7 @@ impl State {
     ) {
         if let Some(mut user) = self.scim_user_for(from).cloned() {
             let keeps_former = UserKey::matches(&user.profile.user_name, from);
-            user.names
-                .retain(|it| keeps_former || !UserKey::matches(it, from));
+            user.names.retain(|it| keeps_former || !UserKey::matches(it, from));
             if !user.names.iter().any(|it| UserKey::matches(it, to)) {
                 user.names.push(to.into());
             }

@@ -61,18 +61,11 @@ impl State {
         let waiting: BTreeSet<_> = waiting.map(|one| one.hash).collect();
         let rejected = &mut self.annotations.rejected;
         rejected.retain(|(of, hash)| {
-            if *of == server {
-                waiting.contains(hash)
-            } else {
-                self.servers.contains_key(of)
-            }
+            if *of == server { waiting.contains(hash) } else { self.servers.contains_key(of) }
         });
         rejected.insert((server, hash));
         entry.touch(Row::Annotations);
-        let fields = (
-            describe::DescribedFields::new(),
-            describe::single("hash", hex(&hash)),
-        );
+        let fields = (describe::DescribedFields::new(), describe::single("hash", hex(&hash)));
         Ok(self.described_record(
             entry,
             (actor, "tools_reject"),

@@ -85,11 +85,7 @@ impl CredentialTables {
     }
 
     fn usage(&mut self, of: &Credential) -> &mut Usage {
-        if of.is_oauth() {
-            &mut self.oauth
-        } else {
-            &mut self.set
-        }
+        if of.is_oauth() { &mut self.oauth } else { &mut self.set }
     }
 
     /// The system limit that `count` more credentials with `bytes` more bytes would exceed, if any.
@@ -111,8 +107,7 @@ impl CredentialTables {
         let usage = self.usage(&old);
         usage.count = usage.count.saturating_sub(1);
         usage.bytes = usage.bytes.saturating_sub(old.sealed.len());
-        self.names
-            .remove(&credential_name(old.owner.as_deref(), &old.name));
+        self.names.remove(&credential_name(old.owner.as_deref(), &old.name));
         Some(old)
     }
 }
@@ -177,14 +172,8 @@ impl State {
         if put.expected != revision || !is_same || is_fixed {
             return CommandResult::Conflict { revision };
         }
-        let more = put
-            .sealed
-            .len()
-            .saturating_sub(old.map_or(0, |old| old.sealed.len()));
-        if let Some(bound) = self
-            .credentials
-            .bound(&put.name, old.is_none().into(), more)
-        {
+        let more = put.sealed.len().saturating_sub(old.map_or(0, |old| old.sealed.len()));
+        if let Some(bound) = self.credentials.bound(&put.name, old.is_none().into(), more) {
             return CommandResult::Full(bound);
         }
         let revision = revision.saturating_add(1);
@@ -203,13 +192,7 @@ impl State {
         self.credentials.insert(credential);
         let first = self.next_index(entry);
         let who = (&*put.actor, put.owner.as_deref());
-        self.credential_record(
-            entry,
-            (put.credential, revision),
-            "credential_set",
-            who,
-            &put.name,
-        );
+        self.credential_record(entry, (put.credential, revision), "credential_set", who, &put.name);
         self.recorded_since(entry, first)
     }
 
@@ -271,10 +254,7 @@ impl State {
 
     fn remove_access_of(&mut self, entry: &mut Entry, actor: &str, owner: &str) {
         let old = self.user_fields(owner);
-        let live = self
-            .grants
-            .values()
-            .filter(|grant| grant.revoked_at.is_none());
+        let live = self.grants.values().filter(|grant| grant.revoked_at.is_none());
         let live = live.filter(|grant| self.is_owned_by(grant.owner.as_deref(), owner));
         let live = live.map(|grant| grant.id).take(limits::OWNER_GRANTS);
         let live: Vec<GrantId> = live.collect();
@@ -322,10 +302,7 @@ impl State {
         let newest = self.vault.as_ref().and_then(VaultRow::newest).unwrap_or(0);
         let revision = u64::from(newest);
         let keys = self.vault.as_ref().map_or(0, |vault| vault.keys.len());
-        let is_same = self
-            .vault
-            .as_ref()
-            .is_none_or(|vault| vault.id == put.vault);
+        let is_same = self.vault.as_ref().is_none_or(|vault| vault.id == put.vault);
         if keys > 1 || !is_same || newest.checked_add(1) != Some(put.key.number) {
             return CommandResult::Conflict { revision };
         }
@@ -344,17 +321,8 @@ impl State {
         let revision = revision.saturating_add(1);
         let mut new = describe::vault(self.vault.as_ref());
         new.extend(put.leaked.then(|| ("reason", "leaked".into())));
-        self.vault_record(
-            entry,
-            (&put.actor, "vault_rotate"),
-            "",
-            revision,
-            &(old, new),
-        );
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        self.vault_record(entry, (&put.actor, "vault_rotate"), "", revision, &(old, new));
+        CommandResult::Put { revision, changed: true }
     }
 
     /// Stores values that were re-encrypted with the newest data key. Skips any value that has
@@ -376,18 +344,12 @@ impl State {
             let Some(old) = old.filter(|old| sealed_by(&old.sealed) != newest).cloned() else {
                 continue;
             };
-            self.credentials.insert(Credential {
-                sealed: value.sealed,
-                ..old
-            });
+            self.credentials.insert(Credential { sealed: value.sealed, ..old });
             entry.touch(Row::Credential(value.credential));
             entry.changed.vault = true;
         }
         let revision = u64::from(newest.unwrap_or(0));
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 
     /// Removes the older data keys, if no value is encrypted with them any more.
@@ -395,10 +357,7 @@ impl State {
         let Some(newest) = self.vault.as_ref().and_then(VaultRow::newest) else {
             return CommandResult::NotFound;
         };
-        if self
-            .sealed_values()
-            .any(|(.., sealed)| sealed_by(sealed) != Some(newest))
-        {
+        if self.sealed_values().any(|(.., sealed)| sealed_by(sealed) != Some(newest)) {
             return CommandResult::Stale;
         }
         let keys = self.vault.iter_mut().map(|vault| &mut vault.keys);
@@ -407,10 +366,7 @@ impl State {
         }
         entry.touch(Row::Vault);
         entry.changed.vault = true;
-        CommandResult::Put {
-            revision: newest.into(),
-            changed: true,
-        }
+        CommandResult::Put { revision: newest.into(), changed: true }
     }
 
     /// Marks the recovery key as shown, so that it is never shown again.
@@ -421,19 +377,13 @@ impl State {
         };
         let revision = vault.newest().map_or(0, u64::from);
         if vault.shown {
-            return CommandResult::Put {
-                revision,
-                changed: false,
-            };
+            return CommandResult::Put { revision, changed: false };
         }
         vault.shown = true;
         entry.touch(Row::Vault);
         let fields = (old, describe::vault(self.vault.as_ref()));
         self.vault_record(entry, (actor, "recovery_shown"), "", revision, &fields);
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 
     fn credential_record(
@@ -457,15 +407,7 @@ impl State {
         self.described_change(
             entry,
             &(side(old), side(new)),
-            &AdminChange {
-                actor,
-                action,
-                target,
-                name,
-                revision,
-                before,
-                after,
-            },
+            &AdminChange { actor, action, target, name, revision, before, after },
         );
     }
 
@@ -481,15 +423,7 @@ impl State {
         self.described_change(
             entry,
             fields,
-            &AdminChange {
-                actor,
-                action,
-                target,
-                name,
-                revision,
-                before,
-                after,
-            },
+            &AdminChange { actor, action, target, name, revision, before, after },
         );
     }
 }

@@ -28,36 +28,17 @@ impl State {
         if put.expected != revision {
             return CommandResult::Conflict { revision };
         }
-        if let Some(holder) = self
-            .server_names
-            .get(&put.name)
-            .filter(|id| **id != put.server)
-        {
+        if let Some(holder) = self.server_names.get(&put.name).filter(|id| **id != put.server) {
             return CommandResult::NameTaken { server: *holder };
         }
         if old.is_none() && self.servers.len() >= limits::SERVERS {
             return CommandResult::Full(Bound::Servers);
         }
         let created = old.map_or(entry.t, |server| server.created);
-        let ServerPut {
-            actor,
-            server: id,
-            name,
-            upstream,
-            ..
-        } = put;
-        let mut server = Server {
-            id,
-            name,
-            upstream,
-            created,
-            revision,
-        };
+        let ServerPut { actor, server: id, name, upstream, .. } = put;
+        let mut server = Server { id, name, upstream, created, revision };
         if old == Some(&server) {
-            return CommandResult::Put {
-                revision,
-                changed: false,
-            };
+            return CommandResult::Put { revision, changed: false };
         }
         let revision = revision.saturating_add(1);
         server.revision = revision;
@@ -69,17 +50,9 @@ impl State {
         let name = &server.name.clone();
         self.server_names.insert(name.clone(), id);
         self.servers.insert(id, server);
-        let act = AdminAction {
-            actor: &actor,
-            action: "server_put",
-            name,
-            revision,
-        };
+        let act = AdminAction { actor: &actor, action: "server_put", name, revision };
         self.server_record(entry, id, before, act);
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 
     /// Fails while an unrevoked grant uses the server, even an expired grant, because that can be
@@ -97,16 +70,11 @@ impl State {
         if expected.is_some_and(|expected| expected != revision) {
             return CommandResult::Conflict { revision };
         }
-        let mut users = self
-            .grants
-            .values()
-            .filter(|grant| grant.server == id && grant.revoked_at.is_none());
+        let mut users =
+            self.grants.values().filter(|grant| grant.server == id && grant.revoked_at.is_none());
         if let Some(first) = users.next() {
             let others = u64::try_from(users.count()).expect("a count fits 64 bits");
-            return CommandResult::InUse {
-                grant: first.id,
-                count: others.saturating_add(1),
-            };
+            return CommandResult::InUse { grant: first.id, count: others.saturating_add(1) };
         }
         self.connector_remove(entry, actor, id);
         self.inventory_remove(entry, id);
@@ -119,17 +87,9 @@ impl State {
         if self.software.remove(&id).is_some() {
             entry.touch(Row::Software(id));
         }
-        let act = AdminAction {
-            actor,
-            action: "server_remove",
-            name: &name,
-            revision,
-        };
+        let act = AdminAction { actor, action: "server_remove", name: &name, revision };
         self.server_record(entry, id, before, act);
-        CommandResult::Put {
-            revision,
-            changed: true,
-        }
+        CommandResult::Put { revision, changed: true }
     }
 
     fn server_record(
@@ -145,25 +105,12 @@ impl State {
         if !entry.changed.servers.contains(&id) {
             entry.changed.servers.push(id);
         }
-        let AdminAction {
-            actor,
-            action,
-            name,
-            revision,
-        } = act;
+        let AdminAction { actor, action, name, revision } = act;
         let target = &text::server(&id);
         self.described_change(
             entry,
             &(old, self.server_fields(&id)),
-            &AdminChange {
-                actor,
-                action,
-                target,
-                name,
-                revision,
-                before,
-                after,
-            },
+            &AdminChange { actor, action, target, name, revision, before, after },
         );
     }
 
@@ -220,27 +167,15 @@ struct AdminAction<'a> {
 fn check(put: &ServerPut) -> Result<(), Rejection> {
     too_large("actor", put.actor.len(), limits::NAME_BYTES)?;
     too_large("name", put.name.len(), limits::NAME_BYTES)?;
-    too_large(
-        "passed headers",
-        put.upstream.passed().len(),
-        limits::HEADERS,
-    )?;
+    too_large("passed headers", put.upstream.passed().len(), limits::HEADERS)?;
     for name in put.upstream.passed() {
         too_large("passed header", name.len(), limits::HEADER_BYTES)?;
     }
     let (upstream, certificate) = (&put.upstream, put.upstream.client_certificate());
-    let kinds = [
-        upstream.ca().is_some(),
-        upstream.signs_requests(),
-        certificate.is_some(),
-    ];
+    let kinds = [upstream.ca().is_some(), upstream.signs_requests(), certificate.is_some()];
     let kinds = kinds.into_iter().filter(|is_set| *is_set).count();
     too_large("options", upstream.options().len(), kinds)?;
-    too_large(
-        "client certificate",
-        certificate.map_or(0, str::len),
-        limits::NAME_BYTES,
-    )?;
+    too_large("client certificate", certificate.map_or(0, str::len), limits::NAME_BYTES)?;
     let ca_bytes = put.upstream.ca().map_or(0, str::len);
     too_large("CA certificates", ca_bytes, limits::CA_BYTES)?;
     let networks = put.upstream.networks();
@@ -258,12 +193,7 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
 }
 
 fn check_stdio(stdio: StdioDefinition<'_>) -> Result<(), Rejection> {
-    let StdioDefinition {
-        command,
-        environment,
-        writes,
-        options,
-    } = stdio;
+    let StdioDefinition { command, environment, writes, options } = stdio;
     let (network, reads) = (stdio.network(), stdio.reads());
     let kinds = [stdio.home_per_user(), network.is_some(), reads.is_some()];
     let kinds = kinds.into_iter().filter(|is_set| *is_set).count();

@@ -44,10 +44,7 @@ impl ToolTables {
 
     pub(crate) fn insert_tool(&mut self, tool: Tool) -> ToolRow {
         let row = ToolRow::Tool(tool.server, tool.name.clone());
-        self.listed
-            .entry(tool.server)
-            .or_default()
-            .insert(tool.name.clone(), tool);
+        self.listed.entry(tool.server).or_default().insert(tool.name.clone(), tool);
         row
     }
 
@@ -82,22 +79,15 @@ impl State {
 
     /// A server's tools, ordered by name.
     pub fn tools_of(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
-        self.tools
-            .listed
-            .get(&server)
-            .into_iter()
-            .flat_map(BTreeMap::values)
+        self.tools.listed.get(&server).into_iter().flat_map(BTreeMap::values)
     }
 
     /// The tools of all servers, ordered by server and name, from this one on.
     pub(crate) fn tools_from(&self, server: ServerId, name: &str) -> impl Iterator<Item = &Tool> {
-        self.tools
-            .listed
-            .range(server..)
-            .flat_map(move |(id, tools)| {
-                let first = if *id == server { name } else { "" };
-                tools.range(String::from(first)..).map(|(_, tool)| tool)
-            })
+        self.tools.listed.range(server..).flat_map(move |(id, tools)| {
+            let first = if *id == server { name } else { "" };
+            tools.range(String::from(first)..).map(|(_, tool)| tool)
+        })
     }
 
     /// One tool of a server.
@@ -115,17 +105,13 @@ impl State {
     /// A tool's accepted definitions.
     pub fn accepted_of<'s>(&'s self, tool: &'s Tool) -> impl Iterator<Item = &'s Definition> {
         let variants = self.variants(tool.server, &tool.name).into_iter();
-        tool.accepted
-            .iter()
-            .chain(variants.flat_map(|all| &all.accepted))
+        tool.accepted.iter().chain(variants.flat_map(|all| &all.accepted))
     }
 
     /// A tool's definitions that wait for review.
     pub fn waiting_of<'s>(&'s self, tool: &'s Tool) -> impl Iterator<Item = &'s Definition> {
         let variants = self.variants(tool.server, &tool.name).into_iter();
-        tool.offered
-            .iter()
-            .chain(variants.flat_map(|all| &all.waiting))
+        tool.offered.iter().chain(variants.flat_map(|all| &all.waiting))
     }
 
     /// All stored definitions of a tool, the accepted ones first.
@@ -252,11 +238,7 @@ impl State {
     /// them.
     fn tool_bytes(&self, tool: &Tool) -> usize {
         let each = self.definitions_of(tool).map(text_bytes);
-        if self.version() >= TOOL_VARIANTS {
-            each.sum()
-        } else {
-            each.max().unwrap_or(0)
-        }
+        if self.version() >= TOOL_VARIANTS { each.sum() } else { each.max().unwrap_or(0) }
     }
 
     /// How long the text of a further definition of this tool may be.
@@ -320,10 +302,7 @@ impl State {
             }
             hashes
         });
-        shown
-            .fold(Sha256::new(), Sha256::chain_update)
-            .finalize()
-            .into()
+        shown.fold(Sha256::new(), Sha256::chain_update).finalize().into()
     }
 
     pub(crate) fn server_put_with(
@@ -336,19 +315,10 @@ impl State {
         let result = applied(self.server_put(entry, put))?;
         let inventory = self.inventory(server);
         if inventory.on_change != on_change {
-            let fields = (
-                describe::pinning(inventory.on_change),
-                describe::pinning(on_change),
-            );
+            let fields = (describe::pinning(inventory.on_change), describe::pinning(on_change));
             let object = (&*text::server(&server), on_change.name());
             self.described_record(entry, (&actor, "tools_mode"), object, &fields);
-            self.decided_on(
-                entry,
-                Inventory {
-                    on_change,
-                    ..inventory
-                },
-            );
+            self.decided_on(entry, Inventory { on_change, ..inventory });
         }
         Ok(result)
     }
@@ -370,11 +340,7 @@ impl State {
         within("tools", listing.tools.len(), limits::TOOLS)?;
         for (name, definition) in &listing.tools {
             within("tool", name.len(), limits::TOOL_NAME_BYTES)?;
-            within(
-                "findings",
-                definition.findings.join(" ").len(),
-                limits::FINDINGS_BYTES,
-            )?;
+            within("findings", definition.findings.join(" ").len(), limits::FINDINGS_BYTES)?;
         }
         let mut inventory = self.inventory(server);
         let takes_new = listing.is_personal || inventory.is_in_first_list(entry.t);
@@ -386,10 +352,7 @@ impl State {
         inventory.first_list_ends = Some(inventory.first_list_ends.unwrap_or(ends).min(ends));
         entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
         for name in listing.gone {
-            if self
-                .tool(server, &name)
-                .is_some_and(|tool| tool.accepted.is_none())
-            {
+            if self.tool(server, &name).is_some_and(|tool| tool.accepted.is_none()) {
                 self.tool_remove(entry, server, name);
             }
         }
@@ -418,11 +381,7 @@ impl State {
         }
         if listed.text.is_none() || text_bytes(&listed) > self.room_for(server, &name) {
             let is_former = self.version() < TOOL_VARIANTS;
-            let finding = if is_former {
-                FORMER_TOO_LARGE
-            } else {
-                TOO_LARGE
-            };
+            let finding = if is_former { FORMER_TOO_LARGE } else { TOO_LARGE };
             listed.text = None;
             listed.findings.push(finding.into());
         }
@@ -430,11 +389,7 @@ impl State {
             ListTrust::Always
         } else if let Some(pinned) = self.pinned_hashes(server) {
             let is_pinned = pinned.get(&name).is_some_and(|all| all.contains(&hash));
-            if is_pinned && listed.text.is_some() {
-                ListTrust::Pinned
-            } else {
-                ListTrust::AsStored
-            }
+            if is_pinned && listed.text.is_some() { ListTrust::Pinned } else { ListTrust::AsStored }
         } else if takes_new && !listed.findings.iter().any(|one| self.quarantines(one)) {
             ListTrust::First
         } else {
@@ -484,26 +439,16 @@ impl State {
     ) -> CommandStepResult {
         self.check_looked_at(server, hash)?;
         for name in names {
-            let listed = self
-                .tool(server, name)
-                .and_then(Tool::listed)
-                .ok_or(CommandResult::NotFound)?;
+            let listed =
+                self.tool(server, name).and_then(Tool::listed).ok_or(CommandResult::NotFound)?;
             within(
                 "definition",
                 listed.text.as_ref().map_or(usize::MAX, String::len),
                 self.definition_limits().0,
             )?;
         }
-        let all = || {
-            self.tools_of(server)
-                .map(|tool| tool.name.clone())
-                .collect()
-        };
-        let names = if names.is_empty() {
-            all()
-        } else {
-            names.to_vec()
-        };
+        let all = || self.tools_of(server).map(|tool| tool.name.clone()).collect();
+        let names = if names.is_empty() { all() } else { names.to_vec() };
         Ok(self.accept_where(entry, actor, server, names, |_, _| true))
     }
 
@@ -516,13 +461,8 @@ impl State {
         definitions: &[[u8; 32]],
     ) -> CommandStepResult {
         self.check_looked_at(server, hash)?;
-        let names = self
-            .tools_of(server)
-            .map(|tool| tool.name.clone())
-            .collect();
-        Ok(self.accept_where(entry, actor, server, names, |_, one| {
-            definitions.contains(one)
-        }))
+        let names = self.tools_of(server).map(|tool| tool.name.clone()).collect();
+        Ok(self.accept_where(entry, actor, server, names, |_, one| definitions.contains(one)))
     }
 
     fn check_looked_at(&self, server: ServerId, hash: [u8; 32]) -> Result<(), CommandResult> {
@@ -545,10 +485,7 @@ impl State {
             // A definition whose text is not stored cannot have been reviewed.
             let seen = tool.flat_map(|tool| self.waiting_of(tool));
             let seen = seen.filter(|one| one.text.is_some()).map(|one| one.hash);
-            for hash in seen
-                .filter(|hash| is_wanted(&name, hash))
-                .collect::<Vec<_>>()
-            {
+            for hash in seen.filter(|hash| is_wanted(&name, hash)).collect::<Vec<_>>() {
                 let mut pins = self.pins(server, name.clone(), entry.t);
                 let old = describe::digest(pins.tool.accepted.as_ref().map(|old| &old.hash));
                 pins.accept(&hash);
@@ -571,16 +508,9 @@ impl State {
         let tool = self.tool(server, &variants.name).cloned();
         let tool = tool.ok_or(CommandResult::NotFound)?;
         let all = || variants.accepted.iter().chain(&variants.waiting);
-        within(
-            "definitions",
-            all().map(text_bytes).sum(),
-            limits::TOOLS_BYTES,
-        )?;
+        within("definitions", all().map(text_bytes).sum(), limits::TOOLS_BYTES)?;
         let hashes: Vec<_> = all().map(|one| one.hash).collect();
-        let (name, before) = (
-            tool.name.clone(),
-            tool.accepted.as_ref().map(|one| one.hash),
-        );
+        let (name, before) = (tool.name.clone(), tool.accepted.as_ref().map(|one| one.hash));
         self.pins_put(entry, ToolPins { tool, variants }, None);
         for hash in hashes {
             self.record_definition(entry, server, &name, before, hash);
@@ -661,9 +591,7 @@ impl State {
         self.record_newly_accepted(entry, &pins);
         let ToolPins { tool, variants } = pins;
         let (server, name) = (tool.server, tool.name.clone());
-        let before = self
-            .tool(server, &name)
-            .and_then(|old| old.accepted.as_ref());
+        let before = self.tool(server, &name).and_then(|old| old.accepted.as_ref());
         let before = before.map(|accepted| accepted.hash);
         self.variants_put(entry, variants);
         if let Some(hash) = news {
@@ -707,11 +635,7 @@ impl State {
             tools: u32::try_from(self.tools_of(server).count()).unwrap_or(u32::MAX),
             before: before.as_deref(),
             after: &hex(&hash),
-            tool: Some(ManifestTool {
-                name,
-                state: state.name(),
-                findings: &findings,
-            }),
+            tool: Some(ManifestTool { name, state: state.name(), findings: &findings }),
         };
         self.write(entry, None, &Record::Manifest(record));
     }

@@ -48,9 +48,7 @@ impl State {
     /// The credential, if it is still at this version.
     #[must_use]
     pub fn credential_at(&self, of: CredentialVersion) -> Option<&Credential> {
-        self.credentials
-            .get(&of.id)
-            .filter(|one| one.version == of.version)
+        self.credentials.get(&of.id).filter(|one| one.version == of.version)
     }
 
     pub(crate) fn connector_put(
@@ -61,32 +59,19 @@ impl State {
         credentials: Vec<CredentialPut>,
     ) -> CommandStepResult {
         within("url", connector.url.len(), limits::URL_BYTES)?;
-        within(
-            "settings",
-            connector.settings.len(),
-            limits::OAUTH_TEXT_BYTES,
-        )?;
+        within("settings", connector.settings.len(), limits::OAUTH_TEXT_BYTES)?;
         let server = connector.server;
-        let name = self
-            .server(&server)
-            .ok_or(CommandResult::NotFound)?
-            .name
-            .clone();
+        let name = self.server(&server).ok_or(CommandResult::NotFound)?.name.clone();
         // Validate everything first, so that a rejected command leaves the old connection intact.
-        credentials
-            .iter()
-            .try_for_each(|put| self.check_sealed(put))?;
+        credentials.iter().try_for_each(|put| self.check_sealed(put))?;
         let bytes = credentials.iter().map(|put| put.sealed.len()).sum();
         if let Some(bound) =
-            self.credentials
-                .bound(&server_tokens(&server), credentials.len(), bytes)
+            self.credentials.bound(&server_tokens(&server), credentials.len(), bytes)
         {
             return Err(CommandResult::Full(bound));
         }
         let old = self.connector_fields(&server);
-        let is_same = self
-            .connector(&server)
-            .is_some_and(|old| old.id == connector.id);
+        let is_same = self.connector(&server).is_some_and(|old| old.id == connector.id);
         self.forget_tokens(entry, server, |one| !is_same || one.owner.is_none());
         entry.touch(Row::OAuth(self.oauth.insert_connector(connector)));
         self.void_requests_at(entry, server, None);
@@ -109,10 +94,7 @@ impl State {
         }
         entry.touch(Row::OAuth(OAuthRow::Connector(server)));
         self.forget_tokens(entry, server, |_| true);
-        let name = self
-            .server(&server)
-            .map(|server| server.name.clone())
-            .unwrap_or_default();
+        let name = self.server(&server).map(|server| server.name.clone()).unwrap_or_default();
         self.described_record(
             entry,
             (actor, "oauth_disconnect"),
@@ -130,10 +112,7 @@ impl State {
         goes: impl Fn(&Credential) -> bool,
     ) {
         let names = [server_tokens(&server), client_secret(&server)];
-        let gone = self
-            .credentials
-            .iter()
-            .filter(|one| names.contains(&one.name) && goes(one));
+        let gone = self.credentials.iter().filter(|one| names.contains(&one.name) && goes(one));
         for id in gone.map(|one| one.id).collect::<Vec<_>>() {
             self.credentials.remove(&id);
             self.forget_lease(entry, id);
@@ -149,10 +128,7 @@ impl State {
         connector: [u8; 16],
         tokens: CredentialPut,
     ) -> CommandStepResult {
-        if self
-            .connector(&server)
-            .is_none_or(|now| now.id != connector)
-        {
+        if self.connector(&server).is_none_or(|now| now.id != connector) {
             return Err(CommandResult::NotFound);
         }
         let sso_user = tokens.owner.as_ref().and_then(|owner| self.sso_user(owner));
@@ -180,10 +156,7 @@ impl State {
             failed: false,
         };
         entry.touch(Row::OAuth(self.oauth.insert_lease(lease)));
-        Ok(CommandResult::Put {
-            revision: lease.number,
-            changed: true,
-        })
+        Ok(CommandResult::Put { revision: lease.number, changed: true })
     }
 
     pub(crate) fn forget_lease(&mut self, entry: &mut Entry, credential: CredentialId) {
@@ -219,17 +192,8 @@ impl State {
         let mut lease = *lease.ok_or(CommandResult::NotFound)?;
         let doublings = u32::try_from(number.saturating_sub(1)).unwrap_or(u32::MAX);
         let pause = limits::RENEWAL_PAUSE_US.saturating_mul(2_u64.saturating_pow(doublings));
-        let until = Micros(
-            entry
-                .t
-                .0
-                .saturating_add(pause.min(limits::RENEWAL_PAUSE_US_MAX)),
-        );
-        lease.until = if unanswered {
-            until.max(lease.until)
-        } else {
-            until
-        };
+        let until = Micros(entry.t.0.saturating_add(pause.min(limits::RENEWAL_PAUSE_US_MAX)));
+        lease.until = if unanswered { until.max(lease.until) } else { until };
         lease.failed = true;
         entry.touch(Row::OAuth(self.oauth.insert_lease(lease)));
         Ok(DONE)
@@ -242,10 +206,8 @@ impl State {
         entry: &mut Entry,
         of: CredentialVersion,
     ) -> CommandStepResult {
-        let Credential { name, owner, .. } = self
-            .credential_at(of)
-            .ok_or(CommandResult::NotFound)?
-            .clone();
+        let Credential { name, owner, .. } =
+            self.credential_at(of).ok_or(CommandResult::NotFound)?.clone();
         let sso_user = owner.as_ref().and_then(|owner| self.sso_user(owner));
         if let Some(sso_user) = sso_user.filter(|_| name == PROVIDER_TOKENS) {
             for grant in sso_user.grants.clone().into_values() {

@@ -70,20 +70,13 @@ impl State {
         let tools: Vec<String> = tools.collect();
         self.accept_where(entry, actor, server, tools.clone(), is_pinned);
         for tool in tools {
-            self.withdraw_where(entry, actor, (server, &tool), |hash| {
-                !is_pinned(&tool, hash)
-            });
+            self.withdraw_where(entry, actor, (server, &tool), |hash| !is_pinned(&tool, hash));
         }
         let old = self.inventory(server);
         let first_list_ends = Some(old.first_list_ends.map_or(entry.t, |end| end.min(entry.t)));
-        let inventory = Inventory {
-            first_list_ends,
-            ..old
-        };
+        let inventory = Inventory { first_list_ends, ..old };
         self.decided_on(entry, inventory);
-        entry.touch(Row::Tools(
-            self.tools.insert_pinned(PinnedHashes { server, hashes }),
-        ));
+        entry.touch(Row::Tools(self.tools.insert_pinned(PinnedHashes { server, hashes })));
         Ok(self.recorded_since(entry, first))
     }
 

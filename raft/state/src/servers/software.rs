@@ -78,12 +78,7 @@ impl State {
         });
         let change = add(
             &mut history,
-            &Sighting {
-                report,
-                node,
-                time,
-                is_stdio: server.upstream.stdio().is_some(),
-            },
+            &Sighting { report, node, time, is_stdio: server.upstream.stdio().is_some() },
         );
         (before != Some(&history)).then_some((history, change))
     }
@@ -96,10 +91,7 @@ impl State {
     ) -> CommandStepResult {
         check(&report.software)?;
         let Some((history, change)) = self.software_after(report, node, entry.t) else {
-            return Ok(CommandResult::Put {
-                revision: 0,
-                changed: false,
-            });
+            return Ok(CommandResult::Put { revision: 0, changed: false });
         };
         if let Some((change, version)) = change.zip(history.versions.last()) {
             self.software_record(entry, report.server, &version.software, &change);
@@ -124,11 +116,7 @@ impl State {
             within("sources", version.sources.len(), limits::SOFTWARE_SOURCES)?;
             (version.revision, version.notice) = (revision, None);
         }
-        let change = VersionChange {
-            kind: "restored",
-            previous: None,
-            skipped: 0,
-        };
+        let change = VersionChange { kind: "restored", previous: None, skipped: 0 };
         for version in history.versions.iter().filter(|it| it.is_current()) {
             self.software_record(entry, history.server, &version.software, &change);
         }
@@ -180,11 +168,7 @@ fn check(software: &ObservedSoftware) -> Result<(), CommandResult> {
 
 impl Sighting<'_> {
     const fn source(&self) -> (u32, Option<GrantId>) {
-        if self.is_stdio {
-            (self.node, self.report.grant)
-        } else {
-            (0, None)
-        }
+        if self.is_stdio { (self.node, self.report.grant) } else { (0, None) }
     }
 
     /// Whether this failed to resolve a package, and so says nothing about that of `version`.
@@ -231,9 +215,7 @@ impl Sighting<'_> {
         } else if !other.is_concurrent {
             // The gateway's own process has ended, so any later process on its node replaces it.
             let is_replaced = |of: Option<GrantId>| of.is_none() || of == grant;
-            other
-                .sources
-                .retain(|it| it.0 != node || !is_replaced(it.1));
+            other.sources.retain(|it| it.0 != node || !is_replaced(it.1));
         }
     }
 
@@ -283,18 +265,12 @@ fn add(history: &mut SoftwareHistory, seen: &Sighting<'_>) -> Option<VersionChan
     let mut current = history.versions.iter().filter(|it| it.is_current());
     let is_new_package =
         software.package.is_some() && current.all(|it| it.software.package != software.package);
-    let known = history
-        .versions
-        .iter()
-        .position(|it| it.software == *software);
+    let known = history.versions.iter().position(|it| it.software == *software);
     let mut all = history.versions.iter();
     let unresolved = all.position(|it| is_alike(it) && it.software.package.is_none());
     let at = known.or(unresolved).unwrap_or(history.versions.len());
-    let mut version = if at < history.versions.len() {
-        history.versions.remove(at)
-    } else {
-        seen.new_version()
-    };
+    let mut version =
+        if at < history.versions.len() { history.versions.remove(at) } else { seen.new_version() };
     let kind = match (known, unresolved) {
         (Some(_), _) if !version.is_current() => "returned",
         (None, Some(_)) => "resolved",
@@ -351,11 +327,7 @@ fn record(
     if let Some(previous) = previous.clone() {
         version.notice = Some(SoftwareNotice { time, previous });
     }
-    VersionChange {
-        kind,
-        previous,
-        skipped: core::mem::take(&mut history.skipped),
-    }
+    VersionChange { kind, previous, skipped: core::mem::take(&mut history.skipped) }
 }
 
 /// Drops the least valuable version if the history is full. The last to go are the only current

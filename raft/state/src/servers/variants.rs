@@ -60,10 +60,7 @@ impl ToolPins {
         let previous = digest.and_then(|digest| variants.listed_to(digest).copied());
         let previous = previous.or_else(|| Some(tool.offered.as_ref()?.hash));
         let is_listed = |one: &mut Definition| one.hash == hash;
-        let (main, offered) = (
-            tool.accepted.take_if(is_listed),
-            tool.offered.take_if(is_listed),
-        );
+        let (main, offered) = (tool.accepted.take_if(is_listed), tool.offered.take_if(is_listed));
         let is_main = tool.accepted.is_none();
         let is_common = offered.is_some() || caller.is_none_or(|one| !one.is_known_to_server);
         let accepted = main.or_else(|| take_from(&mut variants.accepted, &hash));
@@ -108,9 +105,7 @@ impl ToolPins {
     pub(crate) fn complete(&mut self, listed: &Definition) {
         let Self { tool, variants } = self;
         let common = tool.accepted.iter_mut().chain(&mut tool.offered);
-        let all = common
-            .chain(&mut variants.accepted)
-            .chain(&mut variants.waiting);
+        let all = common.chain(&mut variants.accepted).chain(&mut variants.waiting);
         for stored in all.filter(|one| one.hash == listed.hash) {
             stored.clone_from(listed);
         }
@@ -163,9 +158,7 @@ impl ToolPins {
 
     /// Drops the definitions that wait although no caller is known to get them.
     pub(crate) fn end_review(&mut self) {
-        let ToolVariants {
-            waiting, callers, ..
-        } = &mut self.variants;
+        let ToolVariants { waiting, callers, .. } = &mut self.variants;
         waiting.retain(|one| callers.contains_key(&one.hash));
     }
 

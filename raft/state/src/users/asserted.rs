@@ -39,11 +39,7 @@ impl State {
     fn asserted_user(&self, entry: &Entry, put: &AssertedSignIn) -> Result<SsoUser, CommandResult> {
         let owner = &put.code.owner;
         let known = self.user_of_account(&put.subject);
-        if known.is_some_and(|it| {
-            it.names
-                .last()
-                .is_some_and(|it| !self.is_same_user(it, owner))
-        }) {
+        if known.is_some_and(|it| it.names.last().is_some_and(|it| !self.is_same_user(it, owner))) {
             return Err(CommandResult::Stale);
         }
         let mut user = self.sso_user_for(owner.clone(), put.subject.clone())?;
@@ -89,10 +85,7 @@ impl State {
         ]);
         self.begin_sign_in(entry, put.code, put.grant, put.terms)?;
         let key = put.key.map(|key| StoredSender::Key(id, key));
-        for row in key
-            .into_iter()
-            .chain([StoredSender::Assertion(id, put.assertion)])
-        {
+        for row in key.into_iter().chain([StoredSender::Assertion(id, put.assertion)]) {
             entry.touch(self.senders.insert(row));
         }
         Ok(self.described_record(

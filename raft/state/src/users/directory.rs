@@ -32,10 +32,8 @@ impl UserTables {
     pub(crate) fn insert(&mut self, user: User) -> Row {
         let id = user.id;
         self.remove(id);
-        self.by_name
-            .extend(user.all_names().map(|name| (UserKey::of(name), id)));
-        self.by_subject
-            .extend(user.subject.iter().map(|it| (it.id.clone(), id)));
+        self.by_name.extend(user.all_names().map(|name| (UserKey::of(name), id)));
+        self.by_subject.extend(user.subject.iter().map(|it| (it.id.clone(), id)));
         self.users.insert(id, user);
         Row::User(id)
     }
@@ -54,10 +52,7 @@ impl UserTables {
 
     pub(crate) fn insert_grant(&mut self, history: GrantHistory) -> Row {
         let id = history.grant;
-        let indexed = history
-            .deleted_on
-            .is_none()
-            .then(|| (history.set_holder(), id));
+        let indexed = history.deleted_on.is_none().then(|| (history.set_holder(), id));
         if let Some(old) = self.grants.insert(id, history) {
             self.by_holder.remove(&(old.set_holder(), id));
         }
@@ -97,10 +92,7 @@ impl State {
     /// The present holder of a name.
     #[must_use]
     pub fn user_named(&self, name: &str) -> Option<&User> {
-        let all = || {
-            self.directory
-                .find(&self.directory.by_name, UserKey::of(name))
-        };
+        let all = || self.directory.find(&self.directory.by_name, UserKey::of(name));
         let exact = all().find(|user| user.names.iter().any(|it| it == name));
         exact.or_else(|| all().find(|user| user.names.iter().any(|it| self.is_same_user(it, name))))
     }
@@ -128,8 +120,7 @@ impl State {
     /// The user of an SSO account. A present user comes before a removed one.
     #[must_use]
     pub fn user_of_account(&self, subject: &Subject) -> Option<&User> {
-        self.users_of_account(subject.clone())
-            .min_by_key(|user| user.names.is_empty())
+        self.users_of_account(subject.clone()).min_by_key(|user| user.names.is_empty())
     }
 
     fn users_of_account(&self, subject: Subject) -> impl Iterator<Item = &User> {
@@ -208,12 +199,7 @@ impl State {
         while self.user(&id).is_some() {
             id = UserId::derive(&[&id.0.to_be_bytes()]);
         }
-        User {
-            id,
-            names: Vec::new(),
-            former_names: Vec::new(),
-            subject: None,
-        }
+        User { id, names: Vec::new(), former_names: Vec::new(), subject: None }
     }
 
     /// The name must be free.

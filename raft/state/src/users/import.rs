@@ -89,18 +89,13 @@ impl State {
         };
         let is_new = |name: &&str| !known.all_names().any(|it| UserKey::matches(it, name));
         let earlier = new.all_names().filter(is_new).map(String::from);
-        User {
-            former_names: earlier.chain(known.former_names.clone()).collect(),
-            ..known.clone()
-        }
+        User { former_names: earlier.chain(known.former_names.clone()).collect(), ..known.clone() }
     }
 
     /// A grant that the audit log did not explain goes to the only user who has had its owner's
     /// name. Otherwise its user stays unknown, and every legal hold covers it.
     pub(crate) fn finish_user_import(&mut self, entry: &mut Entry) {
-        let unknown = self
-            .grants()
-            .filter(|it| self.grant_history(&it.id).is_none());
+        let unknown = self.grants().filter(|it| self.grant_history(&it.id).is_none());
         let found = unknown.filter_map(|grant| match &grant.owner {
             None => Some((grant.id, None)),
             Some(owner) => match self.users_ever_named(owner).as_slice() {

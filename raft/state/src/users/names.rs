@@ -40,9 +40,7 @@ impl UserKey {
     /// Whether two names have the same key. See also [`State::is_same_user`].
     #[must_use]
     pub fn matches(one: &str, other: &str) -> bool {
-        one.chars()
-            .map(fold_letter)
-            .eq(other.chars().map(fold_letter))
+        one.chars().map(fold_letter).eq(other.chars().map(fold_letter))
     }
 }
 
@@ -75,12 +73,9 @@ impl State {
     ) -> CommandStepResult {
         match command {
             UserCommand::Import { users, grants } => self.import_users(entry, users, grants),
-            UserCommand::Erase {
-                actor,
-                user,
-                from,
-                to,
-            } => self.user_erase(entry, &actor, user, &(from..=to)),
+            UserCommand::Erase { actor, user, from, to } => {
+                self.user_erase(entry, &actor, user, &(from..=to))
+            }
             UserCommand::ImportDone => {
                 self.finish_user_import(entry);
                 Ok(DONE)
@@ -139,9 +134,7 @@ impl State {
             spellings.entry(key).or_default().push(user);
         }
         let collisions = spellings.into_iter().filter(|(_, users)| users.len() > 1);
-        collisions
-            .map(|((_, credential), users)| NameCollision { users, credential })
-            .collect()
+        collisions.map(|((_, credential), users)| NameCollision { users, credential }).collect()
     }
 
     /// Moves each user's counters to the user's key, and adds up those that were stored under
@@ -187,10 +180,7 @@ pub(crate) fn keyed(account: &Account) -> Option<Account> {
 }
 
 fn moved_counter(key: &CounterKey, moved: AccountMove<'_>) -> Option<CounterKey> {
-    moved(&key.account).map(|account| CounterKey {
-        account,
-        ..key.clone()
-    })
+    moved(&key.account).map(|account| CounterKey { account, ..key.clone() })
 }
 
 /// Returns whether any hold changed.

@@ -167,11 +167,7 @@ impl State {
         entry.touch(Row::Tools(self.tools.insert_staff(staff)));
         self.remove_role_terms(entry, &user);
         if is_from_sso || !servers.is_empty() {
-            let terms = RoleTerms {
-                user: user.clone(),
-                servers,
-                is_from_sso,
-            };
+            let terms = RoleTerms { user: user.clone(), servers, is_from_sso };
             entry.touch(Row::Tools(self.tools.insert_role_terms(terms)));
         }
         let fields = (old, self.role_fields(&user));

@@ -95,8 +95,7 @@ impl State {
     }
 
     pub(crate) fn are_rules(&self, revision: u64) -> bool {
-        self.sign_in_rules()
-            .is_some_and(|rules| rules.revision == revision)
+        self.sign_in_rules().is_some_and(|rules| rules.revision == revision)
     }
 
     pub(crate) fn check_code(
@@ -146,9 +145,7 @@ impl State {
             self.end_sign_in(entry, GATEWAY_ACTOR, id, SignInEnd::Reused);
             return Ok(CommandResult::NotFound);
         }
-        let code = self
-            .code(&id)
-            .filter(|code| code.proof == proof && entry.t < code.until);
+        let code = self.code(&id).filter(|code| code.proof == proof && entry.t < code.until);
         let code = code.ok_or(CommandResult::NotFound)?.clone();
         if !self.are_rules(terms.tokens.rules) {
             return Err(CommandResult::Stale);
@@ -167,18 +164,11 @@ impl State {
         terms: SignInTerms,
     ) -> Result<(), CommandResult> {
         let (id, proof) = (code.id, code.proof);
-        let grant = self.sso_user_grant(
-            entry,
-            &code.owner,
-            code.server,
-            new_grant,
-            Some(terms.policy),
-        )?;
+        let grant =
+            self.sso_user_grant(entry, &code.owner, code.server, new_grant, Some(terms.policy))?;
         self.remove_code(entry, id);
         let others = self.oauth.of_grant(grant);
-        let idlest = others
-            .iter()
-            .min_by_key(|id| self.sign_in(id).map(SignIn::used));
+        let idlest = others.iter().min_by_key(|id| self.sign_in(id).map(SignIn::used));
         if let Some(idlest) = idlest.filter(|_| others.len() >= limits::SIGN_INS_PER_GRANT) {
             self.end_sign_in(entry, GATEWAY_ACTOR, *idlest, SignInEnd::Expired);
         }
@@ -281,16 +271,8 @@ impl State {
             SignInEnd::Expired => "sign_in_expired",
             SignInEnd::Reused => "sign_in_reused",
         };
-        let owner = self
-            .grant(&ended.grant)
-            .and_then(|grant| grant.owner.clone());
-        self.admin_record(
-            entry,
-            actor,
-            action,
-            &text::sign_in(&id),
-            &owner.unwrap_or_default(),
-        )
+        let owner = self.grant(&ended.grant).and_then(|grant| grant.owner.clone());
+        self.admin_record(entry, actor, action, &text::sign_in(&id), &owner.unwrap_or_default())
     }
 
     pub(crate) fn end_sign_ins(

@@ -31,10 +31,7 @@ impl OAuthTables {
 }
 
 fn bytes(groups: &[String]) -> usize {
-    groups
-        .iter()
-        .map(|group| group.len().saturating_add(1))
-        .sum()
+    groups.iter().map(|group| group.len().saturating_add(1)).sum()
 }
 
 impl State {
@@ -57,8 +54,7 @@ impl State {
     fn sso_users_of_key(&self, owner: &str) -> impl Iterator<Item = &SsoUser> {
         let (key, is_keyed) = (UserKey::of(owner), self.version() >= USER_KEYS);
         let from = self.oauth.sso_users.range((key.clone(), String::new())..);
-        from.take_while(move |(found, _)| is_keyed && found.0 == key)
-            .map(|(_, sso_user)| sso_user)
+        from.take_while(move |(found, _)| is_keyed && found.0 == key).map(|(_, sso_user)| sso_user)
     }
 
     /// All SSO users, ordered by name.
@@ -69,9 +65,7 @@ impl State {
     /// Whether a grant that once existed is revoked. A deleted grant counts as revoked.
     #[must_use]
     pub fn is_revoked(&self, grant: &GrantId) -> bool {
-        self.grants
-            .get(grant)
-            .is_none_or(|grant| grant.revoked_at.is_some())
+        self.grants.get(grant).is_none_or(|grant| grant.revoked_at.is_some())
     }
 
     pub(crate) fn rules_put(
@@ -85,9 +79,7 @@ impl State {
         let old = self.sign_in_rules();
         let (before, after) = (old.map(|old| digest(&old.text)), Some(digest(&text)));
         let changed = before != after;
-        let revision = old
-            .map_or(0, |old| old.revision)
-            .saturating_add(changed.into());
+        let revision = old.map_or(0, |old| old.revision).saturating_add(changed.into());
         if changed {
             entry.touch(Row::OAuth(OAuthRow::Rules));
             let change = AdminChange {
@@ -99,10 +91,7 @@ impl State {
                 before,
                 after,
             };
-            let fields = (
-                describe::digest(before.as_ref()),
-                describe::digest(after.as_ref()),
-            );
+            let fields = (describe::digest(before.as_ref()), describe::digest(after.as_ref()));
             self.described_change(entry, &fields, &change);
             self.record_text(entry, "sso_rules", &digest(&text), &text);
             self.replace_rules(entry, SignInRules { text, revision });
@@ -186,11 +175,7 @@ impl State {
         if same.any(|other| other.removed || other.grants.values().any(|id| self.is_revoked(id))) {
             return Err(BARRED);
         }
-        Ok(SsoUser {
-            owner,
-            subject,
-            ..SsoUser::default()
-        })
+        Ok(SsoUser { owner, subject, ..SsoUser::default() })
     }
 
     pub(super) fn check_groups(
@@ -242,11 +227,7 @@ impl State {
         entry: &mut Entry,
         sso_user: &SsoUser,
     ) -> CommandStepResult {
-        if self
-            .oauth
-            .sso_users
-            .contains_key(&sso_user_key(&sso_user.owner))
-        {
+        if self.oauth.sso_users.contains_key(&sso_user_key(&sso_user.owner)) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
         entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user.clone())));
@@ -274,9 +255,7 @@ impl State {
 
     pub(crate) fn rename_sso_user(&mut self, entry: &mut Entry, from: &str, to: &str) {
         self.remove_codes_of(entry, from);
-        let stored = self
-            .sso_user(from)
-            .map(|sso_user| sso_user_key(&sso_user.owner));
+        let stored = self.sso_user(from).map(|sso_user| sso_user_key(&sso_user.owner));
         if let Some(mut sso_user) = stored.and_then(|key| self.oauth.sso_users.remove(&key)) {
             let groups = bytes(&sso_user.groups);
             self.oauth.groups_bytes = self.oauth.groups_bytes.saturating_sub(groups);
@@ -309,11 +288,7 @@ impl State {
         if removed && sso_user.subject.is_some() && self.version() >= USER_IDS {
             // An account that was stored under several names was removed under all of them.
             let is_same = |other: &SsoUser| other.removed && other.subject == sso_user.subject;
-            for (_, other) in self
-                .oauth
-                .sso_users
-                .extract_if(.., |_, other| is_same(other))
-            {
+            for (_, other) in self.oauth.sso_users.extract_if(.., |_, other| is_same(other)) {
                 entry.touch(Row::OAuth(OAuthRow::SsoUser(other.owner)));
             }
         }
@@ -338,9 +313,7 @@ impl State {
         });
         let credentials = self.credentials.iter();
         let credentials = credentials.filter(|one| self.is_owned_by(one.owner.as_deref(), owner));
-        let by_sso = sso_user
-            .into_iter()
-            .flat_map(|sso_user| sso_user.grants.values());
+        let by_sso = sso_user.into_iter().flat_map(|sso_user| sso_user.grants.values());
         let blocked = by_sso.filter(|grant| self.is_revoked(grant));
         Vec::from([
             ("status", status.into()),

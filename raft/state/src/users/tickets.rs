@@ -42,13 +42,8 @@ impl State {
         hash: &TokenHash,
         next: Option<Ticket>,
     ) -> CommandStepResult {
-        let open = self
-            .ticket(hash)
-            .filter(|ticket| !ticket.is_used && entry.t < ticket.until);
-        let used = Ticket {
-            is_used: true,
-            ..open.ok_or(CommandResult::NotFound)?.clone()
-        };
+        let open = self.ticket(hash).filter(|ticket| !ticket.is_used && entry.t < ticket.until);
+        let used = Ticket { is_used: true, ..open.ok_or(CommandResult::NotFound)?.clone() };
         if let Some(next) = next {
             self.ticket_put(entry, next)?;
         }

@@ -14,14 +14,8 @@ use crate::command::{CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros
 use crate::rows::{Row, SignInRules};
 
 /// The provider's settings that decide who a user is, and in which groups.
-const IDENTITY: [&str; 6] = [
-    "issuer",
-    "client_id",
-    "owner",
-    "groups",
-    "missing_groups",
-    "trust_email",
-];
+const IDENTITY: [&str; 6] =
+    ["issuer", "client_id", "owner", "groups", "missing_groups", "trust_email"];
 
 /// The part of the SSO rules that decides access to servers.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -57,9 +51,7 @@ impl AccessRules {
     /// Whether the users and the clients that `old` admitted mean the same under these rules.
     fn continues(&self, old: &Self) -> bool {
         let covers = |new: &[String], old: &[String]| old.iter().all(|it| new.contains(it));
-        IDENTITY
-            .iter()
-            .all(|key| self.provider.get(*key) == old.provider.get(*key))
+        IDENTITY.iter().all(|key| self.provider.get(*key) == old.provider.get(*key))
             && covers(&self.redirects, &old.redirects)
             && covers(&self.client_documents, &old.client_documents)
     }
@@ -69,11 +61,7 @@ impl State {
     pub(super) fn replace_rules(&mut self, entry: &mut Entry, rules: SignInRules) {
         let (old, revision) = (self.oauth.access.take(), rules.revision);
         self.oauth.set_rules(rules);
-        let new = self
-            .oauth
-            .access
-            .as_ref()
-            .filter(|it| it.has_groups_claim());
+        let new = self.oauth.access.as_ref().filter(|it| it.has_groups_claim());
         let has_new_source = new
             .zip(old.as_ref())
             .is_some_and(|(new, old)| new.groups_source() != old.groups_source());
@@ -83,10 +71,7 @@ impl State {
         if self.version() >= CLIENT_VIEWS {
             let both = self.oauth.access.as_ref().zip(old);
             let continues = both.is_some_and(|(new, old)| new.continues(&old));
-            let since = self
-                .oauth
-                .tokens_since
-                .unwrap_or_else(|| revision.saturating_sub(1));
+            let since = self.oauth.tokens_since.unwrap_or_else(|| revision.saturating_sub(1));
             self.oauth.tokens_since = Some(if continues { since } else { revision });
             entry.touch(Row::TokensSince);
         }
@@ -102,9 +87,7 @@ impl State {
 
     /// `revision` is that of the rules under which a token for this SSO grant was issued.
     pub(super) fn has_same_access(&self, grant: &GrantId, revision: u64) -> bool {
-        self.oauth
-            .tokens_since
-            .is_some_and(|since| since <= revision)
+        self.oauth.tokens_since.is_some_and(|since| since <= revision)
             && self.compare_access(grant) == Some(true)
     }
 
@@ -123,16 +106,8 @@ impl State {
         let groups = provisioned.as_ref().unwrap_or(&user.groups);
         let matches = |rule: &AccessRule| {
             (rule.groups.is_none() && rule.owners.is_none())
-                || rule
-                    .groups
-                    .iter()
-                    .flatten()
-                    .any(|group| groups.contains(group))
-                || rule
-                    .owners
-                    .iter()
-                    .flatten()
-                    .any(|name| self.is_same_user(name, &user.owner))
+                || rule.groups.iter().flatten().any(|group| groups.contains(group))
+                || rule.owners.iter().flatten().any(|name| self.is_same_user(name, &user.owner))
         };
         let mut given = BTreeMap::new();
         for rule in &self.oauth.access.as_ref()?.grants {
@@ -153,12 +128,9 @@ impl State {
         if self.version() >= IDENTITY_VERSION {
             given.retain(|_, policy| policy.is_some_and(|name| self.policy(name).is_some()));
         }
-        let parts = self
-            .parts_of(grant)
-            .filter(|(_, part)| part.revoked_at.is_none());
-        let held: BTreeMap<_, _> = parts
-            .map(|(_, part)| (part.server, part.policy.as_ref()))
-            .collect();
+        let parts = self.parts_of(grant).filter(|(_, part)| part.revoked_at.is_none());
+        let held: BTreeMap<_, _> =
+            parts.map(|(_, part)| (part.server, part.policy.as_ref())).collect();
         Some(!given.is_empty() && given == held)
     }
 }

@@ -49,12 +49,7 @@ fn an_admitted_call_says_where_it_is_recorded() {
     assert_eq!(record["policy"]["revision"], 1);
     let held = &record["reservations"][0];
     assert_eq!(
-        (
-            &held["counter"],
-            &held["window"],
-            &held["scope"],
-            &held["amount"]
-        ),
+        (&held["counter"], &held["window"], &held["scope"], &held["amount"]),
         (&"calls".into(), &"hour".into(), &"grant".into(), &2.into())
     );
     assert_eq!(held["window_start"], START);
@@ -67,29 +62,17 @@ fn an_inactive_grant_writes_one_deny_auth_record_and_no_intent() {
     type Make = fn(&mut World);
     let cases: [(&str, Unauthorised, Make); 3] = [
         ("revoked", Unauthorised::Revoked, |world| {
-            world.one(Command::GrantRevoke {
-                actor: "admin".into(),
-                grant: GRANT,
-                expected: None,
-            });
+            world.one(Command::GrantRevoke { actor: "admin".into(), grant: GRANT, expected: None });
         }),
         ("expired", Unauthorised::Expired, |world| {
             let expires = Some(Micros(world.clock + SECOND));
-            let put = GrantPut {
-                expires,
-                expected: 1,
-                ..grant_put()
-            };
+            let put = GrantPut { expires, expected: 1, ..grant_put() };
             world.one(Command::GrantPut(put));
             world.wait(SECOND);
         }),
         ("not_yet_valid", Unauthorised::NotYetValid, |world| {
             let not_before = Some(Micros(world.clock + HOUR));
-            let put = GrantPut {
-                not_before,
-                expected: 1,
-                ..grant_put()
-            };
+            let put = GrantPut { not_before, expected: 1, ..grant_put() };
             world.one(Command::GrantPut(put));
         }),
     ];
@@ -98,17 +81,11 @@ fn an_inactive_grant_writes_one_deny_auth_record_and_no_intent() {
         make(&mut world);
         let before = world.records().len();
         // The call's revisions are stale too, but the grant's validity is checked first.
-        assert_eq!(
-            ask(&mut world, 1, vec![charge(0, 1)]),
-            CommandResult::Unauthorised(why)
-        );
+        assert_eq!(ask(&mut world, 1, vec![charge(0, 1)]), CommandResult::Unauthorised(why));
         assert_eq!(world.records().len(), before + 1);
         let record = world.last();
         assert_eq!(record["k"], "deny_auth");
-        assert_eq!(
-            (&record["reason"], &record["count"]),
-            (&reason.into(), &1.into())
-        );
+        assert_eq!((&record["reason"], &record["count"]), (&reason.into(), &1.into()));
         assert_eq!(record["grant"], "grant0000001");
         assert_eq!(record["source"], "admission");
         assert_eq!((world.used(), world.state.open_count()), (0, 0));
@@ -119,11 +96,7 @@ fn an_inactive_grant_writes_one_deny_auth_record_and_no_intent() {
 fn a_grant_expires_at_the_microsecond() {
     let mut world = World::hourly(9);
     let end = Micros(START + SECOND);
-    world.one(Command::GrantPut(GrantPut {
-        expires: Some(end),
-        expected: 1,
-        ..grant_put()
-    }));
+    world.one(Command::GrantPut(GrantPut { expires: Some(end), expected: 1, ..grant_put() }));
     let mut intent = intent(vec![allow(1, vec![])]);
     intent.grant_revision = 2;
     world.clock = START + SECOND - 2;
@@ -150,34 +123,19 @@ fn one_revision_that_differs_makes_a_call_stale_without_record_or_charge() {
     type Change = fn(&mut World);
     let cases: [(&str, Change); 4] = [
         ("grant", |world| {
-            let put = GrantPut {
-                label: "other".into(),
-                expected: 1,
-                ..grant_put()
-            };
+            let put = GrantPut { label: "other".into(), expected: 1, ..grant_put() };
             world.one(Command::GrantPut(put));
         }),
         ("server", |world| {
-            let put = ServerPut {
-                name: "other".into(),
-                expected: 1,
-                ..server_put()
-            };
+            let put = ServerPut { name: "other".into(), expected: 1, ..server_put() };
             world.one(Command::ServerPut(put));
         }),
         ("policy", |world| {
             let limits = vec![limit("calls", Window::Hour, Scope::Grant, 9)];
-            world.one(Command::PolicyPut(policy_put(
-                PolicyDigest([2; 32]),
-                limits,
-            )));
+            world.one(Command::PolicyPut(policy_put(PolicyDigest([2; 32]), limits)));
         }),
         ("grant's policy", |world| {
-            let put = GrantPut {
-                policy: None,
-                expected: 1,
-                ..grant_put()
-            };
+            let put = GrantPut { policy: None, expected: 1, ..grant_put() };
             world.one(Command::GrantPut(put));
         }),
     ];
@@ -185,11 +143,7 @@ fn one_revision_that_differs_makes_a_call_stale_without_record_or_charge() {
         let mut world = World::hourly(9);
         change(&mut world);
         let before = world.records().len();
-        assert_eq!(
-            ask(&mut world, 1, vec![charge(0, 1)]),
-            CommandResult::Stale,
-            "{what}"
-        );
+        assert_eq!(ask(&mut world, 1, vec![charge(0, 1)]), CommandResult::Stale, "{what}");
         assert_eq!((world.records().len(), world.used()), (before, 0), "{what}");
         assert_eq!(world.state.gs(&GRANT), 0, "{what}");
     }
@@ -199,11 +153,7 @@ fn one_revision_that_differs_makes_a_call_stale_without_record_or_charge() {
 fn a_call_to_a_server_that_the_grant_is_not_for_is_stale() {
     let mut world = World::hourly(9);
     let other = ServerId([8; 16]);
-    let put = ServerPut {
-        server: other,
-        name: "other".into(),
-        ..server_put()
-    };
+    let put = ServerPut { server: other, name: "other".into(), ..server_put() };
     world.one(Command::ServerPut(put));
     let mut intent = intent(vec![allow(1, vec![])]);
     intent.server = other;
@@ -225,15 +175,8 @@ fn changes_of_other_objects_disturb_no_call() {
             put.name = "q".into();
             put
         }),
-        Command::GrantPut(GrantPut {
-            grant,
-            ..grant_put()
-        }),
-        Command::GrantRevoke {
-            actor: "admin".into(),
-            grant,
-            expected: None,
-        },
+        Command::GrantPut(GrantPut { grant, ..grant_put() }),
+        Command::GrantRevoke { actor: "admin".into(), grant, expected: None },
     ]);
     world.admit(1, vec![charge(0, 1)]);
 }
@@ -250,10 +193,7 @@ fn the_call_that_would_pass_the_max_is_denied_and_costs_nothing() {
     assert_eq!(denial.message.as_deref(), Some("calls are spent"));
     assert_eq!(denial.frame, world.frames.last().unwrap().hash);
     let record = world.last();
-    assert_eq!(
-        (&record["k"], &record["verdict"]),
-        (&"intent".into(), &"deny".into())
-    );
+    assert_eq!((&record["k"], &record["verdict"]), (&"intent".into(), &"deny".into()));
     assert_eq!(record["rule"], "/tools/post/limits/calls");
     assert_eq!(record["reason"], "limit");
     assert!(record.get("reservations").is_none());
@@ -270,14 +210,8 @@ fn the_first_limit_in_order_denies_and_nothing_is_charged() {
     ];
     let mut world = World::with_limits(rows);
     let charges = |order: [u32; 3]| order.map(|limit| charge(limit, 2)).to_vec();
-    assert_eq!(
-        denial(ask(&mut world, 1, charges([0, 1, 2]))).by,
-        DeniedBy::Limit(1)
-    );
-    assert_eq!(
-        denial(ask(&mut world, 2, charges([0, 2, 1]))).by,
-        DeniedBy::Limit(2)
-    );
+    assert_eq!(denial(ask(&mut world, 1, charges([0, 1, 2]))).by, DeniedBy::Limit(1));
+    assert_eq!(denial(ask(&mut world, 2, charges([0, 2, 1]))).by, DeniedBy::Limit(2));
     assert_eq!(world.state.counters().count(), 0);
 }
 
@@ -291,16 +225,10 @@ fn an_invalid_amount_is_denied_by_its_limit_in_policy_order() {
         let mut world = World::with_limits(rows.clone());
         let unreadable = Charge { limit: 1, amount };
         let found = denial(ask(&mut world, 1, vec![charge(0, 1), unreadable]));
-        assert_eq!(
-            (found.by, found.reason),
-            (DeniedBy::Limit(1), Some("amount"))
-        );
+        assert_eq!((found.by, found.reason), (DeniedBy::Limit(1), Some("amount")));
         // The limit before it denies first.
         let found = denial(ask(&mut world, 2, vec![charge(0, 2), unreadable]));
-        assert_eq!(
-            (found.by, found.reason),
-            (DeniedBy::Limit(0), Some("limit"))
-        );
+        assert_eq!((found.by, found.reason), (DeniedBy::Limit(0), Some("limit")));
         assert_eq!(world.used(), 0);
     }
 }
@@ -310,10 +238,7 @@ fn the_largest_amounts_do_not_overflow_a_counter() {
     let row = limit("a", Window::Hour, Scope::Grant, limits::AMOUNT_MAX);
     let mut world = World::with_limits(vec![row]);
     world.admit(1, vec![charge(0, limits::AMOUNT_MAX)]);
-    assert_eq!(
-        denial(ask(&mut world, 2, vec![charge(0, 1)])).reason,
-        Some("limit")
-    );
+    assert_eq!(denial(ask(&mut world, 2, vec![charge(0, 1)])).reason, Some("limit"));
     let most = denial(ask(&mut world, 3, vec![charge(0, limits::AMOUNT_MAX)]));
     assert_eq!(most.reason, Some("limit"));
     assert_eq!(world.used(), limits::AMOUNT_MAX);
@@ -349,13 +274,7 @@ fn scopes_share_a_counter_with_exactly_those_they_name() {
         ])
     };
     let text = |n: u8| String::from_utf8(id(n).0.to_vec()).unwrap();
-    let owners = [
-        Some("ann".into()),
-        Some("ann".into()),
-        Some("bob".into()),
-        None,
-        Some(text(3)),
-    ];
+    let owners = [Some("ann".into()), Some("ann".into()), Some("bob".into()), None, Some(text(3))];
     let scopes = [
         (Scope::Grant, [true, true, true, true, true]),
         (Scope::Owner, [true, false, true, true, true]),
@@ -365,12 +284,7 @@ fn scopes_share_a_counter_with_exactly_those_they_name() {
     for (scope, admitted) in scopes {
         let mut world = World::with_limits(vec![limit("n", Window::Day, scope, 1)]);
         for (n, owner) in (0..).zip(owners.clone()) {
-            let put = GrantPut {
-                grant: id(n),
-                label: format!("agent {n}"),
-                owner,
-                ..grant_put()
-            };
+            let put = GrantPut { grant: id(n), label: format!("agent {n}"), owner, ..grant_put() };
             world.one(Command::GrantPut(put));
         }
         for (n, admitted) in (0..).zip(admitted) {
@@ -394,15 +308,9 @@ fn a_new_window_begins_at_zero_and_an_edit_resets_nothing() {
     world.one(Command::PolicyPut(policy_put(PolicyDigest([2; 32]), rows)));
     let mut again = intent(vec![allow(2, vec![charge(1, 1)])]);
     again.policy = Some(PolicyDigest([2; 32]));
-    assert_eq!(
-        denial(world.one(Command::Intent(again.clone()))).reason,
-        Some("limit")
-    );
+    assert_eq!(denial(world.one(Command::Intent(again.clone()))).reason, Some("limit"));
     world.clock = START + HOUR - 2;
-    assert_eq!(
-        denial(world.one(Command::Intent(again.clone()))).reason,
-        Some("limit")
-    );
+    assert_eq!(denial(world.one(Command::Intent(again.clone()))).reason, Some("limit"));
     let result = world.one(Command::Intent(again));
     assert_eq!(world.state.now(), Micros(START + HOUR));
     assert!(matches!(result, CommandResult::Admitted(_)), "{result:?}");
@@ -416,10 +324,7 @@ fn a_lowered_max_denies_even_a_zero_charge() {
     world.one(Command::PolicyPut(policy_put(PolicyDigest([2; 32]), rows)));
     let mut free = intent(vec![allow(2, vec![charge(0, 0)])]);
     free.policy = Some(PolicyDigest([2; 32]));
-    assert_eq!(
-        denial(world.one(Command::Intent(free))).reason,
-        Some("limit")
-    );
+    assert_eq!(denial(world.one(Command::Intent(free))).reason, Some("limit"));
 }
 
 #[test]
@@ -427,35 +332,17 @@ fn a_policy_denial_is_recorded_with_its_rule_and_message() {
     let cases = [
         (Cause::Default, "/default", Some("/default"), None, None),
         (Cause::Hidden, "/hide/post", Some("/hide"), None, None),
+        (Cause::Method { listed: true }, "/methods/deny", Some("/methods/deny"), None, None),
+        (Cause::Method { listed: false }, "/default", Some("/default"), None, None),
         (
-            Cause::Method { listed: true },
-            "/methods/deny",
-            Some("/methods/deny"),
-            None,
-            None,
-        ),
-        (
-            Cause::Method { listed: false },
-            "/default",
-            Some("/default"),
-            None,
-            None,
-        ),
-        (
-            Cause::Rule {
-                rule: 0,
-                indeterminate: false,
-            },
+            Cause::Rule { rule: 0, indeterminate: false },
             "/tools/post/require/args.channel-in",
             Some("/tools/post/require/0/conditions/0"),
             None,
             Some("only bot channels"),
         ),
         (
-            Cause::Rule {
-                rule: 0,
-                indeterminate: true,
-            },
+            Cause::Rule { rule: 0, indeterminate: true },
             "/tools/post/require/args.channel-in",
             Some("/tools/post/require/0/conditions/0"),
             Some("indeterminate"),
@@ -466,16 +353,10 @@ fn a_policy_denial_is_recorded_with_its_rule_and_message() {
         let mut world = World::hourly(9);
         let found = denial(world.one(Command::Intent(intent(vec![deny(1, cause)]))));
         assert_eq!(found.by, DeniedBy::Policy(cause));
-        assert_eq!(
-            (found.rule.as_str(), found.pointer.as_deref()),
-            (rule, pointer)
-        );
+        assert_eq!((found.rule.as_str(), found.pointer.as_deref()), (rule, pointer));
         assert_eq!((found.reason, found.message.as_deref()), (reason, message));
         let record = world.last();
-        assert_eq!(
-            (&record["verdict"], &record["rule"]),
-            (&"deny".into(), &rule.into())
-        );
+        assert_eq!((&record["verdict"], &record["rule"]), (&"deny".into(), &rule.into()));
         assert_eq!(record["pointer"].as_str(), pointer);
         assert_eq!(record["reason"].as_str(), reason);
         assert_eq!(record["message"].as_str(), message);
@@ -486,21 +367,14 @@ fn a_policy_denial_is_recorded_with_its_rule_and_message() {
 #[test]
 fn a_grant_without_policy_is_denied_whatever_its_node_says() {
     let mut world = World::hourly(9);
-    world.one(Command::GrantPut(GrantPut {
-        policy: None,
-        expected: 1,
-        ..grant_put()
-    }));
+    world.one(Command::GrantPut(GrantPut { policy: None, expected: 1, ..grant_put() }));
     let ask = |element| {
         let mut intent = intent(vec![element]);
         (intent.grant_revision, intent.policy) = (2, None);
         Command::Intent(intent)
     };
     let found = denial(world.one(ask(deny(1, Cause::NoPolicy))));
-    assert_eq!(
-        (found.rule.as_str(), found.reason),
-        ("/default", Some("no_policy"))
-    );
+    assert_eq!((found.rule.as_str(), found.reason), ("/default", Some("no_policy")));
     assert_eq!(found.pointer, None);
     assert!(world.last().get("policy").is_none());
     let rejected = CommandResult::Rejected(Rejection::Decision);
@@ -513,10 +387,7 @@ fn rows_that_the_tables_do_not_have_are_rejected() {
     let mut world = World::hourly(9);
     let before = world.records().len();
     let row = Rejection::Row { row: 1 };
-    let beyond = Cause::Rule {
-        rule: 1,
-        indeterminate: false,
-    };
+    let beyond = Cause::Rule { rule: 1, indeterminate: false };
     let elements = [deny(1, beyond), allow(1, vec![charge(1, 1)])];
     for element in elements {
         let result = world.one(Command::Intent(intent(vec![element])));
@@ -533,9 +404,7 @@ fn call_ids_are_unique_among_open_and_settled_calls() {
     assert_eq!(ask(&mut world, 1, vec![charge(0, 1)]), rejected);
     let twice = intent(vec![allow(2, vec![]), allow(2, vec![])]);
     assert_eq!(world.one(Command::Intent(twice)), rejected);
-    world.one(Command::Settle {
-        before: Micros(u64::MAX),
-    });
+    world.one(Command::Settle { before: Micros(u64::MAX) });
     assert_eq!(ask(&mut world, 1, vec![]), rejected);
     assert_eq!(world.used(), 0);
 }
@@ -570,33 +439,18 @@ fn a_batch_with_a_denial_runs_nothing_and_costs_nothing() {
             (call(4), None),
         ]
     );
-    assert_eq!(
-        world.records().len(),
-        before + 2,
-        "only the denied ones are recorded"
-    );
+    assert_eq!(world.records().len(), before + 2, "only the denied ones are recorded");
     assert_eq!((world.used(), world.state.open_count()), (0, 0));
 }
 
 #[test]
 fn a_batch_reserves_for_all_its_elements_together() {
     let mut world = World::hourly(3);
-    let pair = |a, b| {
-        intent(vec![
-            allow(a, vec![charge(0, 2)]),
-            allow(b, vec![charge(0, 1)]),
-        ])
-    };
+    let pair = |a, b| intent(vec![allow(a, vec![charge(0, 2)]), allow(b, vec![charge(0, 1)])]);
     let CommandResult::Admitted(calls) = world.one(Command::Intent(pair(1, 2))) else {
         panic!("admitted");
     };
-    assert_eq!(
-        calls
-            .iter()
-            .map(|admitted| admitted.call)
-            .collect::<Vec<_>>(),
-        [call(1), call(2)]
-    );
+    assert_eq!(calls.iter().map(|admitted| admitted.call).collect::<Vec<_>>(), [call(1), call(2)]);
     assert_eq!(calls[1].index, calls[0].index + 1);
     assert_eq!(world.used(), 3);
 }
@@ -623,14 +477,9 @@ fn assert_open_calls_bounded(mut world: World, full: usize) {
     assert_eq!(world.state.open_count_of(&GRANT), full - 1);
     let before = world.records().len();
     let mut charged = id(full);
-    charged.decision = tollbook_state::command::Decision::Allow {
-        charges: vec![charge(0, 1)],
-    };
+    charged.decision = tollbook_state::command::Decision::Allow { charges: vec![charge(0, 1)] };
     let two = intent(vec![charged, id(full + 1)]);
-    assert_eq!(
-        world.one(Command::Intent(two)),
-        CommandResult::Full(Bound::OpenPerGrant(full))
-    );
+    assert_eq!(world.one(Command::Intent(two)), CommandResult::Full(Bound::OpenPerGrant(full)));
     assert_eq!((world.records().len(), world.used()), (before, 0));
     let last = world.one(Command::Intent(intent(vec![id(full)])));
     assert!(matches!(last, CommandResult::Admitted(_)));
@@ -646,15 +495,10 @@ fn an_empty_or_oversized_intent_is_rejected() {
     let empty = CommandResult::Rejected(Rejection::Empty);
     assert_eq!(reject(&mut world, vec![]), empty);
     let too = |what, limit| CommandResult::Rejected(Rejection::TooLarge { what, limit });
-    let many = (0..=limits::ELEMENTS)
-        .map(|n| allow(u8::try_from(n).unwrap(), vec![]))
-        .collect();
+    let many = (0..=limits::ELEMENTS).map(|n| allow(u8::try_from(n).unwrap(), vec![])).collect();
     assert_eq!(reject(&mut world, many), too("elements", limits::ELEMENTS));
     let charges = vec![charge(0, 0); limits::CHARGES + 1];
-    assert_eq!(
-        reject(&mut world, vec![allow(1, charges)]),
-        too("charges", limits::CHARGES)
-    );
+    assert_eq!(reject(&mut world, vec![allow(1, charges)]), too("charges", limits::CHARGES));
 }
 
 #[test]
@@ -689,18 +533,11 @@ fn a_tool_list_gets_the_same_admission_checks_and_a_sequence_number() {
     assert!(matches!(result, CommandResult::Recorded { count: 1, .. }));
     let record = world.last();
     assert_eq!((&record["k"], &record["gs"]), (&"list".into(), &1.into()));
-    assert_eq!(
-        (&record["offered"], &record["shown"]),
-        (&5.into(), &2.into())
-    );
+    assert_eq!((&record["offered"], &record["shown"]), (&5.into(), &2.into()));
     let mut stale = list.clone();
     stale.policy = None;
     assert_eq!(world.one(Command::List(stale)), CommandResult::Stale);
-    world.one(Command::GrantRevoke {
-        actor: "admin".into(),
-        grant: GRANT,
-        expected: None,
-    });
+    world.one(Command::GrantRevoke { actor: "admin".into(), grant: GRANT, expected: None });
     let result = world.one(Command::List(list));
     assert_eq!(result, CommandResult::Unauthorised(Unauthorised::Revoked));
 }

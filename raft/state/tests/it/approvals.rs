@@ -24,21 +24,14 @@ fn office(version: u16) -> World {
         token: TokenHash([3; 32]),
         expires: Micros(START + 24 * HOUR),
     };
-    let put = ToolCommand::RolePut {
-        actor: "admin".into(),
-        staff,
-        replaces: None,
-    };
+    let put = ToolCommand::RolePut { actor: "admin".into(), staff, replaces: None };
     world.one(put.into());
     world
 }
 
 impl World {
     fn set_key(&mut self, name: &str, id: u8) {
-        let version = self
-            .state
-            .credential(None, name)
-            .map_or(0, |old| old.version);
+        let version = self.state.credential(None, name).map_or(0, |old| old.version);
         let put = VaultCommand::CredentialPut(vault::put(id, name, 1, version));
         self.one(Command::Vault(put));
     }
@@ -64,21 +57,14 @@ impl World {
                 seen: smallvec![],
                 ask: Some((hours * 3600, 1)),
             }],
-            exact: Some(ExactCall::Sealed {
-                digest: [arguments; 32],
-                parts: Vec::new(),
-            }),
+            exact: Some(ExactCall::Sealed { digest: [arguments; 32], parts: Vec::new() }),
             ..AdmissionControls::default()
         };
         let intent = Intent {
             server_revision: self.state.server(&SERVER).unwrap().revision,
             ..intent(vec![allow(id, vec![])])
         };
-        let result = self.one(Command::IntentControlled(
-            intent.into(),
-            None,
-            vec![controls],
-        ));
+        let result = self.one(Command::IntentControlled(intent.into(), None, vec![controls]));
         let CommandResult::Denied(mut all) = result else {
             assert!(matches!(result, CommandResult::Admitted(_)), "{result:?}");
             return None;
@@ -94,26 +80,14 @@ impl World {
     }
 
     fn approve(&mut self, request: &str) {
-        let decide = ToolCommand::Decide {
-            user: "bob".into(),
-            request: request.into(),
-            refusal: None,
-        };
-        assert!(matches!(
-            self.one(decide.into()),
-            CommandResult::Recorded { .. }
-        ));
+        let decide =
+            ToolCommand::Decide { user: "bob".into(), request: request.into(), refusal: None };
+        assert!(matches!(self.one(decide.into()), CommandResult::Recorded { .. }));
     }
 
     fn upgrade_for_terms(&mut self) {
-        self.one(Command::NodeStart {
-            software: String::new(),
-            start: 2,
-            speaks: APPROVAL_TERMS,
-        });
-        self.one(Command::Version {
-            version: APPROVAL_TERMS,
-        });
+        self.one(Command::NodeStart { software: String::new(), start: 2, speaks: APPROVAL_TERMS });
+        self.one(Command::Version { version: APPROVAL_TERMS });
         assert_eq!(self.state.version(), APPROVAL_TERMS);
     }
 }
@@ -197,11 +171,7 @@ fn an_auditor_needs_the_version_of_payloads_and_decides_nothing() {
             token: TokenHash([4; 32]),
             expires: Micros(START + 24 * HOUR),
         };
-        let put = ToolCommand::RolePut {
-            actor: "admin".into(),
-            staff,
-            replaces: None,
-        };
+        let put = ToolCommand::RolePut { actor: "admin".into(), staff, replaces: None };
         world.one(put.into());
         let is_assigned = world.state.role_assignment_of("ida").is_some();
         assert_eq!(is_assigned, version == PAYLOADS);

@@ -15,14 +15,8 @@ fn sign_in(number: u8, revision: u64, owner: &str) -> Command {
     let mut code = code(number);
     code.owner = owner.into();
     let put = AssertedSignIn {
-        subject: Subject {
-            issuer: "https://login.example".into(),
-            id: "7".into(),
-        },
-        groups: Some(AssertedGroups {
-            groups: vec!["staff".into()],
-            issued: Micros(START),
-        }),
+        subject: Subject { issuer: "https://login.example".into(), id: "7".into() },
+        groups: Some(AssertedGroups { groups: vec!["staff".into()], issued: Micros(START) }),
         code,
         grant: GRANT,
         parts: Vec::new(),
@@ -49,12 +43,8 @@ fn world() -> (World, u64) {
         max_lifetime_seconds: 300,
         rules: Vec::new(),
     };
-    let trust = IssuerCommand::Put {
-        actor: "admin".into(),
-        name: "idp".into(),
-        settings,
-        expected: 0,
-    };
+    let trust =
+        IssuerCommand::Put { actor: "admin".into(), name: "idp".into(), settings, expected: 0 };
     let mut world = World::of_version(IDENTITY);
     world.run(vec![rules("{}").into(), trust.into()]);
     let revision = world.state.issuer("idp").unwrap().revision;

@@ -7,10 +7,7 @@ use tollbook_state::{CommandResult, Rejection, limits};
 
 fn batch(place: BatchId, call: u8) -> Vec<u8> {
     let command = Command::Intent(intent(vec![allow(call, vec![charge(0, 1)])]));
-    encode_batch(&Batch {
-        place,
-        commands: vec![command],
-    })
+    encode_batch(&Batch { place, commands: vec![command] })
 }
 
 #[test]
@@ -29,19 +26,8 @@ fn a_batch_that_comes_twice_has_no_effects_the_second_time() {
 #[test]
 fn batches_of_one_boot_may_come_out_of_order() {
     let mut world = World::hourly(99);
-    let at = |sequence| BatchId {
-        node: 3,
-        boot: 7,
-        sequence,
-    };
-    for (sequence, new) in [
-        (5, true),
-        (3, true),
-        (5, false),
-        (3, false),
-        (4, true),
-        (70, true),
-    ] {
+    let at = |sequence| BatchId { node: 3, boot: 7, sequence };
+    for (sequence, new) in [(5, true), (3, true), (5, false), (3, false), (4, true), (70, true)] {
         let call = u8::try_from(sequence).unwrap();
         let effects = world.batch(&batch(at(sequence), call));
         assert_eq!(effects.receipts.is_some(), new, "{sequence}");
@@ -59,25 +45,13 @@ fn boots_of_a_node_are_remembered_up_to_a_bound_the_oldest_forgotten_first() {
     let keep = u64::try_from(limits::BOOTS_PER_NODE).unwrap();
     // Boot IDs are random, so a boot's age is determined by when it was first seen.
     let boot = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let place = |n| BatchId {
-        node: 3,
-        boot: boot(n),
-        sequence: 1,
-    };
-    let empty = |place| {
-        encode_batch(&Batch {
-            place,
-            commands: vec![],
-        })
-    };
+    let place = |n| BatchId { node: 3, boot: boot(n), sequence: 1 };
+    let empty = |place| encode_batch(&Batch { place, commands: vec![] });
     for n in 1..=keep + 1 {
         assert!(world.batch(&empty(place(n))).receipts.is_some());
     }
     for n in 2..=keep + 1 {
-        assert!(
-            world.batch(&empty(place(n))).receipts.is_none(),
-            "{n} is remembered"
-        );
+        assert!(world.batch(&empty(place(n))).receipts.is_none(), "{n} is remembered");
     }
     let rows = world.rows.keys().filter(|key| key[0] == b'o').count();
     assert_eq!(rows, limits::BOOTS_PER_NODE + 1, "and the world's own boot");
@@ -85,17 +59,10 @@ fn boots_of_a_node_are_remembered_up_to_a_bound_the_oldest_forgotten_first() {
 
 #[test]
 fn commands_encoded_one_by_one_make_the_same_batch() {
-    let place = BatchId {
-        node: 1,
-        boot: u64::MAX,
-        sequence: 300,
-    };
+    let place = BatchId { node: 1, boot: u64::MAX, sequence: 300 };
     let commands: Vec<Command> = (0..200).map(|_| Command::Seal).collect();
     let encoded: Vec<Vec<u8>> = commands.iter().map(encode_command).collect();
-    assert_eq!(
-        encode_batch_of(place, &encoded),
-        encode_batch(&Batch { place, commands })
-    );
+    assert_eq!(encode_batch_of(place, &encoded), encode_batch(&Batch { place, commands }));
 }
 
 #[test]
@@ -144,20 +111,8 @@ fn a_batch_with_too_many_commands_or_sequence_zero_is_rejected() {
     let commands = vec![Command::Seal; limits::BATCH_COMMANDS + 1];
     let effects = world.batch(&encode_batch(&Batch { place, commands }));
     let limit = limits::BATCH_COMMANDS;
-    assert_eq!(
-        effects.rejected,
-        Some(Rejection::TooLarge {
-            what: "commands",
-            limit
-        })
-    );
-    let zero = BatchId {
-        sequence: 0,
-        ..place
-    };
-    assert_eq!(
-        world.batch(&batch(zero, 1)).rejected,
-        Some(Rejection::Sequence)
-    );
+    assert_eq!(effects.rejected, Some(Rejection::TooLarge { what: "commands", limit }));
+    let zero = BatchId { sequence: 0, ..place };
+    assert_eq!(world.batch(&batch(zero, 1)).rejected, Some(Rejection::Sequence));
     assert_eq!(world.state.open_count(), 0);
 }

@@ -24,12 +24,7 @@ pub(crate) fn role(user: &str, role: StaffRole, servers: &[&str]) -> ScopedRole 
 
 pub(crate) fn assign(role: ScopedRole) -> Command {
     let (actor, replaces) = ("admin".into(), None);
-    AdminCommand::RoleAssign {
-        actor,
-        role,
-        replaces,
-    }
-    .into()
+    AdminCommand::RoleAssign { actor, role, replaces }.into()
 }
 
 pub(crate) fn new_grant(number: u8) -> Command {
@@ -46,10 +41,7 @@ pub(crate) fn propose(id: &str, change: ProposedChange) -> Command {
 }
 
 pub(crate) fn set(actor: &str, basis: Option<[u8; 32]>, all: &[Command]) -> ProposedChange {
-    let plan = basis.map(|basis| PlanOrigin {
-        basis,
-        source: "4f2a9c1".into(),
-    });
+    let plan = basis.map(|basis| PlanOrigin { basis, source: "4f2a9c1".into() });
     ProposedChange::Set(ChangeSet::new(actor.into(), "title".into(), plan, all))
 }
 
@@ -60,20 +52,12 @@ pub(crate) fn rename(from: &str, to: &str) -> Command {
 
 pub(crate) fn approve(user: &str, request: &str) -> Command {
     let (user, request, reason) = (user.into(), request.into(), "ticket 7".into());
-    AdminCommand::Approve {
-        user,
-        request,
-        reason,
-    }
-    .into()
+    AdminCommand::Approve { user, request, reason }.into()
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
-    let tool_reject = AdminCommand::ToolReject {
-        actor: "admin".into(),
-        server: SERVER,
-        hash: [3; 32],
-    };
+    let tool_reject =
+        AdminCommand::ToolReject { actor: "admin".into(), server: SERVER, hash: [3; 32] };
     let pin = AdminCommand::ToolsPin {
         actor: "admin".into(),
         server: SERVER,
@@ -99,60 +83,33 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         reason: "no".into(),
         message: "ask Ann".into(),
     };
-    let seen = ToolCommand::Seen {
-        grant: GRANT,
-        labels: ["pii".into()].into_iter().collect(),
-        bytes: 9,
-    };
+    let seen =
+        ToolCommand::Seen { grant: GRANT, labels: ["pii".into()].into_iter().collect(), bytes: 9 };
     vec![
         ("tool_reject", tool_reject.into()),
         ("reject", reject.into()),
         ("seen", seen.into()),
-        (
-            "role_assign",
-            assign(role("bob", StaffRole::Approver, &["chat"])),
-        ),
+        ("role_assign", assign(role("bob", StaffRole::Approver, &["chat"]))),
         ("sso_role", from_sso.into()),
         ("tools_pin", pin.into()),
-        (
-            "propose_set",
-            propose("a", set("ann", None, &[propose("", policy)])),
-        ),
-        (
-            "propose_plan",
-            propose("b", set("ann", Some([3; 32]), &[new_grant(1)])),
-        ),
+        ("propose_set", propose("a", set("ann", None, &[propose("", policy)]))),
+        ("propose_plan", propose("b", set("ann", Some([3; 32]), &[new_grant(1)]))),
         ("propose_everything", propose("c", strictest)),
         ("propose_action", propose("d", action)),
         ("approve", approve("bob", "a")),
         ("user_rename", rename("ann", "anne")),
-        (
-            "ticket_login",
-            ConsoleCommand::TicketUse(TokenHash([7; 32]), Some(login)).into(),
-        ),
+        ("ticket_login", ConsoleCommand::TicketUse(TokenHash([7; 32]), Some(login)).into()),
     ]
 }
 
 pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     let mut world = World::of_version(CHANGE_SETS);
-    let all = commands()
-        .into_iter()
-        .filter(|(name, _)| *name != "tool_reject");
+    let all = commands().into_iter().filter(|(name, _)| *name != "tool_reject");
     world.run(all.map(|(_, command)| command).collect());
-    let row = |letter| {
-        world
-            .rows
-            .clone()
-            .into_iter()
-            .find(|(key, _)| key[0] == letter)
-    };
-    [
-        (b'G', "policy_authors"),
-        (b'O', "role_terms"),
-        (b'Q', "pinned_hashes"),
-    ]
-    .map(|(letter, name)| (name, row(letter).expect(name)))
-    .into()
+    let row = |letter| world.rows.clone().into_iter().find(|(key, _)| key[0] == letter);
+    [(b'G', "policy_authors"), (b'O', "role_terms"), (b'Q', "pinned_hashes")]
+        .map(|(letter, name)| (name, row(letter).expect(name)))
+        .into()
 }
 
 /// The row that names the objects of applied files.
@@ -171,21 +128,14 @@ fn a_set_that_fails_at_any_step_leaves_no_change_and_no_record() {
     let mut world = World::of_version(CHANGE_SETS);
     let (before, records) = (world.state.configuration_digest(), world.of_kind("admin"));
     for at in 0..=3 {
-        let mut all = vec![
-            new_grant(1),
-            assign(role("bob", StaffRole::Reader, &[])),
-            new_grant(2),
-        ];
+        let mut all = vec![new_grant(1), assign(role("bob", StaffRole::Reader, &[])), new_grant(2)];
         all.insert(at, rename("nobody", "somebody"));
         let result = world.one(propose("a", set("ann", Some(before), &all)));
         assert_eq!(result, CommandResult::NotFound);
         assert_eq!(world.state.configuration_digest(), before);
         assert_eq!(world.of_kind("admin"), records);
     }
-    world.one(propose(
-        "a",
-        set("ann", Some(before), &[new_grant(1), new_grant(2)]),
-    ));
+    world.one(propose("a", set("ann", Some(before), &[new_grant(1), new_grant(2)])));
     assert_eq!(world.state.grants().count(), 3);
     let last = world.last();
     assert_eq!([&last["action"], &last["name"]], ["apply", "4f2a9c1"]);
@@ -223,10 +173,7 @@ fn a_rename_keeps_grants_and_role_and_rejects_a_taken_name() {
     assert_eq!(taken, CommandResult::Conflict { revision: 0 });
     world.one(rename("Ann", "anne"));
     assert!(!world.state.knows_user("ann"));
-    assert_eq!(
-        world.state.grant(&GRANT).unwrap().owner.as_deref(),
-        Some("anne")
-    );
+    assert_eq!(world.state.grant(&GRANT).unwrap().owner.as_deref(), Some("anne"));
     assert_eq!(world.state.role_servers("anne"), ["chat"]);
     world.check_objects();
 }

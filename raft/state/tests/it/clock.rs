@@ -42,22 +42,12 @@ fn a_clamp_of_more_than_a_second_is_recorded_once_where_it_begins() {
 #[test]
 fn an_accepted_clock_jump_records_its_actor() {
     let mut world = World::hourly(9);
-    let result = world.one(Command::ClockAccept {
-        actor: "operator".into(),
-    });
+    let result = world.one(Command::ClockAccept { actor: "operator".into() });
     assert!(matches!(result, CommandResult::Recorded { count: 2, .. }));
     let records = world.records();
-    let [.., clock, admin] = records.as_slice() else {
-        panic!("two records")
-    };
-    assert_eq!(
-        (&clock["k"], &clock["accepted"]),
-        (&"clock".into(), &true.into())
-    );
-    assert_eq!(
-        (&admin["action"], &admin["actor"]),
-        (&"clock_accept".into(), &"operator".into())
-    );
+    let [.., clock, admin] = records.as_slice() else { panic!("two records") };
+    assert_eq!((&clock["k"], &clock["accepted"]), (&"clock".into(), &true.into()));
+    assert_eq!((&admin["action"], &admin["actor"]), (&"clock_accept".into(), &"operator".into()));
 }
 
 #[test]
@@ -78,11 +68,7 @@ fn nothing_but_genesis_is_applied_before_genesis() {
         Command::Seal,
         node_start(1),
         Command::Intent(intent(vec![allow(1, vec![])])),
-        Command::GrantRevoke {
-            actor: "admin".into(),
-            grant: GRANT,
-            expected: None,
-        },
+        Command::GrantRevoke { actor: "admin".into(), grant: GRANT, expected: None },
     ];
     for result in world.run(early) {
         assert_eq!(result, CommandResult::Rejected(Rejection::NoGenesis));
@@ -90,10 +76,7 @@ fn nothing_but_genesis_is_applied_before_genesis() {
     assert!(world.frames.is_empty());
     stamp(&mut world, 5);
     assert!(world.frames.is_empty(), "no clock record either");
-    let results = world.run(vec![
-        Command::Genesis(genesis()),
-        Command::Genesis(genesis()),
-    ]);
+    let results = world.run(vec![Command::Genesis(genesis()), Command::Genesis(genesis())]);
     assert_eq!(results[0], CommandResult::Recorded { first: 0, count: 1 });
     assert_eq!(results[1], CommandResult::Rejected(Rejection::Genesis));
     assert_eq!(world.records().len(), 1);
@@ -109,27 +92,15 @@ fn a_genesis_whose_record_could_not_hold_it_whole_is_rejected() {
     };
     let too = |what, limit| CommandResult::Rejected(Rejection::TooLarge { what, limit });
     let line = CommandResult::Rejected(Rejection::Line);
-    assert_eq!(
-        with(|g| g.origin = "x".repeat(256)),
-        too("origin", limits::ORIGIN_BYTES)
-    );
+    assert_eq!(with(|g| g.origin = "x".repeat(256)), too("origin", limits::ORIGIN_BYTES));
     assert_eq!(with(|g| g.origin = "a\nb".into()), line);
     assert_eq!(with(|g| g.origin = String::new()), line);
-    assert_eq!(
-        with(|g| g.log_key = "x".repeat(341)),
-        too("text", limits::GENESIS_TEXT_BYTES)
-    );
+    assert_eq!(with(|g| g.log_key = "x".repeat(341)), too("text", limits::GENESIS_TEXT_BYTES));
     let many = too("members", limits::GENESIS_MEMBERS);
-    assert_eq!(
-        with(|g| g.members = (0..33).map(|n| (n, "k".into())).collect()),
-        many
-    );
+    assert_eq!(with(|g| g.members = (0..33).map(|n| (n, "k".into())).collect()), many);
     let prior = "o\n1\nAAAA\n";
     let mut world = World::empty();
-    let genesis = tollbook_state::command::Genesis {
-        prior: Some(prior.into()),
-        ..genesis()
-    };
+    let genesis = tollbook_state::command::Genesis { prior: Some(prior.into()), ..genesis() };
     world.one(Command::Genesis(genesis));
     assert_eq!(world.last()["prior"], prior);
 }

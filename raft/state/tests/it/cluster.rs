@@ -11,28 +11,13 @@ use tollbook_state::{CommandResult, JoinRefusal, Payload, limits};
 
 #[derive(Clone, Debug)]
 enum Step {
-    Join {
-        token: u8,
-        name: u8,
-        forged: bool,
-    },
+    Join { token: u8, name: u8, forged: bool },
     Key(u8),
-    Lead {
-        elected: bool,
-        node: u32,
-    },
+    Lead { elected: bool, node: u32 },
     Members(Vec<u32>),
     Recover,
-    Start {
-        node: u32,
-        boot: u64,
-        start: u64,
-        speaks: u16,
-    },
-    Token {
-        token: u8,
-        life: u64,
-    },
+    Start { node: u32, boot: u64, start: u64, speaks: u16 },
+    Token { token: u8, life: u64 },
     Version(u16),
     Wait(u64),
 }
@@ -64,9 +49,7 @@ struct Oracle {
 impl Oracle {
     fn newest(&self, node: u32) -> Option<(u64, u64, u16)> {
         let of_node = self.starts.iter().filter(|start| start.0 == node);
-        of_node
-            .map(|(_, start, boot, speaks)| (*start, *boot, *speaks))
-            .max()
+        of_node.map(|(_, start, boot, speaks)| (*start, *boot, *speaks)).max()
     }
 
     fn removed(&self, node: u32) -> bool {
@@ -96,22 +79,14 @@ impl Oracle {
         if now >= found.expires {
             return refused(JoinRefusal::Expired);
         }
-        let holder = self
-            .members
-            .iter()
-            .copied()
-            .find(|node| format!("n{node}") == name);
+        let holder = self.members.iter().copied().find(|node| format!("n{node}") == name);
         let pending = self.tokens.values().filter(|token| now < token.expires);
         let pending = pending.filter_map(|token| token.joined.as_ref());
         let pending = pending.filter(|(node, of)| of == name && !self.removed(*node));
         if let Some(node) = holder.or_else(|| pending.map(|(node, _)| *node).next()) {
             return refused(JoinRefusal::NameTaken { node });
         }
-        let node = self
-            .ever
-            .union(&self.given)
-            .max()
-            .map_or(1, |highest| highest + 1);
+        let node = self.ever.union(&self.given).max().map_or(1, |highest| highest + 1);
         self.given.insert(node);
         self.tokens.get_mut(&token).unwrap().joined = Some((node, name.into()));
         (CommandResult::Joined { node }, true)
@@ -121,10 +96,7 @@ impl Oracle {
     fn deaf(&self, version: u16) -> Option<CommandResult> {
         let speaks = |node: &u32| self.newest(*node).map_or(0, |(_, _, speaks)| speaks);
         let deaf = self.members.iter().find(|node| speaks(node) < version);
-        deaf.map(|node| CommandResult::NotSpoken {
-            node: *node,
-            speaks: speaks(node),
-        })
+        deaf.map(|node| CommandResult::NotSpoken { node: *node, speaks: speaks(node) })
     }
 }
 
@@ -149,11 +121,7 @@ impl Pair {
             ..Oracle::default()
         };
         let records = world.records().len();
-        Self {
-            world,
-            oracle,
-            records,
-        }
+        Self { world, oracle, records }
     }
 
     /// The replicated time that the next batch will have.
@@ -170,11 +138,7 @@ impl Pair {
     fn start(&mut self, node: u32, boot: u64, start: u64, speaks: u16) {
         (self.world.node, self.world.boot) = (node, boot);
         let software = "x".into();
-        let result = self.world.one(Command::NodeStart {
-            software,
-            start,
-            speaks,
-        });
+        let result = self.world.one(Command::NodeStart { software, start, speaks });
         let newest = self.oracle.newest(node);
         if speaks < self.oracle.version {
             assert!(matches!(result, CommandResult::Rejected(_)));
@@ -183,10 +147,7 @@ impl Pair {
         match newest {
             Some((known, its, _)) if (start, boot) == (known, its) => self.recorded(0),
             Some((known, its, _)) if start <= known => {
-                let refused = CommandResult::StartRefused {
-                    start: known,
-                    boot: its,
-                };
+                let refused = CommandResult::StartRefused { start: known, boot: its };
                 assert_eq!(result, refused);
                 let first = self.oracle.refused.insert((node, boot));
                 self.recorded(usize::from(first));
@@ -217,15 +178,10 @@ impl Pair {
 
     fn token(&mut self, token: u8, life: u64) {
         let now = self.next_time();
-        let put = JoinTokenPut {
-            expires: Micros(now + life),
-            ..join_token(token)
-        };
+        let put = JoinTokenPut { expires: Micros(now + life), ..join_token(token) };
         let result = self.world.one(Command::JoinTokenPut(put));
         let keep = limits::JOIN_TOKEN_KEEP_US;
-        self.oracle
-            .tokens
-            .retain(|_, token| now < token.expires + keep);
+        self.oracle.tokens.retain(|_, token| now < token.expires + keep);
         let known = self.oracle.tokens.get(&token).map(|token| token.expires);
         match known {
             Some(expires) if expires != now + life => {
@@ -263,21 +219,14 @@ impl Pair {
             return self.recorded(0);
         }
         self.oracle.version = self.oracle.version.max(version);
-        let put = CommandResult::Put {
-            revision: u64::from(self.oracle.version),
-            changed: raised,
-        };
+        let put = CommandResult::Put { revision: u64::from(self.oracle.version), changed: raised };
         assert_eq!(result, put);
         self.recorded(usize::from(raised));
     }
 
     fn step(&mut self, step: Step) {
         match step {
-            Step::Join {
-                token,
-                name,
-                forged,
-            } => {
+            Step::Join { token, name, forged } => {
                 let name = format!("n{name}");
                 let mut ask = join(token, &name);
                 if forged {
@@ -306,12 +255,7 @@ impl Pair {
                 self.oracle.epochs += 1;
                 self.recorded(2);
             }
-            Step::Start {
-                node,
-                boot,
-                start,
-                speaks,
-            } => self.start(node, boot, start, speaks),
+            Step::Start { node, boot, start, speaks } => self.start(node, boot, start, speaks),
             Step::Token { token, life } => self.token(token, life),
             Step::Version(version) => self.version(version),
             Step::Wait(us) => self.world.wait(us),

@@ -15,30 +15,16 @@ fn revision(digest: u8) -> PolicyPut {
 }
 
 fn propose(digest: u8, kind: ChangeKind) -> Command {
-    ConsoleCommand::Propose(
-        digest.to_string(),
-        ProposedChange::Policy(revision(digest)),
-        kind,
-    )
-    .into()
+    ConsoleCommand::Propose(digest.to_string(), ProposedChange::Policy(revision(digest)), kind)
+        .into()
 }
 
 fn force(setting: TwoPersonMode) -> Command {
-    ConsoleCommand::Force {
-        actor: "admin".into(),
-        setting,
-        reason: Some("lost".into()),
-    }
-    .into()
+    ConsoleCommand::Force { actor: "admin".into(), setting, reason: Some("lost".into()) }.into()
 }
 
 fn ticket(hash: u8, holder: TicketHolder) -> Ticket {
-    Ticket {
-        hash: TokenHash([hash; 32]),
-        holder,
-        until: Micros(START + HOUR),
-        is_used: false,
-    }
+    Ticket { hash: TokenHash([hash; 32]), holder, until: Micros(START + HOUR), is_used: false }
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
@@ -46,14 +32,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let session = ticket(2, TicketHolder::User("ann".into()));
     vec![
         ("force", force(TwoPersonMode::Loosens)),
-        (
-            "propose_policy",
-            propose(100, ChangeKind::Tightening(DIGEST)),
-        ),
-        (
-            "propose_setting",
-            ConsoleCommand::Propose("a".into(), never, ChangeKind::Change).into(),
-        ),
+        ("propose_policy", propose(100, ChangeKind::Tightening(DIGEST))),
+        ("propose_setting", ConsoleCommand::Propose("a".into(), never, ChangeKind::Change).into()),
         (
             "decide_change",
             ConsoleCommand::Decide {
@@ -63,35 +43,18 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
             }
             .into(),
         ),
-        (
-            "ticket_put",
-            ConsoleCommand::TicketPut(ticket(1, TicketHolder::Grant(GRANT))).into(),
-        ),
-        (
-            "ticket_use",
-            ConsoleCommand::TicketUse(TokenHash([1; 32]), Some(session)).into(),
-        ),
+        ("ticket_put", ConsoleCommand::TicketPut(ticket(1, TicketHolder::Grant(GRANT))).into()),
+        ("ticket_use", ConsoleCommand::TicketUse(TokenHash([1; 32]), Some(session)).into()),
     ]
 }
 
 pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     let mut world = World::of_version(CONSOLE);
     world.run(commands().into_iter().map(|(_, command)| command).collect());
-    let row = |letter| {
-        world
-            .rows
-            .clone()
-            .into_iter()
-            .find(|(key, _)| key[0] == letter)
-    };
-    [
-        (b'D', "change"),
-        (b'E', "change_control"),
-        (b'F', "former"),
-        (b'H', "ticket"),
-    ]
-    .map(|(letter, name)| (name, row(letter).expect(name)))
-    .into()
+    let row = |letter| world.rows.clone().into_iter().find(|(key, _)| key[0] == letter);
+    [(b'D', "change"), (b'E', "change_control"), (b'F', "former"), (b'H', "ticket")]
+        .map(|(letter, name)| (name, row(letter).expect(name)))
+        .into()
 }
 
 #[test]
@@ -102,32 +65,19 @@ fn a_lagging_node_cannot_bypass_two_person_approval() {
         world.one(Command::PolicyPut(revision(100))),
         CommandResult::NotDecided(ApprovalFailure::Alone)
     );
-    let both = world.run(
-        [100, 101]
-            .map(|digest| propose(digest, ChangeKind::Tightening(DIGEST)))
-            .into(),
-    );
+    let both =
+        world.run([100, 101].map(|digest| propose(digest, ChangeKind::Tightening(DIGEST))).into());
     assert!(matches!(
         both[..],
-        [
-            CommandResult::Put { changed: true, .. },
-            CommandResult::Recorded { .. }
-        ]
+        [CommandResult::Put { changed: true, .. }, CommandResult::Recorded { .. }]
     ));
 }
 
 #[test]
 fn changes_are_bounded_and_end_after_a_week() {
     let mut world = World::of_version(CONSOLE);
-    world.run(
-        (100..164)
-            .map(|digest| propose(digest, ChangeKind::Proposal))
-            .collect(),
-    );
-    assert_eq!(
-        world.one(propose(200, ChangeKind::Proposal)),
-        CommandResult::Full(Bound::Changes)
-    );
+    world.run((100..164).map(|digest| propose(digest, ChangeKind::Proposal)).collect());
+    assert_eq!(world.one(propose(200, ChangeKind::Proposal)), CommandResult::Full(Bound::Changes));
     world.wait(limits::WEEK_US);
     world.one(propose(200, ChangeKind::Proposal));
     assert_eq!(world.state.change_requests().count(), 1);
@@ -136,11 +86,7 @@ fn changes_are_bounded_and_end_after_a_week() {
 #[test]
 fn the_last_twenty_texts_are_kept() {
     let mut world = World::of_version(CONSOLE);
-    world.run(
-        (100..130)
-            .map(|digest| Command::PolicyPut(revision(digest)))
-            .collect(),
-    );
+    world.run((100..130).map(|digest| Command::PolicyPut(revision(digest))).collect());
     let kept = (0..40).filter(|at| world.state.former_text(&revision(0).name, *at).is_some());
     assert_eq!(Vec::from_iter(kept), Vec::from_iter(11..=30));
 }
@@ -157,10 +103,7 @@ fn a_ticket_is_used_once_and_in_time() {
         world.one(ConsoleCommand::TicketUse(TokenHash([hash; 32]), None).into())
             != CommandResult::NotFound
     };
-    assert_eq!(
-        [1, 1, 3].map(|hash| works(&mut world, hash)),
-        [true, false, false]
-    );
+    assert_eq!([1, 1, 3].map(|hash| works(&mut world, hash)), [true, false, false]);
     world.wait(HOUR);
     assert!(!works(&mut world, 2));
 }

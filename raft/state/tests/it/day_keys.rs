@@ -14,10 +14,7 @@ use crate::world::{GRANT, START, World};
 pub(crate) const TODAY: u32 = 20_781;
 
 fn key(byte: u8) -> SealedDayKey {
-    SealedDayKey {
-        generation: 1,
-        bytes: [byte; 32],
-    }
+    SealedDayKey { generation: 1, bytes: [byte; 32] }
 }
 
 pub(crate) fn put(
@@ -27,27 +24,16 @@ pub(crate) fn put(
     replaces: bool,
 ) -> Command {
     let keys = days.into_iter().map(|day| (day, key(byte))).collect();
-    Command::SealedKeysPut {
-        grant,
-        keys,
-        replaces,
-    }
+    Command::SealedKeysPut { grant, keys, replaces }
 }
 
 fn erase(day: u32) -> Command {
-    Command::Erase {
-        actor: "admin".into(),
-        grant: GRANT,
-        day,
-    }
+    Command::Erase { actor: "admin".into(), grant: GRANT, day }
 }
 
 /// The day and the first byte of each key on disk.
 fn on_disk(world: &World) -> Vec<(u32, u8)> {
-    let rows = world
-        .rows
-        .iter()
-        .filter_map(|(key, value)| DiskDayKey::decode(key, value));
+    let rows = world.rows.iter().filter_map(|(key, value)| DiskDayKey::decode(key, value));
     rows.map(|row| (row.day, row.sealed.bytes[0])).collect()
 }
 
@@ -60,8 +46,7 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     world.run(vec![put(GRANT, [1, TODAY], 7, false), erase(1)]);
     let names = BTreeMap::from([(b'6', "grant_days"), (b'~', "sealed_day_key")]);
     let rows = world.rows.into_iter();
-    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value))))
-        .collect()
+    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value)))).collect()
 }
 
 #[test]
@@ -75,52 +60,25 @@ fn past_keys_stay_on_disk_and_a_backup_has_them() {
     assert_eq!(found, [sealed, sealed, Some(StoredDayKey::OnDisk), None]);
     let rows = Vec::from_iter(world.rows.clone());
     let backup = [encode_row_count(rows.len() - 1000), encode_rows(&rows)].concat();
-    assert_eq!(
-        State::from_bytes(&backup)
-            .unwrap()
-            .day_key(&GRANT, TODAY - 999),
-        sealed
-    );
+    assert_eq!(State::from_bytes(&backup).unwrap().day_key(&GRANT, TODAY - 999), sealed);
 }
 
 #[test]
 fn the_first_key_stays_and_an_erased_day_gets_no_other() {
     let mut world = World::of_version(SEALED_DAY_KEYS);
-    world.run(vec![
-        put(GRANT, [5, 6, TODAY], 7, false),
-        erase(5),
-        erase(TODAY),
-    ]);
-    let plain = |day| Command::DayKeyPut {
-        grant: GRANT,
-        day,
-        key: DayKey([9; 32]),
-    };
-    world.run(vec![
-        put(GRANT, [5, 6, TODAY], 8, false),
-        plain(5),
-        plain(6),
-    ]);
+    world.run(vec![put(GRANT, [5, 6, TODAY], 7, false), erase(5), erase(TODAY)]);
+    let plain = |day| Command::DayKeyPut { grant: GRANT, day, key: DayKey([9; 32]) };
+    world.run(vec![put(GRANT, [5, 6, TODAY], 8, false), plain(5), plain(6)]);
     assert_eq!(on_disk(&world), [(6, 7)]);
     assert_eq!(Vec::from_iter(world.state.days_with_keys(GRANT)), [6]);
-    assert!(
-        !world
-            .state
-            .to_bytes()
-            .windows(32)
-            .any(|bytes| bytes == [7; 32])
-    );
+    assert!(!world.state.to_bytes().windows(32).any(|bytes| bytes == [7; 32]));
 }
 
 #[test]
 fn encrypting_replaces_plaintext_and_does_not_revive_an_erased_key() {
     let mut world = World::of_version(SEALED_DAY_KEYS);
     world.day_keys(3);
-    world.run(vec![
-        put(GRANT, [0], 8, false),
-        erase(1),
-        put(GRANT, 0..4, 7, true),
-    ]);
+    world.run(vec![put(GRANT, [0], 8, false), erase(1), put(GRANT, 0..4, 7, true)]);
     assert_eq!(on_disk(&world), [(0, 7), (2, 7)]);
     assert_eq!(world.state.plain_day_keys().len(), 0);
     assert!(world.state.has_had_day_key(&GRANT, 1));
@@ -129,18 +87,12 @@ fn encrypting_replaces_plaintext_and_does_not_revive_an_erased_key() {
 #[test]
 fn pruning_deletes_old_keys_in_bounded_steps() {
     let mut world = World::of_version(SEALED_DAY_KEYS);
-    world.run(vec![
-        put(GRANT, 0..1000, 7, false),
-        put(GRANT, TODAY - 99..=TODAY, 7, false),
-    ]);
+    world.run(vec![put(GRANT, 0..1000, 7, false), put(GRANT, TODAY - 99..=TODAY, 7, false)]);
     world.one(Command::Seal);
     let records = world.records().len();
     world.one(Command::PruneBefore {
         actor: "admin".into(),
-        pruned: Pruned {
-            before: records as u64,
-            edge: vec![vec![[0; 32]; records]],
-        },
+        pruned: Pruned { before: records as u64, edge: vec![vec![[0; 32]; records]] },
         since: Micros(START),
     });
     world.one(Command::Seal);

@@ -20,9 +20,7 @@ fn text_of(world: &World, digest: u8) -> String {
     let digest = tollbook_audit::hex(&[digest; 32]);
     let parts = world.of_kind("text").into_iter();
     let parts = parts.filter(|part| part["digest"] == *digest);
-    parts
-        .map(|part| part["chunk"].as_str().unwrap().to_owned())
-        .collect()
+    parts.map(|part| part["chunk"].as_str().unwrap().to_owned()).collect()
 }
 
 fn listed(hash: u8) -> Command {
@@ -75,10 +73,7 @@ fn an_older_cluster_writes_nothing_new() {
         Command::PolicyPut(policy_put(PolicyDigest([2; 32]), vec![])),
     ]);
     for record in world.records() {
-        assert!(
-            record.get("fields").is_none() && record["k"] != "text",
-            "{record}"
-        );
+        assert!(record.get("fields").is_none() && record["k"] != "text", "{record}");
     }
 }
 
@@ -87,64 +82,31 @@ fn a_long_policy_is_recorded_whole_and_a_definition_only_once_accepted() {
     let mut world = World::of_version(PAYLOADS);
     let text = "\"é\n\u{2028}".repeat(20_000);
     let put = policy_put(PolicyDigest([2; 32]), vec![]);
-    world.one(Command::PolicyPut(PolicyPut {
-        text: text.clone(),
-        ..put
-    }));
+    world.one(Command::PolicyPut(PolicyPut { text: text.clone(), ..put }));
     assert_eq!(text_of(&world, 2), text);
     world.run(vec![crate::tools::hold(), listed(5), listed(5), listed(6)]);
-    assert_eq!(
-        (text_of(&world, 5), text_of(&world, 6)),
-        ("definition 5".into(), String::new())
-    );
+    assert_eq!((text_of(&world, 5), text_of(&world, 6)), ("definition 5".into(), String::new()));
     let (actor, hash) = ("admin".into(), world.state.inventory_hash(SERVER));
-    world.one(
-        ToolCommand::Accept {
-            actor,
-            server: SERVER,
-            hash,
-            tools: vec![],
-        }
-        .into(),
-    );
+    world.one(ToolCommand::Accept { actor, server: SERVER, hash, tools: vec![] }.into());
     assert_eq!(text_of(&world, 6), "definition 6");
 }
 
 #[test]
 fn a_large_baseline_takes_several_entries_and_describes_each_grant_once() {
     let mut world = World::of_version(PAYLOADS - 1);
-    world.run(vec![
-        listed(5),
-        Command::PolicyPut(policy_put(PolicyDigest([2; 32]), vec![])),
-    ]);
+    world.run(vec![listed(5), Command::PolicyPut(policy_put(PolicyDigest([2; 32]), vec![]))]);
     for batch in 0..4 {
         let grant = |number: u32| {
             let id = format!("many{batch}{number:07}");
             let grant = GrantId(id.as_bytes().try_into().unwrap());
-            Command::GrantPut(GrantPut {
-                grant,
-                label: id,
-                ..grant_put()
-            })
+            Command::GrantPut(GrantPut { grant, label: id, ..grant_put() })
         };
         world.run((0..250).map(grant).collect());
     }
     world.boot += 1;
-    let Command::NodeStart {
-        software, start, ..
-    } = node_start(2)
-    else {
-        panic!("it is a start")
-    };
+    let Command::NodeStart { software, start, .. } = node_start(2) else { panic!("it is a start") };
     let (speaks, version) = (PAYLOADS, PAYLOADS);
-    world.run(vec![
-        Command::NodeStart {
-            software,
-            start,
-            speaks,
-        },
-        Command::Version { version },
-    ]);
+    world.run(vec![Command::NodeStart { software, start, speaks }, Command::Version { version }]);
     assert!(world.state.baseline_is_due());
     world.one(Command::Baseline);
     assert!(!world.state.baseline_is_due());
@@ -152,10 +114,7 @@ fn a_large_baseline_takes_several_entries_and_describes_each_grant_once() {
     let mut kinds = objects(&world);
     assert_eq!(kinds.iter().filter(|kind| *kind == "grant").count(), 1_001);
     kinds.dedup();
-    assert_eq!(
-        kinds.join(" "),
-        "begin two_person capture server pinning tool policy grant end"
-    );
+    assert_eq!(kinds.join(" "), "begin two_person capture server pinning tool policy grant end");
     for digest in [1, 2, 5] {
         assert!(!text_of(&world, digest).is_empty(), "{digest}");
     }
@@ -166,14 +125,8 @@ fn a_prune_is_followed_by_a_baseline() {
     let mut world = World::of_version(PAYLOADS);
     world.one(Command::Seal);
     let before = objects(&world);
-    let pruned = Pruned {
-        before: 2,
-        edge: vec![vec![[7; 32]; 2]],
-    };
-    world.one(Command::Prune {
-        actor: "admin".into(),
-        pruned,
-    });
+    let pruned = Pruned { before: 2, edge: vec![vec![[7; 32]; 2]] };
+    world.one(Command::Prune { actor: "admin".into(), pruned });
     assert_eq!(objects(&world), [&before[..], &before[..]].concat());
     assert_eq!(world.last()["object"], "end");
 }
@@ -184,26 +137,14 @@ fn changes_of_keys_credentials_and_users_have_fields_from_version_14_on() {
     let set = |old| Command::Vault(VaultCommand::CredentialPut(put(1, "a", 1, old)));
     for version in [PAYLOADS - 1, PAYLOADS] {
         let mut world = World::of_version(version);
-        let remove = VaultCommand::CredentialRemove {
-            actor: actor(),
-            name: "a".into(),
-            owner: None,
-        };
-        let offboard = VaultCommand::OwnerRemove {
-            actor: actor(),
-            owner: "ann".into(),
-        };
+        let remove =
+            VaultCommand::CredentialRemove { actor: actor(), name: "a".into(), owner: None };
+        let offboard = VaultCommand::OwnerRemove { actor: actor(), owner: "ann".into() };
         let shown = VaultCommand::RecoveryShown { actor: actor() };
-        let counters = Command::CountersPut {
-            actor: actor(),
-            counters: Vec::new(),
-        };
+        let counters = Command::CountersPut { actor: actor(), counters: Vec::new() };
         for (command, field) in [
             (key(1), ["data_key", "", "1"]),
-            (
-                Command::Vault(shown),
-                ["recovery_key", "not_shown", "shown"],
-            ),
+            (Command::Vault(shown), ["recovery_key", "not_shown", "shown"]),
             (set(0), ["version", "", "1"]),
             (set(1), ["version", "1", "2"]),
             (Command::Vault(remove), ["version", "2", ""]),

@@ -24,38 +24,17 @@ fn destination(name: &str, kind: DestinationKind) -> Command {
         key: None,
     };
     let (actor, name, skips_existing) = ("root".into(), name.into(), false);
-    ExportCommand::DestinationPut {
-        actor,
-        name,
-        settings,
-        skips_existing,
-    }
-    .into()
+    ExportCommand::DestinationPut { actor, name, settings, skips_existing }.into()
 }
 
 fn delivered(revision: u64, next: u64, oldest_needed: u64) -> Command {
-    let (name, position) = (
-        "siem".into(),
-        DeliveryPosition {
-            next,
-            oldest_needed,
-        },
-    );
-    ExportCommand::Delivered {
-        name,
-        revision,
-        position,
-    }
-    .into()
+    let (name, position) = ("siem".into(), DeliveryPosition { next, oldest_needed });
+    ExportCommand::Delivered { name, revision, position }.into()
 }
 
 fn retention(retention_us: Option<u64>) -> Command {
     let actor = "root".into();
-    ExportCommand::RetentionPut {
-        actor,
-        retention_us,
-    }
-    .into()
+    ExportCommand::RetentionPut { actor, retention_us }.into()
 }
 
 fn hold(users: &[&str], from: Option<u64>, until: Option<u64>) -> Command {
@@ -79,36 +58,13 @@ fn release() -> Command {
 /// and the override.
 fn prunings(before: u64, since: Micros) -> [Command; 4] {
     let edge = vec![vec![[7; 32]; usize::try_from(before).unwrap()]];
-    let (actor, pruned) = (
-        || "root".to_owned(),
-        || Pruned {
-            before,
-            edge: edge.clone(),
-        },
-    );
+    let (actor, pruned) = (|| "root".to_owned(), || Pruned { before, edge: edge.clone() });
     let reason = "The SIEM is gone".into();
     [
-        Command::Prune {
-            actor: actor(),
-            pruned: pruned(),
-        },
-        Command::PruneBefore {
-            actor: actor(),
-            pruned: pruned(),
-            since,
-        },
-        ExportCommand::PruneExpired {
-            pruned: pruned(),
-            since,
-        }
-        .into(),
-        ExportCommand::PruneUnexported {
-            actor: actor(),
-            pruned: pruned(),
-            since,
-            reason,
-        }
-        .into(),
+        Command::Prune { actor: actor(), pruned: pruned() },
+        Command::PruneBefore { actor: actor(), pruned: pruned(), since },
+        ExportCommand::PruneExpired { pruned: pruned(), since }.into(),
+        ExportCommand::PruneUnexported { actor: actor(), pruned: pruned(), since, reason }.into(),
     ]
 }
 
@@ -116,14 +72,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let [_, _, expired, unexported] = prunings(2, Micros(5));
     let (actor, name) = ("root".into(), "siem".into());
     vec![
-        (
-            "destination_put",
-            destination("siem", DestinationKind::Splunk),
-        ),
-        (
-            "destination_remove",
-            ExportCommand::DestinationRemove { actor, name }.into(),
-        ),
+        ("destination_put", destination("siem", DestinationKind::Splunk)),
+        ("destination_remove", ExportCommand::DestinationRemove { actor, name }.into()),
         ("delivered", delivered(3, 9, 7)),
         ("retention_put", retention(Some(DAY))),
         ("hold_put", hold(&["ann"], Some(1), Some(2))),
@@ -152,19 +102,8 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
         destination("siem", DestinationKind::Http),
         hold(&["ann"], Some(1), None),
     ]);
-    let row = |first| {
-        world
-            .state
-            .stored()
-            .find(|(key, _)| key[0] == first)
-            .unwrap()
-    };
-    [
-        ("destination", row(b'U')),
-        ("legal_hold", row(b'W')),
-        ("retention", row(b'X')),
-    ]
-    .into_iter()
+    let row = |first| world.state.stored().find(|(key, _)| key[0] == first).unwrap();
+    [("destination", row(b'U')), ("legal_hold", row(b'W')), ("retention", row(b'X'))].into_iter()
 }
 
 #[track_caller]
@@ -176,25 +115,12 @@ fn assert_recorded(result: &CommandResult) {
 fn a_position_moves_only_forward_under_its_own_revision_and_writes_no_record() {
     let mut world = World::of_version(DESTINATIONS);
     world.one(destination("siem", DestinationKind::Http));
-    let (revision, records) = (
-        world.state.destination("siem").unwrap().revision,
-        world.records(),
-    );
-    world.run(vec![
-        delivered(revision, 4, 2),
-        delivered(revision, 3, 3),
-        delivered(0, 5, 5),
-    ]);
-    assert_eq!(
-        world.one(delivered(revision, 1000, 5)),
-        CommandResult::Stale
-    );
+    let (revision, records) = (world.state.destination("siem").unwrap().revision, world.records());
+    world.run(vec![delivered(revision, 4, 2), delivered(revision, 3, 3), delivered(0, 5, 5)]);
+    assert_eq!(world.one(delivered(revision, 1000, 5)), CommandResult::Stale);
     assert_eq!(world.records(), records);
     world.one(destination("siem", DestinationKind::Splunk));
-    assert_eq!(
-        world.one(delivered(revision, 5, 5)),
-        CommandResult::NotFound
-    );
+    assert_eq!(world.one(delivered(revision, 5, 5)), CommandResult::NotFound);
     let position = world.state.destination("siem").unwrap().position;
     assert_eq!((position.next, position.oldest_needed), (4, 2));
     let other = world.one(destination("siem", DestinationKind::Slack));
@@ -209,11 +135,7 @@ fn only_the_recorded_override_prunes_what_an_export_needs() {
         destination("siem", DestinationKind::Http),
         destination("chat", DestinationKind::Slack),
     ]);
-    world.one(delivered(
-        world.state.destination("siem").unwrap().revision,
-        4,
-        2,
-    ));
+    world.one(delivered(world.state.destination("siem").unwrap().revision, 4, 2));
     let [plain, before, expired, unexported] = prunings(3, since);
     for command in [plain, before, expired] {
         assert_eq!(world.one(command), Rejection::NotExported.into());
@@ -222,25 +144,16 @@ fn only_the_recorded_override_prunes_what_an_export_needs() {
     assert_recorded(&world.one(allowed));
     assert_recorded(&world.one(unexported));
     let record = world.of_kind("admin").pop().unwrap();
-    assert_eq!(
-        [&record["action"], &record["name"]],
-        ["retention_override", "The SIEM is gone"]
-    );
+    assert_eq!([&record["action"], &record["name"]], ["retention_override", "The SIEM is gone"]);
     assert_eq!(record["fields"][0][2], "siem");
-    assert_eq!(
-        world.state.slowest_export().unwrap().position.oldest_needed,
-        3
-    );
+    assert_eq!(world.state.slowest_export().unwrap().position.oldest_needed, 3);
 }
 
 #[test]
 fn automatic_pruning_deletes_only_expired_records_once_a_day() {
     let (mut world, since) = old_log();
     let prune = |world: &mut World, before, since| world.one(prunings(before, since)[2].clone());
-    assert_eq!(
-        prune(&mut world, 2, Micros(since.0 + DAY + HOUR)),
-        CommandResult::Stale
-    );
+    assert_eq!(prune(&mut world, 2, Micros(since.0 + DAY + HOUR)), CommandResult::Stale);
     assert_recorded(&prune(&mut world, 2, since));
     assert_eq!(prune(&mut world, 3, since), CommandResult::Stale);
     world.wait(DAY);
@@ -253,10 +166,7 @@ fn automatic_pruning_deletes_only_expired_records_once_a_day() {
 #[test]
 fn no_command_prunes_into_a_hold() {
     let (mut world, since) = old_log();
-    for held in [
-        hold(&["ann"], None, None),
-        hold(&[], Some(since.0), Some(since.0 + 1)),
-    ] {
+    for held in [hold(&["ann"], None, None), hold(&[], Some(since.0), Some(since.0 + 1))] {
         world.one(held);
         for command in prunings(2, since) {
             assert_eq!(world.one(command), HELD);
@@ -288,10 +198,7 @@ fn a_hold_stops_the_erasure_of_its_users_days_even_after_a_rename() {
         world.one(Command::Erase { actor, grant, day })
     };
     world.one(hold(&["ann"], Some(10 * DAY + HOUR), Some(12 * DAY)));
-    assert_eq!(
-        [10, 11].map(|day| erase(&mut world, anns, day)),
-        [HELD, HELD]
-    );
+    assert_eq!([10, 11].map(|day| erase(&mut world, anns, day)), [HELD, HELD]);
     for (grant, day) in [(anns, 9), (anns, 12), (bobs, 10)] {
         assert_recorded(&erase(&mut world, grant, day));
     }

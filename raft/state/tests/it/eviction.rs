@@ -6,18 +6,12 @@ use tollbook_state::{CommandResult, Pruned, State};
 use crate::world::World;
 
 fn boundary(before: u8) -> Pruned {
-    Pruned {
-        before: before.into(),
-        edge: vec![vec![[7; 32]; before.into()]],
-    }
+    Pruned { before: before.into(), edge: vec![vec![[7; 32]; before.into()]] }
 }
 
 /// The catalog's hash repeats the byte `before`.
 fn evict(previous: Option<u8>, before: u8) -> Command {
-    let evicted = Evicted {
-        boundary: boundary(before),
-        catalog: [before; 32],
-    };
+    let evicted = Evicted { boundary: boundary(before), catalog: [before; 32] };
     let previous = previous.map(|before| [before; 32]);
     ExportCommand::Evict { previous, evicted }.into()
 }
@@ -47,11 +41,7 @@ fn an_eviction_extends_the_catalog_and_prunes_nothing() {
         assert_eq!(world.one(stale), CommandResult::Stale);
     }
     world.one(evict(Some(2), 4));
-    world.one(Command::PruneBefore {
-        actor: "root".into(),
-        pruned: boundary(3),
-        since: Micros(0),
-    });
+    world.one(Command::PruneBefore { actor: "root".into(), pruned: boundary(3), since: Micros(0) });
     assert_eq!(world.state.pruned(), Some(&boundary(3)));
     assert_eq!(world.state.local_boundary(), Some(&boundary(4)));
     assert_eq!(State::load(world.state.stored()).unwrap(), world.state);

@@ -14,11 +14,7 @@ fn key_put(grant: GrantId, key: u8) -> Command {
 }
 
 fn erase() -> Command {
-    Command::Erase {
-        actor: "admin".into(),
-        grant: GRANT,
-        day: DAY,
-    }
+    Command::Erase { actor: "admin".into(), grant: GRANT, day: DAY }
 }
 
 const fn put(changed: bool) -> CommandResult {
@@ -31,15 +27,8 @@ fn a_day_has_one_key_and_its_erasure_is_permanent() {
     let mut world = World::of_version(EVIDENCE);
     let records = world.records().len();
     assert_eq!(world.one(key_put(GRANT, 77)), put(true));
-    assert_eq!(
-        world.one(key_put(GRANT, 78)),
-        put(false),
-        "the first one stays"
-    );
-    assert_eq!(
-        world.state.day_key(&GRANT, DAY),
-        Some(StoredDayKey::Plain(DayKey([77; 32])))
-    );
+    assert_eq!(world.one(key_put(GRANT, 78)), put(false), "the first one stays");
+    assert_eq!(world.state.day_key(&GRANT, DAY), Some(StoredDayKey::Plain(DayKey([77; 32]))));
     assert_eq!(world.records().len(), records, "a key is no news");
     let stranger = GrantId(*b"other0000000");
     assert_eq!(world.one(key_put(stranger, 1)), CommandResult::NotFound);
@@ -52,21 +41,12 @@ fn a_day_has_one_key_and_its_erasure_is_permanent() {
     assert_eq!(world.one(key_put(GRANT, 79)), put(false), "none follows");
     assert_eq!(world.state.day_key(&GRANT, DAY), None);
     let record = world.last();
-    assert_eq!(
-        (&record["k"], &record["grant"]),
-        (&json!("erase"), &json!("grant0000001"))
-    );
+    assert_eq!((&record["k"], &record["grant"]), (&json!("erase"), &json!("grant0000001")));
     assert_eq!(record["day"], json!(u64::from(DAY) * 24 * HOUR));
-    let held = world
-        .rows
-        .values()
-        .any(|row| row.windows(32).any(|part| part == [77; 32]));
+    let held = world.rows.values().any(|row| row.windows(32).any(|part| part == [77; 32]));
     assert!(!held, "no row holds the key any more");
     // What was written can be read again.
-    assert_eq!(
-        State::load(world.rows.clone().into_iter()).unwrap(),
-        world.state
-    );
+    assert_eq!(State::load(world.rows.clone().into_iter()).unwrap(), world.state);
 }
 
 #[test]
@@ -80,10 +60,7 @@ fn plaintext_arguments_are_recorded_with_their_own_call() {
     };
     let shown = vec![clear(second.call, "\"acme\"")];
     let intent = intent(vec![first, second]);
-    let command = |clear| Command::IntentClear {
-        intent: intent.clone(),
-        clear,
-    };
+    let command = |clear| Command::IntentClear { intent: intent.clone(), clear };
     let long = vec![clear(intent.elements[0].call, &"x".repeat(1000))];
     let refused = world.one(command(long));
     let too_large = CommandResult::Rejected(Rejection::TooLarge {
@@ -91,10 +68,7 @@ fn plaintext_arguments_are_recorded_with_their_own_call() {
         limit: tollbook_state::limits::CLEAR_BYTES,
     });
     assert_eq!(refused, too_large);
-    assert!(matches!(
-        world.one(command(shown)),
-        CommandResult::Admitted(_)
-    ));
+    assert!(matches!(world.one(command(shown)), CommandResult::Admitted(_)));
     let intents = world.of_kind("intent");
     let [.., first, second] = intents.as_slice() else {
         panic!("two intents");
@@ -107,10 +81,7 @@ fn plaintext_arguments_are_recorded_with_their_own_call() {
 fn the_daily_census_covers_each_grant_with_new_records() {
     let mut world = World::of_version(EVIDENCE);
     world.admit(1, vec![]);
-    assert!(
-        !world.state.census_is_due(),
-        "the log's own day is not over"
-    );
+    assert!(!world.state.census_is_due(), "the log's own day is not over");
     world.wait(24 * HOUR);
     world.one(Command::Seal);
     assert!(world.state.census_is_due());
@@ -131,9 +102,7 @@ fn the_daily_census_covers_each_grant_with_new_records() {
 fn a_census_on_request_names_only_the_requested_grants() {
     let mut world = World::of_version(PAYLOADS);
     let other = GrantId(*b"grant0000009");
-    let of = |grants: &[GrantId]| Command::CensusOf {
-        grants: grants.to_vec(),
-    };
+    let of = |grants: &[GrantId]| Command::CensusOf { grants: grants.to_vec() };
     world.one(of(&[GRANT, other]));
     assert_eq!(world.last()["unused"], json!(["grant0000001"]));
     world.admit(1, vec![]);
@@ -154,16 +123,9 @@ fn pruning_needs_a_checkpoint_and_only_moves_forward() {
     let mut world = World::of_version(EVIDENCE);
     let prune = |before: u64, levels: &[usize]| Command::Prune {
         actor: "admin".into(),
-        pruned: Pruned {
-            before,
-            edge: levels.iter().map(|width| vec![[7; 32]; *width]).collect(),
-        },
+        pruned: Pruned { before, edge: levels.iter().map(|width| vec![[7; 32]; *width]).collect() },
     };
-    assert_eq!(
-        world.one(prune(2, &[2])),
-        CommandResult::NotFound,
-        "not sealed"
-    );
+    assert_eq!(world.one(prune(2, &[2])), CommandResult::NotFound, "not sealed");
     while world.records().len() < 300 {
         world.one(Command::Access {
             actor: "admin".into(),
@@ -172,58 +134,32 @@ fn pruning_needs_a_checkpoint_and_only_moves_forward() {
         });
     }
     world.one(Command::Seal);
-    for (before, levels) in [
-        (0, &[][..]),
-        (258, &[2]),
-        (258, &[1, 1]),
-        (258, &[2, 1, 0]),
-        (999, &[]),
-    ] {
+    for (before, levels) in
+        [(0, &[][..]), (258, &[2]), (258, &[1, 1]), (258, &[2, 1, 0]), (999, &[])]
+    {
         let refused = world.one(prune(before, levels));
         assert_eq!(refused, CommandResult::NotFound, "{before} {levels:?}");
     }
     let objects = world.state.objects_digest();
-    assert!(matches!(
-        world.one(prune(258, &[2, 1])),
-        CommandResult::Recorded { count: 1, .. }
-    ));
+    assert!(matches!(world.one(prune(258, &[2, 1])), CommandResult::Recorded { count: 1, .. }));
     let record = world.last();
-    assert_eq!(
-        (&record["k"], &record["before"]),
-        (&json!("prune"), &json!(258))
-    );
+    assert_eq!((&record["k"], &record["before"]), (&json!("prune"), &json!(258)));
     assert_eq!(record["objects"], json!(tollbook_audit::hex(&objects)));
     assert_eq!(world.state.pruned().map(|pruned| pruned.before), Some(258));
     assert_eq!(world.one(prune(257, &[1, 1])), CommandResult::NotFound);
-    assert_eq!(
-        State::load(world.rows.clone().into_iter()).unwrap(),
-        world.state
-    );
+    assert_eq!(State::load(world.rows.clone().into_iter()).unwrap(), world.state);
 }
 
 #[test]
 fn tool_list_changes_and_audit_log_reads_are_recorded() {
     let mut world = World::of_version(EVIDENCE);
-    let manifest = |tools, hash| Command::ManifestPut {
-        server: SERVER,
-        tools,
-        hash: [hash; 32],
-    };
-    assert!(matches!(
-        world.one(manifest(3, 1)),
-        CommandResult::Recorded { .. }
-    ));
+    let manifest = |tools, hash| Command::ManifestPut { server: SERVER, tools, hash: [hash; 32] };
+    assert!(matches!(world.one(manifest(3, 1)), CommandResult::Recorded { .. }));
     assert!(world.last().get("before").is_none());
     assert_eq!(world.one(manifest(3, 1)), put(false));
-    assert!(matches!(
-        world.one(manifest(4, 2)),
-        CommandResult::Recorded { .. }
-    ));
+    assert!(matches!(world.one(manifest(4, 2)), CommandResult::Recorded { .. }));
     let record = world.last();
-    assert_eq!(
-        (&record["k"], &record["tools"]),
-        (&json!("manifest"), &json!(4))
-    );
+    assert_eq!((&record["k"], &record["tools"]), (&json!("manifest"), &json!(4)));
     assert_eq!(record["before"], json!("01".repeat(32)));
 
     let access = |query: &str| Command::Access {
@@ -231,14 +167,8 @@ fn tool_list_changes_and_audit_log_reads_are_recorded() {
         action: "read".into(),
         query: query.into(),
     };
-    assert!(matches!(
-        world.one(access("grant=x")),
-        CommandResult::Recorded { .. }
-    ));
+    assert!(matches!(world.one(access("grant=x")), CommandResult::Recorded { .. }));
     assert_eq!(world.last()["query"], json!("grant=x"));
-    assert!(matches!(
-        world.one(access(&"x".repeat(9_999))),
-        CommandResult::Rejected(_)
-    ));
+    assert!(matches!(world.one(access(&"x".repeat(9_999))), CommandResult::Rejected(_)));
     assert_eq!(world.state.genesis().unwrap().origin, genesis().origin);
 }

@@ -23,11 +23,7 @@ fn set_clock(world: &mut World, t: u64) {
 }
 
 fn revoke() -> Command {
-    Command::GrantRevoke {
-        actor: "admin".into(),
-        grant: GRANT,
-        expected: None,
-    }
+    Command::GrantRevoke { actor: "admin".into(), grant: GRANT, expected: None }
 }
 
 /// Waits until an ended grant can be deleted. It may still need a census.
@@ -75,10 +71,7 @@ fn an_expired_counter_is_deleted_and_its_refund_is_still_recorded() {
     assert_eq!(world.used(), 9);
     assert!(RECORDED(&world.one(outcome(early, Status::NotSent, true))));
     let refund = &world.last()["refunds"][0];
-    assert_eq!(
-        (&refund["amount"], &refund["window_start"]),
-        (&json!(2), &json!(START))
-    );
+    assert_eq!((&refund["amount"], &refund["window_start"]), (&json!(2), &json!(START)));
     assert_eq!(world.used(), 9, "nothing goes back to another window");
 }
 
@@ -96,14 +89,7 @@ fn expired_counters_are_deleted_in_bounded_batches() {
     let version = GARBAGE_COLLECTION;
     let (software, start, speaks) = (String::new(), 2, version);
     world.boot += 1;
-    world.run(vec![
-        Command::NodeStart {
-            software,
-            start,
-            speaks,
-        },
-        Command::Version { version },
-    ]);
+    world.run(vec![Command::NodeStart { software, start, speaks }, Command::Version { version }]);
     assert_eq!(world.state.counters().count(), past, "as it was until then");
     for left in [past - limits::FORGET_COUNTERS, 1, 0] {
         world.one(Command::Seal);
@@ -143,10 +129,7 @@ fn an_ended_grant_is_deleted_with_its_rows_after_the_retention_period() {
     world.one(revoke());
     outlast(&mut world);
     world.one(Command::Seal);
-    assert!(
-        world.state.grant(&GRANT).is_some(),
-        "no census told of its last records"
-    );
+    assert!(world.state.grant(&GRANT).is_some(), "no census told of its last records");
     let refused = world.one(Command::Intent(intent(vec![allow(3, vec![])])));
     assert_eq!(refused, CommandResult::Unauthorised(Unauthorised::Revoked));
     world.one(Command::Census);
@@ -173,20 +156,13 @@ fn an_ended_grant_is_deleted_with_its_rows_after_the_retention_period() {
 fn an_expired_grant_is_deleted_unless_it_was_extended() {
     let mut world = World::of_version(GARBAGE_COLLECTION);
     let expires = Some(Micros(START + DAY));
-    let put = |expected, expires| GrantPut {
-        expires,
-        expected,
-        ..grant_put()
-    };
+    let put = |expected, expires| GrantPut { expires, expected, ..grant_put() };
     world.one(Command::GrantPut(put(1, expires)));
     world.wait(3 * DAY);
     world.one(Command::Seal);
     let later = Some(Micros(START + 60 * DAY));
     let prolonged = world.one(Command::GrantPut(put(2, later)));
-    assert!(matches!(
-        prolonged,
-        CommandResult::Put { changed: true, .. }
-    ));
+    assert!(matches!(prolonged, CommandResult::Put { changed: true, .. }));
     outlast(&mut world);
     world.one(Command::Seal);
     assert!(world.state.grant(&GRANT).is_some());
@@ -194,10 +170,7 @@ fn an_expired_grant_is_deleted_unless_it_was_extended() {
     world.one(Command::Seal);
     assert!(world.state.grant(&GRANT).is_none());
     // The grant's label and server can be used again.
-    let other = GrantPut {
-        grant: GrantId(*b"grant0000002"),
-        ..put(0, None)
-    };
+    let other = GrantPut { grant: GrantId(*b"grant0000002"), ..put(0, None) };
     let made = world.one(Command::GrantPut(other));
     assert!(matches!(made, CommandResult::Put { changed: true, .. }));
 }
@@ -232,10 +205,7 @@ fn day_keys_are_deleted_when_their_records_are_pruned() {
     let width = usize::try_from(records).unwrap();
     let prune = |before| Command::PruneBefore {
         actor: "admin".into(),
-        pruned: Pruned {
-            before,
-            edge: vec![vec![[7; 32]; width]],
-        },
+        pruned: Pruned { before, edge: vec![vec![[7; 32]; width]] },
         since: Micros(START),
     };
     assert_eq!(world.one(prune(records + 1)), CommandResult::NotFound);
@@ -263,10 +233,7 @@ fn a_call_with_several_input_rounds_is_charged_once() {
     assert_denied(&world.one(Command::Intent(intent(vec![allow(2, vec![charge(0, 1)])]))));
     assert_admitted(&world.one(round(3, 9, first)));
     let record = world.last();
-    assert_eq!(
-        record["resumes"],
-        json!("01010101-0101-0101-0101-010101010101")
-    );
+    assert_eq!(record["resumes"], json!("01010101-0101-0101-0101-010101010101"));
     assert!(record.get("reservations").is_none());
     // The server asks again, in another window.
     world.wait(HOUR);
@@ -290,11 +257,7 @@ fn a_round_that_costs_more_is_charged_the_rest() {
     assert_eq!(world.last()["reservations"][0]["amount"], 5);
     assert_eq!(world.used(), 9);
     // A call that never reached the server gets the reservations of both rounds refunded.
-    assert!(RECORDED(&world.one(outcome(
-        call(3),
-        Status::NotSent,
-        true
-    ))));
+    assert!(RECORDED(&world.one(outcome(call(3), Status::NotSent, true))));
     assert_eq!(world.used(), 0);
 }
 
@@ -314,15 +277,9 @@ fn input_rounds_that_are_not_resumed_expire() {
 #[test]
 fn a_policy_without_active_grants_can_be_removed() {
     let mut world = World::of_version(GARBAGE_COLLECTION);
-    let remove = |expected| Command::PolicyRemove {
-        actor: "admin".into(),
-        name: "p".into(),
-        expected,
-    };
-    let in_use = CommandResult::InUse {
-        grant: GRANT,
-        count: 1,
-    };
+    let remove =
+        |expected| Command::PolicyRemove { actor: "admin".into(), name: "p".into(), expected };
+    let in_use = CommandResult::InUse { grant: GRANT, count: 1 };
     assert_eq!(world.one(remove(None)), in_use);
     world.one(revoke());
     let conflict = CommandResult::Conflict { revision: 1 };
@@ -333,10 +290,7 @@ fn a_policy_without_active_grants_can_be_removed() {
     world.check_objects();
     assert_eq!(world.one(remove(None)), CommandResult::NotFound);
     let rows = vec![limit("calls", Window::Hour, Scope::Grant, 1)];
-    let again = PolicyPut {
-        expected: Some(0),
-        ..policy_put(PolicyDigest([2; 32]), rows)
-    };
+    let again = PolicyPut { expected: Some(0), ..policy_put(PolicyDigest([2; 32]), rows) };
     assert_ne!(again.digest, DIGEST);
     let made = world.one(Command::PolicyPut(again));
     assert!(matches!(made, CommandResult::Put { revision: 1, .. }));
@@ -353,10 +307,7 @@ fn intent_records_have_the_client_address() {
     };
     assert_admitted(&world.one(asked(1, "192.0.2.7")));
     let record = world.last();
-    assert_eq!(
-        (&record["v"], &record["from"]),
-        (&json!(2), &json!("192.0.2.7"))
-    );
+    assert_eq!((&record["v"], &record["from"]), (&json!(2), &json!("192.0.2.7")));
     let long = "x".repeat(limits::ADDRESS_BYTES + 1);
     let refused = world.one(asked(2, &long));
     assert!(matches!(refused, CommandResult::Rejected(_)), "{refused:?}");
@@ -394,10 +345,7 @@ fn a_counter_is_retained_until_its_window_ends() {
         account: Account::Grant(GRANT),
         counter: "calls".into(),
     };
-    let counters = vec![Counter {
-        key: month.clone(),
-        used: 3,
-    }];
+    let counters = vec![Counter { key: month.clone(), used: 3 }];
     let actor = "restore".into();
     world.one(Command::CountersPut { actor, counters });
     world.wait(6 * DAY);

@@ -44,10 +44,7 @@ fn golden(name: &str, bytes: &[u8]) -> String {
 fn bytes_of(hex: &str) -> Vec<u8> {
     let digits: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
     let text = |pair: &[u8]| String::from_utf8(pair.to_vec()).unwrap();
-    digits
-        .chunks(2)
-        .map(|pair| u8::from_str_radix(&text(pair), 16).unwrap())
-        .collect()
+    digits.chunks(2).map(|pair| u8::from_str_radix(&text(pair), 16).unwrap()).collect()
 }
 
 fn commands() -> Vec<(&'static str, Command)> {
@@ -58,16 +55,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     element.commitments = vec![("args.channel".into(), [4; 32])];
     element.traceparent = Some("00-0-0-00".into());
     let (rule, indeterminate) = (0, true);
-    let denied = vec![
-        deny(
-            4,
-            Cause::Rule {
-                rule,
-                indeterminate,
-            },
-        ),
-        deny(5, Cause::Hidden),
-    ];
+    let denied = vec![deny(4, Cause::Rule { rule, indeterminate }), deny(5, Cause::Hidden)];
     let limits = vec![limit("posts", Window::Month, Scope::Owner, 20)];
     let mut put = grant_put();
     put.not_before = Some(Micros(1));
@@ -82,35 +70,17 @@ fn commands() -> Vec<(&'static str, Command)> {
         ("server_put", Command::ServerPut(server_put())),
         (
             "server_remove",
-            Command::ServerRemove {
-                actor: actor.clone(),
-                server,
-                expected: Some(3),
-            },
+            Command::ServerRemove { actor: actor.clone(), server, expected: Some(3) },
         ),
         ("policy_put", Command::PolicyPut(policy_put(DIGEST, limits))),
         ("grant_put", Command::GrantPut(put)),
-        (
-            "grant_revoke",
-            Command::GrantRevoke {
-                actor: actor.clone(),
-                grant,
-                expected: None,
-            },
-        ),
+        ("grant_revoke", Command::GrantRevoke { actor: actor.clone(), grant, expected: None }),
         ("intent_allow", Command::Intent(intent(vec![element]))),
         ("intent_deny", Command::Intent(intent(denied))),
         ("outcome", outcome(call(3), Status::UpstreamDown, true)),
         ("list", Command::List(list())),
         ("refused", Command::Refused(refused)),
-        (
-            "node_start",
-            Command::NodeStart {
-                software: software.clone(),
-                start: 300,
-                speaks: 2,
-            },
-        ),
+        ("node_start", Command::NodeStart { software: software.clone(), start: 300, speaks: 2 }),
         ("node_stop", Command::NodeStop { software }),
         ("settle", Command::Settle { before }),
         ("seal", Command::Seal),
@@ -124,10 +94,7 @@ fn commands() -> Vec<(&'static str, Command)> {
 }
 
 fn newest(actor: &str) -> impl Iterator<Item = (&'static str, Command)> + use<> {
-    lasting(actor)
-        .into_iter()
-        .chain(vaulted(actor))
-        .chain(oauth::commands())
+    lasting(actor).into_iter().chain(vaulted(actor)).chain(oauth::commands())
 }
 
 /// The commands that `EVIDENCE` introduced.
@@ -142,19 +109,9 @@ fn evidence(actor: &str) -> [(&'static str, Command); 7] {
     [
         (
             "intent_clear",
-            Command::IntentClear {
-                intent: intent(vec![element]),
-                clear: vec![clear],
-            },
+            Command::IntentClear { intent: intent(vec![element]), clear: vec![clear] },
         ),
-        (
-            "day_key_put",
-            Command::DayKeyPut {
-                grant,
-                day,
-                key: DayKey([9; 32]),
-            },
-        ),
+        ("day_key_put", Command::DayKeyPut { grant, day, key: DayKey([9; 32]) }),
         (
             "access",
             Command::Access {
@@ -164,23 +121,13 @@ fn evidence(actor: &str) -> [(&'static str, Command); 7] {
             },
         ),
         ("erase", Command::Erase { actor, grant, day }),
-        (
-            "manifest_put",
-            Command::ManifestPut {
-                server: SERVER,
-                tools: 3,
-                hash: [1; 32],
-            },
-        ),
+        ("manifest_put", Command::ManifestPut { server: SERVER, tools: 3, hash: [1; 32] }),
         ("census", Command::Census),
         (
             "prune",
             Command::Prune {
                 actor: "admin".to_owned(),
-                pruned: Pruned {
-                    before: 2,
-                    edge: vec![vec![[1; 32], [2; 32]]],
-                },
+                pruned: Pruned { before: 2, edge: vec![vec![[1; 32], [2; 32]]] },
             },
         ),
     ]
@@ -206,21 +153,12 @@ fn lasting(actor: &str) -> [(&'static str, Command); 4] {
                 ..intent(vec![element]).into()
             }),
         ),
-        (
-            "outcome_asks",
-            Command::OutcomeAsks {
-                outcome: ended,
-                asks: Handle([6; 16]),
-            },
-        ),
+        ("outcome_asks", Command::OutcomeAsks { outcome: ended, asks: Handle([6; 16]) }),
         (
             "prune_before",
             Command::PruneBefore {
                 actor: actor.to_owned(),
-                pruned: Pruned {
-                    before: 3,
-                    edge: vec![vec![[1; 32], [2; 32], [3; 32]]],
-                },
+                pruned: Pruned { before: 3, edge: vec![vec![[1; 32], [2; 32], [3; 32]]] },
                 since: Micros(1_795_514_400_000_000),
             },
         ),
@@ -242,10 +180,7 @@ fn vaulted(actor: &str) -> Vec<(&'static str, Command)> {
     let of = |command| Command::Vault(command);
     vec![
         ("vault_key_put", vault::key(2)),
-        (
-            "credential_put",
-            of(VaultCommand::CredentialPut(vault::put(1, "a", 2, 300))),
-        ),
+        ("credential_put", of(VaultCommand::CredentialPut(vault::put(1, "a", 2, 300)))),
         (
             "credential_remove",
             of(VaultCommand::CredentialRemove {
@@ -254,13 +189,7 @@ fn vaulted(actor: &str) -> Vec<(&'static str, Command)> {
                 owner: Some("ann".into()),
             }),
         ),
-        (
-            "owner_remove",
-            of(VaultCommand::OwnerRemove {
-                actor: actor(),
-                owner: "ann".into(),
-            }),
-        ),
+        ("owner_remove", of(VaultCommand::OwnerRemove { actor: actor(), owner: "ann".into() })),
         (
             "reseal",
             of(VaultCommand::Reseal {
@@ -272,10 +201,7 @@ fn vaulted(actor: &str) -> Vec<(&'static str, Command)> {
             }),
         ),
         ("vault_forget", of(VaultCommand::Forget)),
-        (
-            "recovery_shown",
-            of(VaultCommand::RecoveryShown { actor: actor() }),
-        ),
+        ("recovery_shown", of(VaultCommand::RecoveryShown { actor: actor() })),
         (
             "outcome_sent",
             Command::OutcomeSent {
@@ -302,36 +228,16 @@ fn cluster_commands(actor: String) -> [(&'static str, Command); 9] {
                 expected: Some(2),
             }),
         ),
-        (
-            "clock_accept",
-            Command::ClockAccept {
-                actor: actor.clone(),
-            },
-        ),
+        ("clock_accept", Command::ClockAccept { actor: actor.clone() }),
         ("join_token_put", Command::JoinTokenPut(join_token(1))),
         ("join", Command::Join(join(1, "n7"))),
         ("version", Command::Version { version: 2 }),
-        (
-            "recover",
-            Command::Recover {
-                actor: actor.clone(),
-                reason,
-            },
-        ),
+        ("recover", Command::Recover { actor: actor.clone(), reason }),
         (
             "counters_put",
-            Command::CountersPut {
-                actor: actor.clone(),
-                counters: vec![counter("posts", 300)],
-            },
+            Command::CountersPut { actor: actor.clone(), counters: vec![counter("posts", 300)] },
         ),
-        (
-            "handles_put",
-            Command::HandlesPut {
-                grant: GRANT,
-                handles: vec![Handle([7; 16])],
-            },
-        ),
+        ("handles_put", Command::HandlesPut { grant: GRANT, handles: vec![Handle([7; 16])] }),
         ("key_change", Command::KeyChange { actor, log_key }),
     ]
 }
@@ -527,15 +433,8 @@ fn every_command_is_read_as_it_was_written() {
 }
 
 fn check_command(name: &str, command: Command) {
-    let place = BatchId {
-        node: 1,
-        boot: 2,
-        sequence: 3,
-    };
-    let batch = Batch {
-        place,
-        commands: vec![command],
-    };
+    let place = BatchId { node: 1, boot: 2, sequence: 3 };
+    let batch = Batch { place, commands: vec![command] };
     let stored = golden(&format!("command_{name}"), &encode_batch(&batch));
     assert_eq!(decode_batch(&bytes_of(&stored)), Ok(batch));
 }
@@ -594,10 +493,7 @@ fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     let written = World::digesting().rows.pop_last();
     rows.insert("written", written.expect("the digest's row"));
     let mut world = World::of_version(HANDLES);
-    world.one(Command::HandlesPut {
-        grant: GRANT,
-        handles: vec![Handle([7; 16])],
-    });
+    world.one(Command::HandlesPut { grant: GRANT, handles: vec![Handle([7; 16])] });
     let mut handed = world.rows.into_iter();
     let handed = handed.find(|(key, _)| key[0] == b'h');
     rows.insert("handle", handed.expect("the row of what was handed"));
@@ -631,8 +527,7 @@ fn evidence_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
         (b'r', "pruned"),
     ]);
     let rows = world.rows.into_iter();
-    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value))))
-        .collect()
+    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value)))).collect()
 }
 
 fn vault_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
@@ -642,8 +537,7 @@ fn vault_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     world.one(Command::Vault(put));
     let names = BTreeMap::from([(b'x', "credential"), (b'y', "vault")]);
     let rows = world.rows.into_iter();
-    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value))))
-        .collect()
+    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value)))).collect()
 }
 
 fn lasting_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
@@ -658,17 +552,13 @@ fn lasting_rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     world.one(Command::Seal);
     let names = BTreeMap::from([(b'a', "round"), (b'v', "sweep")]);
     let rows = world.rows.into_iter();
-    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value))))
-        .collect()
+    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value)))).collect()
 }
 
 #[test]
 fn every_row_is_read_as_it_was_written() {
     let mut stored = BTreeMap::new();
-    let all = rows()
-        .into_iter()
-        .chain(crate::destinations::rows())
-        .chain(crate::eviction::rows());
+    let all = rows().into_iter().chain(crate::destinations::rows()).chain(crate::eviction::rows());
     for (name, (key, value)) in all
         .chain(crate::parts::rows())
         .chain(crate::shadows::rows())
@@ -686,10 +576,8 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::change_sets::annotation_rows())
     {
         let length = u8::try_from(key.len()).unwrap();
-        let bytes = bytes_of(&golden(
-            &format!("row_{name}"),
-            &[&[length], &key[..], &value].concat(),
-        ));
+        let bytes =
+            bytes_of(&golden(&format!("row_{name}"), &[&[length], &key[..], &value].concat()));
         let (length, rest) = bytes.split_first().unwrap();
         let (key, value) = rest.split_at(usize::from(*length));
         stored.insert(key.to_vec(), value.to_vec());

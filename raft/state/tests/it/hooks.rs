@@ -15,10 +15,7 @@ fn key(kind: HookFactKind, number: usize) -> HookKey {
 }
 
 fn workspace(bytes: u32) -> Option<HookFact> {
-    Some(HookFact::Workspace {
-        bytes,
-        hash: Handle([3; 16]),
-    })
+    Some(HookFact::Workspace { bytes, hash: Handle([3; 16]) })
 }
 
 fn await_call(key: HookKey) -> Command {
@@ -32,18 +29,12 @@ fn announce(holder: SetHolder) -> Command {
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     vec![
-        (
-            "hook_workspace",
-            Command::HookPut(key(HookFactKind::Workspace, 0), workspace(7)),
-        ),
+        ("hook_workspace", Command::HookPut(key(HookFactKind::Workspace, 0), workspace(7))),
         ("hook_call", await_call(key(HookFactKind::Call, 0))),
         ("hook_conversation", announce(OTHER)),
         (
             "server_put_hooks",
-            Command::ServerPut(ServerPut {
-                upstream: Upstream::Hooks,
-                ..server_put()
-            }),
+            Command::ServerPut(ServerPut { upstream: Upstream::Hooks, ..server_put() }),
         ),
     ]
 }
@@ -51,11 +42,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
     let mut world = World::of_version(HOOKS);
     world.one(announce(OTHER));
-    world
-        .rows
-        .into_iter()
-        .filter(|(key, _)| key[0] == b'>')
-        .map(|row| ("hook_fact", row))
+    world.rows.into_iter().filter(|(key, _)| key[0] == b'>').map(|row| ("hook_fact", row))
 }
 
 #[test]
@@ -71,23 +58,15 @@ fn a_session_keeps_its_first_directory_until_that_expires() {
 #[test]
 fn a_holder_at_its_limit_loses_only_its_own_oldest_fact_of_that_kind() {
     let mut world = World::of_version(HOOKS);
-    let (foreign, session) = (
-        HookKey::new(HookFactKind::Call, OTHER, b""),
-        key(HookFactKind::Workspace, 0),
-    );
-    world.run(vec![
-        await_call(foreign),
-        Command::HookPut(session, workspace(7)),
-    ]);
+    let (foreign, session) =
+        (HookKey::new(HookFactKind::Call, OTHER, b""), key(HookFactKind::Workspace, 0));
+    world.run(vec![await_call(foreign), Command::HookPut(session, workspace(7))]);
     let own = Vec::from_iter((0..=HOOK_FACTS_PER_HOLDER).map(|it| key(HookFactKind::Call, it)));
     for keys in own.rchunks(128).rev() {
         world.run(keys.iter().copied().map(await_call).collect());
     }
     let all = own.iter().chain([&foreign, &session]);
-    assert_eq!(
-        Vec::from_iter(all.filter(|key| world.state.hook_fact(key).is_none())),
-        [&own[0]]
-    );
+    assert_eq!(Vec::from_iter(all.filter(|key| world.state.hook_fact(key).is_none())), [&own[0]]);
 }
 
 #[test]

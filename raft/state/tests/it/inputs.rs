@@ -22,28 +22,16 @@ fn decided_with(used: DecisionInputs) -> Command {
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let groups = Some(r#"["staff"]"#.into());
-    vec![(
-        "intent_inputs",
-        decided_with(DecisionInputs { groups, ..used() }),
-    )]
+    vec![("intent_inputs", decided_with(DecisionInputs { groups, ..used() }))]
 }
 
 #[test]
 fn a_call_is_evaluated_again_if_its_owner_groups_or_time_have_changed() {
     let mut world = World::of_version(IDENTITY);
     for stale in [
-        DecisionInputs {
-            owner: None,
-            ..used()
-        },
-        DecisionInputs {
-            groups_digest: Some(groups_digest(Some(&[]))),
-            ..used()
-        },
-        DecisionInputs {
-            time: Some((START - 61 * SECOND, String::new())),
-            ..used()
-        },
+        DecisionInputs { owner: None, ..used() },
+        DecisionInputs { groups_digest: Some(groups_digest(Some(&[]))), ..used() },
+        DecisionInputs { time: Some((START - 61 * SECOND, String::new())), ..used() },
     ] {
         assert_eq!(world.one(decided_with(stale)), CommandResult::Stale);
     }

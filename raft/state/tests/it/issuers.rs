@@ -14,9 +14,7 @@ use crate::world::{GRANT, HOUR, START, World, allow, grant_put, intent};
 const WORKLOAD: GrantId = GrantId(*b"workload0001");
 
 fn rule(subject: &str, claims: &[(&str, &str)]) -> IssuerRule {
-    let claims = claims
-        .iter()
-        .map(|&(name, value)| (name.into(), value.into()));
+    let claims = claims.iter().map(|&(name, value)| (name.into(), value.into()));
     IssuerRule {
         subject: subject.into(),
         claims: BTreeMap::from_iter(claims),
@@ -79,10 +77,7 @@ fn workload_grant() -> GrantPut {
 /// A world with the issuer and its grant, and the issuer's revision.
 fn trusting() -> (World, u64) {
     let mut world = World::of_version(IDENTITY);
-    world.run(vec![
-        Command::GrantPut(workload_grant()),
-        put(settings(), 0),
-    ]);
+    world.run(vec![Command::GrantPut(workload_grant()), put(settings(), 0)]);
     let revision = world.state.issuer("ci").unwrap().revision;
     (world, revision)
 }
@@ -98,8 +93,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
     let rows = trusting().0.rows.into_iter();
-    rows.filter(|(key, _)| key[0] == b'%')
-        .map(|row| ("issuer", row))
+    rows.filter(|(key, _)| key[0] == b'%').map(|row| ("issuer", row))
 }
 
 #[test]
@@ -108,10 +102,7 @@ fn a_proof_outlasts_only_the_changes_that_cannot_affect_it() {
     let changes: [(Change, bool); 9] = [
         (|it| it.rules.truncate(1), true),
         (|it| it.rules.push(rule("app", &[])), true),
-        (
-            |it| it.keys = IssuerKeys::Inline(vec!["old".into(), "new".into()]),
-            true,
-        ),
+        (|it| it.keys = IssuerKeys::Inline(vec!["old".into(), "new".into()]), true),
         (|it| it.rules.retain(|rule| rule.subject != "app"), false),
         (|it| it.rules.insert(0, rule("app", &[])), false),
         (|it| it.rules[0].grant = "another".into(), false),
@@ -140,19 +131,13 @@ fn admission_needs_a_current_proof_of_the_grants_own_issuer() {
     let refused = CommandResult::Unauthorised;
     assert_eq!(world.one(call(None)), refused(Unauthorised::Unknown));
     let other_grant = IssuerCommand::List(list(), proof(revision));
-    assert_eq!(
-        world.one(other_grant.into()),
-        refused(Unauthorised::Unknown)
-    );
+    assert_eq!(world.one(other_grant.into()), refused(Unauthorised::Unknown));
     world.run(vec![remove(), put(settings(), 0)]);
     let result = world.one(call(Some(proof(revision))));
     assert_eq!(result, refused(Unauthorised::Revoked));
     let current = proof(world.state.issuer("ci").unwrap().revision);
     world.wait(2 * HOUR);
-    assert_eq!(
-        world.one(call(Some(current))),
-        refused(Unauthorised::Expired)
-    );
+    assert_eq!(world.one(call(Some(current))), refused(Unauthorised::Expired));
 }
 
 #[test]
@@ -168,11 +153,7 @@ fn a_grant_changes_neither_from_a_token_to_an_issuer_nor_back() {
             expected: None,
         });
         let expected = 1;
-        let put = Command::GrantPut(GrantPut {
-            token,
-            expected,
-            ..old
-        });
+        let put = Command::GrantPut(GrantPut { token, expected, ..old });
         let conflict = || CommandResult::Conflict { revision: 1 };
         assert_eq!(world.run(vec![rotate, put]), [conflict(), conflict()]);
     }

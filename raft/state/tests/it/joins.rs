@@ -6,10 +6,7 @@ use tollbook_state::{Bound, CommandResult, JoinRefusal, Rejection, limits};
 
 type Change = fn(&mut Join);
 
-const PUT: CommandResult = CommandResult::Put {
-    revision: 1,
-    changed: true,
-};
+const PUT: CommandResult = CommandResult::Put { revision: 1, changed: true };
 
 /// A cluster of node 1, with join token 1.
 fn world() -> World {
@@ -42,10 +39,7 @@ fn a_join_token_assigns_the_next_node_id_and_is_recorded() {
     let admin = world.of_kind("admin");
     let made = &admin[admin.len() - 2];
     assert_eq!(made["action"], "join_token_put");
-    assert_eq!(
-        (&made["target"], &record["actor"]),
-        (&"bbbbbbbbbbbb".into(), &made["target"])
-    );
+    assert_eq!((&made["target"], &record["actor"]), (&"bbbbbbbbbbbb".into(), &made["target"]));
     assert_eq!(made["after"], record["before"]);
     let token = world.state.join_tokens().next().unwrap();
     let joined = token.joined.as_ref().unwrap();
@@ -60,16 +54,9 @@ fn a_repeated_join_gets_the_same_id_and_other_reuse_is_rejected() {
     assert_eq!(ask(&mut world, 1, "n2"), CommandResult::Joined { node: 2 });
     world.wait(HOUR);
     let late = ask(&mut world, 1, "n2");
-    assert_eq!(
-        late,
-        CommandResult::Joined { node: 2 },
-        "told again, though it expired"
-    );
+    assert_eq!(late, CommandResult::Joined { node: 2 }, "told again, though it expired");
     assert_eq!(world.records().len(), records);
-    let other = Join {
-        certificate: [7; 32],
-        ..join(1, "n2")
-    };
+    let other = Join { certificate: [7; 32], ..join(1, "n2") };
     let used = JoinRefusal::Used { node: 2 };
     for at in 0..limits::JOIN_REFUSALS + 3 {
         assert_eq!(refused(&ask(&mut world, 1, "n3")), used);
@@ -81,43 +68,21 @@ fn a_repeated_join_gets_the_same_id_and_other_reuse_is_rejected() {
         }
     }
     let bound = usize::try_from(limits::JOIN_REFUSALS).unwrap();
-    assert_eq!(
-        world.records().len(),
-        records + bound,
-        "but not without end"
-    );
+    assert_eq!(world.records().len(), records + bound, "but not without end");
 }
 
 #[test]
 fn each_rejected_join_has_a_specific_reason() {
     let mut world = world();
     assert_eq!(refused(&ask(&mut world, 2, "n2")), JoinRefusal::Unknown);
-    let forged = Join {
-        hash: TokenHash([0; 32]),
-        ..join(1, "n2")
-    };
-    assert_eq!(
-        refused(&world.one(Command::Join(forged.clone()))),
-        JoinRefusal::WrongHash
-    );
-    assert_eq!(
-        refused(&ask(&mut world, 1, "n1")),
-        JoinRefusal::NameTaken { node: 1 }
-    );
-    let key = Join {
-        verifier_key: "n1+00000000+AAAA".into(),
-        ..join(1, "n2")
-    };
-    assert_eq!(
-        refused(&world.one(Command::Join(key))),
-        JoinRefusal::KeyTaken { node: 1 }
-    );
+    let forged = Join { hash: TokenHash([0; 32]), ..join(1, "n2") };
+    assert_eq!(refused(&world.one(Command::Join(forged.clone()))), JoinRefusal::WrongHash);
+    assert_eq!(refused(&ask(&mut world, 1, "n1")), JoinRefusal::NameTaken { node: 1 });
+    let key = Join { verifier_key: "n1+00000000+AAAA".into(), ..join(1, "n2") };
+    assert_eq!(refused(&world.one(Command::Join(key))), JoinRefusal::KeyTaken { node: 1 });
     world.clock = START + HOUR - 1;
     assert_eq!(refused(&ask(&mut world, 1, "n2")), JoinRefusal::Expired);
-    assert_eq!(
-        world.of_kind("admin").last().unwrap()["action"],
-        "join_token_put"
-    );
+    assert_eq!(world.of_kind("admin").last().unwrap()["action"], "join_token_put");
     // Long after its expiry, the token is deleted.
     world.wait(limits::JOIN_TOKEN_KEEP_US);
     assert_eq!(refused(&ask(&mut world, 1, "n2")), JoinRefusal::Unknown);
@@ -125,10 +90,7 @@ fn each_rejected_join_has_a_specific_reason() {
     // A used token also reveals its state only to a caller with the right hash.
     let mut world = self::world();
     ask(&mut world, 1, "n2");
-    assert_eq!(
-        refused(&world.one(Command::Join(forged))),
-        JoinRefusal::WrongHash
-    );
+    assert_eq!(refused(&world.one(Command::Join(forged))), JoinRefusal::WrongHash);
 }
 
 #[test]
@@ -147,27 +109,17 @@ fn a_join_with_invalid_fields_is_rejected() {
         (|join| join.verifier_key.push('\n'), Rejection::Line),
         (
             |join| join.name = "x".repeat(limits::NAME_BYTES + 1),
-            Rejection::TooLarge {
-                what: "name",
-                limit: limits::NAME_BYTES,
-            },
+            Rejection::TooLarge { what: "name", limit: limits::NAME_BYTES },
         ),
         (
             |join| join.peer_address = "x".repeat(limits::ADDRESS_BYTES + 1),
-            Rejection::TooLarge {
-                what: "peer_address",
-                limit: limits::ADDRESS_BYTES,
-            },
+            Rejection::TooLarge { what: "peer_address", limit: limits::ADDRESS_BYTES },
         ),
     ];
     for (change, rejection) in cases {
         assert_eq!(world.one(with(change)), CommandResult::Rejected(rejection));
     }
-    assert_eq!(
-        ask(&mut world, 1, "n2"),
-        CommandResult::Joined { node: 2 },
-        "still unused"
-    );
+    assert_eq!(ask(&mut world, 1, "n2"), CommandResult::Joined { node: 2 }, "still unused");
 }
 
 #[test]
@@ -178,15 +130,8 @@ fn node_ids_are_never_reused() {
     assert_eq!(ask(&mut world, 1, "n2"), CommandResult::Joined { node: 10 });
     world.one(Command::JoinTokenPut(join_token(2)));
     let second = ask(&mut world, 2, "n3");
-    assert_eq!(
-        second,
-        CommandResult::Joined { node: 11 },
-        "10 never came, and is gone"
-    );
-    let genesis = Genesis {
-        members: vec![(7, "k".into())],
-        ..crate::world::genesis()
-    };
+    assert_eq!(second, CommandResult::Joined { node: 11 }, "10 never came, and is gone");
+    let genesis = Genesis { members: vec![(7, "k".into())], ..crate::world::genesis() };
     let mut other = World::empty();
     other.one(Command::Genesis(genesis));
     other.one(Command::JoinTokenPut(join_token(1)));
@@ -203,19 +148,11 @@ fn a_name_is_free_again_when_its_node_was_removed_or_never_came() {
     ask(&mut world, 1, "n2");
     world.one(Command::JoinTokenPut(join_token(2)));
     let taken = JoinRefusal::NameTaken { node: 2 };
-    assert_eq!(
-        refused(&ask(&mut world, 2, "n2")),
-        taken,
-        "it may still come"
-    );
+    assert_eq!(refused(&ask(&mut world, 2, "n2")), taken, "it may still come");
     world.membership(&members(&[1, 2]));
     world.membership(&members(&[1]));
     let used = JoinRefusal::Used { node: 2 };
-    assert_eq!(
-        refused(&ask(&mut world, 1, "n2")),
-        used,
-        "removed is removed"
-    );
+    assert_eq!(refused(&ask(&mut world, 1, "n2")), used, "removed is removed");
     assert_eq!(ask(&mut world, 2, "n2"), CommandResult::Joined { node: 3 });
     world.wait(HOUR);
     world.one(Command::JoinTokenPut(JoinTokenPut {
@@ -228,25 +165,16 @@ fn a_name_is_free_again_when_its_node_was_removed_or_never_came() {
 #[test]
 fn tokens_are_bounded_in_time_and_number() {
     let mut world = world();
-    let same = CommandResult::Put {
-        revision: 1,
-        changed: false,
-    };
+    let same = CommandResult::Put { revision: 1, changed: false };
     assert_eq!(world.one(Command::JoinTokenPut(join_token(1))), same);
     let at = |id, expires| {
-        Command::JoinTokenPut(JoinTokenPut {
-            expires: Micros(expires),
-            ..join_token(id)
-        })
+        Command::JoinTokenPut(JoinTokenPut { expires: Micros(expires), ..join_token(id) })
     };
     let conflict = CommandResult::Conflict { revision: 1 };
     assert_eq!(world.one(at(1, START + HOUR + 1)), conflict);
     let expires = CommandResult::Rejected(Rejection::Expires);
     assert_eq!(world.one(at(2, START)), expires);
-    assert_eq!(
-        world.one(at(2, START + limits::JOIN_TOKEN_US + HOUR)),
-        expires
-    );
+    assert_eq!(world.one(at(2, START + limits::JOIN_TOKEN_US + HOUR)), expires);
     let count = u8::try_from(limits::JOIN_TOKENS).unwrap();
     for id in 2..=count {
         assert_eq!(world.one(at(id, START + 2 * HOUR)), PUT);
@@ -254,11 +182,7 @@ fn tokens_are_bounded_in_time_and_number() {
     let full = CommandResult::Full(Bound::JoinTokens);
     assert_eq!(world.one(at(99, START + 2 * HOUR)), full);
     world.wait(HOUR);
-    assert_eq!(
-        world.one(at(99, START + 2 * HOUR)),
-        PUT,
-        "the first is over"
-    );
+    assert_eq!(world.one(at(99, START + 2 * HOUR)), PUT, "the first is over");
     assert_eq!(world.one(at(100, START + 2 * HOUR)), full);
     assert_eq!(refused(&ask(&mut world, 1, "n2")), JoinRefusal::Unknown);
 }

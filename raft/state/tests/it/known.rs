@@ -13,18 +13,10 @@ use tollbook_state::{ApprovalFailure, CommandResult};
 
 use crate::world::{DIGEST, GRANT, HOUR, START, World, allow, call, intent};
 
-const KEY: HolderKey = HolderKey {
-    id: [5; 16],
-    sealed: SealedDayKey {
-        generation: 1,
-        bytes: [6; 32],
-    },
-};
+const KEY: HolderKey =
+    HolderKey { id: [5; 16], sealed: SealedDayKey { generation: 1, bytes: [6; 32] } };
 const HASH: ValueHash = ValueHash([7; 16]);
-const FINGERPRINT: ValueFingerprint = ValueFingerprint {
-    word: 100,
-    bits: 0b101,
-};
+const FINGERPRINT: ValueFingerprint = ValueFingerprint { word: 100, bits: 0b101 };
 
 fn values(holder: SetHolder) -> SealedValues {
     SealedValues {
@@ -89,22 +81,11 @@ fn asking(id: u8, owner: Option<OwnerProof>) -> Command {
             seen: smallvec![],
             ask: Some((3600, 1))
         }],
-        exact: Some(ExactCall::Sealed {
-            digest: [1; 32],
-            parts: Vec::new(),
-        }),
+        exact: Some(ExactCall::Sealed { digest: [1; 32], parts: Vec::new() }),
         ..AdmissionControls::default()
     };
-    let options = RuleOptions {
-        rule: 0,
-        owner,
-        wait_seconds: 50,
-        limit: None,
-    };
-    let fields = vec![
-        IntentField::Controls(vec![controls]),
-        IntentField::Rule(call(id), options),
-    ];
+    let options = RuleOptions { rule: 0, owner, wait_seconds: 50, limit: None };
+    let fields = vec![IntentField::Controls(vec![controls]), IntentField::Rule(call(id), options)];
     Command::IntentWith(intent(vec![allow(id, vec![])]).into(), fields)
 }
 
@@ -123,11 +104,7 @@ fn confirm(request: &str, user: &str, owner: Option<OwnerProof>, holder: SetHold
 fn with_keys() -> (World, SetHolder) {
     let mut world = World::of_version(KNOWN_VALUES);
     let ann = world.state.holder_of(&GRANT).unwrap();
-    world.run(
-        [ann, SetHolder::Shared]
-            .map(|it| KnownCommand::KeyPut(it, KEY).into())
-            .into(),
-    );
+    world.run([ann, SetHolder::Shared].map(|it| KnownCommand::KeyPut(it, KEY).into()).into());
     (world, ann)
 }
 
@@ -142,22 +119,12 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("known_add", add(SetHolder::Shared)),
         ("known_remove", remove(SetHolder::Grant(GRANT))),
         ("known_learn", learn(holder, DIGEST)),
-        (
-            "known_decide",
-            confirm("abcdef", "ann", Some(OwnerProof::Fresh), holder),
-        ),
+        ("known_decide", confirm("abcdef", "ann", Some(OwnerProof::Fresh), holder)),
         (
             "known_supplied_reset",
-            KnownCommand::SuppliedReset {
-                actor: "admin".into(),
-                holder,
-            }
-            .into(),
+            KnownCommand::SuppliedReset { actor: "admin".into(), holder }.into(),
         ),
-        (
-            "known_supplied_restore",
-            KnownCommand::SuppliedRestore(holder, vec![FINGERPRINT]).into(),
-        ),
+        ("known_supplied_restore", KnownCommand::SuppliedRestore(holder, vec![FINGERPRINT]).into()),
         ("intent_values", using(1, Some(holder))),
         ("intent_rule_options", asking(1, Some(OwnerProof::Session))),
     ]
@@ -165,24 +132,10 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
     let (mut world, ann) = with_keys();
-    world.run(vec![
-        learn(ann, DIGEST),
-        using(1, None),
-        asking(99, Some(OwnerProof::Fresh)),
-    ]);
-    let names = [
-        "known_shared_key",
-        "known_key",
-        "known_value",
-        "known_supplied",
-        "request_options",
-    ];
-    names.into_iter().zip(
-        world
-            .rows
-            .into_iter()
-            .filter(|row| b"=A".contains(&row.0[0])),
-    )
+    world.run(vec![learn(ann, DIGEST), using(1, None), asking(99, Some(OwnerProof::Fresh))]);
+    let names =
+        ["known_shared_key", "known_key", "known_value", "known_supplied", "request_options"];
+    names.into_iter().zip(world.rows.into_iter().filter(|row| b"=A".contains(&row.0[0])))
 }
 
 #[test]
@@ -191,10 +144,7 @@ fn a_call_is_evaluated_again_if_its_value_was_removed_or_expired_meanwhile() {
         let (mut world, ann) = with_keys();
         world.one(add(ann));
         assert!(is_admitted(&world.one(using(1, Some(ann)))));
-        assert_eq!(
-            world.one(using(2, Some(SetHolder::Shared))),
-            CommandResult::Stale
-        );
+        assert_eq!(world.one(using(2, Some(SetHolder::Shared))), CommandResult::Stale);
         if is_removed {
             world.one(remove(ann));
         } else {
@@ -208,20 +158,11 @@ fn a_call_is_evaluated_again_if_its_value_was_removed_or_expired_meanwhile() {
 #[test]
 fn a_result_adds_only_to_its_user_under_the_active_policy_and_never_a_supplied_value() {
     let (mut world, ann) = with_keys();
-    let stale = vec![
-        learn(SetHolder::Shared, DIGEST),
-        learn(ann, PolicyDigest([9; 32])),
-    ];
-    assert_eq!(
-        world.run(stale),
-        [CommandResult::Stale, CommandResult::Stale]
-    );
+    let stale = vec![learn(SetHolder::Shared, DIGEST), learn(ann, PolicyDigest([9; 32]))];
+    assert_eq!(world.run(stale), [CommandResult::Stale, CommandResult::Stale]);
     world.run(vec![using(1, None), learn(ann, DIGEST)]);
     assert_eq!(world.state.sets_of(ann).count(), 0);
-    let reset = KnownCommand::SuppliedReset {
-        actor: "admin".into(),
-        holder: ann,
-    };
+    let reset = KnownCommand::SuppliedReset { actor: "admin".into(), holder: ann };
     world.run(vec![reset.into(), learn(ann, DIGEST)]);
     assert_eq!(world.last()["action"], "set_add");
     assert!(is_admitted(&world.one(using(2, Some(ann)))));
@@ -247,23 +188,15 @@ fn only_the_owner_confirms_and_only_with_the_proof_that_the_rule_asks_for() {
             assert_eq!(result, CommandResult::NotDecided(failure));
         }
         assert_eq!(world.state.sets_of(SetHolder::Shared).count(), 0);
-        assert_eq!(
-            is_admitted(&world.one(asking(2, needed))),
-            failure.is_none()
-        );
-        assert_eq!(
-            is_admitted(&world.one(using(3, Some(ann)))),
-            failure.is_none()
-        );
+        assert_eq!(is_admitted(&world.one(asking(2, needed))), failure.is_none());
+        assert_eq!(is_admitted(&world.one(using(3, Some(ann)))), failure.is_none());
     }
 }
 
 #[test]
 fn removing_a_user_deletes_their_values_and_erasing_deletes_their_key() {
     let (mut world, ann) = with_keys();
-    let SetHolder::User(user) = ann else {
-        panic!("the grant has an owner")
-    };
+    let SetHolder::User(user) = ann else { panic!("the grant has an owner") };
     let rows = |world: &World| world.rows.keys().filter(|key| key[0] == b'=').count();
     world.run(vec![add(ann), using(1, None)]);
     assert_eq!(rows(&world), 4);
@@ -271,18 +204,7 @@ fn removing_a_user_deletes_their_values_and_erasing_deletes_their_key() {
         actor: "admin".into(),
         owner: "ann".into(),
     }));
-    assert_eq!(
-        (rows(&world), world.one(add(ann))),
-        (3, CommandResult::NotFound)
-    );
-    world.one(
-        UserCommand::Erase {
-            actor: "admin".into(),
-            user,
-            from: 0,
-            to: 0,
-        }
-        .into(),
-    );
+    assert_eq!((rows(&world), world.one(add(ann))), (3, CommandResult::NotFound));
+    world.one(UserCommand::Erase { actor: "admin".into(), user, from: 0, to: 0 }.into());
     assert_eq!(rows(&world), 1);
 }

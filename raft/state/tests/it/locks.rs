@@ -13,10 +13,7 @@ use crate::world::{
 };
 
 const ID: LockId = LockId(7);
-const THREE_A_MINUTE: Option<DenialThreshold> = Some(DenialThreshold {
-    denials: 3,
-    seconds: 60,
-});
+const THREE_A_MINUTE: Option<DenialThreshold> = Some(DenialThreshold { denials: 3, seconds: 60 });
 
 fn add(target: LockTarget, until: Option<u64>) -> Command {
     let terms = LockTerms {
@@ -27,50 +24,26 @@ fn add(target: LockTarget, until: Option<u64>) -> Command {
         author: "admin".into(),
         until: until.map(Micros),
     };
-    LockCommand::Add {
-        actor: "admin".into(),
-        terms,
-    }
-    .into()
+    LockCommand::Add { actor: "admin".into(), terms }.into()
 }
 
 fn set_end(until: Option<u64>) -> Command {
-    LockCommand::SetEnd {
-        actor: "admin".into(),
-        id: ID,
-        until: until.map(Micros),
-    }
-    .into()
+    LockCommand::SetEnd { actor: "admin".into(), id: ID, until: until.map(Micros) }.into()
 }
 
 fn remove() -> Command {
-    LockCommand::Remove {
-        actor: "admin".into(),
-        id: ID,
-    }
-    .into()
+    LockCommand::Remove { actor: "admin".into(), id: ID }.into()
 }
 
 fn break_glass() -> Command {
-    LockCommand::BreakGlass {
-        actor: "admin".into(),
-        id: ID,
-        reason: "outage".into(),
-    }
-    .into()
+    LockCommand::BreakGlass { actor: "admin".into(), id: ID, reason: "outage".into() }.into()
 }
 
 /// Calls under a rule that locks the grant for an hour.
 fn under_rule(elements: Vec<Element>, threshold: Option<DenialThreshold>) -> Command {
     let rule = |element: &Element| {
         let (call, locks_user) = (element.call, false);
-        IntentField::AutoLock(AutoLockRule {
-            call,
-            index: 0,
-            threshold,
-            locks_user,
-            seconds: 3600,
-        })
+        IntentField::AutoLock(AutoLockRule { call, index: 0, threshold, locks_user, seconds: 3600 })
     };
     let rules = elements.iter().map(rule).collect();
     Command::IntentWith(intent(elements).into(), rules)
@@ -90,20 +63,12 @@ fn with_budget(element: Element) -> Command {
 fn is_locked(world: &mut World, id: u8) -> bool {
     let result = world.one(Command::Intent(intent(vec![allow(id, vec![charge(0, 1)])])));
     let is_locked = world.of_kind("intent").pop().unwrap()["reason"] == "locked";
-    assert_eq!(
-        matches!(result, CommandResult::Admitted(_)),
-        !is_locked,
-        "{result:?}"
-    );
+    assert_eq!(matches!(result, CommandResult::Admitted(_)), !is_locked, "{result:?}");
     is_locked
 }
 
 fn placed(world: &World) -> usize {
-    world
-        .of_kind("admin")
-        .iter()
-        .filter(|record| record["action"] == "lock_add")
-        .count()
+    world.of_kind("admin").iter().filter(|record| record["action"] == "lock_add").count()
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
@@ -118,10 +83,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("lock_set_end", set_end(Some(START + HOUR))),
         ("lock_remove", remove()),
         ("lock_break_glass", break_glass()),
-        (
-            "intent_auto_lock",
-            under_rule(vec![deny(1, Cause::Default)], THREE_A_MINUTE),
-        ),
+        ("intent_auto_lock", under_rule(vec![deny(1, Cause::Default)], THREE_A_MINUTE)),
         ("intent_denied_budget", with_budget(deny(1, Cause::Default))),
     ]
 }
@@ -176,10 +138,7 @@ fn a_lock_ends_at_its_time_and_its_expiry_is_recorded() {
     assert_eq!(world.last()["rule"], "/lock/00000007");
     world.wait(SECOND);
     assert!(!is_locked(&mut world, 2));
-    assert_eq!(
-        world.of_kind("admin").pop().unwrap()["action"],
-        "lock_expire"
-    );
+    assert_eq!(world.of_kind("admin").pop().unwrap()["action"], "lock_expire");
     assert!(!world.state.has_locks());
 }
 
@@ -225,15 +184,8 @@ fn a_change_that_only_narrows_a_grant_does_not_wait() {
         (put(end(7), Some("p"), "ann"), true),
     ] {
         let expected = world.state.grant(&GRANT).unwrap().revision;
-        let result = world.one(Command::GrantPut(GrantPut {
-            expected,
-            ..put.clone()
-        }));
-        assert_eq!(
-            matches!(result, CommandResult::Put { .. }),
-            !waits,
-            "{put:?}: {result:?}"
-        );
+        let result = world.one(Command::GrantPut(GrantPut { expected, ..put.clone() }));
+        assert_eq!(matches!(result, CommandResult::Put { .. }), !waits, "{put:?}: {result:?}");
     }
 }
 
@@ -256,10 +208,7 @@ fn denials_count_in_a_sliding_window() {
 #[test]
 fn a_batch_of_denials_places_one_lock() {
     let mut world = World::of_version(LOCKS);
-    world.one(under_rule(
-        (1..10).map(|id| deny(id, Cause::Hidden)).collect(),
-        THREE_A_MINUTE,
-    ));
+    world.one(under_rule((1..10).map(|id| deny(id, Cause::Hidden)).collect(), THREE_A_MINUTE));
     assert_eq!(placed(&world), 1);
 }
 
@@ -267,10 +216,7 @@ fn a_batch_of_denials_places_one_lock() {
 fn denials_by_a_quota_place_no_lock() {
     let mut world = World::of_version(LOCKS);
     for id in 1..10 {
-        world.one(under_rule(
-            vec![allow(id, vec![charge(0, 99)])],
-            THREE_A_MINUTE,
-        ));
+        world.one(under_rule(vec![allow(id, vec![charge(0, 99)])], THREE_A_MINUTE));
         assert_eq!(world.last()["verdict"], "deny");
     }
     assert_eq!(placed(&world), 0);
@@ -294,14 +240,8 @@ fn payloads_of_denied_calls_stop_at_the_days_budget() {
         world.of_kind("intent").pop().unwrap()["payload_missing"] == "over_budget"
     };
     let denied = |id| deny(id, Cause::Default);
-    let dropped = [
-        denied(1),
-        allow(2, vec![]),
-        denied(3),
-        denied(4),
-        allow(5, vec![]),
-    ]
-    .map(|it| is_dropped(&mut world, it));
+    let dropped = [denied(1), allow(2, vec![]), denied(3), denied(4), allow(5, vec![])]
+        .map(|it| is_dropped(&mut world, it));
     assert_eq!(dropped, [false, false, false, true, false]);
     world.wait(24 * HOUR);
     assert!(!is_dropped(&mut world, denied(6)));

@@ -31,20 +31,14 @@ pub(crate) fn commands() -> [(&'static str, Command); 2] {
     };
     [
         ("log_key_rotate", rotation(1, 0, 1)),
-        (
-            "admin_token_rotate",
-            Command::AdminTokenRotate(token.into()),
-        ),
+        ("admin_token_rotate", Command::AdminTokenRotate(token.into())),
     ]
 }
 
 #[test]
 fn a_rotation_applies_only_to_the_active_key_at_its_epoch() {
     let mut world = World::of_version(CUSTODY);
-    world.one(Command::KeyChange {
-        actor: "root".into(),
-        log_key: key(0).verifier().to_string(),
-    });
+    world.one(Command::KeyChange { actor: "root".into(), log_key: key(0).verifier().to_string() });
     let mut count_of = |offset: u32, from, to| {
         let epoch = world.state.config_epoch() + offset;
         let CommandResult::Recorded { count, .. } = world.one(rotation(epoch, from, to)) else {

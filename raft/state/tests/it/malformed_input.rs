@@ -16,10 +16,7 @@ use tollbook_state::{LoadError, State};
 fn sample(world: &mut World) -> Vec<u8> {
     let place = world.next_place();
     let commands = vec![
-        Command::Intent(intent(vec![
-            allow(1, vec![charge(0, 1)]),
-            deny(2, Cause::Default),
-        ])),
+        Command::Intent(intent(vec![allow(1, vec![charge(0, 1)]), deny(2, Cause::Default)])),
         Command::GrantPut(grant_put()),
         Command::PolicyPut(policy_put(crate::world::DIGEST, vec![])),
         Command::Genesis(genesis()),
@@ -38,14 +35,8 @@ fn sample(world: &mut World) -> Vec<u8> {
         Command::Join(join(1, "n2")),
         node_start(2),
         Command::Version { version: 1 },
-        Command::Recover {
-            actor: "admin".into(),
-            reason: "x".into(),
-        },
-        Command::KeyChange {
-            actor: "admin".into(),
-            log_key: "k".into(),
-        },
+        Command::Recover { actor: "admin".into(), reason: "x".into() },
+        Command::KeyChange { actor: "admin".into(), log_key: "k".into() },
         Command::Seal,
     ];
     encode_batch(&Batch { place, commands })
@@ -109,37 +100,19 @@ fn invalid_rows_fail_to_load_with_a_specific_error() {
     world.admit(1, vec![charge(0, 1)]);
     let load = |rows: Vec<(Vec<u8>, Vec<u8>)>| State::load(rows.into_iter()).unwrap_err();
     let rows: Vec<_> = world.rows.clone().into_iter().collect();
-    let without_meta = rows
-        .iter()
-        .filter(|(key, _)| key[0] != b'm')
-        .cloned()
-        .collect();
+    let without_meta = rows.iter().filter(|(key, _)| key[0] != b'm').cloned().collect();
     assert_eq!(load(without_meta), LoadError::Meta);
     let strange = vec![(b"~".to_vec(), vec![1])];
     assert_eq!(load(strange), LoadError::UnknownRow { key: b"~".to_vec() });
-    let (key, value) = rows
-        .iter()
-        .find(|(key, _)| key[0] == b't')
-        .cloned()
-        .unwrap();
+    let (key, value) = rows.iter().find(|(key, _)| key[0] == b't').cloned().unwrap();
     let mut moved = key.clone();
     moved[3] ^= 1;
-    assert_eq!(
-        load(vec![(moved.clone(), value.clone())]),
-        LoadError::Key { key: moved }
-    );
+    assert_eq!(load(vec![(moved.clone(), value.clone())]), LoadError::Key { key: moved });
     let mut newer = value;
     newer[0] = 2;
     let source = tollbook_state::codec::CodecError::UnknownVersion { version: 2 };
-    assert_eq!(
-        load(vec![(key.clone(), newer)]),
-        LoadError::Value { key, source }
-    );
-    let (open, value) = rows
-        .iter()
-        .find(|(key, _)| key[0] == b'i')
-        .cloned()
-        .unwrap();
+    assert_eq!(load(vec![(key.clone(), newer)]), LoadError::Value { key, source });
+    let (open, value) = rows.iter().find(|(key, _)| key[0] == b'i').cloned().unwrap();
     let twice = vec![(open.clone(), value.clone()), (open.clone(), value)];
     assert_eq!(load(twice), LoadError::Key { key: open });
 }
@@ -159,18 +132,13 @@ fn the_widest_records_stay_within_their_limit() {
     // `records` asserts the limit on each.
     let results = world.run(vec![
         Command::Intent(intent),
-        Command::NodeStop {
-            software: wild(9000),
-        },
+        Command::NodeStop { software: wild(9000) },
         Command::ClockAccept { actor: wild(9000) },
         Command::Refused(RejectionCounts {
             grants: vec![(GRANT, wild(9000), u64::MAX)],
             strangers: vec![(wild(9000), wild(9000), None, u64::MAX)],
         }),
     ]);
-    assert!(matches!(
-        results[0],
-        tollbook_state::CommandResult::Admitted(_)
-    ));
+    assert!(matches!(results[0], tollbook_state::CommandResult::Admitted(_)));
     assert!(world.records().len() > 8);
 }

@@ -142,21 +142,14 @@ fn table(n: u8) -> Vec<LimitRow> {
         .map(|row| {
             let pick = usize::from(n) + row;
             let max = [3, 7, 0, 12][(usize::from(n) * 3 + row) % 4];
-            limit(
-                ["a", "b"][row % 2],
-                windows[pick % 4],
-                scopes[(pick / 2) % 4],
-                max,
-            )
+            limit(["a", "b"][row % 2], windows[pick % 4], scopes[(pick / 2) % 4], max)
         })
         .collect()
 }
 
 /// Identifies a window by truncating a time such as `2026-11-24T10:00` to the window's precision.
 fn window_text(window: Window, t: u64) -> String {
-    let text = Timestamp::from_microsecond(i64::try_from(t).unwrap())
-        .unwrap()
-        .to_string();
+    let text = Timestamp::from_microsecond(i64::try_from(t).unwrap()).unwrap().to_string();
     let length = match window {
         Window::Minute => 16,
         Window::Hour => 13,
@@ -220,13 +213,7 @@ impl Oracle {
                 return Err(charge.limit);
             };
             let counter = row.counter.clone();
-            self.spent.push(Spent {
-                call,
-                account,
-                counter,
-                window,
-                amount,
-            });
+            self.spent.push(Spent { call, account, counter, window, amount });
         }
         Ok(())
     }
@@ -256,19 +243,12 @@ impl Oracle {
         }
         if denied > 0 {
             self.spent.truncate(before);
-            self.written
-                .extend(std::iter::repeat_n(intent.grant, denied));
+            self.written.extend(std::iter::repeat_n(intent.grant, denied));
             return format!("denied {told:?}");
         }
         for element in &intent.elements {
             let (call, grant, admitted) = (element.call, intent.grant, self.now);
-            self.open.push(OpenCall {
-                call,
-                grant,
-                node,
-                boot,
-                admitted,
-            });
+            self.open.push(OpenCall { call, grant, node, boot, admitted });
             self.written.push(intent.grant);
         }
         format!("admitted {}", told.len())
@@ -359,12 +339,7 @@ impl Pair {
     fn new() -> Self {
         let mut world = World::empty();
         world.one(Command::Genesis(genesis()));
-        let mut pair = Self {
-            world,
-            oracle: Oracle::default(),
-            calls: Vec::new(),
-            starts: 0,
-        };
+        let mut pair = Self { world, oracle: Oracle::default(), calls: Vec::new(), starts: 0 };
         for n in 0..2 {
             pair.rename(n, n);
             pair.rule(n, n);
@@ -397,13 +372,7 @@ impl Pair {
     fn compare(&self) {
         let (state, oracle) = (&self.world.state, &self.oracle);
         let open: BTreeSet<CallId> = oracle.open.iter().map(|open| open.call).collect();
-        assert_eq!(
-            state
-                .open_calls()
-                .map(|open| open.call)
-                .collect::<BTreeSet<_>>(),
-            open
-        );
+        assert_eq!(state.open_calls().map(|open| open.call).collect::<BTreeSet<_>>(), open);
         for (id, grant) in &oracle.grants {
             let stored = state.grant(id).unwrap();
             assert_eq!(stored.token, TokenHash([grant.token; 32]));
@@ -426,11 +395,7 @@ impl Pair {
                 Account::Ownerless(id) => format!("ownerless {id:?}"),
             };
             let window = format!("{:?} {}", key.window, window_text(key.window, key.start.0));
-            assert_eq!(
-                used,
-                oracle.used(&account, &key.counter, &window),
-                "{key:?}"
-            );
+            assert_eq!(used, oracle.used(&account, &key.counter, &window), "{key:?}");
             assert!(used <= 12, "no table allows more");
         }
     }
@@ -439,12 +404,7 @@ impl Pair {
         let id = server_id(server);
         let (expected, old) = self.oracle.servers.get(&id).cloned().unwrap_or_default();
         let name = format!("server{server}-{name}");
-        let put = ServerPut {
-            server: id,
-            name: name.clone(),
-            expected,
-            ..server_put()
-        };
+        let put = ServerPut { server: id, name: name.clone(), expected, ..server_put() };
         self.check(Command::ServerPut(put), |oracle| {
             let changed = name != old;
             let revision = expected + u64::from(changed);
@@ -457,15 +417,8 @@ impl Pair {
         let name = policy_name(policy);
         let digest = PolicyDigest([version + 1; 32]);
         let limits = table(version);
-        let put = PolicyPut {
-            name: name.clone(),
-            ..policy_put(digest, limits.clone())
-        };
-        let revision = self
-            .world
-            .state
-            .policy(&name)
-            .map_or(0, |policy| policy.revision);
+        let put = PolicyPut { name: name.clone(), ..policy_put(digest, limits.clone()) };
+        let revision = self.world.state.policy(&name).map_or(0, |policy| policy.revision);
         self.check(Command::PolicyPut(put), |oracle| {
             let old = oracle.policies.insert(name, (digest, limits));
             let changed = old.is_none_or(|(old, _)| old != digest);
@@ -474,14 +427,7 @@ impl Pair {
     }
 
     fn put(&mut self, put: Put) {
-        let Put {
-            grant,
-            policy,
-            owner,
-            server,
-            life,
-            label,
-        } = put;
+        let Put { grant, policy, owner, server, life, label } = put;
         let id = grant_id(grant);
         let old = self.oracle.grants.get(&id).cloned();
         let expected = old.as_ref().map_or(0, |grant| grant.revision);
@@ -531,12 +477,7 @@ impl Pair {
     }
 
     fn ask(&mut self, ask: &Ask) {
-        let Ask {
-            grant,
-            ref elements,
-            stale,
-            deny,
-        } = *ask;
+        let Ask { grant, ref elements, stale, deny } = *ask;
         let id = grant_id(grant);
         let parties = self.oracle.grants[&id].clone();
         let policy = self.oracle.digest(id);
@@ -555,14 +496,9 @@ impl Pair {
             let decision = if policy.is_none() {
                 Decision::Deny(Cause::NoPolicy)
             } else if deny && at == 0 {
-                Decision::Deny(Cause::Rule {
-                    rule: 0,
-                    indeterminate: false,
-                })
+                Decision::Deny(Cause::Rule { rule: 0, indeterminate: false })
             } else {
-                Decision::Allow {
-                    charges: charges.iter().map(charge).collect(),
-                }
+                Decision::Allow { charges: charges.iter().map(charge).collect() }
             };
             let mut element = element(0, decision);
             let number = u32::try_from(self.calls.len()).unwrap();
@@ -571,9 +507,7 @@ impl Pair {
             intent.elements.push(element);
         }
         let (node, boot) = (self.world.node, self.world.boot);
-        self.check(Command::Intent(intent.clone()), |oracle| {
-            oracle.ask(&intent, node, boot)
-        });
+        self.check(Command::Intent(intent.clone()), |oracle| oracle.ask(&intent, node, boot));
     }
 
     fn end(&mut self, pick: usize, status: Status, never_reached: bool) {
@@ -588,9 +522,7 @@ impl Pair {
             duration_us: 1,
             result_commitment: None,
         };
-        self.check(Command::Outcome(outcome.clone()), |oracle| {
-            oracle.end(&outcome)
-        });
+        self.check(Command::Outcome(outcome.clone()), |oracle| oracle.end(&outcome));
     }
 
     fn rotate(&mut self, grant: u8, token: u8, overlap: u64, off: u64) {
@@ -625,11 +557,7 @@ impl Pair {
         let grant = grant_id(grant);
         let actor = "admin".into();
         let expected = Some(self.oracle.grants[&grant].revision + off);
-        let revoke = Command::GrantRevoke {
-            actor,
-            grant,
-            expected,
-        };
+        let revoke = Command::GrantRevoke { actor, grant, expected };
         self.check(revoke, |oracle| {
             let grant = oracle.grants.get_mut(&grant).unwrap();
             let changed = !grant.revoked;
@@ -646,10 +574,7 @@ impl Pair {
     fn settle(&mut self, back: u64) {
         let before = Micros(self.world.state.now().0 - back);
         self.check(Command::Settle { before }, |oracle| {
-            format!(
-                "settled {} false",
-                oracle.close(|open| open.admitted < before.0)
-            )
+            format!("settled {} false", oracle.close(|open| open.admitted < before.0))
         });
     }
 
@@ -692,13 +617,7 @@ impl Pair {
 }
 
 fn charges() -> impl Strategy<Value = Vec<(u32, Option<u64>)>> {
-    vec(
-        (
-            0..4_u32,
-            prop_oneof![9 => (0..4_u64).prop_map(Some), 1 => Just(None)],
-        ),
-        0..4,
-    )
+    vec((0..4_u32, prop_oneof![9 => (0..4_u64).prop_map(Some), 1 => Just(None)]), 0..4)
 }
 
 fn statuses() -> impl Strategy<Value = Status> {
@@ -725,18 +644,8 @@ fn waits() -> impl Strategy<Value = i64> {
 
 fn asks() -> impl Strategy<Value = Step> {
     let stale = prop_oneof![9 => Just(0_u8), 1 => 1..4_u8];
-    (
-        0..3_u8,
-        vec(charges(), 1..4),
-        stale,
-        proptest::bool::weighted(0.1),
-    )
-        .prop_map(|(grant, elements, stale, deny)| Ask {
-            grant,
-            elements,
-            stale,
-            deny,
-        })
+    (0..3_u8, vec(charges(), 1..4), stale, proptest::bool::weighted(0.1))
+        .prop_map(|(grant, elements, stale, deny)| Ask { grant, elements, stale, deny })
         .prop_map(Step::Ask)
 }
 
@@ -745,14 +654,7 @@ fn puts() -> impl Strategy<Value = Step> {
     let life = proptest::option::weighted(0.3, 1..HOUR);
     (0..3_u8, one_of_two(), one_of_two(), 0..2_u8, life, 0..4_u8).prop_map(
         |(grant, policy, owner, server, life, label)| {
-            Step::Put(Put {
-                grant,
-                policy,
-                owner,
-                server,
-                life,
-                label,
-            })
+            Step::Put(Put { grant, policy, owner, server, life, label })
         },
     )
 }

@@ -10,11 +10,7 @@ fn at(world: &mut World, node: u32, boot: u64, command: Command) -> CommandResul
 }
 
 fn speaks(start: u64, speaks: u16) -> Command {
-    Command::NodeStart {
-        software: "x".into(),
-        start,
-        speaks,
-    }
+    Command::NodeStart { software: "x".into(), start, speaks }
 }
 
 #[test]
@@ -24,10 +20,7 @@ fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
     let first = at(&mut world, 2, 7, node_start(5));
     assert!(matches!(first, CommandResult::Recorded { count: 1, .. }));
     let record = world.last();
-    assert_eq!(
-        (&record["event"], &record["start"]),
-        (&"start".into(), &5.into())
-    );
+    assert_eq!((&record["event"], &record["start"]), (&"start".into(), &5.into()));
     assert_eq!(world.state.starts(2), Some((5, 7)));
     let open = world.admit(1, vec![charge(0, 1)]);
     let records = world.records().len();
@@ -38,20 +31,9 @@ fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
     let refused: Vec<_> = world.records().split_off(records);
     let told: Vec<_> = refused
         .iter()
-        .map(|record| {
-            (
-                record["event"].as_str().unwrap(),
-                record["boot"].as_str().unwrap(),
-            )
-        })
+        .map(|record| (record["event"].as_str().unwrap(), record["boot"].as_str().unwrap()))
         .collect();
-    assert_eq!(
-        told,
-        [
-            ("refused", "0000000000000008"),
-            ("refused", "0000000000000009")
-        ]
-    );
+    assert_eq!(told, [("refused", "0000000000000008"), ("refused", "0000000000000009")]);
     assert!(world.state.open_call(&open).is_some(), "its calls go on");
     assert_eq!(world.state.starts(2), Some((5, 7)));
     // Repeating the same start writes no record.
@@ -64,15 +46,9 @@ fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
     let start = world.state.started(2).unwrap();
     assert_eq!(start.refused.len(), limits::BOOTS_PER_NODE);
     let next = at(&mut world, 2, 10, node_start(6));
-    assert!(
-        matches!(next, CommandResult::Recorded { count: 2, .. }),
-        "and one call closed"
-    );
+    assert!(matches!(next, CommandResult::Recorded { count: 2, .. }), "and one call closed");
     assert_eq!(world.state.starts(2), Some((6, 10)));
-    assert_eq!(
-        at(&mut world, 3, 7, node_start(0)),
-        CommandResult::Rejected(Rejection::Start)
-    );
+    assert_eq!(at(&mut world, 3, 7, node_start(0)), CommandResult::Rejected(Rejection::Start));
 }
 
 #[test]
@@ -102,11 +78,7 @@ fn start_records_of_non_members_are_evicted_at_the_limit() {
 fn removed_members_are_remembered() {
     let mut world = World::hourly(9);
     world.membership(&members(&[1, 2, 3]));
-    assert!(
-        ![0, 1, 2, 3, 4]
-            .iter()
-            .any(|node| world.state.is_removed(*node))
-    );
+    assert!(![0, 1, 2, 3, 4].iter().any(|node| world.state.is_removed(*node)));
     world.membership(&members(&[1, 3]));
     assert!(world.state.is_removed(2));
     assert!(!world.state.is_removed(4));
@@ -120,10 +92,7 @@ fn removed_members_are_remembered() {
     for node in [2, 3, 10, 11, 9 + many] {
         assert!(world.state.is_removed(node), "{node}");
     }
-    assert!(
-        !world.state.is_removed(1),
-        "a member stays one however low its id"
-    );
+    assert!(!world.state.is_removed(1), "a member stays one however low its id");
     assert!(!world.state.is_removed(10 + many), "the next id is free");
     let row = &world.rows[&b"k"[..]];
     assert!(row.len() < 4 * limits::REMOVED, "bounded");
@@ -141,28 +110,16 @@ fn a_change_of_role_or_key_is_a_change_of_membership() {
     assert_eq!(world.state.config_epoch(), 3);
     let config = world.of_kind("config");
     let keys: Vec<_> = config.iter().map(|record| &record["members"][1]).collect();
-    assert_eq!(
-        *keys[0],
-        serde_json::json!([2, "voter", "n2+00000000+AAAA"])
-    );
-    assert_eq!(
-        *keys[1],
-        serde_json::json!([2, "learner", "n2+00000000+AAAA"])
-    );
-    assert_eq!(
-        *keys[2],
-        serde_json::json!([2, "learner", "n2+11111111+AAAA"])
-    );
+    assert_eq!(*keys[0], serde_json::json!([2, "voter", "n2+00000000+AAAA"]));
+    assert_eq!(*keys[1], serde_json::json!([2, "learner", "n2+00000000+AAAA"]));
+    assert_eq!(*keys[2], serde_json::json!([2, "learner", "n2+11111111+AAAA"]));
 }
 
 #[test]
 fn the_version_rises_when_all_members_support_it_and_never_falls() {
     let mut world = World::hourly(9);
     let raise = |version| Command::Version { version };
-    let stays = CommandResult::Put {
-        revision: 1,
-        changed: false,
-    };
+    let stays = CommandResult::Put { revision: 1, changed: false };
     assert_eq!(world.state.version(), 1);
     assert_eq!(world.one(raise(2)), CommandResult::NotFound, "of nobody");
     world.membership(&members(&[1, 2]));
@@ -173,20 +130,14 @@ fn the_version_rises_when_all_members_support_it_and_never_falls() {
     at(&mut world, 2, 7, speaks(1, 2));
     assert_eq!(world.one(raise(3)), deaf(2, 2));
     let records = world.records().len();
-    let raised = CommandResult::Put {
-        revision: 2,
-        changed: true,
-    };
+    let raised = CommandResult::Put { revision: 2, changed: true };
     assert_eq!(world.one(raise(2)), raised);
     assert_eq!(world.state.version(), 2);
     let record = world.last();
     assert_eq!(world.records().len(), records + 1);
     let told = (&record["action"], &record["revision"], &record["actor"]);
     assert_eq!(told, (&"version".into(), &2.into(), &"node 2".into()));
-    let stays = CommandResult::Put {
-        revision: 2,
-        changed: false,
-    };
+    let stays = CommandResult::Put { revision: 2, changed: false };
     assert_eq!(world.one(raise(1)), stays);
     assert_eq!(world.one(raise(2)), stays);
     // A member cannot restart with an older binary.
@@ -208,14 +159,8 @@ fn a_change_of_leader_is_recorded() {
         let records = world.records().split_off(before);
         let of = |record: &serde_json::Value| {
             assert!(record.get("boot").is_none());
-            assert_eq!(
-                (&record["k"], &record["event"]),
-                (&"node".into(), &"lead".into())
-            );
-            (
-                record["term"].as_u64().unwrap(),
-                record["node"].as_u64().unwrap(),
-            )
+            assert_eq!((&record["k"], &record["event"]), (&"node".into(), &"lead".into()));
+            (record["term"].as_u64().unwrap(), record["node"].as_u64().unwrap())
         };
         records.iter().map(of).collect::<Vec<_>>()
     };
@@ -230,10 +175,8 @@ fn a_change_of_leader_is_recorded() {
 #[test]
 fn a_recovery_starts_an_epoch_and_records_its_actor_and_reason() {
     let mut world = World::hourly(9);
-    let recover = |reason: &str| Command::Recover {
-        actor: "operator".into(),
-        reason: reason.into(),
-    };
+    let recover =
+        |reason: &str| Command::Recover { actor: "operator".into(), reason: reason.into() };
     let line = CommandResult::Rejected(Rejection::Line);
     assert_eq!(world.one(recover("two\nlines")), line);
     assert_eq!(world.one(recover("")), line);
@@ -246,22 +189,10 @@ fn a_recovery_starts_an_epoch_and_records_its_actor_and_reason() {
     let frame = effects.frames.last().unwrap();
     assert_eq!(frame.segment_offset, 0, "it begins a segment");
     let records = world.records();
-    let [.., node, admin] = records.as_slice() else {
-        panic!("two records")
-    };
-    assert_eq!(
-        (&node["event"], &node["epoch"]),
-        (&"recovered".into(), &1.into())
-    );
+    let [.., node, admin] = records.as_slice() else { panic!("two records") };
+    assert_eq!((&node["event"], &node["epoch"]), (&"recovered".into(), &1.into()));
     let told = (&admin["action"], &admin["actor"], &admin["name"]);
-    assert_eq!(
-        told,
-        (
-            &"recover".into(),
-            &"operator".into(),
-            &"the others burnt".into()
-        )
-    );
+    assert_eq!(told, (&"recover".into(), &"operator".into(), &"the others burnt".into()));
 }
 
 #[test]
@@ -269,10 +200,8 @@ fn a_change_of_the_log_key_is_a_record_and_begins_a_segment() {
     let mut world = World::hourly(9);
     let first = crate::world::genesis().log_key;
     assert_eq!(world.state.log_key(), Some(&*first));
-    let change = |log_key: &str| Command::KeyChange {
-        actor: "operator".into(),
-        log_key: log_key.into(),
-    };
+    let change =
+        |log_key: &str| Command::KeyChange { actor: "operator".into(), log_key: log_key.into() };
     let same = world.one(change(&first));
     assert!(matches!(same, CommandResult::Recorded { count: 0, .. }));
     for wrong in ["", "a\nb"] {
@@ -288,10 +217,7 @@ fn a_change_of_the_log_key_is_a_record_and_begins_a_segment() {
     assert!(matches!(changed, CommandResult::Recorded { count: 1, .. }));
     let record = world.last();
     assert_eq!((&record["k"], &record["epoch"]), (&"key".into(), &1.into()));
-    assert_eq!(
-        (&record["former"], &record["log_key"]),
-        (&first.into(), &"second".into())
-    );
+    assert_eq!((&record["former"], &record["log_key"]), (&first.into(), &"second".into()));
     assert_eq!(world.state.log_key(), Some("second"));
     assert_eq!(world.frames.last().unwrap().segment_offset, 0);
     world.one(change("third"));
@@ -329,10 +255,7 @@ fn time_and_windows_never_go_back_across_leaders() {
             let now = world.state.now().0;
             assert!(now > last);
             last = now;
-            assert!(
-                now / (60 * SECOND) >= window,
-                "a window that is over stays over"
-            );
+            assert!(now / (60 * SECOND) >= window, "a window that is over stays over");
             window = now / (60 * SECOND);
             if matches!(result, CommandResult::Admitted(_)) {
                 *admitted.entry(window).or_default() += 1;
@@ -340,16 +263,8 @@ fn time_and_windows_never_go_back_across_leaders() {
         }
     }
     assert!(admitted.values().all(|count| *count == 2), "{admitted:?}");
-    assert_eq!(
-        admitted.len(),
-        3,
-        "now, 90 s on, an hour on: the slow ones opened none anew"
-    );
-    let times: Vec<u64> = world
-        .records()
-        .iter()
-        .map(|r| r["t"].as_u64().unwrap())
-        .collect();
+    assert_eq!(admitted.len(), 3, "now, 90 s on, an hour on: the slow ones opened none anew");
+    let times: Vec<u64> = world.records().iter().map(|r| r["t"].as_u64().unwrap()).collect();
     assert!(times.is_sorted());
     let leaders = world.of_kind("node").len();
     assert_eq!(leaders, 6);

@@ -17,20 +17,14 @@ use crate::vault;
 use crate::world::{HOUR, RECORDED, SECOND, SERVER, START, World, allow, grant_put, intent};
 
 const GRANT: GrantId = GrantId(*b"ofAnn0000001");
-const TOKENS: CredentialVersion = CredentialVersion {
-    id: CredentialId([1; 16]),
-    version: 1,
-};
+const TOKENS: CredentialVersion = CredentialVersion { id: CredentialId([1; 16]), version: 1 };
 
 fn id(number: u8) -> SignInId {
     SignInId([b'a' + number; 12])
 }
 
 fn tokens(id: u8, name: &str, expected: u64) -> CredentialPut {
-    CredentialPut {
-        owner: Some("ann".into()),
-        ..vault::put(id, name, 1, expected)
-    }
+    CredentialPut { owner: Some("ann".into()), ..vault::put(id, name, 1, expected) }
 }
 
 pub(crate) fn code(number: u8) -> AuthorizationCode {
@@ -54,11 +48,7 @@ pub(crate) fn terms(number: u8) -> SignInTerms {
         until: Micros(START + HOUR),
         rules: 1,
     };
-    SignInTerms {
-        policy: grant_put().policy.unwrap(),
-        tokens,
-        ends: Micros(START + 2 * HOUR),
-    }
+    SignInTerms { policy: grant_put().policy.unwrap(), tokens, ends: Micros(START + 2 * HOUR) }
 }
 
 fn redeem(number: u8) -> OAuthCommand {
@@ -71,47 +61,25 @@ fn redeem(number: u8) -> OAuthCommand {
 }
 
 pub(crate) fn rules(text: &str) -> OAuthCommand {
-    OAuthCommand::RulesPut {
-        actor: "admin".into(),
-        text: text.into(),
-    }
+    OAuthCommand::RulesPut { actor: "admin".into(), text: text.into() }
 }
 
 fn call(number: u8) -> Command {
-    let intent = Intent {
-        grant: GRANT,
-        ..intent(vec![allow(number, vec![])])
-    };
-    Command::IntentSignedIn(
-        intent.into(),
-        SignedIn {
-            id: id(0),
-            rules: 1,
-        },
-    )
+    let intent = Intent { grant: GRANT, ..intent(vec![allow(number, vec![])]) };
+    Command::IntentSignedIn(intent.into(), SignedIn { id: id(0), rules: 1 })
 }
 
 fn owner_remove() -> Command {
-    Command::Vault(VaultCommand::OwnerRemove {
-        actor: "admin".into(),
-        owner: "ann".into(),
-    })
+    Command::Vault(VaultCommand::OwnerRemove { actor: "admin".into(), owner: "ann".into() })
 }
 
 fn failed(lease: u64, unanswered: bool) -> OAuthCommand {
-    OAuthCommand::RenewalFailed {
-        of: TOKENS,
-        lease,
-        unanswered,
-    }
+    OAuthCommand::RenewalFailed { of: TOKENS, lease, unanswered }
 }
 
 /// Commands that create one row of each kind, including sign-in 0.
 fn beginning() -> [(&'static str, OAuthCommand); 8] {
-    let subject = Subject {
-        issuer: "https://login.example".into(),
-        id: "7".into(),
-    };
+    let subject = Subject { issuer: "https://login.example".into(), id: "7".into() };
     let user = SsoUserPut {
         subject,
         groups: vec!["staff".into()],
@@ -131,11 +99,7 @@ fn beginning() -> [(&'static str, OAuthCommand); 8] {
         ("redeem", redeem(0)),
         (
             "refresh",
-            OAuthCommand::Refresh {
-                id: id(0),
-                presented: TokenHash([0; 32]),
-                terms: terms(99),
-            },
+            OAuthCommand::Refresh { id: id(0), presented: TokenHash([0; 32]), terms: terms(99) },
         ),
         ("code_put", OAuthCommand::CodePut(code(1))),
         (
@@ -170,28 +134,9 @@ pub(crate) fn commands() -> BTreeMap<&'static str, Command> {
                 ..SsoUser::default()
             }),
         ),
-        (
-            "owner_allow",
-            OAuthCommand::OwnerAllow {
-                actor: actor(),
-                owner: "ann".into(),
-            },
-        ),
-        (
-            "sign_in_end",
-            OAuthCommand::End {
-                actor: actor(),
-                id: id(0),
-                why: SignInEnd::Reused,
-            },
-        ),
-        (
-            "connector_remove",
-            OAuthCommand::ConnectorRemove {
-                actor: actor(),
-                server: SERVER,
-            },
-        ),
+        ("owner_allow", OAuthCommand::OwnerAllow { actor: actor(), owner: "ann".into() }),
+        ("sign_in_end", OAuthCommand::End { actor: actor(), id: id(0), why: SignInEnd::Reused }),
+        ("connector_remove", OAuthCommand::ConnectorRemove { actor: actor(), server: SERVER }),
         (
             "renewed",
             OAuthCommand::Renewed {
@@ -202,10 +147,7 @@ pub(crate) fn commands() -> BTreeMap<&'static str, Command> {
         ("renewal_failed", failed(1, true)),
         ("signed_out", OAuthCommand::SignedOut(TOKENS)),
     ];
-    let all = beginning()
-        .into_iter()
-        .chain(rest)
-        .map(|(name, command)| (name, command.into()));
+    let all = beginning().into_iter().chain(rest).map(|(name, command)| (name, command.into()));
     all.chain([("intent_signed_in", call(1))]).collect()
 }
 
@@ -224,29 +166,15 @@ fn world() -> World {
 
 /// An example of each kind of OAuth row.
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
-    let names = [
-        "code",
-        "lease",
-        "connector",
-        "person",
-        "sign_in_rules",
-        "sign_in",
-    ];
+    let names = ["code", "lease", "connector", "person", "sign_in_rules", "sign_in"];
     names.into_iter().zip(world().rows)
 }
 
 #[test]
 fn a_call_that_was_authenticated_before_its_sign_in_ended_is_not_admitted_after() {
-    let (all, revoked) = (
-        commands(),
-        CommandResult::Unauthorised(Unauthorised::Revoked),
-    );
+    let (all, revoked) = (commands(), CommandResult::Unauthorised(Unauthorised::Revoked));
     let ends = ["sign_in_end", "signed_out", "redeem"].map(|name| (all[name].clone(), 0));
-    let more = [
-        (owner_remove(), 0),
-        (rules("{ }").into(), 0),
-        (Command::Census, 2 * HOUR),
-    ];
+    let more = [(owner_remove(), 0), (rules("{ }").into(), 0), (Command::Census, 2 * HOUR)];
     for (end, wait) in ends.into_iter().chain(more) {
         let mut world = world();
         assert!(matches!(world.one(call(1)), CommandResult::Admitted(_)));
@@ -260,10 +188,7 @@ fn a_call_that_was_authenticated_before_its_sign_in_ended_is_not_admitted_after(
 fn the_idlest_sign_in_is_evicted_and_expired_ones_are_deleted() {
     let mut world = world();
     for number in 1..=16 {
-        world.run(vec![
-            OAuthCommand::CodePut(code(number)).into(),
-            redeem(number).into(),
-        ]);
+        world.run(vec![OAuthCommand::CodePut(code(number)).into(), redeem(number).into()]);
     }
     assert_eq!(world.state.sign_ins().count(), limits::SIGN_INS_PER_GRANT);
     assert!(world.state.sign_in(&id(0)).is_some() && world.state.sign_in(&id(1)).is_none());
@@ -281,38 +206,24 @@ fn one_node_has_the_lease_and_the_pauses_double_up_to_a_minute() {
     let waited = |world: &mut World| {
         (1..100).find(|_| {
             world.wait(SECOND + 100);
-            matches!(
-                world.one(OAuthCommand::Lease(TOKENS).into()),
-                CommandResult::Put { .. }
-            )
+            matches!(world.one(OAuthCommand::Lease(TOKENS).into()), CommandResult::Put { .. })
         })
     };
     // The issuer's response may still arrive, so the lease runs for its full time.
     world.one(failed(1, true).into());
     assert_eq!(waited(&mut world), Some(10));
     for (lease, seconds) in (2..).zip([2, 4, 8, 16, 32, 60, 60]) {
-        assert_eq!(
-            world.one(failed(lease - 1, false).into()),
-            CommandResult::NotFound
-        );
+        assert_eq!(world.one(failed(lease - 1, false).into()), CommandResult::NotFound);
         world.one(failed(lease, false).into());
         assert_eq!(waited(&mut world), Some(seconds));
     }
     // After a renewal, a slow node's commands about the old value have no effect.
     let all = commands();
     assert!(RECORDED(&world.one(all["renewed"].clone())));
-    let late = world.run(
-        ["renewed", "signed_out", "lease"]
-            .map(|name| all[name].clone())
-            .into(),
-    );
+    let late = world.run(["renewed", "signed_out", "lease"].map(|name| all[name].clone()).into());
     assert_eq!(
         late,
-        [
-            CommandResult::Conflict { revision: 2 },
-            CommandResult::NotFound,
-            CommandResult::NotFound
-        ]
+        [CommandResult::Conflict { revision: 2 }, CommandResult::NotFound, CommandResult::NotFound]
     );
     assert_eq!(world.state.lease(&TOKENS.id), None);
 }

@@ -72,11 +72,7 @@ fn a_refund_to_a_deleted_counter_has_no_effect() {
     let early = world.admit(1, vec![charge(0, 2)]);
     world.wait(3 * HOUR);
     world.admit(2, vec![charge(0, 1)]);
-    assert_eq!(
-        world.state.counters().count(),
-        1,
-        "the old counter is pruned"
-    );
+    assert_eq!(world.state.counters().count(), 1, "the old counter is pruned");
     assert!(RECORDED(&world.one(outcome(early, Status::NotSent, true))));
     assert!(world.last().get("refunds").is_none());
     assert_eq!(world.used(), 1);
@@ -87,14 +83,8 @@ fn a_call_has_one_outcome() {
     let mut world = World::hourly(9);
     let call = world.admit(1, vec![charge(0, 1)]);
     assert!(RECORDED(&world.one(outcome(call, Status::Ok, false))));
-    assert_eq!(
-        world.one(outcome(call, Status::Ok, false)),
-        CommandResult::NotOpen
-    );
-    assert_eq!(
-        world.one(outcome(call, Status::NotSent, true)),
-        CommandResult::NotOpen
-    );
+    assert_eq!(world.one(outcome(call, Status::Ok, false)), CommandResult::NotOpen);
+    assert_eq!(world.one(outcome(call, Status::NotSent, true)), CommandResult::NotOpen);
     assert_eq!(world.used(), 1);
     assert_eq!(world.of_kind("outcome").len(), 1);
 }
@@ -103,10 +93,7 @@ fn a_call_has_one_outcome() {
 fn an_outcome_for_an_unknown_call_is_rejected() {
     let mut world = World::hourly(9);
     let before = world.records().len();
-    assert_eq!(
-        world.one(outcome(call(9), Status::Ok, false)),
-        CommandResult::NotOpen
-    );
+    assert_eq!(world.one(outcome(call(9), Status::Ok, false)), CommandResult::NotOpen);
     assert_eq!(world.records().len(), before);
 }
 
@@ -116,30 +103,18 @@ fn a_settled_call_takes_one_late_outcome_that_refunds_nothing() {
     let call = world.admit(1, vec![charge(0, 1)]);
     world.wait(330 * SECOND);
     let before = Micros(world.clock);
-    let settled = CommandResult::Settled {
-        closed: 1,
-        more: false,
-    };
+    let settled = CommandResult::Settled { closed: 1, more: false };
     assert_eq!(world.one(Command::Settle { before }), settled);
     let record = world.last();
-    assert_eq!(
-        (&record["status"], &record["cause"]),
-        (&"unknown".into(), &"settle".into())
-    );
+    assert_eq!((&record["status"], &record["cause"]), (&"unknown".into(), &"settle".into()));
     assert!(record["duration_us"].as_u64().unwrap() > 330 * SECOND - 10);
 
     assert!(RECORDED(&world.one(outcome(call, Status::NotSent, true))));
     let late = world.last();
-    assert_eq!(
-        (&late["status"], &late["late"]),
-        (&"not_sent".into(), &true.into())
-    );
+    assert_eq!((&late["status"], &late["late"]), (&"not_sent".into(), &true.into()));
     assert!(late.get("refunds").is_none());
     assert_eq!(world.used(), 1);
-    assert_eq!(
-        world.one(outcome(call, Status::Ok, false)),
-        CommandResult::NotOpen
-    );
+    assert_eq!(world.one(outcome(call, Status::Ok, false)), CommandResult::NotOpen);
 }
 
 #[test]
@@ -147,10 +122,7 @@ fn a_second_unknown_outcome_is_not_recorded() {
     let mut world = World::hourly(1);
     let call = world.admit(1, vec![]);
     world.one(outcome(call, Status::Unknown, false));
-    assert_eq!(
-        world.one(outcome(call, Status::Unknown, false)),
-        CommandResult::NotOpen
-    );
+    assert_eq!(world.one(outcome(call, Status::Unknown, false)), CommandResult::NotOpen);
     assert!(RECORDED(&world.one(outcome(call, Status::Ok, false))));
     assert_eq!(world.last()["late"], true);
 }
@@ -161,16 +133,10 @@ fn a_detached_call_gets_a_late_outcome_only_in_newer_clusters() {
     let detached = |world: &mut World| {
         let call = world.admit(1, vec![]);
         world.one(outcome(call, Status::Detached, false));
-        assert_eq!(
-            world.one(outcome(call, Status::Detached, false)),
-            CommandResult::NotOpen
-        );
+        assert_eq!(world.one(outcome(call, Status::Detached, false)), CommandResult::NotOpen);
         world.one(outcome(call, Status::Ok, false))
     };
-    assert_eq!(
-        detached(&mut World::of_version(STDIO_SERVERS - 1)),
-        CommandResult::NotOpen
-    );
+    assert_eq!(detached(&mut World::of_version(STDIO_SERVERS - 1)), CommandResult::NotOpen);
     let mut world = World::of_version(STDIO_SERVERS);
     assert!(RECORDED(&detached(&mut world)));
     assert_eq!(world.last()["late"], true);
@@ -182,10 +148,7 @@ fn settling_skips_a_call_admitted_exactly_at_the_cutoff() {
     let old = world.admit(1, vec![]);
     let new = world.admit(2, vec![]);
     let before = world.state.now();
-    let settled = CommandResult::Settled {
-        closed: 1,
-        more: false,
-    };
+    let settled = CommandResult::Settled { closed: 1, more: false };
     assert_eq!(world.one(Command::Settle { before }), settled);
     assert!(world.state.open_call(&old).is_none());
     assert!(world.state.open_call(&new).is_some());
@@ -209,26 +172,14 @@ fn settling_goes_oldest_first_and_says_when_more_wait() {
         assert!(matches!(result, CommandResult::Admitted(_)), "{result:?}");
     }
     let before = Micros(world.clock + 1);
-    let first = CommandResult::Settled {
-        closed: 1024,
-        more: true,
-    };
+    let first = CommandResult::Settled { closed: 1024, more: true };
     assert_eq!(world.one(Command::Settle { before }), first);
-    let calls: Vec<String> = world
-        .of_kind("outcome")
-        .iter()
-        .map(|r| r["call"].as_str().unwrap().into())
-        .collect();
-    let intents: Vec<String> = world
-        .of_kind("intent")
-        .iter()
-        .map(|r| r["call"].as_str().unwrap().into())
-        .collect();
+    let calls: Vec<String> =
+        world.of_kind("outcome").iter().map(|r| r["call"].as_str().unwrap().into()).collect();
+    let intents: Vec<String> =
+        world.of_kind("intent").iter().map(|r| r["call"].as_str().unwrap().into()).collect();
     assert_eq!(calls, intents[..1024]);
-    let rest = CommandResult::Settled {
-        closed: 76,
-        more: false,
-    };
+    let rest = CommandResult::Settled { closed: 76, more: false };
     assert_eq!(world.one(Command::Settle { before }), rest);
 }
 
@@ -245,41 +196,25 @@ fn a_node_that_starts_again_closes_what_its_earlier_boots_left_open() {
     assert!(world.state.open_call(&left).is_none());
     assert!(world.state.open_call(&others).is_some());
     let end = world.last();
-    assert_eq!(
-        (&end["status"], &end["cause"]),
-        (&"unknown".into(), &"node_start".into())
-    );
+    assert_eq!((&end["status"], &end["cause"]), (&"unknown".into(), &"node_start".into()));
     assert_eq!(world.of_kind("node")[0]["event"], "start");
     assert_eq!(world.used(), 2, "unknown keeps its quota");
 
     let mine = world.admit(3, vec![]);
     world.one(node_start(1));
-    assert!(
-        world.state.open_call(&mine).is_some(),
-        "this boot's own calls go on"
-    );
+    assert!(world.state.open_call(&mine).is_some(), "this boot's own calls go on");
 }
 
 #[test]
 fn a_node_that_stops_closes_the_rest_as_unknown() {
     let mut world = World::hourly(9);
     world.admit(1, vec![]);
-    let result = world.one(Command::NodeStop {
-        software: "tollbook 0.1.0".into(),
-    });
+    let result = world.one(Command::NodeStop { software: "tollbook 0.1.0".into() });
     assert!(matches!(result, CommandResult::Recorded { count: 2, .. }));
     let records = world.records();
-    let [.., end, stop] = records.as_slice() else {
-        panic!("two records")
-    };
-    assert_eq!(
-        (&end["status"], &end["cause"]),
-        (&"unknown".into(), &"shutdown".into())
-    );
-    assert_eq!(
-        (&stop["k"], &stop["event"]),
-        (&"node".into(), &"stop".into())
-    );
+    let [.., end, stop] = records.as_slice() else { panic!("two records") };
+    assert_eq!((&end["status"], &end["cause"]), (&"unknown".into(), &"shutdown".into()));
+    assert_eq!((&stop["k"], &stop["event"]), (&"node".into(), &"stop".into()));
 }
 
 #[test]
@@ -301,14 +236,8 @@ fn the_grants_own_counter_has_no_gap() {
     world.admit(2, vec![charge(0, 1)]);
     world.one(Command::Intent(intent(vec![allow(3, vec![charge(0, 1)])])));
     world.one(outcome(first, Status::Ok, false));
-    world.one(Command::Settle {
-        before: Micros(world.clock),
-    });
-    let gs: Vec<u64> = world
-        .records()
-        .iter()
-        .filter_map(|record| record["gs"].as_u64())
-        .collect();
+    world.one(Command::Settle { before: Micros(world.clock) });
+    let gs: Vec<u64> = world.records().iter().filter_map(|record| record["gs"].as_u64()).collect();
     assert_eq!(gs, [1, 2, 3, 4, 5]);
 }
 
@@ -341,9 +270,6 @@ fn an_outcome_records_its_cause() {
     world.one(outcome(three, Status::Unknown, false));
     world.one(outcome_cause(three, "no_answer"));
     let late = world.last();
-    assert_eq!(
-        (&late["cause"], &late["late"]),
-        (&"no_answer".into(), &true.into())
-    );
+    assert_eq!((&late["cause"], &late["late"]), (&"no_answer".into(), &true.into()));
     assert_eq!(outcome_cause(one, "").version(), GARBAGE_COLLECTION);
 }

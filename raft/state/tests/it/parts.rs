@@ -14,31 +14,16 @@ use crate::world::{
 };
 
 fn server(number: u8) -> ServerId {
-    if number == 0 {
-        SERVER
-    } else {
-        ServerId([100 + number; 16])
-    }
+    if number == 0 { SERVER } else { ServerId([100 + number; 16]) }
 }
 
 fn part(id: u8, at: u8) -> NewPart {
-    NewPart {
-        id: GrantId([b'a' + id; 12]),
-        server: server(at),
-        policy: Some("p".into()),
-    }
+    NewPart { id: GrantId([b'a' + id; 12]), server: server(at), policy: Some("p".into()) }
 }
 
 fn add_for(owner: Option<&str>, part: NewPart, prefix: &str) -> Command {
     let (actor, owner, prefix) = ("root".into(), owner.map(str::to_owned), prefix.into());
-    PartCommand::Add {
-        actor,
-        grant: GRANT,
-        owner,
-        part,
-        prefix,
-    }
-    .into()
+    PartCommand::Add { actor, grant: GRANT, owner, part, prefix }.into()
 }
 
 fn add(part: NewPart, prefix: &str) -> Command {
@@ -47,21 +32,12 @@ fn add(part: NewPart, prefix: &str) -> Command {
 
 fn remove(at: u8) -> Command {
     let (actor, server) = ("root".into(), server(at));
-    PartCommand::Remove {
-        actor,
-        grant: GRANT,
-        server,
-    }
-    .into()
+    PartCommand::Remove { actor, grant: GRANT, server }.into()
 }
 
 fn revoke(grant: GrantId) -> Command {
     let (actor, expected) = ("root".into(), None);
-    Command::GrantRevoke {
-        actor,
-        grant,
-        expected,
-    }
+    Command::GrantRevoke { actor, grant, expected }
 }
 
 fn rotate(grant: GrantId, token: u8) -> Command {
@@ -83,11 +59,7 @@ fn world_of(version: u16) -> World {
     let mut world = World::of_version(version);
     for number in 1..=3 {
         let (server, name) = (server(number), format!("s{number}"));
-        world.one(Command::ServerPut(ServerPut {
-            server,
-            name,
-            ..server_put()
-        }));
+        world.one(Command::ServerPut(ServerPut { server, name, ..server_put() }));
     }
     world
 }
@@ -117,16 +89,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     vec![
         ("part_add", add(part(1, 1), "mail")),
         ("part_remove", remove(1)),
-        (
-            "sso_servers",
-            PartCommand::SsoServers {
-                owner,
-                rules: 1,
-                grant,
-                parts,
-            }
-            .into(),
-        ),
+        ("sso_servers", PartCommand::SsoServers { owner, rules: 1, grant, parts }.into()),
     ]
 }
 
@@ -143,12 +106,7 @@ fn a_rejected_change_has_no_effect() {
     world.one(add(part(1, 1), "mail"));
     let (before, records) = (world.state.configuration_digest(), world.records());
     let (policy, one) = (Some("missing".into()), part(1, 1).id);
-    let own_token = GrantPut {
-        grant: one,
-        label: "x".into(),
-        expected: 1,
-        ..grant_put()
-    };
+    let own_token = GrantPut { grant: one, label: "x".into(), expected: 1, ..grant_put() };
     for command in [
         add(part(2, 2), "mail"),
         add(part(2, 2), "chat"),
@@ -158,28 +116,15 @@ fn a_rejected_change_has_no_effect() {
         add(part(2, 0), "again"),
         add(part(1, 2), "other"),
         add(part(2, 9), "other"),
-        add(
-            NewPart {
-                policy,
-                ..part(2, 2)
-            },
-            "other",
-        ),
+        add(NewPart { policy, ..part(2, 2) }, "other"),
         add_for(Some("bob"), part(2, 2), "other"),
         remove(2),
         rotate(one, 3),
         Command::GrantPut(own_token),
-        Command::GrantPut(GrantPut {
-            server: server(1),
-            expected: 1,
-            ..grant_put()
-        }),
+        Command::GrantPut(GrantPut { server: server(1), expected: 1, ..grant_put() }),
     ] {
         let result = world.one(command.clone());
-        let is_refused = matches!(
-            result,
-            CommandResult::Conflict { .. } | CommandResult::NotFound
-        );
+        let is_refused = matches!(result, CommandResult::Conflict { .. } | CommandResult::NotFound);
         assert!(is_refused, "{command:?}: {result}");
     }
     assert_eq!(world.state.configuration_digest(), before);
@@ -188,11 +133,7 @@ fn a_rejected_change_has_no_effect() {
 
 #[test]
 fn a_call_that_was_evaluated_before_a_change_of_the_whole_grant_is_not_admitted() {
-    let expiring = GrantPut {
-        expires: Some(Micros(START)),
-        expected: 1,
-        ..grant_put()
-    };
+    let expiring = GrantPut { expires: Some(Micros(START)), expected: 1, ..grant_put() };
     for change in [
         revoke(GRANT),
         remove(1),
@@ -237,10 +178,7 @@ fn a_deleted_part_is_still_found_while_its_calls_can_be_erased() {
     }
     world.one(add(part(3, 3), "mail"));
     assert_eq!(world.state.grant(&grant), None);
-    assert_eq!(
-        Vec::from_iter(world.state.ids_under(GRANT)),
-        [GRANT, grant, part(3, 3).id]
-    );
+    assert_eq!(Vec::from_iter(world.state.ids_under(GRANT)), [GRANT, grant, part(3, 3).id]);
 }
 
 #[test]
@@ -251,27 +189,15 @@ fn servers_of_a_grant_without_an_owner_share_the_owners_quota() {
     digest.0[0] ^= 1;
     world.run(vec![
         Command::PolicyPut(policy_put(digest, limits)),
-        Command::GrantPut(GrantPut {
-            owner: None,
-            expected: 1,
-            ..grant_put()
-        }),
+        Command::GrantPut(GrantPut { owner: None, expected: 1, ..grant_put() }),
         add_for(None, part(1, 1), "mail"),
     ]);
     let results = [GRANT, part(1, 1).id].map(|grant| {
-        let Command::Intent(intent) = call(&world, grant, grant.0[0]) else {
-            panic!("an intent")
-        };
-        world.one(Command::Intent(Intent {
-            policy: Some(digest),
-            ..intent
-        }))
+        let Command::Intent(intent) = call(&world, grant, grant.0[0]) else { panic!("an intent") };
+        world.one(Command::Intent(Intent { policy: Some(digest), ..intent }))
     });
     assert!(
-        matches!(
-            results,
-            [CommandResult::Admitted(_), CommandResult::Denied(_)]
-        ),
+        matches!(results, [CommandResult::Admitted(_), CommandResult::Denied(_)]),
         "{results:?}"
     );
 }

@@ -29,24 +29,16 @@ fn asked(elements: Vec<Element>) -> Command {
 }
 
 fn answered(id: u8, payload: Captured) -> Command {
-    Command::OutcomeWith(
-        ended(call(id), Status::Ok),
-        vec![OutcomeField::Payload(payload)],
-    )
+    Command::OutcomeWith(ended(call(id), Status::Ok), vec![OutcomeField::Payload(payload)])
 }
 
 fn capture_put() -> Command {
-    Command::CapturePut {
-        actor: "admin".into(),
-        setting: CaptureSetting::NEW_CLUSTER,
-    }
+    Command::CapturePut { actor: "admin".into(), setting: CaptureSetting::NEW_CLUSTER }
 }
 
 fn writes(world: &mut World, commands: Vec<Command>) -> Vec<PayloadWrite> {
     let place = world.next_place();
-    world
-        .batch(&encode_batch(&Batch { place, commands }))
-        .payloads
+    world.batch(&encode_batch(&Batch { place, commands })).payloads
 }
 
 fn outcome_fields() -> [OutcomeField; 4] {
@@ -70,18 +62,10 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let all = outcome_fields().into_iter().chain([missing]).collect();
     vec![
         ("intent_with", Command::IntentWith(both, fields)),
-        (
-            "outcome_with",
-            Command::OutcomeWith(ended(call(1), Status::Ok), all),
-        ),
+        ("outcome_with", Command::OutcomeWith(ended(call(1), Status::Ok), all)),
         ("capture_put", capture_put()),
         ("baseline", Command::Baseline),
-        (
-            "census_of",
-            Command::CensusOf {
-                grants: vec![GRANT],
-            },
-        ),
+        ("census_of", Command::CensusOf { grants: vec![GRANT] }),
     ]
 }
 
@@ -96,10 +80,7 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 fn payloads_follow_each_other_in_a_file_for_an_hour() {
     let mut world = World::of_version(PAYLOADS);
     let file = world.state.head().unwrap().size();
-    let two = vec![
-        asked(vec![allow(1, vec![])]),
-        asked(vec![deny(2, Cause::Default)]),
-    ];
+    let two = vec![asked(vec![allow(1, vec![])]), asked(vec![deny(2, Cause::Default)])];
     let (at, bytes) = (0, vec![1, 1, 1, 2, 2, 2]);
     assert_eq!(writes(&mut world, two), [PayloadWrite { file, at, bytes }]);
     let hash = hex(&PayloadRef::new(file, 3, &[2; 3]).hash);
@@ -108,10 +89,7 @@ fn payloads_follow_each_other_in_a_file_for_an_hour() {
 
     let (at, bytes) = (6, b"result".to_vec());
     let reply = vec![answered(1, stored(&bytes))];
-    assert_eq!(
-        writes(&mut world, reply),
-        [PayloadWrite { file, at, bytes }]
-    );
+    assert_eq!(writes(&mut world, reply), [PayloadWrite { file, at, bytes }]);
 
     world.wait(HOUR);
     let next = writes(&mut world, vec![asked(vec![allow(3, vec![])])]);
@@ -126,14 +104,9 @@ fn a_payload_without_a_record_is_not_written() {
     assert_eq!(writes(&mut world, vec![batch])[0].bytes, [2; 3]);
     let mut stale = intent(vec![allow(3, vec![])]);
     stale.grant_revision += 1;
-    let stale = Command::IntentWith(
-        stale.into(),
-        vec![IntentField::Payload(call(3), stored(b"x"))],
-    );
-    assert_eq!(
-        writes(&mut world, vec![stale, answered(9, stored(b"x"))]),
-        []
-    );
+    let stale =
+        Command::IntentWith(stale.into(), vec![IntentField::Payload(call(3), stored(b"x"))]);
+    assert_eq!(writes(&mut world, vec![stale, answered(9, stored(b"x"))]), []);
     assert_eq!(world.state.payload_file().unwrap().bytes, 3);
 }
 
@@ -142,10 +115,7 @@ fn a_missing_payload_is_named_and_an_oversized_one_is_rejected() {
     let mut world = World::of_version(PAYLOADS);
     world.admit(1, vec![]);
     let oversized = world.one(answered(1, stored(&vec![0; PAYLOAD_BYTES_MAX + 1])));
-    assert!(matches!(
-        oversized,
-        CommandResult::Rejected(Rejection::TooLarge { .. })
-    ));
+    assert!(matches!(oversized, CommandResult::Rejected(Rejection::TooLarge { .. })));
     world.one(answered(1, Captured::Missing(NotCaptured::TooLarge)));
     assert_eq!(world.last()["payload_missing"], "too_large");
     assert_eq!(world.state.payload_file(), None);
@@ -173,10 +143,7 @@ fn an_older_cluster_gets_the_same_outcome_by_its_own_variants() {
 #[test]
 fn an_older_cluster_rejects_a_payload_instead_of_dropping_it() {
     let one = || intent(vec![allow(1, vec![])]);
-    assert_eq!(
-        Command::intent(1, one().into(), vec![]),
-        Command::Intent(one())
-    );
+    assert_eq!(Command::intent(1, one().into(), vec![]), Command::Intent(one()));
     assert_eq!(
         Command::intent(GARBAGE_COLLECTION, one().into(), vec![]).version(),
         GARBAGE_COLLECTION
@@ -184,10 +151,7 @@ fn an_older_cluster_rejects_a_payload_instead_of_dropping_it() {
     let fields = vec![IntentField::Payload(call(1), stored(b"x"))];
     let command = Command::intent(PAYLOADS - 1, one().into(), fields);
     let result = World::of_version(PAYLOADS - 1).one(command);
-    assert!(matches!(
-        result,
-        CommandResult::Rejected(Rejection::Version { .. })
-    ));
+    assert!(matches!(result, CommandResult::Rejected(Rejection::Version { .. })));
 }
 
 #[test]
@@ -197,25 +161,13 @@ fn a_change_of_the_setting_is_recorded_once() {
     world.run(vec![capture_put(), capture_put()]);
     assert_eq!(world.state.capture(), CaptureSetting::NEW_CLUSTER);
     let changes = world.of_kind("admin");
-    assert_eq!(
-        changes
-            .iter()
-            .filter(|it| it["action"] == "capture_set")
-            .count(),
-        1
-    );
+    assert_eq!(changes.iter().filter(|it| it["action"] == "capture_set").count(), 1);
 }
 
 #[test]
 fn the_gateway_sets_only_the_first_setting_and_expires_no_payload_with_it() {
-    let short = CaptureSetting {
-        retention_us: 1_000_000,
-        ..CaptureSetting::OFF
-    };
-    let by_gateway = || Command::CapturePut {
-        actor: GATEWAY_ACTOR.into(),
-        setting: short,
-    };
+    let short = CaptureSetting { retention_us: 1_000_000, ..CaptureSetting::OFF };
+    let by_gateway = || Command::CapturePut { actor: GATEWAY_ACTOR.into(), setting: short };
     for (earlier, expected) in [
         (vec![], short),
         (vec![capture_put()], CaptureSetting::NEW_CLUSTER),

@@ -111,12 +111,8 @@ fn one_counter_name_in_two_windows_enforces_both_limits() {
 fn a_new_token_and_a_new_policy_of_that_name_reset_nothing() {
     let mut world = World::hourly(1);
     world.admit(1, vec![charge(0, 1)]);
-    let rotated = GrantPut {
-        token: TokenHash([8; 32]),
-        label: "renamed".into(),
-        expected: 1,
-        ..grant_put()
-    };
+    let rotated =
+        GrantPut { token: TokenHash([8; 32]), label: "renamed".into(), expected: 1, ..grant_put() };
     world.one(Command::GrantPut(rotated));
     let mut again = intent(vec![allow(2, vec![charge(0, 1)])]);
     again.grant_revision = 2;
@@ -135,11 +131,7 @@ fn at_version_2(max: u64) -> World {
     let mut world = World::hourly(max);
     world.membership(&members(&[1]));
     world.run(vec![
-        Command::NodeStart {
-            software: "tollbook 0.1.0".into(),
-            start: 1,
-            speaks: 2,
-        },
+        Command::NodeStart { software: "tollbook 0.1.0".into(), start: 1, speaks: 2 },
         Command::Version { version: 2 },
     ]);
     assert_eq!(world.state.version(), 2);
@@ -171,11 +163,8 @@ fn invalid_counters_are_not_imported() {
     let mut world = at_version_2(9);
     let long = "x".repeat(limits::COUNTER_BYTES + 1);
     let many = vec![counter("calls", 1); limits::COUNTERS_PUT + 1];
-    for counters in [
-        vec![counter("calls", limits::AMOUNT_MAX + 1)],
-        vec![counter(&long, 1)],
-        many,
-    ] {
+    for counters in [vec![counter("calls", limits::AMOUNT_MAX + 1)], vec![counter(&long, 1)], many]
+    {
         let refused = take_over(&mut world, counters);
         assert!(matches!(refused, CommandResult::Rejected(_)), "{refused:?}");
         assert_eq!(world.used(), 0);

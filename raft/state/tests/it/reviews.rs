@@ -26,10 +26,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         not_revoked: 3,
         undecided: 4,
     };
-    vec![
-        ("review_decide", keep([7; 8])),
-        ("review_totals", Command::ReviewTotals(summary.into())),
-    ]
+    vec![("review_decide", keep([7; 8])), ("review_totals", Command::ReviewTotals(summary.into()))]
 }
 
 #[test]
@@ -40,10 +37,6 @@ fn a_decision_is_recorded_only_for_the_access_as_it_was_seen() {
     assert_eq!(world.one(keep([7; 8])), CommandResult::Stale);
     world.one(keep(seen));
     assert_eq!(world.last()["action"], "review_decide");
-    world.one(Command::GrantRevoke {
-        actor: "admin".into(),
-        grant: GRANT,
-        expected: None,
-    });
+    world.one(Command::GrantRevoke { actor: "admin".into(), grant: GRANT, expected: None });
     assert_eq!(world.one(keep(seen)), CommandResult::Stale);
 }

@@ -23,11 +23,7 @@ fn rotate(token: u8, overlap_until: u64, expected: Option<u64>) -> Command {
 }
 
 fn revoke(expected: Option<u64>) -> Command {
-    Command::GrantRevoke {
-        actor: "admin".into(),
-        grant: GRANT,
-        expected,
-    }
+    Command::GrantRevoke { actor: "admin".into(), grant: GRANT, expected }
 }
 
 /// The first byte of the current token's hash, and of the former token's while that is valid.
@@ -41,26 +37,15 @@ fn tokens(world: &World) -> (u8, Option<u8>) {
 fn a_change_made_on_another_revision_conflicts_and_changes_nothing() {
     let mut world = World::hourly(9);
     let records = world.records().len();
-    let remove = |expected| Command::ServerRemove {
-        actor: "admin".into(),
-        server: SERVER,
-        expected,
-    };
+    let remove =
+        |expected| Command::ServerRemove { actor: "admin".into(), server: SERVER, expected };
     let policy = |expected| {
-        Command::PolicyPut(PolicyPut {
-            expected,
-            ..policy_put(PolicyDigest([2; 32]), vec![])
-        })
+        Command::PolicyPut(PolicyPut { expected, ..policy_put(PolicyDigest([2; 32]), vec![]) })
     };
     let conflict = CommandResult::Conflict { revision: 1 };
     for wrong in [Some(0), Some(2), Some(u64::MAX)] {
         let soon = world.clock + HOUR;
-        for command in [
-            remove(wrong),
-            policy(wrong),
-            revoke(wrong),
-            rotate(1, soon, wrong),
-        ] {
+        for command in [remove(wrong), policy(wrong), revoke(wrong), rotate(1, soon, wrong)] {
             assert_eq!(world.one(command), conflict);
         }
     }
@@ -88,10 +73,7 @@ fn creating_a_policy_expects_revision_zero() {
 #[test]
 fn repeating_an_applied_change_is_not_a_conflict() {
     let mut world = World::hourly(9);
-    let same = PolicyPut {
-        expected: Some(7),
-        ..policy_put(DIGEST, vec![])
-    };
+    let same = PolicyPut { expected: Some(7), ..policy_put(DIGEST, vec![]) };
     assert_eq!(world.one(Command::PolicyPut(same)), put(1, false));
     world.one(revoke(None));
     assert_eq!(world.one(revoke(Some(1))), put(2, false));
@@ -112,17 +94,10 @@ fn no_two_grants_that_are_not_revoked_share_a_label() {
     assert_eq!(world.one(second("ci-bot", 0)), taken);
     assert_eq!(world.one(second("other", 0)), put(1, true));
     assert_eq!(world.one(second("ci-bot", 1)), taken);
-    let renamed = GrantPut {
-        label: "main".into(),
-        expected: 1,
-        ..grant_put()
-    };
+    let renamed = GrantPut { label: "main".into(), expected: 1, ..grant_put() };
     assert_eq!(world.one(Command::GrantPut(renamed)), put(2, true));
     assert_eq!(world.one(second("ci-bot", 1)), put(2, true));
-    assert_eq!(
-        world.state.grant_by_label("ci-bot").unwrap().id,
-        SECOND_GRANT
-    );
+    assert_eq!(world.state.grant_by_label("ci-bot").unwrap().id, SECOND_GRANT);
     assert!(world.state.grant_by_label("other").is_none());
     // Revoking a grant frees its label. An expired grant can be extended, so it keeps its label.
     world.one(revoke(None));
@@ -135,16 +110,8 @@ fn no_two_grants_that_are_not_revoked_share_a_label() {
 fn grant_labels_are_unique_across_servers() {
     let mut world = World::hourly(9);
     let server = tollbook_state::command::ServerId([8; 16]);
-    world.one(Command::ServerPut(ServerPut {
-        server,
-        name: "mail".into(),
-        ..server_put()
-    }));
-    let other = GrantPut {
-        grant: SECOND_GRANT,
-        server,
-        ..grant_put()
-    };
+    world.one(Command::ServerPut(ServerPut { server, name: "mail".into(), ..server_put() }));
+    let other = GrantPut { grant: SECOND_GRANT, server, ..grant_put() };
     let taken = CommandResult::LabelTaken { grant: GRANT };
     assert_eq!(world.one(Command::GrantPut(other)), taken);
 }
@@ -156,10 +123,7 @@ fn a_former_token_is_valid_until_its_overlap_ends() {
     assert_eq!(world.one(rotate(1, until, Some(1))), put(2, true));
     assert_eq!(tokens(&world), (1, Some(9)));
     let last = world.last();
-    assert_eq!(
-        (&last["k"], &last["action"]),
-        (&"admin".into(), &"grant_rotate".into())
-    );
+    assert_eq!((&last["k"], &last["action"]), (&"admin".into(), &"grant_rotate".into()));
     assert_ne!(last["before"], last["after"]);
     let grant = world.state.grant(&GRANT).unwrap();
     assert_eq!(grant.former_at(Micros(until - 1)), Some(TokenHash([9; 32])));
@@ -176,11 +140,7 @@ fn a_second_rotation_ends_the_older_token_and_revocation_ends_all() {
     world.one(rotate(1, until, None));
     assert_eq!(world.one(rotate(2, until, None)), put(3, true));
     assert_eq!(tokens(&world), (2, Some(1)), "9 is over before its time");
-    assert_eq!(
-        world.one(rotate(2, until + 5, Some(2))),
-        put(3, false),
-        "it is done"
-    );
+    assert_eq!(world.one(rotate(2, until + 5, Some(2))), put(3, false), "it is done");
     assert_eq!(tokens(&world), (2, Some(1)));
     assert_eq!(world.one(rotate(3, 0, None)), put(4, true));
     assert_eq!(tokens(&world), (3, None), "no overlap");
@@ -217,11 +177,7 @@ fn a_rotation_needs_an_existing_grant_and_a_bounded_overlap() {
     let far = world.clock + 1 + limits::TOKEN_OVERLAP_US;
     let expires = CommandResult::Rejected(Rejection::Expires);
     assert_eq!(world.one(rotate(1, far + 1, None)), expires);
-    assert_eq!(
-        world.one(rotate(1, far + 1, None)),
-        put(2, true),
-        "a microsecond later"
-    );
+    assert_eq!(world.one(rotate(1, far + 1, None)), put(2, true), "a microsecond later");
     assert_eq!(world.one(rotate(2, u64::MAX, None)), expires);
     let unknown = GrantRotate {
         actor: "admin".into(),
@@ -230,14 +186,8 @@ fn a_rotation_needs_an_existing_grant_and_a_bounded_overlap() {
         overlap_until: Micros(0),
         expected: None,
     };
-    assert_eq!(
-        world.one(Command::GrantRotate(unknown.clone())),
-        CommandResult::NotFound
-    );
-    let long = GrantRotate {
-        actor: "x".repeat(129),
-        ..unknown
-    };
+    assert_eq!(world.one(Command::GrantRotate(unknown.clone())), CommandResult::NotFound);
+    let long = GrantRotate { actor: "x".repeat(129), ..unknown };
     let (what, limit) = ("actor", 128);
     let too = CommandResult::Rejected(Rejection::TooLarge { what, limit });
     assert_eq!(world.one(Command::GrantRotate(long)), too);

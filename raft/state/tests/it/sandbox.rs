@@ -59,10 +59,7 @@ fn each_result() -> Command {
 }
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
-    vec![
-        ("server_put_sandboxed", sandboxed(0, all_options())),
-        ("connections", each_result()),
-    ]
+    vec![("server_put_sandboxed", sandboxed(0, all_options())), ("connections", each_result())]
 }
 
 fn too_large(what: &'static str, limit: usize) -> CommandResult {
@@ -82,10 +79,8 @@ fn the_new_commands_wait_for_their_cluster_version() {
 fn a_change_of_sandbox_options_is_recorded_with_its_values() {
     let mut world = World::of_version(SANDBOX);
     world.one(sandboxed(1, all_options()));
-    let nothing = vec![
-        StdioOption::Network(NetworkLimit::default()),
-        StdioOption::Reads(Vec::new()),
-    ];
+    let nothing =
+        vec![StdioOption::Network(NetworkLimit::default()), StdioOption::Reads(Vec::new())];
     world.one(sandboxed(2, nothing));
     let record = world.last();
     for field in [
@@ -106,11 +101,7 @@ fn sandbox_options_over_their_limits_are_rejected() {
     let many = |count| vec!["x".to_owned(); count];
     let long = || vec!["x".repeat(bytes + 1)];
     let network = |hosts, private_networks| {
-        vec![StdioOption::Network(NetworkLimit {
-            hosts,
-            private_networks,
-            observe: false,
-        })]
+        vec![StdioOption::Network(NetworkLimit { hosts, private_networks, observe: false })]
     };
     let reads = |folders| vec![StdioOption::Reads(folders)];
     let mut world = World::of_version(SANDBOX);
@@ -120,18 +111,11 @@ fn sandbox_options_over_their_limits_are_rejected() {
         (reads(long()), "program", bytes),
         (network(many(words + 1), vec![]), "hosts", words),
         (network(long(), vec![]), "host", bytes),
-        (
-            network(vec![], many(limits::NETWORKS + 1)),
-            "networks",
-            limits::NETWORKS,
-        ),
+        (network(vec![], many(limits::NETWORKS + 1)), "networks", limits::NETWORKS),
     ] {
         assert_eq!(world.one(sandboxed(1, options)), too_large(what, limit));
     }
-    let largest = [
-        reads(many(words)),
-        network(many(words), many(limits::NETWORKS)),
-    ];
+    let largest = [reads(many(words)), network(many(words), many(limits::NETWORKS))];
     let (revision, changed) = (2, true);
     let result = world.one(sandboxed(1, largest.concat()));
     assert_eq!(result, CommandResult::Put { revision, changed });
@@ -158,10 +142,7 @@ fn each_connection_report_is_a_record_with_its_user_and_no_sequence_number() {
         ])
     );
     assert_eq!(
-        values(
-            &records[1],
-            "node label owner server_name host port count gs"
-        ),
+        values(&records[1], "node label owner server_name host port count gs"),
         json!([1, "ci-bot", "ann", "chat", "example.com", 443, 2, null])
     );
     assert_eq!(world.state.gs(&GRANT), 0);
@@ -170,12 +151,7 @@ fn each_connection_report_is_a_record_with_its_user_and_no_sequence_number() {
 #[test]
 fn a_connection_is_recorded_without_a_grant_or_after_its_server_is_gone() {
     let mut world = World::of_version(SANDBOX);
-    let own = ConnectionReport {
-        grant: None,
-        host: String::new(),
-        port: None,
-        ..denied()
-    };
+    let own = ConnectionReport { grant: None, host: String::new(), port: None, ..denied() };
     let gone = ConnectionReport {
         grant: Some(GrantId(*b"gone00000000")),
         server: ServerId([0; 16]),
@@ -187,10 +163,9 @@ fn a_connection_is_recorded_without_a_grant_or_after_its_server_is_gone() {
     let found = found.map(|it| values(it, "grant owner server_name host port"));
     assert_eq!(
         Value::from_iter(found),
-        json!([
-            [null, null, "chat", null, null],
-            ["gone00000000", null, null, "example.com", 443],
-        ])
+        json!(
+            [[null, null, "chat", null, null], ["gone00000000", null, null, "example.com", 443],]
+        )
     );
     assert_eq!(records[1]["server"], "00000000-0000-0000-0000-000000000000");
 }

@@ -21,12 +21,7 @@ const fn id(number: u8) -> ScimId {
 pub(crate) fn configure(is_enabled: bool) -> Command {
     let groups = BTreeMap::from([("Helpdesk".into(), "support".into())]);
     let actor = "admin".into();
-    ScimCommand::Configure {
-        actor,
-        is_enabled,
-        groups,
-    }
-    .into()
+    ScimCommand::Configure { actor, is_enabled, groups }.into()
 }
 
 fn user(number: u8, expected: u64, name: &str, is_active: bool) -> Command {
@@ -37,12 +32,7 @@ fn user(number: u8, expected: u64, name: &str, is_active: bool) -> Command {
         is_active,
         attributes: r#"{"displayName":"Private"}"#.into(),
     };
-    ScimCommand::UserPut {
-        id: id(number),
-        expected,
-        profile,
-    }
-    .into()
+    ScimCommand::UserPut { id: id(number), expected, profile }.into()
 }
 
 fn group(new_name: Option<&str>, members: &[(u8, bool)]) -> Command {
@@ -51,12 +41,7 @@ fn group(new_name: Option<&str>, members: &[(u8, bool)]) -> Command {
         members: members.iter().map(|(user, is)| (id(*user), *is)).collect(),
         ..ScimGroupChange::default()
     };
-    ScimCommand::GroupPut {
-        id: GROUP,
-        is_new: new_name.is_some(),
-        change,
-    }
-    .into()
+    ScimCommand::GroupPut { id: GROUP, is_new: new_name.is_some(), change }.into()
 }
 
 fn remove(owner: &str) -> Command {
@@ -83,29 +68,12 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let restored = vec![ScimRecord::Member(GROUP, id(1))];
     vec![
         ("scim_configure", configure(true)),
-        (
-            "scim_token_put",
-            ScimCommand::TokenPut {
-                actor: actor(),
-                token,
-            }
-            .into(),
-        ),
-        (
-            "scim_forget",
-            ScimCommand::Forget {
-                actor: actor(),
-                id: id(1),
-            }
-            .into(),
-        ),
+        ("scim_token_put", ScimCommand::TokenPut { actor: actor(), token }.into()),
+        ("scim_forget", ScimCommand::Forget { actor: actor(), id: id(1) }.into()),
         ("scim_restore", ScimCommand::Restore(restored).into()),
         ("scim_user_put", user(1, 2, "ann", true)),
         ("scim_user_delete", ScimCommand::UserDelete(id(1)).into()),
-        (
-            "scim_group_put",
-            group(Some("Helpdesk"), &[(1, true), (2, false)]),
-        ),
+        ("scim_group_put", group(Some("Helpdesk"), &[(1, true), (2, false)])),
         ("scim_group_delete", ScimCommand::GroupDelete(GROUP).into()),
     ]
 }
@@ -114,9 +82,7 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
     let mut world = provisioned();
     world.one(group(Some("Helpdesk"), &[(1, true)]));
     let stored = Vec::from_iter(world.state.stored().filter(|(key, _)| key[0] == b'&'));
-    ["scim_setting", "scim_user", "scim_group", "scim_member"]
-        .into_iter()
-        .zip(stored)
+    ["scim_setting", "scim_user", "scim_group", "scim_member"].into_iter().zip(stored)
 }
 
 #[test]
@@ -125,10 +91,7 @@ fn a_suspended_users_calls_are_denied_until_the_user_is_active_again() {
     let call = |number| Command::Intent(intent(vec![allow(number, vec![])]));
     let results = world.run(vec![call(1), user(1, 1, "Ann", false), call(2)]);
     assert!(matches!(results[0], CommandResult::Admitted(_)));
-    assert_eq!(
-        results[2],
-        CommandResult::Unauthorised(Unauthorised::Suspended)
-    );
+    assert_eq!(results[2], CommandResult::Unauthorised(Unauthorised::Suspended));
     assert_eq!(world.last()["reason"], "suspended");
     assert_eq!(world.one(user(1, 1, "Ann", true)), CommandResult::Stale);
     world.provision(1, "Ann", true);

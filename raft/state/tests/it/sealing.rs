@@ -13,31 +13,19 @@ fn a_seal_is_alone_in_its_frame_and_names_what_to_sign() {
         Command::Seal,
         outcome(crate::world::call(1), Status::Ok, false),
     ]);
-    let CommandResult::Sealed(sealed) = &results[1] else {
-        panic!("sealed")
-    };
+    let CommandResult::Sealed(sealed) = &results[1] else { panic!("sealed") };
     let frames = &world.frames[world.frames.len() - 3..];
-    assert_eq!(
-        frames.iter().map(|frame| frame.count).collect::<Vec<_>>(),
-        [1, 1, 1]
-    );
+    assert_eq!(frames.iter().map(|frame| frame.count).collect::<Vec<_>>(), [1, 1, 1]);
     let records = world.records();
-    let [.., _, seal, outcome] = records.as_slice() else {
-        panic!("three records")
-    };
-    assert_eq!(
-        (&seal["k"], &outcome["k"]),
-        (&"seal".into(), &"outcome".into())
-    );
+    let [.., _, seal, outcome] = records.as_slice() else { panic!("three records") };
+    assert_eq!((&seal["k"], &outcome["k"]), (&"seal".into(), &"outcome".into()));
     assert_eq!(sealed.size, frames[1].first_index + 1);
     let body = String::from_utf8(sealed.body.clone()).unwrap();
     let lines: Vec<&str> = body.lines().collect();
     assert_eq!((lines.len(), lines[0]), (3, "example.com/tollbook/0"));
     assert_eq!(lines[1], sealed.size.to_string());
     // Each result refers to the frame that holds its own record.
-    let CommandResult::Admitted(calls) = &results[0] else {
-        panic!("admitted")
-    };
+    let CommandResult::Admitted(calls) = &results[0] else { panic!("admitted") };
     assert_eq!(calls[0].frame, frames[0].hash);
 }
 
@@ -107,21 +95,9 @@ fn a_diverged_state_produces_a_different_root_hash() {
             ] {
                 let log_index = state.applied().unwrap().log_index + 1;
                 let (node, boot) = (1, 9);
-                let place = BatchId {
-                    node,
-                    boot,
-                    sequence: log_index,
-                };
-                let meta = EntryMeta {
-                    term: 1,
-                    log_index,
-                    node,
-                    stamp: None,
-                };
-                state.apply(
-                    meta,
-                    Payload::Batch(&encode_batch(&Batch { place, commands })),
-                );
+                let place = BatchId { node, boot, sequence: log_index };
+                let meta = EntryMeta { term: 1, log_index, node, stamp: None };
+                state.apply(meta, Payload::Batch(&encode_batch(&Batch { place, commands })));
             }
             state.head().unwrap().root()
         };
@@ -152,9 +128,8 @@ fn a_full_entrys_results_point_at_the_right_one_of_its_frames() {
     let elements: Vec<_> = (0..100)
         .map(|n| {
             let mut element = allow(n, vec![charge(0, 0)]);
-            element.argument_keys = (0..64)
-                .map(|key| format!("{key:02}{}", "k".repeat(60)))
-                .collect();
+            element.argument_keys =
+                (0..64).map(|key| format!("{key:02}{}", "k".repeat(60))).collect();
             element
         })
         .collect();
@@ -186,36 +161,19 @@ fn a_change_of_membership_is_recorded_under_its_new_epoch() {
     let mut two = members(&[1, 2]);
     two.nodes[1].role = MemberRole::Learner;
     assert!(world.membership(&one).changed.members);
-    assert_eq!(
-        world.state.config_epoch(),
-        0,
-        "before genesis nothing is counted"
-    );
+    assert_eq!(world.state.config_epoch(), 0, "before genesis nothing is counted");
     world.one(Command::Genesis(crate::world::genesis()));
     assert!(world.of_kind("config").is_empty());
     assert!(!world.membership(&one).changed.members);
-    assert!(
-        world.of_kind("config").is_empty(),
-        "the same members again change nothing"
-    );
+    assert!(world.of_kind("config").is_empty(), "the same members again change nothing");
     world.membership(&two);
     let record = world.last();
-    assert_eq!(
-        (&record["k"], &record["epoch"]),
-        (&"config".into(), &1.into())
-    );
+    assert_eq!((&record["k"], &record["epoch"]), (&"config".into(), &1.into()));
     assert_eq!(
         record["members"],
-        serde_json::json!([
-            [1, "voter", "n1+00000000+AAAA"],
-            [2, "learner", "n2+00000000+AAAA"]
-        ])
+        serde_json::json!([[1, "voter", "n1+00000000+AAAA"], [2, "learner", "n2+00000000+AAAA"]])
     );
     assert_eq!(world.state.config_epoch(), 1);
     assert_eq!(*world.state.members(), two);
-    assert_eq!(
-        world.frames.last().unwrap().segment_offset,
-        0,
-        "it begins a segment"
-    );
+    assert_eq!(world.frames.last().unwrap().segment_offset, 0, "it begins a segment");
 }

@@ -16,20 +16,11 @@ pub(crate) fn bind(networks: &[&str]) -> Command {
         networks: networks.iter().map(|it| (*it).to_owned()).collect(),
     };
     let (actor, grant) = ("admin".into(), GRANT);
-    SenderCommand::Bind {
-        actor,
-        grant,
-        binding,
-    }
-    .into()
+    SenderCommand::Bind { actor, grant, binding }.into()
 }
 
 fn use_proof(until: Micros) -> Command {
-    SenderCommand::UseProof(UsedProof {
-        until,
-        hash: [7; 16],
-    })
-    .into()
+    SenderCommand::UseProof(UsedProof { until, hash: [7; 16] }).into()
 }
 
 fn proven() -> Command {
@@ -55,11 +46,7 @@ fn redeem() -> Command {
         id: SignInId(*b"S1gn1n000001"),
         proof: TokenHash([5; 32]),
         grant: GRANT,
-        terms: SignInTerms {
-            policy: "p".into(),
-            tokens,
-            ends: Micros(6),
-        },
+        terms: SignInTerms { policy: "p".into(), tokens, ends: Micros(6) },
     })
 }
 
@@ -89,10 +76,7 @@ fn a_binding_is_a_recorded_change_of_its_grant() {
     assert_ne!(world.state.configuration_digest(), digest);
     let record = world.of_kind("admin").pop().unwrap();
     let fields = record["fields"].as_array().unwrap();
-    assert!(
-        fields.contains(&json!(["networks", "", "10.0.0.0/8"])),
-        "{record}"
-    );
+    assert!(fields.contains(&json!(["networks", "", "10.0.0.0/8"])), "{record}");
     assert_eq!(world.one(bind(&[])), put(3, true));
     assert_eq!(world.state.binding(&GRANT), None);
     assert_eq!(world.state.configuration_digest(), digest);
@@ -101,15 +85,10 @@ fn a_binding_is_a_recorded_change_of_its_grant() {
 #[test]
 fn a_proof_is_used_once_even_after_it_is_forgotten() {
     let mut world = World::of_version(SENDERS);
-    let (until, conflict) = (
-        Micros(world.state.now().0 + 60_000_000),
-        CommandResult::Conflict { revision: 0 },
-    );
+    let (until, conflict) =
+        (Micros(world.state.now().0 + 60_000_000), CommandResult::Conflict { revision: 0 });
     let results = world.run(vec![use_proof(until), use_proof(until)]);
-    assert!(
-        matches!(results[0], CommandResult::Put { .. }),
-        "{results:?}"
-    );
+    assert!(matches!(results[0], CommandResult::Put { .. }), "{results:?}");
     assert_eq!(results[1], conflict);
     world.wait(60_000_000);
     assert_eq!(world.one(use_proof(until)), conflict);
@@ -122,8 +101,5 @@ fn an_intent_records_how_its_sender_was_proven() {
     world.one(proven());
     let record = world.of_kind("intent").pop().unwrap();
     let found = ["sender", "certificate", "dpop_key", "receipt_key"].map(|name| &record[name]);
-    assert_eq!(
-        found,
-        ["certificate+dpop+network", "CN=ci", "client", "gateway"]
-    );
+    assert_eq!(found, ["certificate+dpop+network", "CN=ci", "client", "gateway"]);
 }

@@ -22,20 +22,11 @@ fn put(name: &str) -> Command {
 }
 
 fn rule(name: &str, asks: bool, seen: u64, has_uncounted_label: bool) -> ShadowRule {
-    ShadowRule {
-        rule: name.into(),
-        asks,
-        seen: vec![("public".into(), seen)],
-        has_uncounted_label,
-    }
+    ShadowRule { rule: name.into(), asks, seen: vec![("public".into(), seen)], has_uncounted_label }
 }
 
 fn shadowed(id: u8, digest: PolicyDigest, rules: Vec<ShadowRule>) -> Command {
-    let ruling = IntentField::Shadow(ShadowRuling {
-        call: call(id),
-        digest,
-        rules,
-    });
+    let ruling = IntentField::Shadow(ShadowRuling { call: call(id), digest, rules });
     Command::IntentWith(intent(vec![allow(id, Vec::new())]).into(), vec![ruling])
 }
 
@@ -49,14 +40,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let (actor, name) = ("admin".into(), "p".into());
     vec![
         ("shadow_put", put("p")),
-        (
-            "shadow_remove",
-            ShadowCommand::Remove { actor, name }.into(),
-        ),
-        (
-            "intent_shadowed",
-            shadowed(77, SHADOW, vec![rule("/r", true, 1, false)]),
-        ),
+        ("shadow_remove", ShadowCommand::Remove { actor, name }.into()),
+        ("intent_shadowed", shadowed(77, SHADOW, vec![rule("/r", true, 1, false)])),
     ]
 }
 
@@ -71,32 +56,13 @@ fn an_intent_records_the_decision_of_the_current_shadow_and_is_admitted_regardle
     let (ask, deny) = (rule("/ask", true, 0, false), rule("/deny", false, 0, false));
     for (id, (digest, rules, wanted)) in (1..).zip([
         (SHADOW, vec![], json!(["allow", null])),
-        (
-            SHADOW,
-            vec![ask.clone(), deny.clone()],
-            json!(["deny", "/deny"]),
-        ),
-        (
-            SHADOW,
-            vec![rule("/unmet", false, 1, true), ask],
-            json!(["ask", "/ask"]),
-        ),
-        (
-            SHADOW,
-            vec![rule("/unmet", false, 1, false)],
-            json!(["allow", null]),
-        ),
-        (
-            SHADOW,
-            vec![rule("/unmet", false, 1, true)],
-            json!(["unknown", "/unmet"]),
-        ),
+        (SHADOW, vec![ask.clone(), deny.clone()], json!(["deny", "/deny"])),
+        (SHADOW, vec![rule("/unmet", false, 1, true), ask], json!(["ask", "/ask"])),
+        (SHADOW, vec![rule("/unmet", false, 1, false)], json!(["allow", null])),
+        (SHADOW, vec![rule("/unmet", false, 1, true)], json!(["unknown", "/unmet"])),
         (PolicyDigest([8; 32]), vec![deny], json!([null, null])),
     ]) {
-        assert!(matches!(
-            world.one(shadowed(id, digest, rules)),
-            CommandResult::Admitted(_)
-        ));
+        assert!(matches!(world.one(shadowed(id, digest, rules)), CommandResult::Admitted(_)));
         let record: Value = world.last();
         assert_eq!(json!([record["shadow"], record["shadow_rule"]]), wanted);
     }
@@ -106,10 +72,7 @@ fn an_intent_records_the_decision_of_the_current_shadow_and_is_admitted_regardle
 fn a_shadow_needs_its_policy_and_ends_when_it_becomes_active() {
     let mut world = world();
     assert_eq!(world.one(put("missing")), CommandResult::NotFound);
-    world.one(Command::PolicyPut(policy_put(
-        PolicyDigest([2; 32]),
-        Vec::new(),
-    )));
+    world.one(Command::PolicyPut(policy_put(PolicyDigest([2; 32]), Vec::new())));
     assert!(world.state.shadow("p").is_some());
     world.one(Command::PolicyPut(policy_put(SHADOW, Vec::new())));
     assert!(world.state.shadow("p").is_none());

@@ -100,17 +100,13 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let seen = report(1, Some(GRANT), "a", Some(1));
     vec![
         ("software_seen", Command::SoftwareSeen(seen.into())),
-        (
-            "software_restore",
-            Command::SoftwareRestore(history(&upgraded()).into()),
-        ),
+        ("software_restore", Command::SoftwareRestore(history(&upgraded()).into())),
     ]
 }
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
     let rows = upgraded().rows.into_iter();
-    rows.filter(|(key, _)| key[0] == b'@')
-        .map(|row| ("software", row))
+    rows.filter(|(key, _)| key[0] == b'@').map(|row| ("software", row))
 }
 
 #[test]
@@ -197,10 +193,7 @@ fn a_new_version_at_every_handshake_floods_nothing_and_displaces_no_real_version
     // A new package has a budget of its own.
     see_as(&mut world, Some(GRANT), "swapped", Some(3));
     let record = world.last();
-    assert_eq!(
-        [&record["package_version"], &record["skipped"]],
-        [&json!("3"), &json!(193)]
-    );
+    assert_eq!([&record["package_version"], &record["skipped"]], [&json!("3"), &json!(193)]);
 }
 
 #[test]
@@ -235,10 +228,7 @@ fn another_package_under_the_same_reported_version_is_a_change() {
     assert_eq!((&*current(&world), notices(&world)), ("a/2", 1));
     let record = world.last();
     assert_eq!(record["sha256"], "02".repeat(32));
-    assert_eq!(
-        record["previous"],
-        "files a (npm mcp-files 1, sha256 010101010101)"
-    );
+    assert_eq!(record["previous"], "files a (npm mcp-files 1, sha256 010101010101)");
 }
 
 #[test]
@@ -258,16 +248,8 @@ fn a_history_is_restored_without_notifications_and_removed_with_its_server() {
     assert_eq!(recorded(&world), ["restored b"]);
     let (actor, expected) = (|| "admin".to_owned(), None);
     world.run(vec![
-        Command::GrantRevoke {
-            actor: actor(),
-            grant: GRANT,
-            expected,
-        },
-        Command::ServerRemove {
-            actor: actor(),
-            server: SERVER,
-            expected,
-        },
+        Command::GrantRevoke { actor: actor(), grant: GRANT, expected },
+        Command::ServerRemove { actor: actor(), server: SERVER, expected },
     ]);
     assert_eq!(world.state.software_histories().count(), 0);
     let late = Command::SoftwareRestore(history(&upgraded()).into());

@@ -31,22 +31,13 @@ fn started() -> Command {
 }
 
 fn reports(id: u8, end: Status) -> Command {
-    Command::OutcomeWith(
-        ended(call(id), Status::Ok),
-        vec![OutcomeField::TaskEnded(TASK, end)],
-    )
+    Command::OutcomeWith(ended(call(id), Status::Ok), vec![OutcomeField::TaskEnded(TASK, end)])
 }
 
 fn with_task() -> World {
     let mut world = World::of_version(CLIENT_VIEWS);
     world.admit(1, Vec::new());
-    world.run(vec![
-        Command::HandlesPut {
-            grant: GRANT,
-            handles: vec![TASK],
-        },
-        started(),
-    ]);
+    world.run(vec![Command::HandlesPut { grant: GRANT, handles: vec![TASK] }, started()]);
     world
 }
 
@@ -80,10 +71,7 @@ fn the_first_report_of_a_tasks_end_is_its_calls_outcome_even_after_a_restart() {
     world.run(vec![about_task(3), reports(3, Status::Ok)]);
 
     let outcomes = world.of_kind("outcome");
-    let statuses = outcomes
-        .iter()
-        .filter(|it| it["call"] == first)
-        .map(|it| it["status"].clone());
+    let statuses = outcomes.iter().filter(|it| it["call"] == first).map(|it| it["status"].clone());
     assert_eq!(Vec::from_iter(statuses), ["detached", "tool_error"]);
     let last = world.of_kind("intent").pop().unwrap();
     assert_eq!(

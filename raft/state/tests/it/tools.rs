@@ -50,10 +50,7 @@ pub(crate) fn one(id: u8, controls: AdmissionControls) -> Command {
 }
 
 pub(crate) fn labelled() -> AdmissionControls {
-    AdmissionControls {
-        labels: smallvec!["public".into()],
-        ..AdmissionControls::default()
-    }
+    AdmissionControls { labels: smallvec!["public".into()], ..AdmissionControls::default() }
 }
 
 fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> AdmissionControls {
@@ -64,10 +61,7 @@ fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> AdmissionControl
             seen: smallvec![("public".into(), 1)],
             ask,
         }],
-        exact: digest.map(|byte| ExactCall::Sealed {
-            digest: [byte; 32],
-            parts: Vec::new(),
-        }),
+        exact: digest.map(|byte| ExactCall::Sealed { digest: [byte; 32], parts: Vec::new() }),
         ..AdmissionControls::default()
     }
 }
@@ -81,10 +75,7 @@ fn brought(id: u8, status: Status, text_bytes: u64) -> Command {
         delivered: Some([4; 32]),
     };
     Command::OutcomeInspected {
-        outcome: Outcome {
-            never_reached: status == Status::NotSent,
-            ..ended(call(id), status)
-        },
+        outcome: Outcome { never_reached: status == Status::NotSent, ..ended(call(id), status) },
         cause: None,
         asks: None,
         credentials: Vec::new(),
@@ -108,11 +99,7 @@ impl World {
     }
 
     fn seen(&self) -> u64 {
-        self.state
-            .label_totals(&self.account(), self.state.now())
-            .iter()
-            .map(|(_, sum)| sum)
-            .sum()
+        self.state.label_totals(&self.account(), self.state.now()).iter().map(|(_, sum)| sum).sum()
     }
 }
 
@@ -138,21 +125,8 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     };
     let mut all = commands_of_calls(ann());
     let of_tools = [
-        (
-            "role_put",
-            ToolCommand::RolePut {
-                actor: actor(),
-                staff,
-                replaces: None,
-            },
-        ),
-        (
-            "role_remove",
-            ToolCommand::RoleRemove {
-                actor: actor(),
-                user: "eve".into(),
-            },
-        ),
+        ("role_put", ToolCommand::RolePut { actor: actor(), staff, replaces: None }),
+        ("role_remove", ToolCommand::RoleRemove { actor: actor(), user: "eve".into() }),
         (
             "decide",
             ToolCommand::Decide {
@@ -171,25 +145,16 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
                 tools: vec!["post".into()],
             },
         ),
-        (
-            "inventory_restore",
-            ToolCommand::InventoryRestore(inventory, Vec::new()),
-        ),
+        ("inventory_restore", ToolCommand::InventoryRestore(inventory, Vec::new())),
         ("sums_restore", ToolCommand::SumsRestore(ann(), vec![0])),
     ];
     all.extend(of_tools.map(|(name, command)| (name, command.into())));
-    all.extend([
-        ("server_put_mode", hold()),
-        ("tools_listed", listed("post", 1, true)),
-    ]);
+    all.extend([("server_put_mode", hold()), ("tools_listed", listed("post", 1, true))]);
     all
 }
 
 fn commands_of_calls(account: Account) -> Vec<(&'static str, Command)> {
-    let denied = vec![
-        deny(3, Cause::Pin { changed: true }),
-        deny(4, Cause::NoSchema(0)),
-    ];
+    let denied = vec![deny(3, Cause::Pin { changed: true }), deny(4, Cause::NoSchema(0))];
     vec![
         ("intent_labelled", one(1, labelled())),
         ("outcome_inspected", brought(1, Status::Ok, 300)),
@@ -213,16 +178,8 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
         (b'M', "staff"),
         (b'T', "tool"),
     ];
-    let row = |letter| {
-        world
-            .rows
-            .clone()
-            .into_iter()
-            .find(|(key, _)| key[0] == letter)
-    };
-    names
-        .map(|(letter, name)| (name, row(letter).expect(name)))
-        .into()
+    let row = |letter| world.rows.clone().into_iter().find(|(key, _)| key[0] == letter);
+    names.map(|(letter, name)| (name, row(letter).expect(name))).into()
 }
 
 #[test]
@@ -237,10 +194,7 @@ fn a_call_that_was_decided_before_its_tool_changed_is_stale() {
         }]))
     };
     assert_eq!(world.one(under(1, None)), CommandResult::Stale);
-    assert!(matches!(
-        world.one(under(2, Some([1; 32]))),
-        CommandResult::Admitted(_)
-    ));
+    assert!(matches!(world.one(under(2, Some([1; 32]))), CommandResult::Admitted(_)));
     world.one(listed("post", 2, true));
     assert_eq!(world.one(under(3, Some([1; 32]))), CommandResult::Stale);
 }
@@ -264,15 +218,8 @@ fn an_unsent_call_refunds_only_its_own_label_count() {
     world.wait(HOUR);
     world.one(brought(1, Status::NotSent, 0));
     assert_eq!(world.seen(), 1);
-    world.run(vec![
-        one(3, labelled()),
-        review(world.account()),
-        one(4, labelled()),
-    ]);
-    world.run(vec![
-        brought(3, Status::NotSent, 0),
-        brought(4, Status::Unknown, 0),
-    ]);
+    world.run(vec![one(3, labelled()), review(world.account()), one(4, labelled())]);
+    world.run(vec![brought(3, Status::NotSent, 0), brought(4, Status::Unknown, 0)]);
     assert_eq!(world.seen(), 1);
     world.one(brought(4, Status::Ok, 70));
     assert_eq!(world.seen(), 71);
@@ -286,13 +233,7 @@ fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
     let mut world = World::of_version(TOOL_CONTROL);
     let under = |id, labels: Range<usize>| {
         let labels = labels.map(|number| format!("l{number}").into()).collect();
-        one(
-            id,
-            AdmissionControls {
-                labels,
-                ..AdmissionControls::default()
-            },
-        )
+        one(id, AdmissionControls { labels, ..AdmissionControls::default() })
     };
     let is_admitted = |result| matches!(result, CommandResult::Admitted(_));
     for (id, first) in (1..).zip((0..248).step_by(8)) {
@@ -300,10 +241,7 @@ fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
     }
     assert!(is_admitted(world.one(under(40, 248..255))));
     assert!(is_admitted(world.one(under(41, 255..256))));
-    assert_eq!(
-        world.one(under(42, 256..257)),
-        CommandResult::Full(Bound::OwnerLabels)
-    );
+    assert_eq!(world.one(under(42, 256..257)), CommandResult::Full(Bound::OwnerLabels));
     assert!(is_admitted(world.one(under(43, 0..1))));
     assert_eq!(world.seen(), 257);
     world.wait(26 * HOUR);
@@ -328,16 +266,10 @@ fn a_labelled_call_counts_for_later_calls_in_its_batch() {
 fn a_grant_has_at_most_32_pending_requests_and_they_expire() {
     let mut world = World::of_version(TOOL_CONTROL);
     world.one(one(100, labelled()));
-    assert_eq!(
-        world.one(one(101, after_reading(Some((3600, 1)), None))),
-        CommandResult::Stale
-    );
+    assert_eq!(world.one(one(101, after_reading(Some((3600, 1)), None))), CommandResult::Stale);
     for id in 1..=33 {
         world.one(one(id, after_reading(Some((3600, 1)), Some(id))));
-        assert_eq!(
-            world.last()["reason"],
-            if id < 33 { "ask" } else { "too_many" }
-        );
+        assert_eq!(world.last()["reason"], if id < 33 { "ask" } else { "too_many" });
     }
     world.wait(2 * HOUR);
     world.one(Command::Seal);

@@ -58,10 +58,7 @@ pub(crate) fn strict() -> World {
         assign(role("root", StaffRole::Administrator, &[])),
         assign(role("bob", StaffRole::Approver, &[])),
         assign(role("cat", StaffRole::Approver, &[])),
-        propose(
-            "",
-            ProposedChange::Setting("root".into(), TwoPersonMode::Everything),
-        ),
+        propose("", ProposedChange::Setting("root".into(), TwoPersonMode::Everything)),
     ]);
     assert_eq!(world.state.two_person(), TwoPersonMode::Everything);
     world
@@ -69,10 +66,7 @@ pub(crate) fn strict() -> World {
 
 /// Serde names all variants when it meets an unknown one.
 fn variants<T: DeserializeOwned>(prefix: &str) -> Vec<String> {
-    let error = serde_json::from_str::<T>(r#""?""#)
-        .err()
-        .unwrap()
-        .to_string();
+    let error = serde_json::from_str::<T>(r#""?""#).err().unwrap().to_string();
     let names = error.split('`').skip(3).step_by(2);
     names.map(|name| format!("{prefix}{name}")).collect()
 }
@@ -94,10 +88,7 @@ fn role_rules_are_found_however_the_json_is_written() {
         (r#"{"roles":[]}"#, false),
         (r#"{"provider":{"roles":[{}]}}"#, false),
     ] {
-        let put = OAuthCommand::RulesPut {
-            actor: "admin".into(),
-            text: text.into(),
-        };
+        let put = OAuthCommand::RulesPut { actor: "admin".into(), text: text.into() };
         world.one(put.into());
         assert_eq!(world.state.has_role_rules(), gives_roles, "{text}");
     }
@@ -127,9 +118,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
     );
     all.retain(|name| !GROUPS.contains(&&**name));
     let classified = [RESTRICT, ROUTINE, BREAK_GLASS, WAIT].into_iter();
-    let classified = classified
-        .flat_map(str::split_whitespace)
-        .map(str::to_owned);
+    let classified = classified.flat_map(str::split_whitespace).map(str::to_owned);
     assert_eq!(all, classified.collect());
     let mut tried = BTreeSet::new();
     for (name, mut command) in all_commands() {
@@ -157,32 +146,20 @@ fn decide(world: &mut World, user: &str, id: &str) -> Result<(), ApprovalFailure
     if let CommandResult::NotDecided(why) = result {
         return Err(why);
     }
-    assert!(
-        matches!(result, CommandResult::Recorded { .. }),
-        "{result:?}"
-    );
+    assert!(matches!(result, CommandResult::Recorded { .. }), "{result:?}");
     Ok(())
 }
 
 #[test]
 fn one_approval_by_another_user_applies_a_set_once() {
     let mut world = strict();
-    world.one(propose(
-        "a",
-        set("root", None, &[new_grant(1), new_grant(2)]),
-    ));
-    assert_eq!(
-        decide(&mut world, "ROOT", "a"),
-        Err(ApprovalFailure::Author)
-    );
+    world.one(propose("a", set("root", None, &[new_grant(1), new_grant(2)])));
+    assert_eq!(decide(&mut world, "ROOT", "a"), Err(ApprovalFailure::Author));
     assert_eq!(decide(&mut world, "eve", "a"), Err(ApprovalFailure::NoRole));
     assert_eq!(world.state.grants().count(), 1);
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
     assert_eq!(world.state.grants().count(), 3);
-    assert_eq!(
-        decide(&mut world, "cat", "a"),
-        Err(ApprovalFailure::Outdated)
-    );
+    assert_eq!(decide(&mut world, "cat", "a"), Err(ApprovalFailure::Outdated));
 }
 
 #[test]
@@ -208,10 +185,7 @@ fn a_plan_is_void_once_the_configuration_has_changed() {
     world.one(propose("a", set("root", basis, &[new_grant(1)])));
     world.one(propose("b", set("cat", basis, &[new_grant(2)])));
     assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
-    assert_eq!(
-        decide(&mut world, "bob", "a"),
-        Err(ApprovalFailure::Outdated)
-    );
+    assert_eq!(decide(&mut world, "bob", "a"), Err(ApprovalFailure::Outdated));
     assert!(world.state.grant_by_label("new-1").is_none());
 }
 
@@ -221,10 +195,7 @@ fn a_renamed_author_cannot_approve_their_own_change() {
     world.one(propose("a", set("root", None, &[new_grant(1)])));
     world.one(propose("b", set("root", None, &[rename("root", "ruth")])));
     assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
-    assert_eq!(
-        decide(&mut world, "ruth", "a"),
-        Err(ApprovalFailure::Outdated)
-    );
+    assert_eq!(decide(&mut world, "ruth", "a"), Err(ApprovalFailure::Outdated));
 }
 
 #[test]
@@ -253,10 +224,7 @@ fn an_approver_for_some_servers_approves_no_change() {
     world.one(propose("a", set("root", None, &[limited])));
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
     world.one(propose("b", set("root", None, &[new_grant(1)])));
-    assert_eq!(
-        decide(&mut world, "dan", "b"),
-        Err(ApprovalFailure::Limited)
-    );
+    assert_eq!(decide(&mut world, "dan", "b"), Err(ApprovalFailure::Limited));
 }
 
 #[test]
@@ -269,10 +237,7 @@ fn offboarding_ends_the_pending_changes_by_and_for_the_user() {
         world.one(Command::Vault(VaultCommand::OwnerRemove { actor, owner }));
     }
     for id in ["for", "by"] {
-        assert_eq!(
-            decide(&mut world, "bob", id),
-            Err(ApprovalFailure::Outdated)
-        );
+        assert_eq!(decide(&mut world, "bob", id), Err(ApprovalFailure::Outdated));
     }
 }
 

@@ -23,11 +23,7 @@ fn old_cluster() -> World {
     world.boot += 1;
     world.run(vec![
         vault::key(1),
-        Command::NodeStart {
-            software: String::new(),
-            start: 2,
-            speaks: USER_IDS,
-        },
+        Command::NodeStart { software: String::new(), start: 2, speaks: USER_IDS },
     ]);
     world
 }
@@ -44,20 +40,11 @@ fn id(world: &World, name: &str) -> UserId {
 
 fn grant(grant: GrantId, owner: &str) -> Command {
     let (label, owner) = (String::from_utf8_lossy(&grant.0).into(), Some(owner.into()));
-    Command::GrantPut(GrantPut {
-        grant,
-        label,
-        owner,
-        ..grant_put()
-    })
+    Command::GrantPut(GrantPut { grant, label, owner, ..grant_put() })
 }
 
 fn revoke(grant: GrantId) -> Command {
-    Command::GrantRevoke {
-        actor: "admin".into(),
-        grant,
-        expected: None,
-    }
+    Command::GrantRevoke { actor: "admin".into(), grant, expected: None }
 }
 
 fn rename(from: &str, to: &str) -> Command {
@@ -71,13 +58,7 @@ fn allow(user: &str) -> Command {
 }
 
 fn erase(user: UserId, from: u32, to: u32) -> Command {
-    UserCommand::Erase {
-        actor: "admin".into(),
-        user,
-        from,
-        to,
-    }
-    .into()
+    UserCommand::Erase { actor: "admin".into(), user, from, to }.into()
 }
 
 /// Replaces the one hold, and returns which of the three grants it covers.
@@ -89,13 +70,7 @@ fn hold(world: &mut World, user: &str) -> [bool; 3] {
         until: None,
         reason: String::new(),
     };
-    world.one(
-        ExportCommand::HoldPut {
-            actor: "admin".into(),
-            hold,
-        }
-        .into(),
-    );
+    world.one(ExportCommand::HoldPut { actor: "admin".into(), hold }.into());
     [GRANT, SECOND_GRANT, THIRD_GRANT].map(|id| world.state.hold_on(&id, TODAY).is_some())
 }
 
@@ -106,12 +81,7 @@ fn approver(user: &str, token: u8) -> Command {
         token: TokenHash([token; 32]),
         expires: Micros(START + HOUR),
     };
-    ToolCommand::RolePut {
-        actor: "admin".into(),
-        staff,
-        replaces: None,
-    }
-    .into()
+    ToolCommand::RolePut { actor: "admin".into(), staff, replaces: None }.into()
 }
 
 fn propose(author: &str) -> Command {
@@ -120,21 +90,12 @@ fn propose(author: &str) -> Command {
         expected: None,
         ..policy_put(PolicyDigest([2; 32]), Vec::new())
     };
-    ConsoleCommand::Propose(
-        "change".into(),
-        ProposedChange::Policy(put),
-        ChangeKind::Proposal,
-    )
-    .into()
+    ConsoleCommand::Propose("change".into(), ProposedChange::Policy(put), ChangeKind::Proposal)
+        .into()
 }
 
 fn approve(user: &str) -> Command {
-    ConsoleCommand::Decide {
-        user: user.into(),
-        request: "change".into(),
-        refusal: None,
-    }
-    .into()
+    ConsoleCommand::Decide { user: user.into(), request: "change".into(), refusal: None }.into()
 }
 
 fn import(user: UserId) -> Command {
@@ -167,14 +128,9 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
     let mut world = World::of_version(USER_IDS);
     world.run(vec![vault::key(1), rename("ann", "anna")]);
     world.sign_in("anna", 1);
-    let names = BTreeMap::from([
-        (b'3', "user"),
-        (b'4', "grant_history"),
-        (b'5', "user_import"),
-    ]);
+    let names = BTreeMap::from([(b'3', "user"), (b'4', "grant_history"), (b'5', "user_import")]);
     let rows = world.rows.into_iter();
-    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value))))
-        .collect()
+    rows.filter_map(|(key, value)| Some((*names.get(&key[0])?, (key, value)))).collect()
 }
 
 /// `ann` loses her first grant and becomes `anna`. A new `ann` gets the third grant.
@@ -206,11 +162,7 @@ fn an_erasure_covers_deleted_grants_and_is_atomic() {
     let mut world = upgraded(old_cluster());
     reuse_name(&mut world);
     let grants = [GRANT, SECOND_GRANT, THIRD_GRANT];
-    world.run(
-        grants
-            .map(|id| day_keys::put(id, TODAY - 2..=TODAY, 7, false))
-            .into(),
-    );
+    world.run(grants.map(|id| day_keys::put(id, TODAY - 2..=TODAY, 7, false)).into());
     world.wait(limits::GRANT_KEEP_US + HOUR);
     hold(&mut world, "anna");
     assert_eq!(world.state.grant(&GRANT), None);
@@ -228,10 +180,7 @@ fn a_rename_from_before_the_upgrade_is_imported_and_holds_cover_all_until_then()
     reuse_name(&mut world);
     world.one(Command::Version { version: USER_IDS });
     assert_eq!(hold(&mut world, "anna"), [true; 3]);
-    world.run(vec![
-        import(id(&world, "anna")),
-        UserCommand::ImportDone.into(),
-    ]);
+    world.run(vec![import(id(&world, "anna")), UserCommand::ImportDone.into()]);
     assert_eq!(hold(&mut world, "anna"), [true, true, false]);
     assert_eq!(world.state.users_ever_named("ann").len(), 2);
 }
@@ -248,20 +197,11 @@ fn an_sso_account_keeps_its_id_and_takes_no_other_users_name() {
         is_used: false,
     };
     world.one(ConsoleCommand::TicketPut(session.clone()).into());
-    assert_eq!(
-        world.sign_in("ann", 1),
-        CommandResult::Unauthorised(Unauthorised::Unknown)
-    );
+    assert_eq!(world.sign_in("ann", 1), CommandResult::Unauthorised(Unauthorised::Unknown));
     assert_eq!(world.sign_in("berg", 1), CommandResult::Stale);
-    assert!(matches!(
-        world.sign_in("berg", 1),
-        CommandResult::Put { .. }
-    ));
+    assert!(matches!(world.sign_in("berg", 1), CommandResult::Put { .. }));
     world.sign_in("dana", 2);
-    assert_eq!(
-        (id(&world, "berg"), world.state.ticket(&session.hash)),
-        (dana, None)
-    );
+    assert_eq!((id(&world, "berg"), world.state.ticket(&session.hash)), (dana, None));
     assert_ne!(id(&world, "dana"), dana);
     world.remove_user("berg");
     world.one(allow("berg"));
@@ -283,14 +223,8 @@ fn an_account_that_was_stored_under_two_names_is_one_user() {
         propose("dana"),
     ]);
     let mut world = upgraded(world);
-    assert_eq!(
-        world.one(approve("lee")),
-        CommandResult::NotDecided(ApprovalFailure::Author)
-    );
-    assert!(matches!(
-        world.one(approve("berg")),
-        CommandResult::Recorded { .. }
-    ));
+    assert_eq!(world.one(approve("lee")), CommandResult::NotDecided(ApprovalFailure::Author));
+    assert!(matches!(world.one(approve("berg")), CommandResult::Recorded { .. }));
     world.remove_user("dana");
     assert_eq!(world.state.role_assignment_of("lee"), None);
     world.one(allow("dana"));
@@ -303,11 +237,7 @@ fn a_hold_follows_an_account_that_returns_to_a_prepared_name() {
     world.sign_in("ann", 1);
     let first = id(&world, "ann").to_string();
     world.remove_user("ann");
-    world.run(vec![
-        allow("ann"),
-        grant(SECOND_GRANT, "anna"),
-        grant(THIRD_GRANT, "bob"),
-    ]);
+    world.run(vec![allow("ann"), grant(SECOND_GRANT, "anna"), grant(THIRD_GRANT, "bob")]);
     world.sign_in("anna", 1);
     assert_eq!(hold(&mut world, &first), [true, true, false]);
 }
@@ -315,18 +245,8 @@ fn a_hold_follows_an_account_that_returns_to_a_prepared_name() {
 #[test]
 fn a_proposal_that_races_with_its_authors_rename_is_not_approved_by_them() {
     let mut world = upgraded(old_cluster());
-    world.run(vec![
-        approver("dana", 1),
-        rename("dana", "berg"),
-        propose("dana"),
-    ]);
-    assert_eq!(
-        world.one(approve("berg")),
-        CommandResult::NotDecided(ApprovalFailure::Author)
-    );
+    world.run(vec![approver("dana", 1), rename("dana", "berg"), propose("dana")]);
+    assert_eq!(world.one(approve("berg")), CommandResult::NotDecided(ApprovalFailure::Author));
     world.one(grant(SECOND_GRANT, "dana"));
-    assert_eq!(
-        world.one(approve("berg")),
-        CommandResult::NotDecided(ApprovalFailure::Outdated)
-    );
+    assert_eq!(world.one(approve("berg")), CommandResult::NotDecided(ApprovalFailure::Outdated));
 }

@@ -22,14 +22,8 @@ fn old_cluster() -> World {
     let mut world = World::with_limits(vec![limit("calls", Window::Hour, Scope::Owner, 3)]);
     world.membership(&members(&[1]));
     world.run(vec![
-        Command::NodeStart {
-            software: String::new(),
-            start: 1,
-            speaks: USER_KEYS,
-        },
-        Command::Version {
-            version: SERVER_OPTIONS,
-        },
+        Command::NodeStart { software: String::new(), start: 1, speaks: USER_KEYS },
+        Command::Version { version: SERVER_OPTIONS },
     ]);
     world.run(vec![
         vault::key(1),
@@ -49,11 +43,8 @@ impl World {
     }
 
     fn admits(&mut self, grant: GrantId, id: u8) -> bool {
-        let intent = Intent {
-            grant,
-            policy: Some(DIGEST),
-            ..intent(vec![allow(id, vec![charge(0, 1)])])
-        };
+        let intent =
+            Intent { grant, policy: Some(DIGEST), ..intent(vec![allow(id, vec![charge(0, 1)])]) };
         let asked = Command::IntentControlled(intent.into(), None, vec![labelled()]);
         matches!(self.one(asked), CommandResult::Admitted(_))
     }
@@ -62,10 +53,7 @@ impl World {
         let stored = self.state.credential(Some(name), PROVIDER_TOKENS);
         let version = stored.map_or(0, |stored| stored.version);
         let put = SsoUserPut {
-            subject: Subject {
-                issuer: "https://login.example".into(),
-                id: account.to_string(),
-            },
+            subject: Subject { issuer: "https://login.example".into(), id: account.to_string() },
             groups: Vec::new(),
             tokens: CredentialPut {
                 owner: Some(name.into()),
@@ -161,11 +149,7 @@ fn two_accounts_from_before_keep_working_and_only_one_has_the_role() {
         token: TokenHash([3; 32]),
         expires: Micros(START + HOUR),
     };
-    let put = ToolCommand::RolePut {
-        actor: "admin".into(),
-        staff,
-        replaces: None,
-    };
+    let put = ToolCommand::RolePut { actor: "admin".into(), staff, replaces: None };
     world.one(put.into());
     world.upgrade();
     let taken = CommandResult::Unauthorised(Unauthorised::Unknown);
@@ -181,10 +165,7 @@ fn two_accounts_from_before_keep_working_and_only_one_has_the_role() {
     let reported = Vec::from_iter(reported.iter().map(|one| (one.users.len(), one.credential)));
     assert_eq!(reported, [(2, None), (2, Some("key"))]);
     world.remove_user("Ann");
-    let allow = OAuthCommand::OwnerAllow {
-        actor: "admin".into(),
-        owner: "Ann".into(),
-    };
+    let allow = OAuthCommand::OwnerAllow { actor: "admin".into(), owner: "Ann".into() };
     world.one(allow.into());
     assert!(!world.state.is_revoked(&GRANT) && world.state.is_revoked(&OTHER));
     assert!(world.state.role_assignment_of("ann").is_some());

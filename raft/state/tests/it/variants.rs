@@ -39,10 +39,7 @@ fn own_list(hash: u8) -> Command {
 }
 
 fn list(grant: GrantId, hash: u8, is_known_to_server: bool) -> Command {
-    let caller = ListCaller {
-        account: Account::Grant(grant),
-        is_known_to_server,
-    };
+    let caller = ListCaller { account: Account::Grant(grant), is_known_to_server };
     ToolCommand::ListedTo(listing(hash), caller).into()
 }
 
@@ -68,9 +65,7 @@ impl World {
     fn held_to(&self) -> [Option<u8>; 2] {
         [ANN, BOB].map(|grant| {
             let (state, accepted) = self.state.pin_for(SERVER, "t", &grant);
-            accepted
-                .filter(|_| state == ToolState::Accepted)
-                .map(|one| one.hash[0])
+            accepted.filter(|_| state == ToolState::Accepted).map(|one| one.hash[0])
         })
     }
 
@@ -95,10 +90,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     vec![
         ("tools_listed_to", list(ANN, 2, true)),
         ("definitions_accept", accept([6; 32], 2)),
-        (
-            "variants_restore",
-            ToolCommand::VariantsRestore(variants).into(),
-        ),
+        ("variants_restore", ToolCommand::VariantsRestore(variants).into()),
     ]
 }
 

@@ -22,11 +22,7 @@ pub(crate) fn key(number: u32) -> Command {
     Command::Vault(VaultCommand::KeyPut(VaultKeyPut {
         actor: ACTOR.into(),
         vault: VaultId([5; 16]),
-        key: WrappedDataKey {
-            number,
-            wrapped: vec![1; 110],
-            recoverable: vec![2; 110],
-        },
+        key: WrappedDataKey { number, wrapped: vec![1; 110], recoverable: vec![2; 110] },
         recovery: sealed(number, 90),
         leaked: false,
     }))
@@ -49,10 +45,7 @@ fn set(put: CredentialPut) -> Command {
 
 fn world() -> World {
     let mut world = World::of_version(VAULT);
-    assert!(matches!(
-        world.one(key(1)),
-        CommandResult::Put { revision: 1, .. }
-    ));
+    assert!(matches!(world.one(key(1)), CommandResult::Put { revision: 1, .. }));
     world
 }
 
@@ -81,10 +74,7 @@ fn a_value_needs_the_expected_version_and_the_newest_data_key() {
 #[test]
 fn a_credential_belongs_only_to_its_owner() {
     let mut world = world();
-    let own = |owner: &str, id| CredentialPut {
-        owner: Some(owner.into()),
-        ..put(id, "a", 1, 0)
-    };
+    let own = |owner: &str, id| CredentialPut { owner: Some(owner.into()), ..put(id, "a", 1, 0) };
     assert!(RECORDED(&world.one(set(own("ann", 1)))));
     assert!(RECORDED(&world.one(set(own("bob", 2)))));
     let of = |world: &World, owner| world.state.credential(owner, "a").map(|one| one.id.0[0]);
@@ -109,10 +99,7 @@ fn values_are_reencrypted_before_their_data_key_is_removed() {
     for id in 1..=3 {
         world.one(set(put(id, &format!("c{id}"), 1, 0)));
     }
-    assert!(matches!(
-        world.one(key(2)),
-        CommandResult::Put { revision: 2, .. }
-    ));
+    assert!(matches!(world.one(key(2)), CommandResult::Put { revision: 2, .. }));
     // A third key is rejected, and the old key cannot be removed while values still use it.
     assert_eq!(world.one(key(3)), CommandResult::Conflict { revision: 2 });
     let forget = || Command::Vault(VaultCommand::Forget);
@@ -124,35 +111,20 @@ fn values_are_reencrypted_before_their_data_key_is_removed() {
         version,
         sealed: sealed(by, 60),
     };
-    let values = vec![
-        renewed(1, 1, 2),
-        renewed(2, 1, 2),
-        renewed(3, 1, 1),
-        renewed(9, 1, 2),
-    ];
+    let values = vec![renewed(1, 1, 2), renewed(2, 1, 2), renewed(3, 1, 1), renewed(9, 1, 2)];
     world.one(Command::Vault(VaultCommand::Reseal { values }));
     let held = |world: &World| {
         let all = world.state.credentials();
         let of = |one: &tollbook_state::Credential| {
-            (
-                one.version,
-                tollbook_state::sealed_by(&one.sealed),
-                one.sealed.len(),
-            )
+            (one.version, tollbook_state::sealed_by(&one.sealed), one.sealed.len())
         };
         all.map(of).collect::<Vec<_>>()
     };
-    assert_eq!(
-        held(&world),
-        [(1, Some(2), 66), (2, Some(2), 106), (1, Some(1), 106)]
-    );
+    assert_eq!(held(&world), [(1, Some(2), 66), (2, Some(2), 106), (1, Some(1), 106)]);
     assert_eq!(world.one(forget()), CommandResult::Stale);
     let values = vec![renewed(3, 1, 2)];
     world.one(Command::Vault(VaultCommand::Reseal { values }));
-    assert!(matches!(
-        world.one(forget()),
-        CommandResult::Put { revision: 2, .. }
-    ));
+    assert!(matches!(world.one(forget()), CommandResult::Put { revision: 2, .. }));
     assert_eq!(world.state.vault().unwrap().keys.len(), 1);
 }
 
@@ -168,46 +140,25 @@ fn removing_a_user_removes_their_grants_and_credentials() {
             ..grant_put()
         })
     };
-    world.run(vec![
-        grant(b'a', "ann"),
-        grant(b'b', "ann"),
-        grant(b'c', "bob"),
-    ]);
-    let own = CredentialPut {
-        owner: Some("ann".into()),
-        ..put(1, "a", 1, 0)
-    };
+    world.run(vec![grant(b'a', "ann"), grant(b'b', "ann"), grant(b'c', "bob")]);
+    let own = CredentialPut { owner: Some("ann".into()), ..put(1, "a", 1, 0) };
     world.run(vec![set(own), set(put(2, "shared", 1, 0))]);
-    let remove = Command::Vault(VaultCommand::OwnerRemove {
-        actor: ACTOR.into(),
-        owner: "ann".into(),
-    });
+    let remove =
+        Command::Vault(VaultCommand::OwnerRemove { actor: ACTOR.into(), owner: "ann".into() });
     let CommandResult::Recorded { count: 5, .. } = world.one(remove) else {
         panic!("three grants, a credential, and the person");
     };
-    let live = world
-        .state
-        .grants()
-        .filter(|grant| grant.revoked_at.is_none());
-    assert!(
-        live.filter_map(|grant| grant.owner.as_deref())
-            .all(|owner| owner == "bob")
-    );
+    let live = world.state.grants().filter(|grant| grant.revoked_at.is_none());
+    assert!(live.filter_map(|grant| grant.owner.as_deref()).all(|owner| owner == "bob"));
     assert_eq!(world.state.credentials().count(), 1);
 }
 
 #[test]
 fn credentials_have_bounds() {
     let mut world = world();
-    let long = CredentialPut {
-        sealed: sealed(1, limits::SEALED_BYTES),
-        ..put(1, "a", 1, 0)
-    };
+    let long = CredentialPut { sealed: sealed(1, limits::SEALED_BYTES), ..put(1, "a", 1, 0) };
     let refused = world.one(set(long));
-    assert!(matches!(
-        refused,
-        CommandResult::Rejected(Rejection::TooLarge { .. })
-    ));
+    assert!(matches!(refused, CommandResult::Rejected(Rejection::TooLarge { .. })));
     let largest = |id: usize| CredentialPut {
         credential: CredentialId(u128::try_from(id).unwrap().to_be_bytes()),
         name: format!("c{id}"),
@@ -225,15 +176,11 @@ fn credentials_have_bounds() {
 
 #[test]
 fn only_oauth_tokens_may_be_longer_and_only_when_all_nodes_take_them() {
-    for (version, most) in [
-        (OAUTH_OPTIONS - 1, limits::SEALED_BYTES),
-        (OAUTH_OPTIONS, limits::SEALED_TOKENS_BYTES),
-    ] {
+    for (version, most) in
+        [(OAUTH_OPTIONS - 1, limits::SEALED_BYTES), (OAUTH_OPTIONS, limits::SEALED_TOKENS_BYTES)]
+    {
         let state = World::of_version(version).state;
-        assert_eq!(
-            state.sealed_bytes_max(tollbook_state::PROVIDER_TOKENS),
-            most
-        );
+        assert_eq!(state.sealed_bytes_max(tollbook_state::PROVIDER_TOKENS), most);
         assert_eq!(state.sealed_bytes_max("key"), limits::SEALED_BYTES);
     }
 }

@@ -17,17 +17,10 @@ fn months_match_day_counting_for_nine_centuries() {
         let leap = year % 400 == 0 || (year % 4 == 0 && year % 100 != 0);
         let february = if leap { 29 } else { 28 };
         for length in [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31] {
-            let month = Span {
-                start: Micros(day * DAY),
-                end: Micros((day + length) * DAY),
-            };
+            let month = Span { start: Micros(day * DAY), end: Micros((day + length) * DAY) };
             for within in day..day + length {
                 assert_eq!(span(Window::Month, Micros(within * DAY)), month, "{year}");
-                assert_eq!(
-                    span(Window::Month, Micros(within * DAY + DAY - 1)),
-                    month,
-                    "{year}"
-                );
+                assert_eq!(span(Window::Month, Micros(within * DAY + DAY - 1)), month, "{year}");
             }
             day += length;
         }
@@ -57,30 +50,18 @@ fn the_latest_time_has_windows_too() {
 }
 
 fn windows() -> impl Strategy<Value = Window> {
-    prop_oneof![
-        Just(Window::Minute),
-        Just(Window::Hour),
-        Just(Window::Day),
-        Just(Window::Month),
-    ]
+    prop_oneof![Just(Window::Minute), Just(Window::Hour), Just(Window::Day), Just(Window::Month),]
 }
 
 fn by_library(window: Window, t: u64) -> (Zoned, Zoned) {
-    let at = Timestamp::from_microsecond(i64::try_from(t).unwrap())
-        .unwrap()
-        .to_zoned(TimeZone::UTC);
-    let floor = |unit| {
-        at.round(ZonedRound::new().smallest(unit).mode(RoundMode::Floor))
-            .unwrap()
-    };
+    let at =
+        Timestamp::from_microsecond(i64::try_from(t).unwrap()).unwrap().to_zoned(TimeZone::UTC);
+    let floor = |unit| at.round(ZonedRound::new().smallest(unit).mode(RoundMode::Floor)).unwrap();
     let (start, length) = match window {
         Window::Minute => (floor(Unit::Minute), 1.minute()),
         Window::Hour => (floor(Unit::Hour), 1.hour()),
         Window::Day => (floor(Unit::Day), 1.day()),
-        Window::Month => (
-            at.first_of_month().unwrap().start_of_day().unwrap(),
-            1.month(),
-        ),
+        Window::Month => (at.first_of_month().unwrap().start_of_day().unwrap(), 1.month()),
     };
     let end = &start + length;
     (start, end)

@@ -72,13 +72,7 @@ impl World {
         ]);
         assert_eq!(results.len(), 4);
         for result in &results[1..] {
-            assert_eq!(
-                *result,
-                CommandResult::Put {
-                    revision: 1,
-                    changed: true
-                }
-            );
+            assert_eq!(*result, CommandResult::Put { revision: 1, changed: true });
         }
         world
     }
@@ -99,17 +93,10 @@ impl World {
         world.membership(&members(&[1]));
         let (software, start, speaks) = (String::new(), 1, version);
         let results = world.run(vec![
-            Command::NodeStart {
-                software,
-                start,
-                speaks,
-            },
+            Command::NodeStart { software, start, speaks },
             Command::Version { version },
         ]);
-        assert!(matches!(
-            results[1],
-            CommandResult::Put { changed: true, .. }
-        ));
+        assert!(matches!(results[1], CommandResult::Put { changed: true, .. }));
         world
     }
 
@@ -124,10 +111,7 @@ impl World {
     pub(crate) fn run(&mut self, commands: Vec<Command>) -> Vec<CommandResult> {
         let place = self.next_place();
         let bytes = encode_batch(&Batch { place, commands });
-        let receipts = self
-            .batch(&bytes)
-            .receipts
-            .expect("a new batch has receipts");
+        let receipts = self.batch(&bytes).receipts.expect("a new batch has receipts");
         assert_eq!(receipts.place, place);
         receipts.results
     }
@@ -136,11 +120,7 @@ impl World {
         let (node, boot) = (self.node, self.boot);
         let sequence = self.sequences.entry((node, boot)).or_default();
         *sequence += 1;
-        BatchId {
-            node,
-            boot,
-            sequence: *sequence,
-        }
+        BatchId { node, boot, sequence: *sequence }
     }
 
     pub(crate) fn batch(&mut self, bytes: &[u8]) -> Effects {
@@ -156,12 +136,7 @@ impl World {
     pub(crate) fn entry(&mut self, stamp: Option<Micros>, payload: Payload<'_>) -> Effects {
         let log_index = self.log_index;
         self.log_index += 1;
-        let meta = EntryMeta {
-            term: self.term,
-            log_index,
-            node: self.node,
-            stamp,
-        };
+        let meta = EntryMeta { term: self.term, log_index, node: self.node, stamp };
         let before = self.state.now();
         let effects = self.state.apply(meta, payload);
         assert_eq!(self.twin.apply(meta, payload), effects);
@@ -197,9 +172,7 @@ impl World {
     pub(crate) fn day_keys(&mut self, count: usize) {
         let (grant, key) = (GRANT, DayKey([9; 32]));
         let days = 0..u32::try_from(count).unwrap();
-        let puts: Vec<Command> = days
-            .map(|day| Command::DayKeyPut { grant, day, key })
-            .collect();
+        let puts: Vec<Command> = days.map(|day| Command::DayKeyPut { grant, day, key }).collect();
         for some in puts.chunks(limits::BATCH_COMMANDS) {
             self.run(some.to_vec());
         }
@@ -209,9 +182,7 @@ impl World {
     pub(crate) fn records(&self) -> Vec<Value> {
         let mut records = Vec::new();
         for frame in &self.frames {
-            let view = next_frame(&frame.bytes)
-                .expect("a good frame")
-                .expect("a whole frame");
+            let view = next_frame(&frame.bytes).expect("a good frame").expect("a whole frame");
             for record in view.records() {
                 assert!(record.len() <= 32_768);
                 records.push(serde_json::from_slice(record).expect("a record is JSON"));
@@ -221,10 +192,7 @@ impl World {
     }
 
     pub(crate) fn of_kind(&self, kind: &str) -> Vec<Value> {
-        self.records()
-            .into_iter()
-            .filter(|record| record["k"] == kind)
-            .collect()
+        self.records().into_iter().filter(|record| record["k"] == kind).collect()
     }
 
     pub(crate) fn last(&self) -> Value {
@@ -275,17 +243,11 @@ pub(crate) fn members(nodes: &[u32]) -> Membership {
         name: format!("n{node}"),
         key: format!("n{node}+00000000+AAAA"),
     };
-    Membership {
-        nodes: nodes.iter().map(member).collect(),
-    }
+    Membership { nodes: nodes.iter().map(member).collect() }
 }
 
 pub(crate) fn node_start(start: u64) -> Command {
-    Command::NodeStart {
-        software: "tollbook 0.1.0".into(),
-        start,
-        speaks: 1,
-    }
+    Command::NodeStart { software: "tollbook 0.1.0".into(), start, speaks: 1 }
 }
 
 /// A join token that is valid for an hour from `START`.
@@ -409,10 +371,7 @@ pub(crate) fn call(id: u8) -> CallId {
 }
 
 pub(crate) fn charge(limit: u32, amount: u64) -> Charge {
-    Charge {
-        limit,
-        amount: Some(amount),
-    }
+    Charge { limit, amount: Some(amount) }
 }
 
 pub(crate) fn allow(id: u8, charges: Vec<Charge>) -> Element {
@@ -439,10 +398,7 @@ pub(crate) fn element(id: u8, decision: Decision) -> Element {
 }
 
 pub(crate) fn outcome(call: CallId, status: Status, never_reached: bool) -> Command {
-    Command::Outcome(Outcome {
-        never_reached,
-        ..ended(call, status)
-    })
+    Command::Outcome(Outcome { never_reached, ..ended(call, status) })
 }
 
 pub(crate) fn ended(call: CallId, status: Status) -> Outcome {

@@ -37,17 +37,10 @@ impl Archive {
             return Ok(PayloadPosition::default());
         };
         let offset = match self.parts(ArchivedFile::Payloads(file))?.pop() {
-            Some(part) => part
-                .offset
-                .saturating_add(self.read_part(&part)?.len() as u64),
+            Some(part) => part.offset.saturating_add(self.read_part(&part)?.len() as u64),
             None => 0,
         };
-        Ok(PayloadPosition {
-            file,
-            offset,
-            record: file,
-            ..PayloadPosition::default()
-        })
+        Ok(PayloadPosition { file, offset, record: file, ..PayloadPosition::default() })
     }
 }
 
@@ -90,10 +83,7 @@ impl PendingPayloads<'_> {
             if !(self.source.goes_on)() {
                 return Err(ArchiveError::Stopped);
             }
-            let length = self
-                .bytes
-                .len()
-                .min(usize::try_from(PART_BYTES_MAX).unwrap_or(0));
+            let length = self.bytes.len().min(usize::try_from(PART_BYTES_MAX).unwrap_or(0));
             let key =
                 ArchivedFile::Payloads(self.at.file).part_key(&self.archive.log, self.at.offset);
             let part = self.bytes.get(..length).unwrap_or_default();
@@ -111,11 +101,7 @@ impl PendingPayloads<'_> {
         let time = record.and_then(|(_, record)| time_of(&record));
         let time = time.ok_or(ArchiveError::LocalRecord(self.newest))?;
         let age = Duration::from_micros(self.source.now.0.saturating_sub(time));
-        Ok(self
-            .source
-            .payload_retention
-            .saturating_sub(age)
-            .max(LOCK_MIN))
+        Ok(self.source.payload_retention.saturating_sub(age).max(LOCK_MIN))
     }
 }
 
@@ -136,16 +122,9 @@ impl Uploader {
         &mut self,
         source: &UploadSource<'_>,
     ) -> Result<Option<u64>, ArchiveError> {
-        let at = self
-            .payloads
-            .map_or_else(|| self.archive.payload_position(), Ok)?;
-        let mut pending = PendingPayloads {
-            archive: &self.archive,
-            source,
-            at,
-            bytes: Vec::new(),
-            newest: 0,
-        };
+        let at = self.payloads.map_or_else(|| self.archive.payload_position(), Ok)?;
+        let mut pending =
+            PendingPayloads { archive: &self.archive, source, at, bytes: Vec::new(), newest: 0 };
         let local = dir::segments(source.data).map_err(ArchiveError::at(source.data))?;
         let from = at.record.max(expired_before(source.data));
         let from = from.max(local.first().copied().unwrap_or(0));
@@ -195,12 +174,7 @@ impl Uploader {
             if !has_expired {
                 return Ok(());
             }
-            for part in self
-                .archive
-                .parts(ArchivedFile::Payloads(*file))?
-                .iter()
-                .rev()
-            {
+            for part in self.archive.parts(ArchivedFile::Payloads(*file))?.iter().rev() {
                 if !(source.goes_on)() || !self.archive.store.delete(&part.object)? {
                     return Ok(());
                 }

@@ -106,8 +106,7 @@ impl LogFolder {
 
     /// The segments that are read from the archive, ascending.
     pub fn archived_segments(&self) -> io::Result<Vec<ArchivedSegment>> {
-        self.archive_of(0)
-            .map_or(Ok(Vec::new()), |it| it.segments())
+        self.archive_of(0).map_or(Ok(Vec::new()), |it| it.segments())
     }
 
     /// The first index of each segment, archived or not, ascending.
@@ -128,9 +127,7 @@ impl LogFolder {
             return Ok(own);
         }
         let mut archived = self.archived_segments()?.into_iter();
-        Ok(archived
-            .rfind(|it| it.begun <= time)
-            .map_or(0, |it| it.first))
+        Ok(archived.rfind(|it| it.begun <= time).map_or(0, |it| it.first))
     }
 
     /// As [`time_at`], with the archived segments.

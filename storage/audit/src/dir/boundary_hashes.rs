@@ -120,9 +120,8 @@ fn row(size: u64, leaves: &[Hash]) -> io::Result<Vec<u8>> {
 fn read_row(file: &File, at: u64) -> io::Result<(u64, Vec<Hash>)> {
     let mut bytes = [0; ROW_BYTES];
     file.read_exact_at(&mut bytes, at * ROW_BYTES as u64)?;
-    let (size, hashes) = bytes
-        .split_first_chunk::<SIZE_BYTES>()
-        .ok_or(io::ErrorKind::UnexpectedEof)?;
+    let (size, hashes) =
+        bytes.split_first_chunk::<SIZE_BYTES>().ok_or(io::ErrorKind::UnexpectedEof)?;
     let (hashes, _) = hashes.as_chunks::<{ size_of::<Hash>() }>();
     Ok((u64::from_be_bytes(*size), hashes.to_vec()))
 }
@@ -145,8 +144,7 @@ fn parts(before: u64) -> Vec<(u32, u64)> {
 }
 
 fn path(log: &Path, size: u64) -> PathBuf {
-    log.join(BOUNDARY_HASHES)
-        .join(tile_index_path(size >> FILE_HEIGHT))
+    log.join(BOUNDARY_HASHES).join(tile_index_path(size >> FILE_HEIGHT))
 }
 
 #[cfg(test)]

@@ -54,12 +54,7 @@ pub enum CheckedProof {
 impl fmt::Display for CheckedProof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Disclosed {
-                path,
-                index,
-                checkpoint,
-                ..
-            } => write!(
+            Self::Disclosed { path, index, checkpoint, .. } => write!(
                 f,
                 "valid: record {index} of {} commits to this value of `{path}`",
                 checkpoint.origin
@@ -69,9 +64,7 @@ impl fmt::Display for CheckedProof {
                 "valid: the log of size {} of {} extends your known checkpoint of size {old}",
                 checkpoint.size, checkpoint.origin
             ),
-            Self::Record {
-                index, checkpoint, ..
-            } => write!(
+            Self::Record { index, checkpoint, .. } => write!(
                 f,
                 "valid: record {index} of {}, by its signed checkpoint of {} records",
                 checkpoint.origin, checkpoint.size
@@ -190,11 +183,7 @@ pub fn check_proof(
         }
         None => Proof::parse(&text).and_then(|proof| {
             let checkpoint = proof.check(&trust)?;
-            Ok(CheckedProof::Record {
-                index: proof.index,
-                record: proof.record,
-                checkpoint,
-            })
+            Ok(CheckedProof::Record { index: proof.index, record: proof.record, checkpoint })
         }),
     };
     shown.map_err(CheckError::Proof)
@@ -202,10 +191,7 @@ pub fn check_proof(
 
 fn read(path: &Path, limit: usize) -> Result<Vec<u8>, CheckError> {
     let bytes = File::open(path).and_then(|file| read_saved(file, limit));
-    bytes.map_err(|source| CheckError::Read {
-        path: path.into(),
-        source,
-    })
+    bytes.map_err(|source| CheckError::Read { path: path.into(), source })
 }
 
 fn read_text(path: &Path, limit: usize) -> Result<String, CheckError> {

@@ -100,9 +100,7 @@ impl PartialRecords {
         }
         while self.tree.size() < index {
             let mut root: Hash = [0; 32];
-            self.proof
-                .read_exact(&mut root)
-                .map_err(|error| cut_or_unreadable(&error))?;
+            self.proof.read_exact(&mut root).map_err(|error| cut_or_unreadable(&error))?;
             let height = first_height(self.tree.size(), index);
             self.tree.push_subtree(height, root);
         }
@@ -176,10 +174,7 @@ fn verify_records(
     while let Some((index, record)) = records.read()? {
         let checked = checks.record(index, record, report);
         checked.map_err(|check| at_record(index, check))?;
-        if known
-            .as_ref()
-            .is_some_and(|known| known.size() == index + 1)
-        {
+        if known.as_ref().is_some_and(|known| known.size() == index + 1) {
             root_at_known = Some(records.tree.root());
         }
         let ((now, total), before) = (records.bytes, report.bytes);

@@ -73,12 +73,7 @@ pub fn prove(dir: impl Into<LogFolder>, wanted: &RecordToProve) -> Result<Proof,
     let (note, Checkpoint { size, root, .. }) = newest(dir)?;
     let (index, record) = find(dir, wanted, size)?;
     let record = String::from_utf8(record).map_err(|_| ProveError::Root)?;
-    let mut proof = Proof {
-        record,
-        index,
-        hashes: Vec::new(),
-        note,
-    };
+    let mut proof = Proof { record, index, hashes: Vec::new(), note };
     let parts = SubtreeRoots::of_record(index, size);
     proof.hashes = hashes(dir, parts, size, |hashes| {
         proof.hashes = hashes.to_vec();
@@ -136,17 +131,10 @@ fn grown(
     if size == 0 || size > new.size {
         return Err(ProveError::Unknown);
     }
-    let hashes = hashes(
-        dir,
-        SubtreeRoots::of_trees(size, new.size),
-        new.size,
-        |hashes| is_consistent(old, (new.size, new.root), hashes),
-    )?;
-    Ok(ConsistencyProof {
-        old: size,
-        hashes,
-        note,
-    })
+    let hashes = hashes(dir, SubtreeRoots::of_trees(size, new.size), new.size, |hashes| {
+        is_consistent(old, (new.size, new.root), hashes)
+    })?;
+    Ok(ConsistencyProof { old: size, hashes, note })
 }
 
 /// The newest checkpoint, with any witness signatures that were added since.
@@ -154,10 +142,7 @@ pub(super) fn newest(dir: &Path) -> Result<(String, Checkpoint), ProveError> {
     let log = log_dir(dir);
     let newest = read_checkpoint(&log.join(CHECKPOINT))?;
     let kept = read_checkpoint(&log.join(CHECKPOINTS).join(note_name(newest.1.size)));
-    Ok(kept
-        .ok()
-        .filter(|kept| kept.1 == newest.1)
-        .unwrap_or(newest))
+    Ok(kept.ok().filter(|kept| kept.1 == newest.1).unwrap_or(newest))
 }
 
 /// Reads and parses a signed checkpoint without verifying its signatures.
@@ -221,9 +206,7 @@ fn find_among(
 fn begun(call: &str) -> Option<Micros> {
     let digits: String = call.chars().filter(|c| *c != '-').take(12).collect();
     let millis = u64::from_str_radix(&digits, 16).ok()?;
-    Some(Micros(
-        millis.saturating_mul(1_000).saturating_sub(60_000_000),
-    ))
+    Some(Micros(millis.saturating_mul(1_000).saturating_sub(60_000_000)))
 }
 
 fn is_of(record: &[u8], kind: RecordKind, call: &str) -> bool {

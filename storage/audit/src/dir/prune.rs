@@ -93,11 +93,7 @@ fn stands(dir: &LogFolder, size: u64) -> Result<(), ProveError> {
     let mut tiles = Tiles::of(dir);
     let tree = tiles.tree(0..size).map_err(ProveError::Io)?;
     let goes_on = goes_on(&mut tiles, (size, tree.root()), (new.size, new.root));
-    if goes_on.map_err(ProveError::Io)? {
-        Ok(())
-    } else {
-        Err(ProveError::Root)
-    }
+    if goes_on.map_err(ProveError::Io)? { Ok(()) } else { Err(ProveError::Root) }
 }
 
 pub(super) fn edge_by_tiles(dir: impl Into<LogFolder>, size: u64) -> io::Result<TreeEdge> {
@@ -194,10 +190,7 @@ pub(super) fn stands_for(log: &Path, first: u64) -> (Tree, Option<TileFault>) {
         Err(error) => {
             let peaks = (0..first.count_ones()).map(|_| [0; 32]).collect();
             let fault = TileFault::NoTree(unreadable(&log.join(TILES), &error));
-            (
-                Tree::from_peaks(first, peaks).unwrap_or_default(),
-                Some(fault),
-            )
+            (Tree::from_peaks(first, peaks).unwrap_or_default(), Some(fault))
         }
     }
 }
@@ -210,16 +203,9 @@ pub(super) fn signed_origin(
     held: &[VerifiedCheckpoint],
     sizes: &[u64],
 ) -> Option<String> {
-    let own = held
-        .iter()
-        .filter(|held| held.size_in_directory().is_some());
-    let older = sizes
-        .iter()
-        .rev()
-        .filter_map(|size| open_own(log, trust, *size).ok());
-    own.cloned()
-        .chain(older)
-        .find_map(|note| note.signed_origin().map(String::from))
+    let own = held.iter().filter(|held| held.size_in_directory().is_some());
+    let older = sizes.iter().rev().filter_map(|size| open_own(log, trust, *size).ok());
+    own.cloned().chain(older).find_map(|note| note.signed_origin().map(String::from))
 }
 
 fn open_own(log: &Path, trust: &Trust, size: u64) -> Result<VerifiedCheckpoint, VerifyFailure> {
@@ -273,8 +259,5 @@ fn is_part(tiles: &mut Tiles, note: &VerifiedCheckpoint, tree: &Tree) -> io::Res
 }
 
 fn is_missing(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
-    )
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
 }

@@ -121,10 +121,7 @@ impl SegmentSource {
         };
         buffer.append(&mut self.kept);
         let space = (READ_BYTES - buffer.len()) as u64;
-        let read = (&mut file)
-            .take(space)
-            .read_to_end(buffer)
-            .map_err(failed)?;
+        let read = (&mut file).take(space).read_to_end(buffer).map_err(failed)?;
         let ended = (read as u64) < space;
         self.open = (!ended).then_some(file);
         Ok(ended)
@@ -165,11 +162,7 @@ impl ReadSettings {
     where
         N: Iterator<Item = Result<NoteFile, VerifyFailure>> + Send,
     {
-        let course = VerifierTurn {
-            turn: 0,
-            verifier,
-            stopped: None,
-        };
+        let course = VerifierTurn { turn: 0, verifier, stopped: None };
         let shared = ReadShared {
             source: Mutex::new(source),
             course: Mutex::new(course),
@@ -197,9 +190,7 @@ impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> ReadShared<'_, '_, N> 
         loop {
             let piece = lock(&self.source).next(&mut buffer);
             let Some(piece) = piece else { return };
-            let (frames, rest) = buffer
-                .split_at_checked(piece.whole)
-                .unwrap_or((&buffer, &[]));
+            let (frames, rest) = buffer.split_at_checked(piece.whole).unwrap_or((&buffer, &[]));
             let examined = ExaminedPiece::new(frames, self.reading.depth);
             if !self.check(piece, &examined, rest) {
                 return;

@@ -178,9 +178,7 @@ impl Records {
             if !self.ready.is_empty() {
                 return Ok(true);
             }
-            let more = self
-                .read()
-                .and_then(|read| if read { Ok(true) } else { self.open_next() });
+            let more = self.read().and_then(|read| if read { Ok(true) } else { self.open_next() });
             if !more.map_err(RecordsError::Io)? {
                 return Ok(false);
             }
@@ -222,11 +220,7 @@ impl Records {
 
     /// Opens the segment that begins at the next index, if it exists yet.
     fn open_next(&mut self) -> io::Result<bool> {
-        if self
-            .segment
-            .as_ref()
-            .is_some_and(|(first_index, _)| *first_index == self.next)
-        {
+        if self.segment.as_ref().is_some_and(|(first_index, _)| *first_index == self.next) {
             return Ok(false);
         }
         let opened = open_file(&self.folder.join(segment_name(self.next)));

@@ -15,17 +15,10 @@ use crate::report::{Report, VerificationResult};
 /// If the finding is a mix-up of two logs, and the genesis record says that this log continues the
 /// other, adds that explanation. No trusted key signs that record, so the result does not change.
 pub(super) fn explain(dir: &Path, options: &VerifyOptions, report: &mut Report) {
-    let is_mixed_up = |check| {
-        matches!(
-            check,
-            Check::OtherLog | Check::Origin | Check::Note(NoteError::OtherLog)
-        )
-    };
+    let is_mixed_up =
+        |check| matches!(check, Check::OtherLog | Check::Origin | Check::Note(NoteError::OtherLog));
     if report.verdict == VerificationResult::Unreadable
-        && let Some(finding) = report
-            .finding
-            .as_mut()
-            .filter(|found| is_mixed_up(found.check))
+        && let Some(finding) = report.finding.as_mut().filter(|found| is_mixed_up(found.check))
         && let Some(advice) = advice(dir, options)
     {
         finding.detail = Some(advice);

@@ -34,11 +34,7 @@ pub(super) struct Tiles {
 impl Tiles {
     pub(super) fn of(dir: impl Into<LogFolder>) -> Self {
         let dir = dir.into();
-        Self {
-            log: log_dir(&dir),
-            dir,
-            read: BTreeMap::new(),
-        }
+        Self { log: log_dir(&dir), dir, read: BTreeMap::new() }
     }
 
     /// Drops the cached level-0 tiles, whose number grows with the records.
@@ -51,10 +47,7 @@ impl Tiles {
         let size = records.end.saturating_sub(records.start);
         let mut at = records.start;
         let mut peaks = Vec::new();
-        for height in (0..u64::BITS)
-            .rev()
-            .filter(|height| size >> height & 1 == 1)
-        {
+        for height in (0..u64::BITS).rev().filter(|height| size >> height & 1 == 1) {
             peaks.push(self.part(height, at >> height)?);
             at += 1 << height;
         }
@@ -217,12 +210,7 @@ impl TileWriter {
         if size < first {
             return Self::begin(dir, first, edge_by_tiles(dir, first)?);
         }
-        Ok(Self {
-            log,
-            levels,
-            size,
-            records: None,
-        })
+        Ok(Self { log, levels, size, records: None })
     }
 
     /// Starts after the first `size` records, of which only the tree's `edge` remains.
@@ -232,12 +220,7 @@ impl TileWriter {
             whole /= TILE_HASHES as u64;
             (whole, hashes)
         });
-        let writer = Self {
-            log: log_dir(dir),
-            levels: levels.collect(),
-            size,
-            records: None,
-        };
+        let writer = Self { log: log_dir(dir), levels: levels.collect(), size, records: None };
         writer.write_parts(0)?;
         Ok(writer)
     }
@@ -304,10 +287,7 @@ impl TileWriter {
             if hashes.len() < TILE_HASHES {
                 break;
             }
-            let name = TileName {
-                level,
-                index: *index,
-            };
+            let name = TileName { level, index: *index };
             if level > 0 {
                 let path = self.log.join(name.path());
                 write(&path, hashes, TileDurability::Synced)?;
@@ -326,10 +306,7 @@ impl TileWriter {
     /// Writes the partial tile of each level from `from` up, replacing the previous ones.
     fn write_parts(&self, from: u32) -> io::Result<()> {
         for (level, (index, hashes)) in (0..).zip(&self.levels) {
-            let name = TileName {
-                level,
-                index: *index,
-            };
+            let name = TileName { level, index: *index };
             if level >= from && !hashes.is_empty() {
                 write_part(&self.log, name, hashes)?;
             }
@@ -346,11 +323,7 @@ pub(super) fn write_part(log: &Path, name: TileName, hashes: &[Hash]) -> io::Res
         return Ok(());
     }
     // Level-1 tiles change with each checkpoint, and are rebuilt within a second.
-    let kept = if name.level == 1 {
-        TileDurability::Unsynced
-    } else {
-        TileDurability::Synced
-    };
+    let kept = if name.level == 1 { TileDurability::Unsynced } else { TileDurability::Synced };
     write(&parts.join(&width), hashes, kept)?;
     for old in list(&parts, parse_width)? {
         if old.to_string() != width {
@@ -376,19 +349,13 @@ fn resume(log: &Path, mut size: u64) -> (u64, Vec<(u64, Vec<Hash>)>) {
 /// The tile that each level is filling after `parts` full level-1 tiles. The error is the number of
 /// records before the first missing tile.
 fn filling(log: &Path, mut parts: u64) -> Result<Vec<(u64, Vec<Hash>)>, u64> {
-    let mut levels = Vec::from([
-        (parts * TILE_HASHES as u64, Vec::new()),
-        (parts, Vec::new()),
-    ]);
+    let mut levels = Vec::from([(parts * TILE_HASHES as u64, Vec::new()), (parts, Vec::new())]);
     for level in 1.. {
         if parts == 0 {
             break;
         }
         let whole = parts / TILE_HASHES as u64;
-        levels.push((
-            whole,
-            filled(log, level, whole * TILE_HASHES as u64..parts)?,
-        ));
+        levels.push((whole, filled(log, level, whole * TILE_HASHES as u64..parts)?));
         parts = whole;
     }
     Ok(levels)
@@ -399,10 +366,7 @@ fn filling(log: &Path, mut parts: u64) -> Result<Vec<(u64, Vec<Hash>)>, u64> {
 /// joined.
 fn filled(log: &Path, level: u32, tiles: Range<u64>) -> Result<Vec<Hash>, u64> {
     let index = tiles.start / TILE_HASHES as u64;
-    let above = TileName {
-        level: level + 1,
-        index,
-    };
+    let above = TileName { level: level + 1, index };
     let mut above = read_or_none(log, above).unwrap_or_default();
     let count = usize::try_from(tiles.end - tiles.start).unwrap_or(TILE_HASHES);
     if above.len() >= count {

@@ -65,19 +65,13 @@ impl fmt::Display for WitnessError {
                 "the witness's saved checkpoint has size {kept}; create the request from that \
                  checkpoint"
             ),
-            Self::Forked {
-                evidence,
-                kept: Some(size),
-            } => write!(
+            Self::Forked { evidence, kept: Some(size) } => write!(
                 f,
                 "the log has two signed histories of size {size}: the saved checkpoint and `{}` \
                  are the proof",
                 evidence.display()
             ),
-            Self::Forked {
-                evidence,
-                kept: None,
-            } => write!(
+            Self::Forked { evidence, kept: None } => write!(
                 f,
                 "the request does not prove that the log extends the saved checkpoint; the new \
                  checkpoint is in `{}`: ask for another request, and if that fails too, the two \
@@ -356,20 +350,13 @@ fn write(path: &Path, text: &str) -> Result<(), WitnessError> {
     name.push(format!(".{}", std::process::id()));
     let unfinished = path.with_file_name(name);
     let mut file = File::create(&unfinished).map_err(failed)?;
-    file.write_all(text.as_bytes())
-        .and_then(|()| file.sync_all())
-        .map_err(failed)?;
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::rename(&unfinished, path).map_err(failed)?;
-    let folder = path
-        .parent()
-        .filter(|folder| !folder.as_os_str().is_empty());
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = File::open(folder.unwrap_or_else(|| Path::new("."))).map_err(failed)?;
     folder.sync_all().map_err(failed)
 }
 
 fn io_error(path: &Path, source: io::Error) -> WitnessError {
-    WitnessError::Io {
-        path: path.into(),
-        source,
-    }
+    WitnessError::Io { path: path.into(), source }
 }

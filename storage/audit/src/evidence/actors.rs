@@ -73,9 +73,7 @@ impl ActorNames {
         }
         let fields = Fields::of(record);
         let text = |name| fields.text(name).map_or("", RecordText::raw);
-        let what = fields
-            .text("object")
-            .map_or_else(|| text("action"), RecordText::raw);
+        let what = fields.text("object").map_or_else(|| text("action"), RecordText::raw);
         if what.starts_with("role") || what == "owner_rename" {
             self.insert(text("target"));
         }

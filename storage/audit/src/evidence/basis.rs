@@ -42,11 +42,9 @@ pub(super) fn facts(evidence: &Evidence) -> Vec<(&'static str, String)> {
     let origin = report.origin.as_deref();
     let extent = match &report.partial {
         Some(partial) => format!("{} of a partial export", plural(partial.records, "record")),
-        None => format!(
-            "{} in {}",
-            plural(report.records, "record"),
-            plural(report.segments, "file")
-        ),
+        None => {
+            format!("{} in {}", plural(report.records, "record"), plural(report.segments, "file"))
+        }
     };
     let (first, last) = (time::shown(report.first_us), time::shown(report.last_us));
     let checked = format!("{extent}, from {first} to {last}");

@@ -21,10 +21,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     write!(out, "{}\r\n", COLUMNS.join(","))?;
     let report = &evidence.report;
     let said = |entry: &'static str, text: String| {
-        [
-            ("entry", Cell::Text(entry.into())),
-            ("detail", Cell::Text(text.into())),
-        ]
+        [("entry", Cell::Text(entry.into())), ("detail", Cell::Text(text.into()))]
     };
     let verdict = format!("{}: {}", report.verdict.name(), evidence.verdict());
     line(out, &said("verification", verdict))?;
@@ -78,10 +75,6 @@ fn line(out: &mut dyn Write, cells: &[(&str, Cell<'_>)]) -> io::Result<()> {
 fn quoted(out: &mut dyn Write, text: &str) -> io::Result<()> {
     let guard = if text.starts_with(FORMULA) { "'" } else { "" };
     let text = clean(text);
-    let text = if text.contains('"') {
-        Cow::Owned(text.replace('"', "\"\""))
-    } else {
-        text
-    };
+    let text = if text.contains('"') { Cow::Owned(text.replace('"', "\"\"")) } else { text };
     write!(out, "\"{guard}{text}\"")
 }

@@ -41,12 +41,8 @@ pub(super) enum EventGroup {
 }
 
 impl EventGroup {
-    pub(super) const ALL: [Self; 4] = [
-        Self::Recoveries,
-        Self::Locks,
-        Self::KeyChanges,
-        Self::Erasures,
-    ];
+    pub(super) const ALL: [Self; 4] =
+        [Self::Recoveries, Self::Locks, Self::KeyChanges, Self::Erasures];
 
     pub(super) const fn heading(self) -> &'static str {
         match self {
@@ -154,12 +150,7 @@ impl NotableEvent {
         } else {
             action(&fields)?
         };
-        Some(Self {
-            kind,
-            t: view.t,
-            actor: actor.into_owned(),
-            text,
-        })
+        Some(Self { kind, t: view.t, actor: actor.into_owned(), text })
     }
 }
 
@@ -348,10 +339,7 @@ impl NotableEvents {
         });
         let mut json = ReportJson::default();
         json.raw("counts", &counts.finish());
-        json.raw(
-            "listed",
-            &format!("[{}]", listed.collect::<Vec<_>>().join(",")),
-        );
+        json.raw("listed", &format!("[{}]", listed.collect::<Vec<_>>().join(",")));
         json.integer("not_listed", not_listed);
         json.finish()
     }

@@ -81,18 +81,13 @@ impl fmt::Display for ExportError {
             Self::Inside => f.write_str(
                 "the output directory is inside the audit log's directory; choose another",
             ),
-            Self::Io { path, .. } => write!(
-                f,
-                "`{}` cannot be read or written",
-                shown(&path.to_string_lossy())
-            ),
+            Self::Io { path, .. } => {
+                write!(f, "`{}` cannot be read or written", shown(&path.to_string_lossy()))
+            }
             Self::NotEmpty => f.write_str("the output directory is not empty; choose another"),
             Self::NotVerified(report) => {
                 let verdict = report.verdict.name();
-                write!(
-                    f,
-                    "nothing was exported, because the audit log is `{verdict}`"
-                )?;
+                write!(f, "nothing was exported, because the audit log is `{verdict}`")?;
                 if let Some(finding) = &report.finding {
                     write!(f, ": {finding}")?;
                 }
@@ -102,11 +97,7 @@ impl fmt::Display for ExportError {
                 "this folder is a partial export; export from the audit log, or copy the folder",
             ),
             Self::Reused { name, grants } => {
-                write!(
-                    f,
-                    "grants of different users have had the name `{}`:",
-                    clean(name)
-                )?;
+                write!(f, "grants of different users have had the name `{}`:", clean(name))?;
                 for (id, owner) in grants.iter().take(GRANTS_NAMED_MAX) {
                     let owner = clean(owner.as_deref().unwrap_or("no known owner"));
                     write!(f, " `{}` ({owner}),", clean(id))?;
@@ -180,10 +171,7 @@ pub fn stage_export(
     let evidence = if wanted.is_filtered() {
         // The note names other users, so it is for the operator and stays out of the files.
         let note = pack.partial(dir, wanted, options, selected)?;
-        Evidence {
-            note,
-            ..report(out, &EvidenceQuery::default(), options)
-        }
+        Evidence { note, ..report(out, &EvidenceQuery::default(), options) }
     } else {
         pack.whole(dir)?;
         report(out, wanted, options)
@@ -253,13 +241,10 @@ fn readme(evidence: &Evidence, has_payloads: bool) -> String {
     let origin = report.origin.as_deref().map(shown);
     let text = report.partial.as_ref().map_or(README, |_| PARTIAL_README);
     // Substitute the result first, so that text from the log cannot inject its placeholder.
-    text.replace(
-        "{payloads}",
-        if has_payloads { PAYLOADS_README } else { "" },
-    )
-    .replace("{verdict}", report.verdict.name())
-    .replace("{origin}", &origin.unwrap_or_else(|| "unknown".to_owned()))
-    .replace("{subject}", &format!("{whom}, {when}"))
+    text.replace("{payloads}", if has_payloads { PAYLOADS_README } else { "" })
+        .replace("{verdict}", report.verdict.name())
+        .replace("{origin}", &origin.unwrap_or_else(|| "unknown".to_owned()))
+        .replace("{subject}", &format!("{whom}, {when}"))
 }
 
 /// An export folder that is being written.
@@ -280,9 +265,7 @@ impl Drop for ExportFolder {
         for name in &self.unfinished {
             let path = self.out.join(name);
             // Ignore failures: the error that ended the export is the one to report.
-            fs::remove_file(&path)
-                .or_else(|_| fs::remove_dir_all(&path))
-                .ok();
+            fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).ok();
         }
         if self.is_new {
             // Only an empty folder is removed.
@@ -295,9 +278,7 @@ impl ExportFolder {
     fn begin(dir: &Path, out: &Path) -> Result<Self, ExportError> {
         let source = fs::canonicalize(dir).map_err(|source| at(dir, source))?;
         let target = std::path::absolute(out).map_err(|source| at(out, source))?;
-        let existing = target
-            .ancestors()
-            .find_map(|path| fs::canonicalize(path).ok());
+        let existing = target.ancestors().find_map(|path| fs::canonicalize(path).ok());
         if existing.is_some_and(|path| path.starts_with(&source)) {
             return Err(ExportError::Inside);
         }
@@ -307,12 +288,7 @@ impl ExportFolder {
         if entries.next().is_some() {
             return Err(ExportError::NotEmpty);
         }
-        Ok(Self {
-            out: out.to_owned(),
-            is_new,
-            unfinished: BTreeSet::new(),
-            sums: BTreeMap::new(),
-        })
+        Ok(Self { out: out.to_owned(), is_new, unfinished: BTreeSet::new(), sums: BTreeMap::new() })
     }
 
     /// Copies checkpoints, segments and tiles, and nothing else that is stored beside them.
@@ -359,16 +335,10 @@ impl ExportFolder {
         let checkpoint = checkpoint_of(dir, &source, options).map_err(failed)?;
         let plan = PartialPlan::new(dir, &selection, &subject, &source, options).map_err(failed)?;
         let name = |file| format!("{PARTIAL}/{file}");
-        self.write(&name(CHECKPOINT), |out| {
-            out.write_all(checkpoint.as_bytes())
-        })?;
-        self.write(&name(SELECTION), |out| {
-            writeln!(out, "{}", selection.to_json())
-        })?;
+        self.write(&name(CHECKPOINT), |out| out.write_all(checkpoint.as_bytes()))?;
+        self.write(&name(SELECTION), |out| writeln!(out, "{}", selection.to_json()))?;
         let mut proof = self.create(&name(PROOF))?;
-        self.write(&name(RECORDS), |out| {
-            plan.write(dir, &source, out, &mut proof)
-        })?;
+        self.write(&name(RECORDS), |out| plan.write(dir, &source, out, &mut proof))?;
         self.close(&name(PROOF), proof)?;
         Ok(subject.note())
     }
@@ -398,12 +368,8 @@ impl ExportFolder {
         let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
         let file = folder.and_then(|()| File::create_new(&path));
         let (file, sum) = (file.map_err(|source| at(&path, source))?, Sha256::new());
-        self.unfinished
-            .extend(name.split('/').next().map(ToOwned::to_owned));
-        Ok(BufWriter::with_capacity(
-            WRITE_BYTES,
-            HashingFile { file, sum },
-        ))
+        self.unfinished.extend(name.split('/').next().map(ToOwned::to_owned));
+        Ok(BufWriter::with_capacity(WRITE_BYTES, HashingFile { file, sum }))
     }
 
     fn close(&mut self, name: &str, file: BufWriter<HashingFile>) -> Result<(), ExportError> {
@@ -474,8 +440,5 @@ impl Write for HashingFile {
 }
 
 fn at(path: &Path, source: io::Error) -> ExportError {
-    ExportError::Io {
-        path: path.into(),
-        source,
-    }
+    ExportError::Io { path: path.into(), source }
 }

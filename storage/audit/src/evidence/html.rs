@@ -31,10 +31,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     facts(evidence, out)?;
     entries(evidence, out)?;
     let rows = plural(evidence.tally.rows, "line");
-    writeln!(
-        out,
-        "<p class=\"soft\">End of the report: {rows}.</p>\n</body>\n</html>"
-    )
+    writeln!(out, "<p class=\"soft\">End of the report: {rows}.</p>\n</body>\n</html>")
 }
 
 /// Escapes untrusted text for HTML.
@@ -87,11 +84,7 @@ fn grants(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     )?;
     for (grant, ledger) in &evidence.tally.grants {
         let label = ledger.label.as_deref().unwrap_or("-");
-        let class = if ledger.gaps > 0 {
-            " class=\"gap\""
-        } else {
-            ""
-        };
+        let class = if ledger.gaps > 0 { " class=\"gap\"" } else { "" };
         write!(
             out,
             "<tr><td>{}<small>{}</small></td><td{class}>{}</td>",
@@ -208,12 +201,7 @@ fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -
     }
     small(out, row.approved_by().as_deref())?;
     let is_asked = call.decision() == "ask";
-    small(
-        out,
-        is_asked
-            .then_some("sent for approval")
-            .or(call.reason.as_deref()),
-    )?;
+    small(out, is_asked.then_some("sent for approval").or(call.reason.as_deref()))?;
     small(out, call.message.as_deref())?;
     let policy = call.policy.as_ref();
     let policy = policy.map(|(name, revision)| format!("policy {name}, revision {revision}"));

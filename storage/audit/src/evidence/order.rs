@@ -96,9 +96,7 @@ impl RowQueue<'_> {
         if view.verdict == Some(IntentDecision::Allow) {
             let line = self.gone + u64::try_from(self.queue.len()).unwrap_or(u64::MAX);
             let far = self.evidence.tally.far.get(&index);
-            end = far.map_or(AwaitedOutcome::Awaited, |ended| {
-                AwaitedOutcome::Known(ended.clone())
-            });
+            end = far.map_or(AwaitedOutcome::Awaited, |ended| AwaitedOutcome::Known(ended.clone()));
             // Track only calls that have an outcome, so that it is matched when it is read.
             if !matches!(end, AwaitedOutcome::Known(None)) {
                 let line = far.is_none().then_some(line);
@@ -115,9 +113,8 @@ impl RowQueue<'_> {
     }
 
     fn emit(&mut self, sink: &mut Sink<'_>) -> io::Result<()> {
-        while let Some(line) = self
-            .queue
-            .pop_front_if(|line| !matches!(line.end, AwaitedOutcome::Awaited))
+        while let Some(line) =
+            self.queue.pop_front_if(|line| !matches!(line.end, AwaitedOutcome::Awaited))
         {
             self.gone += 1;
             let ended = match line.end {

@@ -69,16 +69,12 @@ impl LastReview {
                 clean(&review.reviewers)
             ));
             if not_revoked != "0" {
-                lines.push(format!(
-                    "Marked for revocation, but still active: {not_revoked}."
-                ));
+                lines.push(format!("Marked for revocation, but still active: {not_revoked}."));
             }
         }
         if self.later_decisions > 0 {
             let decisions = plural(self.later_decisions, "decision");
-            lines.push(format!(
-                "{decisions} without totals, listed in the entries."
-            ));
+            lines.push(format!("{decisions} without totals, listed in the entries."));
         }
         if lines.is_empty() {
             lines.push("No access review is recorded in this period.".to_owned());

@@ -77,11 +77,7 @@ pub(super) struct EvidenceRow<'a> {
 #[expect(clippy::large_enum_variant, reason = "one line at a time")]
 pub(super) enum RowContent<'a> {
     Call(IntentFields<'a>),
-    Note {
-        kind: RecordKind,
-        actor: Option<Cow<'a, str>>,
-        text: String,
-    },
+    Note { kind: RecordKind, actor: Option<Cow<'a, str>>, text: String },
 }
 
 /// The fields of an intent that a report shows.
@@ -265,9 +261,7 @@ impl<'a> EvidenceRow<'a> {
         ]));
         match &self.what {
             RowContent::Call(call) => cells.extend(call.cells()),
-            RowContent::Note {
-                actor, text: of, ..
-            } => {
+            RowContent::Note { actor, text: of, .. } => {
                 cells.extend(present([("actor", text(actor.as_ref()))]));
                 cells.push(("detail", Cell::Text(of.into())));
             }
@@ -284,10 +278,7 @@ impl<'a> EvidenceRow<'a> {
         }
         let cause = self.end.as_ref().and_then(|end| end.cause.as_ref());
         cells.extend(cause.map(|cause| ("cause", Cell::Text(cause.into()))));
-        let approvers = self
-            .approvers
-            .iter()
-            .map(|name| Cow::Borrowed(name.as_str()));
+        let approvers = self.approvers.iter().map(|name| Cow::Borrowed(name.as_str()));
         let approvers = (!self.approvers.is_empty()).then(|| Cell::Texts(approvers.collect()));
         let actor_type = self.actor_type.map(|it| Cell::Text(it.name().into()));
         cells.extend(present([
@@ -312,10 +303,7 @@ impl<'a> IntentFields<'a> {
             server: text("server_name").unwrap_or_default(),
             method: text("method").unwrap_or_default(),
             tool: text("tool"),
-            argument_keys: fields
-                .texts("argument_keys")
-                .map(RecordText::decode)
-                .collect(),
+            argument_keys: fields.texts("argument_keys").map(RecordText::decode).collect(),
             argument_keys_more: fields.integer("argument_keys_more").unwrap_or(0),
             verdict: view.verdict.unwrap_or(IntentDecision::Deny),
             rule: text("rule"),
@@ -333,8 +321,7 @@ impl<'a> IntentFields<'a> {
 
     /// A caveat for calls that did not pass through the gateway.
     pub(super) fn remark(&self) -> Option<&'static str> {
-        self.is_reported
-            .then_some("reported and enforced by the client")
+        self.is_reported.then_some("reported and enforced by the client")
     }
 
     /// `amount, charge_id, 2 more`
@@ -374,23 +361,14 @@ impl<'a> IntentFields<'a> {
             ("server", text(Some(&self.server))),
             ("method", text(Some(&self.method))),
             ("tool", text(self.tool.as_ref())),
-            (
-                "argument_keys",
-                (!keys.is_empty()).then(|| Cell::Texts(keys.clone())),
-            ),
-            (
-                "argument_keys_more",
-                (more > 0).then_some(Cell::Number(more)),
-            ),
+            ("argument_keys", (!keys.is_empty()).then(|| Cell::Texts(keys.clone()))),
+            ("argument_keys_more", (more > 0).then_some(Cell::Number(more))),
             ("verdict", Some(Cell::Text(self.verdict().into()))),
             ("rule", text(self.rule.as_ref())),
             ("reason", text(self.reason.as_ref())),
             ("message", text(self.message.as_ref())),
             ("policy", text(policy.map(|(name, _)| name))),
-            (
-                "policy_revision",
-                policy.map(|(_, revision)| Cell::Number(*revision)),
-            ),
+            ("policy_revision", policy.map(|(_, revision)| Cell::Number(*revision))),
             ("from", text(self.from.as_ref())),
             ("resumes", text(self.resumes.as_ref())),
             ("detail", self.remark().map(|text| Cell::Text(text.into()))),
@@ -463,11 +441,7 @@ fn text<'c>(text: Option<&'c Cow<'_, str>>) -> Option<Cell<'c>> {
 }
 
 fn note<'a>(view: &RecordView<'a>, actor: Option<Cow<'a, str>>, text: String) -> RowContent<'a> {
-    RowContent::Note {
-        kind: view.kind,
-        actor,
-        text,
-    }
+    RowContent::Note { kind: view.kind, actor, text }
 }
 
 /// An administrator's action, with the values that it changed.
@@ -480,12 +454,7 @@ fn described(fields: &Fields<'_>) -> String {
 
 /// `grant_put ci-bot (Gr4nt0000001), revision 2`
 fn admin(fields: &Fields<'_>) -> String {
-    let text = |name| {
-        fields
-            .text(name)
-            .map(RecordText::decode)
-            .unwrap_or_default()
-    };
+    let text = |name| fields.text(name).map(RecordText::decode).unwrap_or_default();
     let (action, name, target) = (text("action"), text("name"), text("target"));
     let of = if name.is_empty() || name == target {
         target.to_string()
@@ -517,27 +486,15 @@ fn connection(fields: &Fields<'_>) -> String {
 
 /// Describes a record that holds counts: a tool list, rejected requests or failed authentications.
 fn counted(kind: RecordKind, fields: &Fields<'_>) -> String {
-    let text = |name| {
-        fields
-            .text(name)
-            .map(RecordText::decode)
-            .unwrap_or_default()
-    };
+    let text = |name| fields.text(name).map(RecordText::decode).unwrap_or_default();
     let integer = |name| fields.integer(name).unwrap_or(0);
     if kind == RecordKind::List {
         let (shown, offered) = (integer("shown"), integer("offered"));
-        return format!(
-            "was shown {shown} of {offered} tools of server {}",
-            text("server")
-        );
+        return format!("was shown {shown} of {offered} tools of server {}", text("server"));
     }
     let count = integer("count");
     if kind == RecordKind::Refused {
-        return format!(
-            "{} refused: {}",
-            show::plural(count, "request"),
-            text("reason")
-        );
+        return format!("{} refused: {}", show::plural(count, "request"), text("reason"));
     }
     let count = show::plural(count, "failed authentication");
     format!("{count} from {}: {}", text("source"), text("reason"))

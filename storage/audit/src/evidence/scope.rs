@@ -117,11 +117,8 @@ impl EvidenceScope {
             RecordKind::Admin => self.grants.as_ref().is_none_or(|grants| {
                 let fields = Fields::of(record);
                 let target = fields.text("target").map_or("", RecordText::raw);
-                let changed = [
-                    ("grant_", grants),
-                    ("policy_", &self.policies),
-                    ("server_", &self.servers),
-                ];
+                let changed =
+                    [("grant_", grants), ("policy_", &self.policies), ("server_", &self.servers)];
                 let mut changed = changed.into_iter();
                 let is_users =
                     |it: &EvidenceSubject| it.is_own_account(index, view, &fields) == Some(true);

@@ -25,11 +25,7 @@ impl EvidenceSubject {
         wanted: &EvidenceQuery,
     ) -> Result<Self, AmbiguousUser> {
         let mut grants = directory.grants_named(wanted.grant.as_deref());
-        let user = wanted
-            .user
-            .as_deref()
-            .map(|user| directory.select(user))
-            .transpose()?;
+        let user = wanted.user.as_deref().map(|user| directory.select(user)).transpose()?;
         if let Some(user) = &user {
             grants.retain(|id| user.as_ref().is_some_and(|user| user.grants.contains(id)));
         }
@@ -37,12 +33,7 @@ impl EvidenceSubject {
         let owners = grants.iter().filter_map(|id| directory.owner_of(id));
         let owners = owners.chain(user.iter().map(|it| &it.user));
         let owners = owners.map(|owner| owner.id.clone()).collect();
-        Ok(Self {
-            directory,
-            user,
-            grants,
-            owners,
-        })
+        Ok(Self { directory, user, grants, owners })
     }
 
     /// Whether a record is about the account of one of these users, rather than another user's.
@@ -56,9 +47,7 @@ impl EvidenceSubject {
         let name = named_user(view, fields)?;
         Some(match user_id(fields) {
             Some(id) => self.owners.contains(&*id),
-            None => self
-                .owners
-                .contains(&self.directory.holder_at(&name, index)?.id),
+            None => self.owners.contains(&self.directory.holder_at(&name, index)?.id),
         })
     }
 

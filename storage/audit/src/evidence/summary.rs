@@ -198,10 +198,7 @@ impl SummaryPage {
             ("Policy recheck", rechecked),
             ("Changes", changes(totals)),
             ("Approvals", approvals(totals, is_filtered)),
-            (
-                "Break-glass events",
-                break_glass(totals, actors, is_filtered),
-            ),
+            ("Break-glass events", break_glass(totals, actors, is_filtered)),
         ]);
         oversight.extend(EventGroup::ALL.map(|group| (group.heading(), events(evidence, group))));
         oversight.push(("Last access review", totals.review.lines(is_filtered)));
@@ -237,9 +234,7 @@ pub(super) fn cautions(evidence: &Evidence) -> Vec<String> {
     }
     if let Some(violated @ 1..) = evidence.recheck.as_ref().map(|recheck| recheck.violated) {
         let calls = plural(violated, "allowed call");
-        lines.push(format!(
-            "The recheck found {calls} that should not have passed."
-        ));
+        lines.push(format!("The recheck found {calls} that should not have passed."));
     }
     lines
 }
@@ -295,10 +290,7 @@ fn period(evidence: &Evidence) -> String {
 }
 
 fn changes(totals: &OversightTotals) -> Vec<String> {
-    let groups = CHANGED
-        .into_iter()
-        .map(|(name, _)| name)
-        .zip(totals.changes);
+    let groups = CHANGED.into_iter().map(|(name, _)| name).zip(totals.changes);
     let groups = groups.chain([("keys", totals.key_changes)]);
     let groups = groups.filter(|(_, changes)| *changes > 0);
     let groups = groups.map(|(name, changes)| format!("{} to {name}", count(changes)));
@@ -309,9 +301,7 @@ fn changes(totals: &OversightTotals) -> Vec<String> {
     }]);
     if totals.automatic_changes > 0 {
         let changes = plural(totals.automatic_changes, "automatic change");
-        lines.push(format!(
-            "Not counted: {changes} by the gateway, SCIM or a restore."
-        ));
+        lines.push(format!("Not counted: {changes} by the gateway, SCIM or a restore."));
     }
     lines
 }
@@ -324,16 +314,11 @@ fn approvals(totals: &OversightTotals, is_filtered: bool) -> Vec<String> {
             format!("Approvers gave {approvals} and {rejections} for {what}.")
         })
     };
-    let lines = [
-        line(totals.calls, "calls"),
-        line(totals.proposals, "changes"),
-    ];
+    let lines = [line(totals.calls, "calls"), line(totals.proposals, "changes")];
     let mut lines: Vec<String> = lines.into_iter().flatten().collect();
     if lines.is_empty() {
         let what = if is_filtered { "" } else { " or change" };
-        lines.push(format!(
-            "No approver's decision on a call{what} is recorded."
-        ));
+        lines.push(format!("No approver's decision on a call{what} is recorded."));
     }
     lines
 }
@@ -345,10 +330,9 @@ fn break_glass(totals: &OversightTotals, actors: &ActorNames, is_filtered: bool)
                 .to_owned()
         }
         0 => "No emergency override of two-person approval is recorded.".to_owned(),
-        events => format!(
-            "An administrator overrode two-person approval {}:",
-            plural(events, "time")
-        ),
+        events => {
+            format!("An administrator overrode two-person approval {}:", plural(events, "time"))
+        }
     };
     let mut lines = Vec::from([headline]);
     lines.extend(totals.first_break_glass.iter().map(|(t, actor, reason)| {
@@ -373,10 +357,7 @@ fn not_checked(evidence: &Evidence) -> Vec<&'static str> {
     let is_signed =
         matches!(report.covered, CheckpointCoverage::To { .. }) && report.depth == Depth::Full;
     let lines = [
-        (
-            !is_signed,
-            "Who wrote the records. No trusted signature covers them.",
-        ),
+        (!is_signed, "Who wrote the records. No trusted signature covers them."),
         (
             evidence.recheck.is_none(),
             "Whether each decision followed the policy. `tollbook audit recheck` tests that.",
@@ -391,10 +372,7 @@ fn not_checked(evidence: &Evidence) -> Vec<&'static str> {
             partial.is_some_and(|partial| partial.unproven_ends() > 0),
             "Whether the most recent calls are included. No signed count shows where they end.",
         ),
-        (
-            lacks_start && (deleted > 0 || evicted == 0),
-            "The oldest records, which were deleted.",
-        ),
+        (lacks_start && (deleted > 0 || evicted == 0), "The oldest records, which were deleted."),
         (
             lacks_start && evicted > deleted,
             "Older records, which are only in the archive. A report on its download has them.",

@@ -141,10 +141,9 @@ impl DecisionCounts {
         let (allowed, denied) = (count(self.allowed), count(self.denied));
         match self.asked {
             0 => format!("{allowed} allowed, {denied} denied"),
-            asked => format!(
-                "{allowed} allowed, {denied} denied, {} sent for approval",
-                count(asked)
-            ),
+            asked => {
+                format!("{allowed} allowed, {denied} denied, {} sent for approval", count(asked))
+            }
         }
     }
 
@@ -203,10 +202,7 @@ impl GrantTotals {
 
 impl EvidenceTotals {
     pub(super) fn new(signed: u64) -> Self {
-        Self {
-            signed,
-            ..Self::default()
-        }
+        Self { signed, ..Self::default() }
     }
 
     /// Adds the next record of the log.
@@ -264,9 +260,7 @@ impl EvidenceTotals {
 
     pub(super) fn calls(&self) -> DecisionCounts {
         let mut calls = DecisionCounts::default();
-        self.grants
-            .values()
-            .for_each(|ledger| calls.join(ledger.calls));
+        self.grants.values().for_each(|ledger| calls.join(ledger.calls));
         calls
     }
 
@@ -288,10 +282,7 @@ impl EvidenceTotals {
             return false;
         };
         self.sum.update(record.as_bytes());
-        if let Some(ledger) = view
-            .grant
-            .and_then(|grant| self.grants.get_mut(grant.raw()))
-        {
+        if let Some(ledger) = view.grant.and_then(|grant| self.grants.get_mut(grant.raw())) {
             ledger.ended += u64::from(open.not_reported.is_none());
         }
         self.range.end = index + 1;
@@ -311,8 +302,7 @@ impl EvidenceTotals {
         // A failed authentication has no sequence number, and must not create totals for a grant.
         let Some(gs) = view.gs else { return };
         if !self.grants.contains_key(grant.raw()) {
-            self.grants
-                .insert(grant.raw().into(), GrantTotals::default());
+            self.grants.insert(grant.raw().into(), GrantTotals::default());
         }
         let Some(ledger) = self.grants.get_mut(grant.raw()) else {
             return;
@@ -345,15 +335,11 @@ impl EvidenceTotals {
         self.timeline.add(view.t, verdict);
         match verdict {
             CountedDecision::Ask => {}
-            CountedDecision::Deny => self
-                .rules
-                .add(text("rule").unwrap_or_default().into_owned(), verdict),
+            CountedDecision::Deny => {
+                self.rules.add(text("rule").unwrap_or_default().into_owned(), verdict)
+            }
             CountedDecision::Allow => {
-                let open = UnendedIntent {
-                    index,
-                    bytes: self.bytes,
-                    not_reported: None,
-                };
+                let open = UnendedIntent { index, bytes: self.bytes, not_reported: None };
                 // Only in an invalid log: the earlier intent with this ID gets no outcome.
                 if let Some(former) = self.open.insert(call.raw().into(), open) {
                     self.stop_waiting(former);
@@ -434,9 +420,7 @@ impl Timeline {
     }
 
     fn step_us(&self) -> u64 {
-        STEPS
-            .get(self.step)
-            .map_or(u64::MAX, |(s, _)| s * 1_000_000)
+        STEPS.get(self.step).map_or(u64::MAX, |(s, _)| s * 1_000_000)
     }
 
     /// How long a bar is, in words.

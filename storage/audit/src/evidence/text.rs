@@ -46,11 +46,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
 fn summary(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (summary, report) = (SummaryPage::of(evidence), &evidence.report);
     writeln!(out, "{}\n\nAudit report", report.verdict.name())?;
-    writeln!(
-        out,
-        "Covers: {}\nPeriod: {}",
-        summary.covers, summary.period
-    )?;
+    writeln!(out, "Covers: {}\nPeriod: {}", summary.covers, summary.period)?;
     writeln!(out, "Result: {}\n  {}", summary.result, evidence.verdict())?;
     if let Some(finding) = &report.finding {
         writeln!(out, "  {finding}")?;
@@ -86,10 +82,7 @@ fn summary(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     for (name, text) in &summary.signed {
         writeln!(out, "  {name}: {}", clean(text))?;
     }
-    writeln!(
-        out,
-        "\nSigned off: ____________________  Date: ____________"
-    )
+    writeln!(out, "\nSigned off: ____________________  Date: ____________")
 }
 
 fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io::Result<()> {

@@ -58,10 +58,7 @@ impl core::error::Error for TimeInputError {}
 impl TimeInput {
     /// Parses a time. Relative times use this machine's clock.
     pub fn read(text: &str) -> Result<Self, TimeInputError> {
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "who types `1h` means the clock on the wall"
-        )]
+        #[expect(clippy::disallowed_methods, reason = "who types `1h` means the clock on the wall")]
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default().as_micros();
         Self::read_at(text, Micros(u64::try_from(now).unwrap_or(u64::MAX)))
@@ -77,16 +74,11 @@ impl TimeInput {
             .or_else(|| word(&typed, now))
             .or_else(|| stamp(&typed))
             .or_else(|| calendar(&typed, now));
-        found.ok_or_else(|| TimeInputError {
-            text: text.to_owned(),
-        })
+        found.ok_or_else(|| TimeInputError { text: text.to_owned() })
     }
 
     const fn instant(us: u64) -> Self {
-        Self {
-            begin: Micros(us),
-            end: Micros(us),
-        }
+        Self { begin: Micros(us), end: Micros(us) }
     }
 
     fn days(first: u64, next: u64) -> Option<Self> {
@@ -205,11 +197,7 @@ fn day(date: &str) -> Option<TimeInput> {
         (None, _) => TimeInput::days(time::days(year, 1, 1)?, time::days(year + 1, 1, 1)?),
         (Some(month), None) => {
             let month = month?;
-            let next = if month == 12 {
-                (year + 1, 1)
-            } else {
-                (year, month + 1)
-            };
+            let next = if month == 12 { (year + 1, 1) } else { (year, month + 1) };
             TimeInput::days(time::days(year, month, 1)?, time::days(next.0, next.1, 1)?)
         }
         (Some(month), Some(day)) => {
@@ -236,11 +224,7 @@ fn instant(midnight: u64, text: &str) -> Option<TimeInput> {
     }
     let local = midnight.checked_add(us)?;
     let (is_east, offset) = offset(zone.trim())?;
-    let utc = if is_east {
-        local.checked_sub(offset)
-    } else {
-        local.checked_add(offset)
-    };
+    let utc = if is_east { local.checked_sub(offset) } else { local.checked_add(offset) };
     utc.map(TimeInput::instant)
 }
 
@@ -321,12 +305,7 @@ mod tests {
         assert_eq!(read("2026-05-27T23:59:60Z"), Some((day, 0)));
         let half = Some((day + 500_000, 0));
         assert_eq!(read("2026-05-28T00:00:00.5Z"), half);
-        for text in [
-            "1780000000",
-            "@1780000000",
-            "1780000000000",
-            "1780000000000000",
-        ] {
+        for text in ["1780000000", "@1780000000", "1780000000000", "1780000000000000"] {
             assert_eq!(read(text), Some((NOW, 0)), "{text}");
         }
         assert_eq!(read("now"), Some((NOW, 0)));
@@ -335,14 +314,7 @@ mod tests {
     #[test]
     fn a_date_is_a_whole_day_month_or_year() {
         let day = NOW - NOW % DAY_US;
-        for text in [
-            "2026-05-28",
-            "2026/05/28",
-            "20260528",
-            "2026-5-28",
-            "today",
-            " Today ",
-        ] {
+        for text in ["2026-05-28", "2026/05/28", "20260528", "2026-5-28", "today", " Today "] {
             assert_eq!(read(text), Some((day, DAY_US)), "{text}");
         }
         assert_eq!(read("yesterday"), Some((day - DAY_US, DAY_US)));
@@ -384,16 +356,8 @@ mod tests {
         ] {
             assert_eq!(read(bad), None, "{bad}");
         }
-        let error = TimeInput::read_at("soon\u{1b}", Micros(NOW))
-            .unwrap_err()
-            .to_string();
-        assert!(
-            error.starts_with("`soon\\u001b` is not a valid time; give"),
-            "{error}"
-        );
-        assert!(
-            error.contains("`1h`") && error.contains("+02:00"),
-            "{error}"
-        );
+        let error = TimeInput::read_at("soon\u{1b}", Micros(NOW)).unwrap_err().to_string();
+        assert!(error.starts_with("`soon\\u001b` is not a valid time; give"), "{error}");
+        assert!(error.contains("`1h`") && error.contains("+02:00"), "{error}");
     }
 }

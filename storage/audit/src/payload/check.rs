@@ -44,9 +44,6 @@ pub fn add_payloads(dir: &Path, report: &mut Report) {
     report.payloads = Some(if PayloadFiles::open(dir).is_included() {
         check_payloads(dir, report.first_record..report.records)
     } else {
-        PayloadReport {
-            not_included: report.payload_references,
-            ..PayloadReport::default()
-        }
+        PayloadReport { not_included: report.payload_references, ..PayloadReport::default() }
     });
 }

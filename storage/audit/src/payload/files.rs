@@ -61,9 +61,7 @@ struct BufferedFile {
 
 impl core::fmt::Debug for PayloadFiles {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("PayloadFiles")
-            .field("folder", &self.folder)
-            .finish_non_exhaustive()
+        f.debug_struct("PayloadFiles").field("folder", &self.folder).finish_non_exhaustive()
     }
 }
 
@@ -163,12 +161,7 @@ impl PayloadFiles {
 impl BufferedFile {
     fn open(folder: &Path, number: u64) -> Result<Self, PayloadFault> {
         match open_file(&folder.join(payload_name(number))) {
-            Ok(file) => Ok(Self {
-                number,
-                file,
-                offset: 0,
-                buffer: Vec::new(),
-            }),
+            Ok(file) => Ok(Self { number, file, offset: 0, buffer: Vec::new() }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(PayloadFault::Missing),
             Err(_) => Err(PayloadFault::Unreadable),
         }
@@ -188,8 +181,7 @@ impl BufferedFile {
         let available = self.file.metadata()?.len().saturating_sub(payload.at);
         let length = u64::from(payload.bytes).max(ahead).min(available);
         self.offset = payload.at;
-        self.buffer
-            .resize(usize::try_from(length).map_err(io::Error::other)?, 0);
+        self.buffer.resize(usize::try_from(length).map_err(io::Error::other)?, 0);
         let read = self.file.read_exact_at(&mut self.buffer, payload.at);
         read.inspect_err(|_| self.buffer.clear())
     }

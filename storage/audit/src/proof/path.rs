@@ -80,11 +80,7 @@ impl SubtreeRoots {
         while whole.end - whole.start > 1 {
             let middle = whole.start + split(whole.end - whole.start);
             let (left, right) = (whole.start..middle, middle..whole.end);
-            let (inside, beside) = if index < middle {
-                (left, right)
-            } else {
-                (right, left)
-            };
+            let (inside, beside) = if index < middle { (left, right) } else { (right, left) };
             parts.push(beside);
             whole = inside;
         }
@@ -117,11 +113,7 @@ impl SubtreeRoots {
 
     fn new(from_root: Vec<Range<u64>>) -> Self {
         let wanted = from_root.into_iter().rev().map(|part| (part, None));
-        Self {
-            wanted: wanted.collect(),
-            tree: Tree::new(),
-            next: 0,
-        }
+        Self { wanted: wanted.collect(), tree: Tree::new(), next: 0 }
     }
 
     /// The leaf range of each subtree, in proof order.

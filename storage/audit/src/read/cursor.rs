@@ -17,11 +17,7 @@ pub(super) struct RecordCursor<'a> {
 /// Methods that take a name are inlined, so that names are compared as constants.
 impl<'a> RecordCursor<'a> {
     pub(super) const fn new(text: &'a str) -> Self {
-        Self {
-            rest: text,
-            length: text.len(),
-            newer: None,
-        }
+        Self { rest: text, length: text.len(), newer: None }
     }
 
     pub(super) const fn at(&self) -> usize {
@@ -59,10 +55,7 @@ impl<'a> RecordCursor<'a> {
 
     #[inline(always)]
     fn is_next(&mut self, name: &str) -> bool {
-        let rest = self
-            .rest
-            .strip_prefix(",\"")
-            .and_then(|rest| rest.strip_prefix(name));
+        let rest = self.rest.strip_prefix(",\"").and_then(|rest| rest.strip_prefix(name));
         let rest = rest.and_then(|rest| rest.strip_prefix("\":"));
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
@@ -97,11 +90,7 @@ impl<'a> RecordCursor<'a> {
         &mut self,
         name: &'static str,
     ) -> Result<Option<RecordText<'a>>, RecordError> {
-        if self.key(name) {
-            self.expect(name, Self::value_text).map(Some)
-        } else {
-            Ok(None)
-        }
+        if self.key(name) { self.expect(name, Self::value_text).map(Some) } else { Ok(None) }
     }
 
     #[inline(always)]
@@ -214,9 +203,7 @@ pub(super) fn unescape(text: &str) -> Option<(char, usize)> {
         return Some((escape.chars().next()?, 2));
     }
     let hex = escape.strip_prefix('u')?.get(..4)?;
-    let lower = hex
-        .bytes()
-        .all(|b| b.is_ascii_digit() || matches!(b, b'a'..=b'f'));
+    let lower = hex.bytes().all(|b| b.is_ascii_digit() || matches!(b, b'a'..=b'f'));
     let c = char::from_u32(u32::from_str_radix(hex, 16).ok()?)?;
     (lower && is_escaped(c)).then_some((c, 6))
 }

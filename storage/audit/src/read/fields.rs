@@ -15,11 +15,7 @@ pub(crate) struct Fields<'a>(Vec<(&'a str, &'a str)>);
 impl<'a> Fields<'a> {
     pub(crate) fn of(record: &'a str) -> Self {
         let items = items(inside(record, '{', '}'));
-        Self(
-            items
-                .filter_map(|item| item.strip_prefix('"')?.split_once("\":"))
-                .collect(),
-        )
+        Self(items.filter_map(|item| item.strip_prefix('"')?.split_once("\":")).collect())
     }
 
     pub(crate) fn text(&self, name: &str) -> Option<RecordText<'a>> {
@@ -76,9 +72,7 @@ fn text(value: &str) -> Option<RecordText<'_>> {
 
 fn inside(value: &str, open: char, close: char) -> &str {
     let inside = value.strip_prefix(open);
-    inside
-        .and_then(|rest| rest.strip_suffix(close))
-        .unwrap_or("")
+    inside.and_then(|rest| rest.strip_suffix(close)).unwrap_or("")
 }
 
 /// Splits the contents of an object or a list at its top-level commas.

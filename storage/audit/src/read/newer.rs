@@ -29,12 +29,7 @@ pub(super) struct UnknownFieldState {
 impl UnknownFieldState {
     pub(super) fn of(kind: RecordKind) -> Self {
         let names = MEMBERS.get(kind as usize).copied().unwrap_or_default();
-        Self {
-            known: [names, "", COMMON],
-            ahead: names,
-            known_at: usize::MAX,
-            passed: 0,
-        }
+        Self { known: [names, "", COMMON], ahead: names, known_at: usize::MAX, passed: 0 }
     }
 
     fn knows(&mut self, name: &str) -> bool {
@@ -209,10 +204,7 @@ impl<'a> RecordCursor<'a> {
         if self.rest.starts_with('"') {
             return self.value_text().map(|_| ());
         }
-        if ["true", "false", "null"]
-            .iter()
-            .any(|word| self.literal(word))
-        {
+        if ["true", "false", "null"].iter().any(|word| self.literal(word)) {
             return Some(());
         }
         let is_of_number =

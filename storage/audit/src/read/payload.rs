@@ -41,10 +41,5 @@ fn reference(c: &mut RecordCursor<'_>) -> Option<PayloadRef> {
     if decoded.map(<[u8]>::len) != Ok(16) {
         hash = [0; 16];
     }
-    Some(PayloadRef {
-        file,
-        at,
-        bytes,
-        hash,
-    })
+    Some(PayloadRef { file, at, bytes, hash })
 }

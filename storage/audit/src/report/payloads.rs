@@ -160,10 +160,8 @@ impl PayloadReport {
             line += &format!(", {} expired", self.expired);
         }
         if self.damaged > 0 {
-            line += &format!(
-                ", {} damaged; this does not affect the audit log itself",
-                self.damaged
-            );
+            line +=
+                &format!(", {} damaged; this does not affect the audit log itself", self.damaged);
         }
         if let Some(index) = self.stopped_at {
             line += &format!("; not checked from record {index} on, which cannot be read");

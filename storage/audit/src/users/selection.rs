@@ -31,10 +31,7 @@ impl RecordedUser {
 
     /// The former names, then the present ones.
     pub fn all_names(&self) -> impl DoubleEndedIterator<Item = &str> {
-        self.former_names
-            .iter()
-            .chain(&self.names)
-            .map(String::as_str)
+        self.former_names.iter().chain(&self.names).map(String::as_str)
     }
 }
 
@@ -70,10 +67,7 @@ pub struct AmbiguousUser(pub Vec<RecordedUser>);
 impl fmt::Display for AmbiguousUser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let users = listed(&self.0);
-        write!(
-            f,
-            "several users have had this name; give one of their IDs: {users}"
-        )
+        write!(f, "several users have had this name; give one of their IDs: {users}")
     }
 }
 

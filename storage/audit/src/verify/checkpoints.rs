@@ -137,20 +137,12 @@ impl NoteFile {
         let note = Note::parse(&self.bytes).map_err(|error| failed(Check::Note(error)))?;
         let signed = trust.open_any(&note).map_err(|error| {
             let is_retired = error == NoteError::Retired;
-            failed(if is_retired {
-                Check::RetiredKey
-            } else {
-                Check::Note(error)
-            })
+            failed(if is_retired { Check::RetiredKey } else { Check::Note(error) })
         })?;
         let checkpoint = signed.checkpoint;
-        let quorate = trust
-            .is_quorate(&note)
-            .map_err(|error| failed(Check::Note(error)))?;
+        let quorate = trust.is_quorate(&note).map_err(|error| failed(Check::Note(error)))?;
         if checkpoint.size == 0 || self.size.is_some_and(|size| size != checkpoint.size) {
-            return Err(failed(Check::CheckpointName {
-                size: checkpoint.size,
-            }));
+            return Err(failed(Check::CheckpointName { size: checkpoint.size }));
         }
         Ok(VerifiedCheckpoint {
             file: self.file.clone(),
@@ -165,30 +157,27 @@ impl NoteFile {
     /// As [`NoteFile::open`], for the directory's own checkpoints. If the only fault is the lack of
     /// a trusted signature, the decision is deferred until the log reaches that size.
     pub(crate) fn open_own(&self, trust: &Trust) -> Result<VerifiedCheckpoint, VerifyFailure> {
-        self.open(trust, CheckpointHolder::Directory)
-            .or_else(|stop| {
-                let is_strange = matches!(
-                    stop.0.1.check,
-                    Check::Note(NoteError::OtherLog | NoteError::Unsigned)
-                );
-                let note = Note::parse(&self.bytes);
-                let said = note.and_then(|note| Checkpoint::parse(note.unverified_text()));
-                let said = said.ok().filter(|said| {
-                    is_strange && said.size > 0 && self.size.is_none_or(|size| size == said.size)
-                });
-                let Some(checkpoint) = said else {
-                    return Err(stop);
-                };
-                let note = self.bytes.clone();
-                Ok(VerifiedCheckpoint {
-                    file: self.file.clone(),
-                    checkpoint,
-                    quorate: false,
-                    signers: Vec::new(),
-                    holder: CheckpointHolder::Directory,
-                    doubt: Some(UntrustedCheckpoint { stop, note }),
-                })
+        self.open(trust, CheckpointHolder::Directory).or_else(|stop| {
+            let is_strange =
+                matches!(stop.0.1.check, Check::Note(NoteError::OtherLog | NoteError::Unsigned));
+            let note = Note::parse(&self.bytes);
+            let said = note.and_then(|note| Checkpoint::parse(note.unverified_text()));
+            let said = said.ok().filter(|said| {
+                is_strange && said.size > 0 && self.size.is_none_or(|size| size == said.size)
+            });
+            let Some(checkpoint) = said else {
+                return Err(stop);
+            };
+            let note = self.bytes.clone();
+            Ok(VerifiedCheckpoint {
+                file: self.file.clone(),
+                checkpoint,
+                quorate: false,
+                signers: Vec::new(),
+                holder: CheckpointHolder::Directory,
+                doubt: Some(UntrustedCheckpoint { stop, note }),
             })
+        })
     }
 }
 
@@ -270,11 +259,7 @@ impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'_, N> {
         if self.origin.is_none() && !self.trust.names(origin) {
             self.report.origin = Some(origin.clone());
             let check = Check::OtherLog;
-            return Err(VerifyFailure::at_file(
-                VerificationResult::Unreadable,
-                &held.file,
-                check,
-            ));
+            return Err(VerifyFailure::at_file(VerificationResult::Unreadable, &held.file, check));
         }
         let key = self.log_key.as_deref().map(VerifierKey::parse);
         let key = key.and_then(Result::ok).filter(|key| key.name() == origin);
@@ -319,11 +304,7 @@ impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'_, N> {
         let of_size = |held: &&VerifiedCheckpoint| held.checkpoint.size == size;
         let mut due: Vec<VerifiedCheckpoint> = self.held.iter().filter(of_size).cloned().collect();
         due.sort_by_key(|held| held.holder);
-        if self
-            .next_note
-            .as_ref()
-            .is_some_and(|note| note.checkpoint.size == size)
-        {
+        if self.next_note.as_ref().is_some_and(|note| note.checkpoint.size == size) {
             due.extend(self.next_note.take());
             self.load_note()?;
         }
@@ -338,11 +319,7 @@ impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'_, N> {
         let size = opened.checkpoint.size;
         if size <= self.note_size {
             let check = Check::CheckpointName { size };
-            return Err(VerifyFailure::at_file(
-                VerificationResult::Tampered,
-                &file.file,
-                check,
-            ));
+            return Err(VerifyFailure::at_file(VerificationResult::Tampered, &file.file, check));
         }
         self.note_size = size;
         let origin = &opened.checkpoint.origin;
@@ -360,13 +337,7 @@ impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'_, N> {
     }
 
     pub(super) fn watch_after(&self, size: u64) -> u64 {
-        let all = self
-            .held
-            .iter()
-            .chain(&self.next_note)
-            .map(|held| held.checkpoint.size);
-        all.filter(|watched| *watched > size)
-            .min()
-            .unwrap_or(u64::MAX)
+        let all = self.held.iter().chain(&self.next_note).map(|held| held.checkpoint.size);
+        all.filter(|watched| *watched > size).min().unwrap_or(u64::MAX)
     }
 }

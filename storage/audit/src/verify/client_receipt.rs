@@ -24,11 +24,7 @@ impl FromStr for ClientReceipt {
         let parsed = || {
             let (rest, frame) = text.rsplit_once(':')?;
             let (log, index) = rest.rsplit_once(':')?;
-            Some(Self {
-                log: log.into(),
-                index: index.parse().ok()?,
-                frame: unhex(frame)?,
-            })
+            Some(Self { log: log.into(), index: index.parse().ok()?, frame: unhex(frame)? })
         };
         parsed().ok_or("expected LOG:INDEX:FRAME, as given in the response")
     }

@@ -71,11 +71,8 @@ impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'_, N> {
     /// Names the first record that is missing.
     fn missing_beginning(&self) -> VerifyFailure {
         let first = self.report.first_record;
-        let allowed = if self.pruning.has_tree() {
-            self.pruning.signed
-        } else {
-            self.pruning.declared
-        };
+        let allowed =
+            if self.pruning.has_tree() { self.pruning.signed } else { self.pruning.declared };
         let file = format!("{SEGMENTS}/{}", segment_name(first));
         let mut stop =
             VerifyFailure::at_file(VerificationResult::Tampered, &file, Check::SegmentName);

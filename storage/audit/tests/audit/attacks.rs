@@ -17,20 +17,16 @@ type Entry = (FrameOrigin, Vec<Vec<u8>>);
 /// Rebuilds a log from edited records, with a valid chain, numbering and seals, and keeps the
 /// original checkpoints. Only the signatures cannot be forged.
 fn retold(audit_log: &AuditLog, edit: impl FnOnce(&mut Vec<Entry>)) -> AuditLog {
-    let mut entries: Vec<Entry> = audit_log
-        .frames
-        .iter()
-        .map(|frame| entry(&frame.bytes))
-        .collect();
+    let mut entries: Vec<Entry> =
+        audit_log.frames.iter().map(|frame| entry(&frame.bytes)).collect();
     edit(&mut entries);
     let (first, rest) = entries.split_first().unwrap();
     let (mut head, frames) = Head::begin(ORIGIN, &first.0, &first.1);
     let mut frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| frame.bytes).collect();
     for (meta, records) in rest {
         if records[0].starts_with(b"{\"v\":1,\"k\":\"seal\"") {
-            let sealed = head
-                .seal(meta, RecordVersion::One, None)
-                .expect("a record since the last seal");
+            let sealed =
+                head.seal(meta, RecordVersion::One, None).expect("a record since the last seal");
             frames.push(sealed.frame.bytes);
         } else {
             let appended = head.append(meta, records);
@@ -64,11 +60,7 @@ fn of_many(entries: &mut [Entry]) -> &mut Vec<Vec<u8>> {
 fn rebuilding_a_log_without_edits_keeps_it_valid() {
     let audit_log = AuditLog::of_all_kinds(2);
     let report = retold(&audit_log, |_| {}).verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Exceptions, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
     assert_eq!(report.unsealed(), 0);
 }
 
@@ -94,11 +86,7 @@ fn a_flipped_bit_is_found_in_its_frame() {
                 let read = read.and_then(|at| flipped.end_segment(&rest[at..], *segment == last));
                 let report = flipped.stopped(read.expect_err("a flipped bit"));
                 rest[bit / 8] ^= 1 << (bit % 8);
-                assert_eq!(
-                    report.verdict,
-                    VerificationResult::Tampered,
-                    "bit {bit} of {frame:?}"
-                );
+                assert_eq!(report.verdict, VerificationResult::Tampered, "bit {bit} of {frame:?}");
                 let finding = report.finding.unwrap();
                 assert_eq!(finding.file, name);
                 assert_eq!(finding.frame, Some(frame.frame_no));
@@ -107,10 +95,7 @@ fn a_flipped_bit_is_found_in_its_frame() {
             verifier.feed(&frame.bytes).unwrap();
         }
     }
-    assert_eq!(
-        outcome_of(&verifier.finish()),
-        (VerificationResult::Exceptions, "")
-    );
+    assert_eq!(outcome_of(&verifier.finish()), (VerificationResult::Exceptions, ""));
 }
 
 /// Every bit of every checkpoint of the same log.
@@ -118,11 +103,7 @@ fn a_flipped_bit_is_found_in_its_frame() {
 fn a_flipped_bit_of_a_checkpoint_is_found() {
     let trust = trust();
     for (size, good) in AuditLog::of_all_kinds(13).notes {
-        let mut note = NoteFile {
-            file: "n".to_owned(),
-            size: Some(size),
-            bytes: good,
-        };
+        let mut note = NoteFile { file: "n".to_owned(), size: Some(size), bytes: good };
         assert!(note.open(&trust, CheckpointHolder::Directory).is_ok());
         for bit in 0..note.bytes.len() * 8 {
             note.bytes[bit / 8] ^= 1 << (bit % 8);
@@ -203,11 +184,7 @@ fn a_dropped_frame_in_a_rechained_log_is_found() {
         let mut dropped = frames.clone();
         dropped.remove(at);
         let report = audit_log.rechained(&dropped).verify();
-        assert_eq!(
-            report.verdict,
-            VerificationResult::Tampered,
-            "frame {at}: {report}"
-        );
+        assert_eq!(report.verdict, VerificationResult::Tampered, "frame {at}: {report}");
     }
 }
 
@@ -220,11 +197,7 @@ fn two_swapped_frames_are_found() {
         swapped.swap(at - 1, at);
         assert_tampered(&audit_log.with_frames(&swapped), "frame_number");
         let report = audit_log.rechained(&swapped).verify();
-        assert_eq!(
-            report.verdict,
-            VerificationResult::Tampered,
-            "frame {at}: {report}"
-        );
+        assert_eq!(report.verdict, VerificationResult::Tampered, "frame {at}: {report}");
     }
 }
 
@@ -235,11 +208,7 @@ fn cut(to: impl Fn(&[u64]) -> Vec<usize>) -> Vec<AuditLog> {
     audit_log.checkpoint();
     audit_log.call(2);
     audit_log.checkpoint();
-    let offsets: Vec<u64> = audit_log
-        .frames
-        .iter()
-        .map(|one| one.segment_offset)
-        .collect();
+    let offsets: Vec<u64> = audit_log.frames.iter().map(|one| one.segment_offset).collect();
     let shortened = to(&offsets).into_iter().map(|length| {
         let mut cut = audit_log.clone();
         cut.segments.get_mut(&0).unwrap().truncate(length);
@@ -250,12 +219,7 @@ fn cut(to: impl Fn(&[u64]) -> Vec<usize>) -> Vec<AuditLog> {
 
 #[test]
 fn a_tail_cut_at_a_frames_edge_is_found() {
-    let edges = |offsets: &[u64]| {
-        offsets
-            .iter()
-            .map(|at| usize::try_from(*at).unwrap())
-            .collect()
-    };
+    let edges = |offsets: &[u64]| offsets.iter().map(|at| usize::try_from(*at).unwrap()).collect();
     for audit_log in cut(edges) {
         assert_tampered(&audit_log, "short");
     }
@@ -276,11 +240,9 @@ fn a_tail_cut_within_a_frame_is_found_at_every_byte() {
 #[test]
 fn bytes_after_the_last_frame_are_found() {
     let audit_log = AuditLog::sample();
-    for (trailing, check) in [
-        (&b"rubbish"[..], "frame"),
-        (b"\0\0\0\0rubbish", "frame"),
-        (b"TBF1\x02", "frame"),
-    ] {
+    for (trailing, check) in
+        [(&b"rubbish"[..], "frame"), (b"\0\0\0\0rubbish", "frame"), (b"TBF1\x02", "frame")]
+    {
         let mut longer = audit_log.clone();
         let mut last = longer.segments.last_entry().unwrap();
         last.get_mut().extend_from_slice(trailing);
@@ -299,18 +261,10 @@ fn a_rolled_back_log_contradicts_a_saved_checkpoint() {
     // The old state is valid on its own. Only a saved newer checkpoint reveals the rollback.
     assert_eq!(outcome_of(&old.verify()), (VerificationResult::Valid, ""));
     let report = old.verify_with(&trust(), Some(&newest), Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Diverged, "short"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Diverged, "short"), "{report}");
     assert_eq!(report.exit_code(Strictness::Lenient), 3);
     let report = audit_log.verify_with(&trust(), Some(&newest), Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{report}");
 }
 
 #[test]
@@ -321,16 +275,9 @@ fn history_rewritten_by_the_key_holder_contradicts_a_saved_checkpoint() {
     let mut rewritten = AuditLog::new();
     rewritten.call(2);
     rewritten.checkpoint();
-    assert_eq!(
-        outcome_of(&rewritten.verify()),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&rewritten.verify()), (VerificationResult::Valid, ""));
     let report = rewritten.verify_with(&trust(), Some(kept.as_bytes()), Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Diverged, "root"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Diverged, "root"), "{report}");
 }
 
 /// The one attack that no verifier can detect, and its remedy: an independent witness.
@@ -346,11 +293,7 @@ fn only_a_witness_detects_a_rewrite_after_the_last_saved_checkpoint() {
     rewritten.checkpoint();
     let kept = key().sign(&first);
     let report = rewritten.verify_with(&trust(), Some(kept.as_bytes()), Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "not found: {report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "not found: {report}");
 
     // A witness has cosigned both honest checkpoints, and signs no others of those sizes.
     let witness = NodeKey::from_seed("witness.example", &[5; 32]).unwrap();
@@ -367,28 +310,12 @@ fn only_a_witness_detects_a_rewrite_after_the_last_saved_checkpoint() {
     }
     honest.notes.insert(second.size, cosigned(&second));
     let report = honest.verify_with(&trust, None, Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{report}");
     let report = rewritten.verify_with(&trust, None, Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Exceptions, ""),
-        "{report}"
-    );
-    assert_eq!(
-        report.unsealed(),
-        3,
-        "nothing vouches for what was rewritten"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
+    assert_eq!(report.unsealed(), 3, "nothing vouches for what was rewritten");
     let report = rewritten.verify_with(&trust, Some(&cosigned(&second)), Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Diverged, "root"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Diverged, "root"), "{report}");
 }
 
 #[test]
@@ -397,11 +324,7 @@ fn another_key_of_the_same_name_is_found() {
     let other = LogKey::from_seed(ORIGIN, &[9; 32]).unwrap();
     let trust = Trust::parse(single_signer_text(&other.verifier()).as_bytes()).unwrap();
     let report = audit_log.verify_with(&trust, None, Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Tampered, "note"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Tampered, "note"), "{report}");
 }
 
 #[test]

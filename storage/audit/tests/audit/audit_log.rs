@@ -46,13 +46,8 @@ impl AuditLog {
     }
 
     pub(crate) fn of(origin: &str, key: &LogKey) -> Self {
-        let meta = FrameOrigin {
-            term: 1,
-            log_index: 1,
-            config_epoch: 1,
-            node: 1,
-            wall_us: Micros(START),
-        };
+        let meta =
+            FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(START) };
         let verifier = key.verifier().to_string();
         let genesis = Record::Genesis(GenesisRecord {
             origin,
@@ -108,11 +103,7 @@ impl AuditLog {
     fn write(&mut self, frames: Vec<Frame>) {
         for frame in frames {
             let segment = self.segments.entry(frame.segment_first_index).or_default();
-            assert_eq!(
-                segment.len() as u64,
-                frame.segment_offset,
-                "offsets say where it goes"
-            );
+            assert_eq!(segment.len() as u64, frame.segment_offset, "offsets say where it goes");
             segment.extend_from_slice(&frame.bytes);
             self.frames.push(frame);
         }
@@ -253,22 +244,14 @@ impl AuditLog {
     /// A membership change: a new epoch that begins with a `config` record.
     pub(crate) fn membership(&mut self) {
         self.meta.config_epoch += 1;
-        let members = &[Member {
-            node: 1,
-            role: "voter",
-            key: "n1+00000000+BA==",
-        }];
+        let members = &[Member { node: 1, role: "voter", key: "n1+00000000+BA==" }];
         let epoch = self.meta.config_epoch;
         self.entry(&[(None, Record::Config(ConfigRecord { epoch, members }))]);
     }
 
     /// Records that the current node becomes the leader.
     pub(crate) fn led(&mut self, term: u64) {
-        let node = NodeRecord {
-            event: "lead",
-            term: Some(term),
-            ..NodeRecord::default()
-        };
+        let node = NodeRecord { event: "lead", term: Some(term), ..NodeRecord::default() };
         self.entry(&[(None, Record::Node(node))]);
     }
 
@@ -280,21 +263,12 @@ impl AuditLog {
     pub(crate) fn rekeyed_with(&mut self, former: &str, log_key: &str, signatures: Option<&str>) {
         self.meta.config_epoch += 1;
         let (epoch, actor) = (self.meta.config_epoch, "0perat0r0001");
-        let key = KeyRecord {
-            epoch,
-            actor,
-            former,
-            log_key,
-            signatures,
-        };
+        let key = KeyRecord { epoch, actor, former, log_key, signatures };
         self.entry(&[(None, Record::Key(key))]);
     }
 
     pub(crate) fn clamped(&mut self) {
-        let clock = ClockRecord {
-            stamp: Micros(START - 5),
-            accepted: false,
-        };
+        let clock = ClockRecord { stamp: Micros(START - 5), accepted: false };
         self.entry(&[(None, Record::Clock(clock))]);
     }
 
@@ -309,10 +283,8 @@ impl AuditLog {
     /// Seals without a signature, as a crash right after leaves it.
     pub(crate) fn seal(&mut self) -> Checkpoint {
         self.tick();
-        let sealed = self
-            .head
-            .seal(&self.meta, self.version, None)
-            .expect("a record since the last seal");
+        let sealed =
+            self.head.seal(&self.meta, self.version, None).expect("a record since the last seal");
         self.write(vec![sealed.frame]);
         sealed.checkpoint
     }
@@ -345,11 +317,7 @@ impl AuditLog {
     fn note_files(&self) -> impl Iterator<Item = Result<NoteFile, VerifyFailure>> + Clone + '_ {
         self.notes.iter().map(|(size, bytes)| {
             let file = format!("checkpoints/{}", layout::note_name(*size));
-            Ok(NoteFile {
-                file,
-                size: Some(*size),
-                bytes: bytes.clone(),
-            })
+            Ok(NoteFile { file, size: Some(*size), bytes: bytes.clone() })
         })
     }
 
@@ -367,11 +335,7 @@ impl AuditLog {
         }
         let mut held = Vec::new();
         if let Some(bytes) = known {
-            let file = NoteFile {
-                file: "known".to_owned(),
-                size: None,
-                bytes: bytes.to_vec(),
-            };
+            let file = NoteFile { file: "known".to_owned(), size: None, bytes: bytes.to_vec() };
             match file.open(trust, CheckpointHolder::Auditor) {
                 Ok(opened) => held.push(opened),
                 Err(stop) => return Report::of_stop(depth, stop),
@@ -420,10 +384,7 @@ impl AuditLog {
 
     /// The frames as bytes.
     pub(crate) fn raw_frames(&self) -> Vec<Vec<u8>> {
-        self.frames
-            .iter()
-            .map(|frame| frame.bytes.clone())
-            .collect()
+        self.frames.iter().map(|frame| frame.bytes.clone()).collect()
     }
 
     /// The same notes over these frames, in one segment.
@@ -481,15 +442,7 @@ fn encode_as(
     record: &Record<'_>,
 ) -> Vec<u8> {
     let mut out = Vec::new();
-    record.encode(
-        &Common {
-            version,
-            call,
-            t: meta.wall_us,
-            node: meta.node,
-        },
-        &mut out,
-    );
+    record.encode(&Common { version, call, t: meta.wall_us, node: meta.node }, &mut out);
     out
 }
 
@@ -530,21 +483,14 @@ pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> IntentRecord<'_> {
 
 /// The verification result and the failed check's name.
 pub(crate) fn outcome_of(report: &Report) -> (VerificationResult, &'static str) {
-    let check = report
-        .finding
-        .as_ref()
-        .map_or("", |finding| finding.check.name());
+    let check = report.finding.as_ref().map_or("", |finding| finding.check.name());
     (report.verdict, check)
 }
 
 #[track_caller]
 pub(crate) fn assert_tampered(audit_log: &AuditLog, check: &str) {
     let report = audit_log.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Tampered, check),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Tampered, check), "{report}");
     assert_eq!(report.exit_code(Strictness::Lenient), 3);
     assert!(report.exceptions().is_empty(), "{report}");
 }

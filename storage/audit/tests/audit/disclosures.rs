@@ -21,17 +21,11 @@ pub(crate) fn committed() -> (AuditLog, String) {
     let mut audit_log = AuditLog::new();
     let call = call_id(1);
     let to = |path, value: &str| {
-        hex(&commit(
-            &Openings::new(&DAY_KEY, &call).of(path),
-            value.as_bytes(),
-        ))
+        hex(&commit(&Openings::new(&DAY_KEY, &call).of(path), value.as_bytes()))
     };
     let (all, amount) = (to(ARGUMENTS, r#"{"amount":250}"#), to("args.amount", "250"));
     let commitments: &[(&str, &str)] = &[("args", &all), ("args.amount", &amount)];
-    let asked = IntentRecord {
-        commitments,
-        ..intent(1, Verdict::Allow)
-    };
+    let asked = IntentRecord { commitments, ..intent(1, Verdict::Allow) };
     audit_log.entry(&[(Some(&call), Record::Intent(asked))]);
     let reply = to(REPLY, r#"{"ok":true}"#);
     let ended = OutcomeRecord {
@@ -61,10 +55,7 @@ fn commitments_match_the_format_specification() {
     let material = [salt.as_bytes(), &b"args.amount"[..]].concat();
     let context = "tollbook 2026 commitment opening v1";
     assert_eq!(opened, blake3::derive_key(context, &material));
-    assert_eq!(
-        commit(&opened, b"250"),
-        *blake3::keyed_hash(&opened, b"250").as_bytes()
-    );
+    assert_eq!(commit(&opened, b"250"), *blake3::keyed_hash(&opened, b"250").as_bytes());
 }
 
 #[test]
@@ -91,10 +82,7 @@ fn a_disclosure_confirms_only_its_own_value() {
     let absent = disclosed("args.order", intent());
     assert_eq!(absent.check(b"1", &trust()), Err(DisclosureError::None));
     // The key of one commitment does not work for another.
-    let moved = Disclosure {
-        opening: amount.opening,
-        ..all
-    };
+    let moved = Disclosure { opening: amount.opening, ..all };
     let moved = moved.check(br#"{"amount":250}"#, &trust());
     assert_eq!(moved, Err(DisclosureError::Other));
     for at in 0..text.len() {
@@ -121,10 +109,7 @@ fn a_witness_cosigns_consistent_checkpoints_and_saves_evidence_of_forks() {
     let at = |name: &str| folder.root.join(name);
     let (key, kept, policy) = (at("witness.key"), at("kept"), at("trust.policy"));
     let witness = dir::create_witness_key(&key, "witness.example/w").unwrap();
-    assert!(
-        dir::create_witness_key(&key, "witness.example/w").is_err(),
-        "never over a key"
-    );
+    assert!(dir::create_witness_key(&key, "witness.example/w").is_err(), "never over a key");
     let ask = |known: bool| {
         let known = known.then_some(kept.as_path());
         let request = dir::prove_consistency(&folder.root, known).unwrap();
@@ -171,11 +156,7 @@ fn a_witness_cosigns_consistent_checkpoints_and_saves_evidence_of_forks() {
     let mut request = dir::prove_consistency(&fork.root, None).unwrap();
     request.old = audit_log.head.size();
     let forked = dir::cosign(&request.to_string(), &policy, &kept, &key);
-    let Err(WitnessError::Forked {
-        evidence,
-        kept: None,
-    }) = forked
-    else {
+    let Err(WitnessError::Forked { evidence, kept: None }) = forked else {
         panic!("{forked:?}");
     };
     let (_, theirs) = other.notes.last_key_value().unwrap();

@@ -95,11 +95,7 @@ fn everything() -> AuditLog {
             client: "some-agent 1.0",
             argument_keys: &["charge_id", "amount"],
             argument_keys_more: 1,
-            policy: Some(PolicyRef {
-                name: "payments",
-                revision: 1,
-                digest: "00",
-            }),
+            policy: Some(PolicyRef { name: "payments", revision: 1, digest: "00" }),
             ..intent(audit_log.gs, Decision::Allow)
         };
         audit_log.entry(&[(Some(&id), Record::Intent(of_call))]);
@@ -122,10 +118,7 @@ fn everything() -> AuditLog {
         grant: Some("Gr4nt0000001"),
         count: 1,
     };
-    audit_log.entry(&[
-        (None, Record::Refused(refused)),
-        (None, Record::DenyAuth(deny_auth)),
-    ]);
+    audit_log.entry(&[(None, Record::Refused(refused)), (None, Record::DenyAuth(deny_auth))]);
     audit_log
 }
 
@@ -135,14 +128,9 @@ fn reports_match_their_golden_files() {
     let evidence = report(&folder, &EvidenceQuery::default());
     for format in Format::ALL {
         let text = written(&evidence, format);
-        assert_eq!(
-            text,
-            written(&report(&folder, &EvidenceQuery::default()), format)
-        );
+        assert_eq!(text, written(&report(&folder, &EvidenceQuery::default()), format));
         let style = text.find("<style>").zip(text.find("</style>"));
-        let style = style
-            .and_then(|(from, to)| text.get(from..to))
-            .unwrap_or("");
+        let style = style.and_then(|(from, to)| text.get(from..to)).unwrap_or("");
         let text = text.replacen(style, "", usize::from(!style.is_empty()));
         let executable = concat!("tollbook-audit ", env!("CARGO_PKG_VERSION"));
         let text = text.replace(executable, "tollbook-audit VERSION");
@@ -228,10 +216,7 @@ fn hostile() -> AuditLog {
     let mut audit_log = AuditLog::new();
     audit_log.publish();
     for (number, text) in (0..).zip(HOSTILE) {
-        audit_log.entry(&[
-            (None, admin("server_put", text)),
-            (None, admin("policy_put", text)),
-        ]);
+        audit_log.entry(&[(None, admin("server_put", text)), (None, admin("policy_put", text))]);
         audit_log.gs += 1;
         let deny = Decision::Deny {
             rule: text,
@@ -239,11 +224,7 @@ fn hostile() -> AuditLog {
             reason: Some(text),
             message: Some(text),
         };
-        let policy = PolicyRef {
-            name: text,
-            revision: 1,
-            digest: text,
-        };
+        let policy = PolicyRef { name: text, revision: 1, digest: text };
         let of_call = IntentRecord {
             label: text,
             owner: Some(text),
@@ -267,10 +248,7 @@ fn hostile() -> AuditLog {
             fields: &[],
         };
         let id = call_id(number);
-        audit_log.entry(&[
-            (Some(&id), Record::Intent(of_call)),
-            (None, Record::Admin(of_admin)),
-        ]);
+        audit_log.entry(&[(Some(&id), Record::Intent(of_call)), (None, Record::Admin(of_admin))]);
     }
     audit_log.checkpoint();
     audit_log
@@ -280,10 +258,7 @@ fn hostile() -> AuditLog {
 fn hostile_names_are_escaped_in_every_format() {
     let folder = Folder::of("hostile", &hostile());
     let evidence = report(&folder, &EvidenceQuery::default());
-    assert_eq!(
-        outcome_of(evidence.verification()),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(evidence.verification()), (VerificationResult::Valid, ""));
     for format in Format::ALL {
         let text = written(&evidence, format);
         let steers = |c: char| {
@@ -297,11 +272,7 @@ fn hostile_names_are_escaped_in_every_format() {
     let table = table(&csv);
     let cells: Vec<&String> = table.iter().flatten().collect();
     assert!(table.iter().all(|line| line.len() == table[0].len()));
-    assert!(
-        cells
-            .iter()
-            .all(|cell| !cell.starts_with(['=', '+', '-', '@', '＝']))
-    );
+    assert!(cells.iter().all(|cell| !cell.starts_with(['=', '+', '-', '@', '＝'])));
     assert!(cells.iter().any(|cell| *cell == "'=cmd|' /C calc'!A0"));
     // Hostile text adds no tags to the page.
     let html = written(&evidence, Format::Html);
@@ -310,10 +281,7 @@ fn hostile_names_are_escaped_in_every_format() {
     assert!(html.contains("&lt;script&gt;alert(1)&lt;/script&gt;"));
     for grant in HOSTILE {
         let csv = written(&report(&folder, &of_grant(grant)), Format::Csv);
-        assert!(
-            column(&csv, "entry").contains(&"call".to_owned()),
-            "{grant:?}"
-        );
+        assert!(column(&csv, "entry").contains(&"call".to_owned()), "{grant:?}");
     }
 }
 
@@ -323,17 +291,10 @@ fn an_empty_log_has_a_report() {
     let evidence = report(&folder, &EvidenceQuery::default());
     assert_eq!(evidence.verification().exit_code(Strictness::Lenient), 4);
     for format in Format::ALL {
-        assert!(
-            written(&evidence, format).contains("incomplete"),
-            "{format:?}"
-        );
+        assert!(written(&evidence, format).contains("incomplete"), "{format:?}");
     }
     let nowhere = folder.root.join("nowhere");
-    let evidence = evidence::report(
-        &nowhere,
-        &EvidenceQuery::default(),
-        &VerifyOptions::default(),
-    );
+    let evidence = evidence::report(&nowhere, &EvidenceQuery::default(), &VerifyOptions::default());
     assert!(written(&evidence, Format::Text).starts_with("unreadable\n"));
 }
 
@@ -350,22 +311,13 @@ fn a_tampered_log_is_marked_and_its_signed_rows_are_distinguished() {
     frames[at] = crate::audit_log::with_record(&frames[at], "refund", "lookup");
     let folder = Folder::of("tampered-report", &audit_log.rechained(&frames));
     let evidence = report(&folder, &EvidenceQuery::default());
-    assert_eq!(
-        evidence.verification().verdict,
-        VerificationResult::Tampered
-    );
+    assert_eq!(evidence.verification().verdict, VerificationResult::Tampered);
     assert_eq!(evidence.verification().exit_code(Strictness::Lenient), 3);
     let csv = written(&evidence, Format::Csv);
-    assert_eq!(
-        column(&csv, "signed").join(" "),
-        "yes yes yes yes yes no no"
-    );
+    assert_eq!(column(&csv, "signed").join(" "), "yes yes yes yes yes no no");
     assert_eq!(column(&csv, "tool"), ["refund", "refund", "lookup"]);
     for format in Format::ALL {
-        assert!(
-            written(&evidence, format).contains("tampered"),
-            "{format:?}"
-        );
+        assert!(written(&evidence, format).contains("tampered"), "{format:?}");
     }
     assert!(written(&evidence, Format::Html).contains("VERIFICATION FAILED"));
     // Changed between verification and writing.
@@ -394,10 +346,7 @@ fn a_distant_outcome_is_joined_with_its_call() {
             reason: None,
             message: Some(&text),
         };
-        let of_call = IntentRecord {
-            argument_keys: &keys,
-            ..intent(audit_log.gs, deny)
-        };
+        let of_call = IntentRecord { argument_keys: &keys, ..intent(audit_log.gs, deny) };
         audit_log.entry(&[(Some(&call_id(number)), Record::Intent(of_call))]);
     }
     audit_log.outcome(&call_id(2), "ok", false);
@@ -426,18 +375,11 @@ fn an_export_verifies_without_the_original_log() {
     let all = EvidenceQuery::default();
     let exported = run(&["export".as_ref(), &folder.root, &out]);
     assert_eq!(exported.status.code(), Some(0), "{exported:?}");
-    let trust = VerifyOptions {
-        trust: Some(folder.root.join("trust.policy")),
-        ..VerifyOptions::default()
-    };
+    let trust =
+        VerifyOptions { trust: Some(folder.root.join("trust.policy")), ..VerifyOptions::default() };
     let again = evidence::export(&folder.root, &out, &all, &trust);
     assert!(matches!(again, Err(ExportError::NotEmpty)), "{again:?}");
-    let inside = evidence::export(
-        &folder.root,
-        &folder.root.join("log/new/pack"),
-        &all,
-        &trust,
-    );
+    let inside = evidence::export(&folder.root, &folder.root.join("log/new/pack"), &all, &trust);
     assert!(matches!(inside, Err(ExportError::Inside)), "{inside:?}");
     assert!(!folder.root.join("log/new").exists());
     let original = dir::verify(&folder.root, &trust);
@@ -470,10 +412,7 @@ fn an_export_verifies_without_the_original_log() {
     ];
     assert_eq!(names, expected);
     let readme = fs::read_to_string(out.join("README.txt")).unwrap();
-    assert!(
-        readme.contains("exceptions\n\nTollbook is a gateway"),
-        "{readme}"
-    );
+    assert!(readme.contains("exceptions\n\nTollbook is a gateway"), "{readme}");
     assert!(!readme.contains(['{', '}']), "{readme}");
     assert!(readme.contains("THE RECORDS OF ALL GRANTS"), "{readme}");
     let renewed = run(&["report".as_ref(), &out, "--format".as_ref(), "csv".as_ref()]);
@@ -504,17 +443,11 @@ fn invalid_report_arguments_are_a_usage_error() {
 fn a_hook_call_has_one_row_and_is_no_exception_without_its_result() {
     let mut audit_log = AuditLog::new();
     audit_log.hook_calls();
-    assert_eq!(
-        outcome_of(&audit_log.verify()),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&audit_log.verify()), (VerificationResult::Valid, ""));
     let folder = Folder::of("hooks", &audit_log);
     let evidence = report(&folder, &EvidenceQuery::default());
     let csv = written(&evidence, Format::Csv);
-    assert_eq!(
-        column(&csv, "outcome"),
-        ["ok", "not_reported", "tool_error"]
-    );
+    assert_eq!(column(&csv, "outcome"), ["ok", "not_reported", "tool_error"]);
     let text = written(&evidence, Format::Text);
     for total in ["3 ended, 0 open", "  ok: 1\n", "  not_reported: 1\n"] {
         assert!(text.contains(total), "{text}");

@@ -19,10 +19,7 @@ use crate::audit_log::{AuditLog, ORIGIN, call_id, key, outcome_of};
 pub(crate) fn verifier() -> Command {
     let test = std::env::current_exe().unwrap();
     let executable = test.parent().unwrap().with_file_name("tollbook-verify");
-    assert!(
-        executable.exists(),
-        "run `cargo build --workspace --bin tollbook-verify` first"
-    );
+    assert!(executable.exists(), "run `cargo build --workspace --bin tollbook-verify` first");
     Command::new(executable)
 }
 
@@ -40,10 +37,7 @@ impl Folder {
         fs::create_dir_all(root.join("log/seg")).unwrap();
         fs::create_dir_all(root.join("log/checkpoints")).unwrap();
         let folder = Self { root };
-        folder.put(
-            "trust.policy",
-            single_signer_text(&key().verifier()).as_bytes(),
-        );
+        folder.put("trust.policy", single_signer_text(&key().verifier()).as_bytes());
         folder
     }
 
@@ -86,18 +80,11 @@ impl Drop for Folder {
 fn a_node_directory_and_its_log_directory_verify_alike() {
     let folder = Folder::of("alike", &AuditLog::sample());
     let outer = folder.verify();
-    assert_eq!(
-        outcome_of(&outer),
-        (VerificationResult::Valid, ""),
-        "{outer}"
-    );
+    assert_eq!(outcome_of(&outer), (VerificationResult::Valid, ""), "{outer}");
     let inner = dir::verify(&folder.root.join("log"), &VerifyOptions::default());
     assert_eq!(outer.to_json(), inner.to_json());
     assert!(outer.to_string().contains("single signer"), "{outer}");
-    assert!(
-        outer.to_string().contains("found next to the log"),
-        "{outer}"
-    );
+    assert!(outer.to_string().contains("found next to the log"), "{outer}");
 }
 
 #[test]
@@ -111,11 +98,7 @@ fn a_segment_longer_than_one_read_verifies() {
     audit_log.checkpoint();
     assert!(audit_log.segments[&0].len() > 2 * 1024 * 1024);
     let report = Folder::of("long", &audit_log).verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{report}");
     assert_eq!(report.records, audit_log.head.size());
 }
 
@@ -128,28 +111,16 @@ fn the_newest_checkpoint_file_counts_on_its_own() {
     let (size, _) = audit_log.notes.pop_last().unwrap();
     fs::remove_file(folder.root.join("log/checkpoints").join(note_name(size))).unwrap();
     let last = folder.root.join("log/seg").join(segment_name(109));
-    assert_eq!(
-        dir::segments(&folder.root).unwrap().last(),
-        Some(&109),
-        "the sample's last"
-    );
+    assert_eq!(dir::segments(&folder.root).unwrap().last(), Some(&109), "the sample's last");
     fs::remove_file(last).unwrap();
     let report = folder.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Tampered, "short"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Tampered, "short"), "{report}");
 }
 
 #[test]
 fn a_newest_checkpoint_of_no_records_is_found() {
     let folder = Folder::of("nothing", &AuditLog::sample());
-    let nothing = Checkpoint {
-        origin: ORIGIN.to_owned(),
-        size: 0,
-        root: Tree::new().root(),
-    };
+    let nothing = Checkpoint { origin: ORIGIN.to_owned(), size: 0, root: Tree::new().root() };
     folder.put("log/checkpoint", key().sign(&nothing).as_bytes());
     let outcome = outcome_of(&folder.verify());
     assert_eq!(outcome, (VerificationResult::Tampered, "checkpoint_name"));
@@ -160,47 +131,21 @@ fn missing_or_invalid_files_are_reported_as_unreadable() {
     let folder = Folder::of("missing", &AuditLog::sample());
     let gone = folder.root.join("nowhere");
     let report = dir::verify(&gone, &VerifyOptions::default());
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "read"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "read"), "{report}");
     assert!(report.finding.unwrap().file.contains("nowhere"));
-    let options = VerifyOptions {
-        trust: Some(gone.clone()),
-        ..VerifyOptions::default()
-    };
+    let options = VerifyOptions { trust: Some(gone.clone()), ..VerifyOptions::default() };
     let report = dir::verify(&folder.root, &options);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "read"),
-        "{report}"
-    );
-    let options = VerifyOptions {
-        known: Some(gone),
-        ..VerifyOptions::default()
-    };
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "read"), "{report}");
+    let options = VerifyOptions { known: Some(gone), ..VerifyOptions::default() };
     let report = dir::verify(&folder.root, &options);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "read"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "read"), "{report}");
     folder.put("trust.policy", b"log nonsense\nquorum none\n");
     let report = folder.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "trust"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "trust"), "{report}");
     assert!(report.to_string().contains("line 1"), "{report}");
     let empty = Folder::new("empty");
     let report = empty.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Incomplete, "no_checkpoint"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Incomplete, "no_checkpoint"), "{report}");
 }
 
 #[test]
@@ -210,10 +155,7 @@ fn unrelated_files_in_the_log_directory_are_ignored() {
     folder.put("log/seg/5.tbs", b"x");
     folder.put("log/checkpoints/105.note.tmp", b"x");
     folder.put("log/checkpoints/0105.note", b"x");
-    assert_eq!(
-        outcome_of(&folder.verify()),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&folder.verify()), (VerificationResult::Valid, ""));
 }
 
 #[test]
@@ -221,21 +163,10 @@ fn only_canonical_file_names_are_parsed() {
     assert_eq!(segment_name(7), "00000000000000000007.tbs");
     assert_eq!(parse_segment_name(&segment_name(u64::MAX)), Some(u64::MAX));
     assert_eq!(parse_note_name(&note_name(0)), Some(0));
-    for bad in [
-        "7.tbs",
-        "+0000000000000000007.tbs",
-        "00000000000000000007.tbs.tmp",
-        "",
-    ] {
+    for bad in ["7.tbs", "+0000000000000000007.tbs", "00000000000000000007.tbs.tmp", ""] {
         assert_eq!(parse_segment_name(bad), None, "{bad}");
     }
-    for bad in [
-        "07.note",
-        "+7.note",
-        "7",
-        ".note",
-        "18446744073709551616.note",
-    ] {
+    for bad in ["07.note", "+7.note", "7", ".note", "18446744073709551616.note"] {
         assert_eq!(parse_note_name(bad), None, "{bad}");
     }
 }
@@ -247,21 +178,13 @@ fn the_exit_code_reflects_the_verification_result() {
     let sound = folder.run(&["--strict", "--json"]);
     assert_eq!(sound.status.code(), Some(0));
     let json = String::from_utf8(sound.stdout).unwrap();
-    assert!(
-        json.starts_with("{\"format\":1,\"verdict\":\"valid\","),
-        "{json}"
-    );
+    assert!(json.starts_with("{\"format\":1,\"verdict\":\"valid\","), "{json}");
     assert!(json.ends_with("}\n"), "{json}");
     let newest = folder.root.join("log/checkpoint");
     let known = folder.root.join("kept.note");
     fs::copy(newest, &known).unwrap();
     let trust = folder.root.join("trust.policy");
-    let named = [
-        "--known",
-        known.to_str().unwrap(),
-        "--trust",
-        trust.to_str().unwrap(),
-    ];
+    let named = ["--known", known.to_str().unwrap(), "--trust", trust.to_str().unwrap()];
     let output = folder.run(&named);
     assert_eq!(output.status.code(), Some(0));
     let text = String::from_utf8(output.stdout).unwrap();
@@ -330,10 +253,7 @@ fn a_proof_verifies_with_only_a_trust_file() {
     away.put("call.proof", proof.to_string().as_bytes());
     let growth = dir::prove_consistency(&folder.root, Some(&kept)).unwrap();
     away.put("growth.proof", growth.to_string().as_bytes());
-    for wanted in [
-        RecordToProve::Call(call_id(99)),
-        RecordToProve::Index(audit_log.head.size()),
-    ] {
+    for wanted in [RecordToProve::Call(call_id(99)), RecordToProve::Index(audit_log.head.size())] {
         let none = dir::prove(&folder.root, &wanted);
         assert!(matches!(none, Err(ProveError::Unknown)), "{none:?}");
     }
@@ -353,17 +273,12 @@ fn a_proof_verifies_with_only_a_trust_file() {
     assert!(grown.stdout.is_empty());
 
     // An inclusion proof is not accepted as a consistency proof, or the reverse.
-    for (proof, more) in [
-        ("growth.proof", &[][..]),
-        ("call.proof", &["--known", "kept.note"]),
-        ("nowhere", &[]),
-    ] {
+    for (proof, more) in
+        [("growth.proof", &[][..]), ("call.proof", &["--known", "kept.note"]), ("nowhere", &[])]
+    {
         assert_eq!(check(proof, more).status.code(), Some(4), "{proof}");
     }
-    let moved = Proof {
-        index: proof.index + 1,
-        ..proof
-    };
+    let moved = Proof { index: proof.index + 1, ..proof };
     away.put("moved.proof", moved.to_string().as_bytes());
     assert_eq!(check("moved.proof", &[]).status.code(), Some(3));
 }
@@ -384,20 +299,14 @@ fn records_are_read_from_any_index_and_followed_as_they_come() {
     audit_log.started();
     let whole = audit_log.segments[&last].clone();
     // A half-written frame is not returned yet.
-    folder.put(
-        &format!("log/seg/{}", segment_name(last)),
-        &whole[..whole.len() - 40],
-    );
+    folder.put(&format!("log/seg/{}", segment_name(last)), &whole[..whole.len() - 40]);
     assert!(follower.next().is_none());
     folder.write(&audit_log);
     assert_eq!(follower.next().unwrap().unwrap().0, size);
     assert!(follower.next().is_none());
     audit_log.meta.config_epoch += 1;
     audit_log.call(5);
-    assert!(
-        *audit_log.segments.last_key_value().unwrap().0 > last,
-        "a new segment"
-    );
+    assert!(*audit_log.segments.last_key_value().unwrap().0 > last, "a new segment");
     folder.write(&audit_log);
     let indices: Vec<u64> = follower.by_ref().map(|record| record.unwrap().0).collect();
     assert_eq!(indices, [size + 1, size + 2]);
@@ -414,16 +323,9 @@ fn records_stop_at_a_broken_frame() {
     audit_log.segments.get_mut(&0).unwrap()[at + 140] ^= 1;
     let folder = Folder::of("broken", &audit_log);
     let mut records = Records::open(&folder.root, 0).unwrap();
-    let read: Vec<u64> = records
-        .by_ref()
-        .take(3)
-        .map(|record| record.unwrap().0)
-        .collect();
+    let read: Vec<u64> = records.by_ref().take(3).map(|record| record.unwrap().0).collect();
     assert_eq!(read, [0, 1, 2]);
-    assert!(matches!(
-        records.next(),
-        Some(Err(RecordsError::Frame { record: 3, .. }))
-    ));
+    assert!(matches!(records.next(), Some(Err(RecordsError::Frame { record: 3, .. }))));
     assert!(records.next().is_none());
 }
 
@@ -448,11 +350,7 @@ fn the_binary_creates_and_checks_proofs() {
     folder.put("kept.note", &kept);
     let run = |args: &[&str]| {
         let mut executable = verifier();
-        executable
-            .current_dir(&folder.root)
-            .args(args)
-            .output()
-            .unwrap()
+        executable.current_dir(&folder.root).args(args).output().unwrap()
     };
     let call = call_id(4);
     for wanted in [["--call", &call], ["--index", "9"]] {
@@ -465,14 +363,7 @@ fn the_binary_creates_and_checks_proofs() {
     }
     let growth = run(&["consistency", ".", "kept.note"]);
     folder.put("growth", &growth.stdout);
-    let grown = [
-        "check-proof",
-        "growth",
-        "--known",
-        "kept.note",
-        "--trust",
-        "trust.policy",
-    ];
+    let grown = ["check-proof", "growth", "--known", "kept.note", "--trust", "trust.policy"];
     assert_eq!(run(&grown).status.code(), Some(0));
     assert!(run(&["consistency", "."]).stdout.starts_with(b"old 0\n"));
 
@@ -482,15 +373,9 @@ fn the_binary_creates_and_checks_proofs() {
     let mixed = run(&["check-proof", "proof", "--trust", "other"]);
     assert_eq!(mixed.status.code(), Some(4));
     let said = String::from_utf8(mixed.stderr).unwrap();
-    assert!(
-        said.contains("another log than the one in the trust file"),
-        "{said}"
-    );
+    assert!(said.contains("another log than the one in the trust file"), "{said}");
 
-    assert_eq!(
-        run(&["prove", "log", "--index", "999"]).status.code(),
-        Some(4)
-    );
+    assert_eq!(run(&["prove", "log", "--index", "999"]).status.code(), Some(4));
     for (bad, named) in [
         (&["prove", "log"][..], "--call"),
         (&["prove", "log", "--index", "1", "--call", "x"], "--call"),

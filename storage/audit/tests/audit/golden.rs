@@ -17,9 +17,7 @@ const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
 /// Asserts that the log's files and its trust file equal the golden files under this name.
 fn assert_golden(name: &str, audit_log: &AuditLog, trust: &str) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/audit/golden")
-        .join(name);
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/audit/golden").join(name);
     let mut files = vec![("trust.policy".to_owned(), trust.as_bytes().to_vec())];
     let log = audit_log.files().into_iter();
     files.extend(log.map(|(name, bytes)| (format!("log/{name}"), bytes)));
@@ -34,11 +32,7 @@ fn assert_golden(name: &str, audit_log: &AuditLog, trust: &str) {
         assert!(stored == bytes, "{} changed", path.display());
     }
     let report = dir::verify(&folder, &VerifyOptions::default());
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Exceptions, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
     assert_eq!(report.records, audit_log.head.size());
 }
 
@@ -76,11 +70,7 @@ fn a_log_with_tool_control_has_its_golden_bytes() {
 fn a_log_with_readable_changes_has_its_golden_bytes() {
     let mut audit_log = AuditLog::of_all_kinds(1);
     audit_log.described();
-    assert_golden(
-        "changes",
-        &audit_log,
-        &single_signer_text(&key().verifier()),
-    );
+    assert_golden("changes", &audit_log, &single_signer_text(&key().verifier()));
 }
 
 #[test]
@@ -101,9 +91,5 @@ fn a_log_with_hook_calls_has_its_golden_bytes() {
 fn a_log_with_connections_and_versions_has_its_golden_bytes() {
     let mut audit_log = AuditLog::of_all_kinds(1);
     audit_log.sandboxed();
-    assert_golden(
-        "sandbox",
-        &audit_log,
-        &single_signer_text(&key().verifier()),
-    );
+    assert_golden("sandbox", &audit_log, &single_signer_text(&key().verifier()));
 }

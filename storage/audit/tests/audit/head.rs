@@ -15,16 +15,9 @@ fn the_first_frames_of_a_log_have_their_golden_bytes() {
     let mut audit_log = AuditLog::new();
     audit_log.started();
     audit_log.checkpoint();
-    let frames: Vec<String> = audit_log
-        .frames
-        .iter()
-        .map(|frame| hex(&frame.bytes))
-        .collect();
+    let frames: Vec<String> = audit_log.frames.iter().map(|frame| hex(&frame.bytes)).collect();
     let golden: Vec<&str> = GOLDEN.lines().collect();
-    assert_eq!(
-        frames, golden,
-        "a change of these bytes forks every log that exists"
-    );
+    assert_eq!(frames, golden, "a change of these bytes forks every log that exists");
 }
 
 #[test]
@@ -44,19 +37,11 @@ fn a_frame_is_laid_out_as_the_format_says() {
     assert_eq!(at(48, 52), audit_log.meta.config_epoch.to_le_bytes());
     assert_eq!(at(52, 56), audit_log.meta.node.to_le_bytes());
     assert_eq!(at(56, 64), audit_log.meta.wall_us.0.to_le_bytes());
-    let genesis = next_frame(&first.bytes)
-        .unwrap()
-        .unwrap()
-        .records()
-        .next()
-        .unwrap();
+    let genesis = next_frame(&first.bytes).unwrap().unwrap().records().next().unwrap();
     assert_eq!(at(64, 80), log_id(ORIGIN, genesis));
     assert_eq!(at(80, 112), first.hash);
     assert_eq!(at(112, 128), [0; 16]);
-    assert_eq!(
-        at(128, 130),
-        u16::try_from(body_len - 2).unwrap().to_be_bytes()
-    );
+    assert_eq!(at(128, 130), u16::try_from(body_len - 2).unwrap().to_be_bytes());
     let hash = blake3::derive_key(FRAME_CONTEXT, &second[..HEADER_BYTES + body_len]);
     assert_eq!(at(second.len() - 32, second.len()), hash);
 }
@@ -80,18 +65,11 @@ fn a_truncated_or_malformed_head_is_rejected() {
     let bytes = AuditLog::sample().head.to_bytes();
     let fixed = bytes.len() - ORIGIN.len();
     for length in 0..fixed {
-        assert_eq!(
-            Head::from_bytes(&bytes[..length]),
-            Err(HeadError::Malformed),
-            "{length}"
-        );
+        assert_eq!(Head::from_bytes(&bytes[..length]), Err(HeadError::Malformed), "{length}");
     }
     let mut newer = bytes.clone();
     newer[0] = 2;
-    assert_eq!(
-        Head::from_bytes(&newer),
-        Err(HeadError::Version { version: 2 })
-    );
+    assert_eq!(Head::from_bytes(&newer), Err(HeadError::Version { version: 2 }));
     let latin = [&bytes[..fixed], b"\xe9".as_slice()].concat();
     assert_eq!(Head::from_bytes(&latin), Err(HeadError::Malformed));
 }
@@ -110,17 +88,9 @@ fn a_frame_is_full_at_65_536_bytes_and_not_before() {
     audit_log.tick();
     audit_log.raw_entry(&[]);
     assert_eq!(audit_log.frames.len(), 4, "no records, no frame");
-    let numbers: Vec<u64> = audit_log
-        .frames
-        .iter()
-        .map(|frame| frame.frame_no)
-        .collect();
+    let numbers: Vec<u64> = audit_log.frames.iter().map(|frame| frame.frame_no).collect();
     assert_eq!(numbers, [0, 1, 2, 3]);
-    let firsts: Vec<u64> = audit_log
-        .frames
-        .iter()
-        .map(|frame| frame.first_index)
-        .collect();
+    let firsts: Vec<u64> = audit_log.frames.iter().map(|frame| frame.first_index).collect();
     assert_eq!(firsts, [0, 1, 3, 4]);
 }
 
@@ -135,12 +105,7 @@ fn a_seal_is_due_only_after_another_record() {
     for _ in 0..3_600 {
         audit_log.meta.wall_us.0 += 1_000_000;
         audit_log.meta.log_index += 1;
-        assert_eq!(
-            audit_log
-                .head
-                .seal(&audit_log.meta, RecordVersion::One, None),
-            None
-        );
+        assert_eq!(audit_log.head.seal(&audit_log.meta, RecordVersion::One, None), None);
     }
     assert_eq!(audit_log.head.size(), 2);
     audit_log.started();
@@ -152,30 +117,15 @@ fn a_segment_ends_at_an_hour_and_at_a_membership_change() {
     let mut audit_log = AuditLog::new();
     audit_log.meta.wall_us.0 += SEGMENT_SPAN_US_MAX - 1_001;
     audit_log.started();
-    assert_eq!(
-        audit_log.segments.len(),
-        1,
-        "a microsecond short of the hour"
-    );
+    assert_eq!(audit_log.segments.len(), 1, "a microsecond short of the hour");
     audit_log.started();
-    assert_eq!(
-        audit_log.segments.keys().copied().collect::<Vec<_>>(),
-        [0, 2]
-    );
+    assert_eq!(audit_log.segments.keys().copied().collect::<Vec<_>>(), [0, 2]);
     audit_log.started();
     assert_eq!(audit_log.segments.len(), 2, "the hour starts again");
     audit_log.membership();
-    assert_eq!(
-        audit_log.segments.keys().copied().collect::<Vec<_>>(),
-        [0, 2, 4]
-    );
+    assert_eq!(audit_log.segments.keys().copied().collect::<Vec<_>>(), [0, 2, 4]);
     audit_log.checkpoint();
-    assert_eq!(
-        audit_log
-            .verify()
-            .exit_code(tollbook_audit::report::Strictness::Strict),
-        0
-    );
+    assert_eq!(audit_log.verify().exit_code(tollbook_audit::report::Strictness::Strict), 0);
 }
 
 #[test]
@@ -189,10 +139,7 @@ fn a_segment_ends_before_the_frame_that_would_pass_256_mib() {
     for (room, offset) in [(length, 256 * 1024 * 1024 - length), (length - 1, 0)] {
         let mut bytes = audit_log.head.to_bytes();
         let full = 256 * 1024 * 1024 - room;
-        let at = bytes
-            .windows(8)
-            .position(|part| part == filled.to_le_bytes())
-            .unwrap();
+        let at = bytes.windows(8).position(|part| part == filled.to_le_bytes()).unwrap();
         bytes[at..at + 8].copy_from_slice(&full.to_le_bytes());
         let mut near = audit_log.clone();
         near.head = Head::from_bytes(&bytes).unwrap();
@@ -220,12 +167,7 @@ fn an_incomplete_frame_is_none_and_a_damaged_frame_is_an_error() {
         (0, FrameError::Magic),
         (4, FrameError::Version { version: 0 }),
         (6, FrameError::Reserved),
-        (
-            10,
-            FrameError::BodyTooLong {
-                body_len: 0x1_0000 | body_len(bytes),
-            },
-        ),
+        (10, FrameError::BodyTooLong { body_len: 0x1_0000 | body_len(bytes) }),
         (16, FrameError::HashDiffers),
         (112, FrameError::Reserved),
         (127, FrameError::Reserved),
@@ -265,9 +207,6 @@ fn record_lengths_must_fill_the_body_exactly() {
         (1, 1, length, 0),
         (1, 0, 0, 0),
     ] {
-        assert_eq!(
-            forged(count, cut, length),
-            Err(FrameError::RecordLength { record })
-        );
+        assert_eq!(forged(count, cut, length), Err(FrameError::RecordLength { record }));
     }
 }

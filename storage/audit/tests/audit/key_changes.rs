@@ -56,11 +56,7 @@ impl Rotated {
         let mut log = AuditLog::new();
         log.version = RecordVersion::Two;
         let (lines, current) = (String::new(), 0);
-        let mut this = Self {
-            log,
-            lines,
-            current,
-        };
+        let mut this = Self { log, lines, current };
         this.log.call(0);
         this.sign();
         for is_planned in planned {
@@ -196,19 +192,13 @@ fn a_retired_key_cannot_name_a_second_successor() {
 fn a_leak_needs_the_new_trust_file_and_the_report_says_so() {
     let mut rotated = Rotated::new(&[false, true]);
     let before = rotated.declare_pruning();
-    let cases = [
-        (None, VALID, "outdated_trust"),
-        (Some(before), PRUNED, "no_quorum"),
-    ];
+    let cases = [(None, VALID, "outdated_trust"), (Some(before), PRUNED, "no_quorum")];
     for (pruned, expected, check) in cases {
         let folder = rotated.folder("leaked", pruned);
         let old = verify(&folder, &[0], None);
         assert_eq!(outcome_of(&old), (VerificationResult::Incomplete, check));
         let detail = old.finding.unwrap().detail.unwrap();
-        assert!(
-            detail.contains("get the current `trust.policy`"),
-            "{detail}"
-        );
+        assert!(detail.contains("get the current `trust.policy`"), "{detail}");
         let new = verify(&folder, &[1], Some(rotated.note(0)));
         assert_eq!(outcome_of(&new), expected, "{new}");
     }

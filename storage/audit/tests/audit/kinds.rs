@@ -110,12 +110,7 @@ impl AuditLog {
             delivered_commitment: Some("0d"),
             seen: &[("public", 17)],
         };
-        let outcome = OutcomeRecord {
-            gs: self.next_gs(),
-            late: false,
-            inspection,
-            ..OUTCOME
-        };
+        let outcome = OutcomeRecord { gs: self.next_gs(), late: false, inspection, ..OUTCOME };
         self.entry(&[
             (None, Record::Manifest(Manifest { tool, ..MANIFEST })),
             (Some(&call_id(80)), Record::Approval(APPROVAL)),
@@ -203,36 +198,22 @@ impl AuditLog {
 
     /// A late outcome with all its fields.
     fn refunded(&mut self, call: &str) {
-        let outcome = OutcomeRecord {
-            gs: self.next_gs(),
-            refunds: &[RESERVATION, RESERVATION],
-            ..OUTCOME
-        };
+        let outcome =
+            OutcomeRecord { gs: self.next_gs(), refunds: &[RESERVATION, RESERVATION], ..OUTCOME };
         self.entry(&[(Some(call), Record::Outcome(outcome))]);
     }
 
     /// One frame of six records, as a batch of commands makes it.
     fn entry_of_many(&mut self, call: &str) {
-        let denied = IntentRecord {
-            gs: self.next_gs(),
-            grant_revision: 1,
-            ..full_intent()
-        };
+        let denied = IntentRecord { gs: self.next_gs(), grant_revision: 1, ..full_intent() };
         let allowed = IntentRecord {
             gs: self.next_gs(),
             verdict: Verdict::Allow,
             grant_revision: 1,
             ..full_intent()
         };
-        let list = ListRecord {
-            workload: None,
-            gs: self.next_gs(),
-            ..LIST
-        };
-        let refused = RefusedRecord {
-            gs: self.next_gs(),
-            ..REFUSED
-        };
+        let list = ListRecord { workload: None, gs: self.next_gs(), ..LIST };
+        let refused = RefusedRecord { gs: self.next_gs(), ..REFUSED };
         self.entry(&[
             (None, Record::Admin(ADMIN)),
             (Some(call), Record::Intent(denied)),
@@ -249,24 +230,14 @@ impl AuditLog {
             (None, Record::Access(ACCESS)),
             (None, Record::Erase(ERASE)),
             (None, Record::Manifest(MANIFEST)),
-            (
-                None,
-                Record::Census(CensusRecord {
-                    grants,
-                    unused: &[],
-                }),
-            ),
+            (None, Record::Census(CensusRecord { grants, unused: &[] })),
             (None, Record::Prune(PRUNE)),
         ]);
     }
 
     fn befell(&mut self, event: &str) {
         let start = NODE.start.filter(|_| event != "stop");
-        let node = NodeRecord {
-            event,
-            start,
-            ..NODE
-        };
+        let node = NodeRecord { event, start, ..NODE };
         self.entry(&[(None, Record::Node(node))]);
     }
 
@@ -317,13 +288,7 @@ fn descriptions_fit_a_record_whatever_they_hold() {
         revision: u64::MAX,
         fields: &pairs,
     };
-    let text = TextRecord {
-        of: long,
-        digest: long,
-        part: u32::MAX,
-        parts: u32::MAX,
-        chunk: long,
-    };
+    let text = TextRecord { of: long, digest: long, part: u32::MAX, parts: u32::MAX, chunk: long };
     let common = tollbook_audit::Common {
         version: RecordVersion::Two,
         call: Some(long),
@@ -334,10 +299,7 @@ fn descriptions_fit_a_record_whatever_they_hold() {
         Record::Admin(admin),
         Record::Baseline(baseline),
         Record::Text(text),
-        Record::Connection(ConnectionRecord {
-            host: Some(long),
-            ..CONNECTION
-        }),
+        Record::Connection(ConnectionRecord { host: Some(long), ..CONNECTION }),
         Record::Software(SoftwareRecord {
             reported_name: Some(long),
             reported_version: Some(long),

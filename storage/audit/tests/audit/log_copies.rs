@@ -23,10 +23,6 @@ pub(crate) fn place(name: &str) -> Option<PathBuf> {
 
 pub(crate) fn copy(log: &Path, to: Option<PathBuf>) {
     if let Some(to) = to {
-        Command::new("cp")
-            .arg("-r")
-            .args([log, &to])
-            .output()
-            .unwrap();
+        Command::new("cp").arg("-r").args([log, &to]).output().unwrap();
     }
 }

@@ -17,11 +17,7 @@ fn the_longest_records_stay_under_the_limit_and_are_read_back() {
     for filler in ["x", "\n", "\"", "日", "\u{1f600}"] {
         let long = filler.repeat(5_000);
         for text in longest_lists(&long).into_iter().chain(longest_plain(&long)) {
-            assert!(
-                text.len() <= RECORD_BYTES_MAX,
-                "{} bytes of {text}",
-                text.len()
-            );
+            assert!(text.len() <= RECORD_BYTES_MAX, "{} bytes of {text}", text.len());
             assert!(RecordView::parse(text.as_bytes()).is_ok(), "{text}");
         }
     }
@@ -53,10 +49,7 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
             bytes: u32::MAX,
             hash: [0; 16],
         })),
-        shadow: Some(ShadowDecision {
-            decision: long,
-            rule: some,
-        }),
+        shadow: Some(ShadowDecision { decision: long, rule: some }),
         sender: Some(RecordedSender {
             checks: some,
             certificate: some,
@@ -73,10 +66,7 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
                 local_time: some,
                 claims: Some((&[0; 32], long.as_bytes())),
             }),
-            workload: Some(RecordedWorkload {
-                issuer: long,
-                subject: long,
-            }),
+            workload: Some(RecordedWorkload { issuer: long, subject: long }),
         },
         ..short_intent()
     }
@@ -105,17 +95,8 @@ fn longest_lists(long: &str) -> [String; 5] {
         method: long,
         tool: some,
         tool_definition: some,
-        verdict: Verdict::Deny {
-            rule: long,
-            pointer: some,
-            reason: some,
-            message: some,
-        },
-        policy: Some(PolicyRef {
-            name: long,
-            revision: u64::MAX,
-            digest: long,
-        }),
+        verdict: Verdict::Deny { rule: long, pointer: some, reason: some, message: some },
+        policy: Some(PolicyRef { name: long, revision: u64::MAX, digest: long }),
         grant_revision: u64::MAX,
         server_revision: u64::MAX,
         // A denied call reserves nothing.
@@ -173,12 +154,7 @@ fn longest_plain(long: &str) -> [String; 8] {
         after: some,
         fields: &[],
     });
-    let deny_auth = DenyAuth {
-        source: long,
-        reason: long,
-        grant: some,
-        count,
-    };
+    let deny_auth = DenyAuth { source: long, reason: long, grant: some, count };
     let list = Record::List(ListRecord {
         gs: u64::MAX,
         grant: long,
@@ -187,26 +163,12 @@ fn longest_plain(long: &str) -> [String; 8] {
         shown: u32::MAX,
         offered_hash: long,
         shown_hash: long,
-        workload: Some(RecordedWorkload {
-            issuer: long,
-            subject: long,
-        }),
-        policy: Some(PolicyRef {
-            name: long,
-            revision: u64::MAX,
-            digest: long,
-        }),
+        workload: Some(RecordedWorkload { issuer: long, subject: long }),
+        policy: Some(PolicyRef { name: long, revision: u64::MAX, digest: long }),
     });
-    let member = Member {
-        node: u32::MAX,
-        role: long,
-        key: long,
-    };
+    let member = Member { node: u32::MAX, role: long, key: long };
     let members = vec![member; 1_000];
-    let config = Record::Config(ConfigRecord {
-        epoch: u32::MAX,
-        members: &members,
-    });
+    let config = Record::Config(ConfigRecord { epoch: u32::MAX, members: &members });
     let node = Record::Node(NodeRecord {
         event: long,
         boot: Some(u64::MAX),
@@ -220,11 +182,7 @@ fn longest_plain(long: &str) -> [String; 8] {
         log_key: long,
         signatures: None,
     });
-    let access = Record::Access(Access {
-        actor: long,
-        action: long,
-        query: some,
-    });
+    let access = Record::Access(Access { actor: long, action: long, query: some });
     let manifest = Record::Manifest(Manifest {
         tool: None,
         server: long,

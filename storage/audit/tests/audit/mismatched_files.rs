@@ -83,16 +83,9 @@ fn a_pruned_log_with_wrong_or_missing_files_is_not_tampered() {
     let folder = pruned("pruned-and-mixed");
     let verify = |options: &VerifyOptions| dir::verify(&folder.root, options);
     let whole = verify(&VerifyOptions::default());
-    assert_eq!(
-        outcome_of(&whole),
-        (VerificationResult::Exceptions, ""),
-        "{whole}"
-    );
+    assert_eq!(outcome_of(&whole), (VerificationResult::Exceptions, ""), "{whole}");
     let other = LogKey::from_seed(OTHER, &[9; 32]).unwrap();
-    folder.put(
-        "other.policy",
-        single_signer_text(&other.verifier()).as_bytes(),
-    );
+    folder.put("other.policy", single_signer_text(&other.verifier()).as_bytes());
     let mixed = verify(&VerifyOptions {
         trust: Some(folder.root.join("other.policy")),
         ..VerifyOptions::default()
@@ -101,16 +94,10 @@ fn a_pruned_log_with_wrong_or_missing_files_is_not_tampered() {
 
     fs::remove_dir_all(folder.root.join("log/checkpoints")).unwrap();
     fs::remove_file(folder.root.join("log/checkpoint")).unwrap();
-    no_alarm(
-        &verify(&VerifyOptions::default()),
-        VerificationResult::Incomplete,
-        "no_checkpoint",
-    );
+    no_alarm(&verify(&VerifyOptions::default()), VerificationResult::Incomplete, "no_checkpoint");
     let segments = dir::segments(&folder.root).unwrap();
-    let part = verify(&VerifyOptions {
-        from: segments.get(1).copied(),
-        ..VerifyOptions::default()
-    });
+    let part =
+        verify(&VerifyOptions { from: segments.get(1).copied(), ..VerifyOptions::default() });
     no_alarm(&part, VerificationResult::Incomplete, "no_checkpoint");
 }
 
@@ -127,10 +114,8 @@ fn cluster(numbers: &[u8]) -> Trust {
 }
 
 fn cosign(audit_log: &mut AuditLog, checkpoint: &Checkpoint, numbers: &[u8]) {
-    let lines: Vec<String> = numbers
-        .iter()
-        .map(|number| node(*number).cosign(checkpoint, 1_780_000_000))
-        .collect();
+    let lines: Vec<String> =
+        numbers.iter().map(|number| node(*number).cosign(checkpoint, 1_780_000_000)).collect();
     let lines = lines.iter().map(String::as_str);
     let note = join_signatures(&key().sign(checkpoint), lines).unwrap();
     audit_log.notes.insert(checkpoint.size, note.into_bytes());
@@ -148,15 +133,8 @@ fn an_outdated_trust_file_is_distinguished_from_a_late_cosignature() {
     // One of the two nodes has not cosigned yet.
     cosign(&mut audit_log, &second, &[1]);
     let late = audit_log.verify_with(&former, None, Depth::Full);
-    assert_eq!(
-        outcome_of(&late),
-        (VerificationResult::Exceptions, ""),
-        "{late}"
-    );
-    assert!(
-        late.to_string().contains("1 newer checkpoint without"),
-        "{late}"
-    );
+    assert_eq!(outcome_of(&late), (VerificationResult::Exceptions, ""), "{late}");
+    assert!(late.to_string().contains("1 newer checkpoint without"), "{late}");
     assert!(late.to_json().contains("\"checkpoints_not_counted\":1"));
 
     cosign(&mut audit_log, &second, &[1, 2]);
@@ -168,10 +146,7 @@ fn an_outdated_trust_file_is_distinguished_from_a_late_cosignature() {
     no_alarm(&old, VerificationResult::Incomplete, "outdated_trust");
     let said = old.to_string();
     assert!(said.contains("get the newest trust file"), "{said}");
-    assert!(
-        said.contains(&format!("checkpoint: {} records", second.size)),
-        "{said}"
-    );
+    assert!(said.contains(&format!("checkpoint: {} records", second.size)), "{said}");
     let new = audit_log.verify_with(&today, None, Depth::Full);
     assert_eq!(outcome_of(&new), (VerificationResult::Valid, ""), "{new}");
 }
@@ -197,17 +172,10 @@ fn a_log_key_rotation_is_not_reported_as_tampering() {
     let stranger = LogKey::from_seed(ORIGIN, &[7, 8].repeat(16).try_into().unwrap()).unwrap();
     let forged = stranger.sign(&checkpoint).into_bytes();
     audit_log.notes.insert(checkpoint.size, forged);
-    assert_eq!(
-        outcome_of(&audit_log.verify()),
-        (VerificationResult::Tampered, "note")
-    );
+    assert_eq!(outcome_of(&audit_log.verify()), (VerificationResult::Tampered, "note"));
     audit_log.notes.insert(checkpoint.size, note);
     let report = audit_log.verify_with(&trust_of(&stranger), None, Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Tampered, "note"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Tampered, "note"), "{report}");
 }
 
 #[test]
@@ -216,31 +184,14 @@ fn a_receipt_from_another_log_is_not_a_divergence() {
     let audit_log = AuditLog::sample();
     let frame = audit_log.frames.first().unwrap().hash;
     let verify = |log: &str, frame| {
-        let seen = ClientReceipt {
-            log: log.to_owned(),
-            index: 0,
-            frame,
-        };
-        let options = VerifyOptions {
-            seen: Some(seen),
-            ..VerifyOptions::default()
-        };
+        let seen = ClientReceipt { log: log.to_owned(), index: 0, frame };
+        let options = VerifyOptions { seen: Some(seen), ..VerifyOptions::default() };
         dir::verify(&folder.root, &options)
     };
-    assert_eq!(
-        outcome_of(&verify(ORIGIN, frame)),
-        (VerificationResult::Valid, "")
-    );
-    assert_eq!(
-        outcome_of(&verify(ORIGIN, [0; 32])),
-        (VerificationResult::Diverged, "seen")
-    );
+    assert_eq!(outcome_of(&verify(ORIGIN, frame)), (VerificationResult::Valid, ""));
+    assert_eq!(outcome_of(&verify(ORIGIN, [0; 32])), (VerificationResult::Diverged, "seen"));
     for frame in [frame, [0; 32]] {
-        no_alarm(
-            &verify(OTHER, frame),
-            VerificationResult::Unreadable,
-            "origin",
-        );
+        no_alarm(&verify(OTHER, frame), VerificationResult::Unreadable, "origin");
     }
 }
 
@@ -278,15 +229,8 @@ fn a_frame_that_was_cut_is_torn_and_one_that_was_edited_is_not() {
     let mut check = |bytes: &[u8], expected: &str| {
         audit_log.segments.insert(0, bytes.to_vec());
         folder.write(&audit_log);
-        for report in [
-            audit_log.verify(),
-            dir::verify(&folder.root, &VerifyOptions::default()),
-        ] {
-            assert_eq!(
-                outcome_of(&report),
-                (VerificationResult::Tampered, expected),
-                "{report}"
-            );
+        for report in [audit_log.verify(), dir::verify(&folder.root, &VerifyOptions::default())] {
+            assert_eq!(outcome_of(&report), (VerificationResult::Tampered, expected), "{report}");
         }
     };
     for length in [last + 1, last + 100, last + 140, whole.len() - 1] {

@@ -57,11 +57,7 @@ fn version_2_reads_version_1_fields_and_skips_unknown_ones() {
     for line in golden() {
         let newer = second(line);
         let first = RecordView::parse(line.as_bytes()).unwrap();
-        assert_eq!(
-            RecordView::parse(newer.as_bytes()).unwrap(),
-            first,
-            "{newer}"
-        );
+        assert_eq!(RecordView::parse(newer.as_bytes()).unwrap(), first, "{newer}");
         for at in places(&newer) {
             for value in VALUES {
                 let member = format!(",\"a_new_one\":{value}");
@@ -69,10 +65,7 @@ fn version_2_reads_version_1_fields_and_skips_unknown_ones() {
                 let more = [before, &member, after].concat();
                 let view = RecordView::parse(more.as_bytes()).expect(&more);
                 assert_eq!(view.newer, 1, "{more}");
-                assert_eq!(
-                    (view.kind, view.gs, view.call),
-                    (first.kind, first.gs, first.call)
-                );
+                assert_eq!((view.kind, view.gs, view.call), (first.kind, first.gs, first.call));
                 assert_eq!((view.late, view.status), (first.late, first.status));
                 assert_eq!(view.counted().count(), first.counted().count(), "{more}");
                 let policy = view.under.and_then(|under| under.policy);
@@ -103,11 +96,7 @@ fn nested_objects_may_have_unknown_fields() {
 
 #[test]
 fn version_2_is_still_strict_about_known_fields_and_syntax() {
-    let record = second(
-        golden()
-            .find(|line| line.contains("\"k\":\"list\""))
-            .unwrap(),
-    );
+    let record = second(golden().find(|line| line.contains("\"k\":\"list\"")).unwrap());
     for (from, to) in [
         (",\"shown\":", ",\"shown\":01,\"shown\":"),
         (",\"server\":", ",\"offered\":1,\"server\":"),
@@ -133,10 +122,7 @@ fn version_2_is_still_strict_about_known_fields_and_syntax() {
 fn unknown_kinds_are_accepted_only_in_version_2() {
     let held = r#"{"v":2,"k":"hold","t":5,"node":1,"gs":4,"grant":"g","until":9}"#;
     let view = RecordView::parse(held.as_bytes()).unwrap();
-    assert_eq!(
-        (view.kind, view.gs, view.newer),
-        (RecordKind::Newer, Some(4), 1)
-    );
+    assert_eq!((view.kind, view.gs, view.newer), (RecordKind::Newer, Some(4), 1));
     assert_eq!(view.grant.unwrap().raw(), "g");
     for (record, error) in [
         (r#"{"v":1,"k":"hold","t":5,"node":1}"#, RecordError::Kind),
@@ -156,11 +142,8 @@ fn newer_entry(audit_log: &mut AuditLog, records: &[(Option<&str>, Record<'_>)])
     let newer = |(call, record): &(Option<&str>, Record<'_>)| {
         let text = String::from_utf8(encode(&meta, *call, record)).unwrap();
         let text = second(&text);
-        format!(
-            "{},\"from\":\"192.0.2.7\",\"risk\":0.5}}",
-            text.strip_suffix('}').unwrap()
-        )
-        .into_bytes()
+        format!("{},\"from\":\"192.0.2.7\",\"risk\":0.5}}", text.strip_suffix('}').unwrap())
+            .into_bytes()
     };
     let records: Vec<Vec<u8>> = records.iter().map(newer).collect();
     audit_log.raw_entry(&records);
@@ -172,10 +155,7 @@ fn of_today() -> AuditLog {
     audit_log.publish();
     let call = call_id(1);
     audit_log.gs += 1;
-    newer_entry(
-        &mut audit_log,
-        &[(Some(&call), Record::Intent(intent(1, Decision::Allow)))],
-    );
+    newer_entry(&mut audit_log, &[(Some(&call), Record::Intent(intent(1, Decision::Allow)))]);
     audit_log.tick();
     audit_log.gs += 1;
     let (t, node) = (audit_log.meta.wall_us.0, audit_log.meta.node);
@@ -190,19 +170,12 @@ fn of_today() -> AuditLog {
 }
 
 fn says(report: &Report) {
-    assert_eq!(
-        outcome_of(report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(report), (VerificationResult::Valid, ""), "{report}");
     assert_eq!((report.newer_members, report.newer_records), (2, 1));
     let said = "not checked: data from a newer version: 2 fields and 1 record of";
     assert!(report.to_string().contains(said), "{report}");
     let json = report.to_json();
-    assert!(
-        json.contains("\"newer_members\":2,\"newer_records\":1"),
-        "{json}"
-    );
+    assert!(json.contains("\"newer_members\":2,\"newer_records\":1"), "{json}");
 }
 
 #[test]
@@ -211,20 +184,11 @@ fn a_log_from_a_newer_version_is_valid_and_reports_skipped_data() {
     says(&audit_log.verify());
     let folder = Folder::of("newer", &audit_log);
     says(&dir::verify(&folder.root, &VerifyOptions::default()));
-    let told = evidence::report(
-        &folder.root,
-        &EvidenceQuery::default(),
-        &VerifyOptions::default(),
-    );
+    let told = evidence::report(&folder.root, &EvidenceQuery::default(), &VerifyOptions::default());
     let mut text = Vec::new();
     told.write(Format::Text, &mut text).unwrap();
     let text = String::from_utf8(text).unwrap();
-    for part in [
-        "from 192.0.2.7",
-        "`hold`",
-        "1 to 3 without a gap",
-        &call_id(1),
-    ] {
+    for part in ["from 192.0.2.7", "`hold`", "1 to 3 without a gap", &call_id(1)] {
         assert!(text.contains(part), "{part}: {text}");
     }
 }
@@ -250,14 +214,8 @@ fn unknown_fields_are_counted_once_each_and_ignored() {
     let cases = [
         (r#","gs":7"#.to_owned(), Some(0)),
         (r#","grant":"g""#.to_owned(), Some(0)),
-        (
-            r#","a":{"b":1,"c":2},"gs":1,"a":2,"grant":"g""#.to_owned(),
-            Some(2),
-        ),
-        (
-            r#","epoch":9,"event":"lead","log_key":"k","late":true"#.to_owned(),
-            Some(4),
-        ),
+        (r#","a":{"b":1,"c":2},"gs":1,"a":2,"grant":"g""#.to_owned(), Some(2)),
+        (r#","epoch":9,"event":"lead","log_key":"k","late":true"#.to_owned(), Some(4)),
         (deep(32), Some(1)),
         (deep(33), None),
         (r#","grant":"g","gs":1"#.to_owned(), None),
@@ -276,15 +234,7 @@ fn unknown_fields_are_counted_once_each_and_ignored() {
             assert_tampered(&audit_log, "record");
             continue;
         };
-        assert_eq!(
-            outcome_of(&report),
-            (VerificationResult::Valid, ""),
-            "{members}: {report}"
-        );
-        assert_eq!(
-            (report.newer_members, report.newer_records),
-            (counted, 1),
-            "{members}"
-        );
+        assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{members}: {report}");
+        assert_eq!((report.newer_members, report.newer_records), (counted, 1), "{members}");
     }
 }

@@ -39,21 +39,14 @@ fn node(number: u8) -> NodeKey {
 }
 
 fn checkpoint() -> Checkpoint {
-    Checkpoint {
-        origin: ORIGIN.to_owned(),
-        size: 20_852_163,
-        root: [9; 32],
-    }
+    Checkpoint { origin: ORIGIN.to_owned(), size: 20_852_163, root: [9; 32] }
 }
 
 #[test]
 fn go_keys_are_read_as_go_reads_them() {
     let private = LogKey::parse(GO_PRIVATE).expect("a key");
     assert_eq!(private.verifier().to_string(), GO_PUBLIC);
-    assert_eq!(
-        VerifierKey::parse(GO_PUBLIC).expect("a key"),
-        private.verifier()
-    );
+    assert_eq!(VerifierKey::parse(GO_PUBLIC).expect("a key"), private.verifier());
     assert_eq!(*private.to_secret_text(), format!("{GO_PRIVATE}\n"));
 }
 
@@ -73,9 +66,7 @@ fn a_signed_checkpoint_opens_with_its_key_and_no_other() {
     let text = key().sign(&checkpoint());
     let note = Note::parse(text.as_bytes()).expect("a note");
     assert_eq!(note.open(&key().verifier()), Ok(checkpoint()));
-    let other = LogKey::from_seed(ORIGIN, &[8; 32])
-        .expect("a name")
-        .verifier();
+    let other = LogKey::from_seed(ORIGIN, &[8; 32]).expect("a name").verifier();
     assert_eq!(note.open(&other), Err(NoteError::Unsigned));
     let renamed = LogKey::from_seed("another.example", &crate::audit_log::SEED).expect("a name");
     assert_eq!(note.open(&renamed.verifier()), Err(NoteError::Unsigned));
@@ -115,11 +106,7 @@ fn only_the_canonical_checkpoint_text_is_parsed() {
         body.replace('=', ""),
         format!("{body}\n"),
     ] {
-        assert_eq!(
-            Checkpoint::parse(&bad),
-            Err(NoteError::Checkpoint),
-            "{bad:?}"
-        );
+        assert_eq!(Checkpoint::parse(&bad), Err(NoteError::Checkpoint), "{bad:?}");
     }
 }
 
@@ -136,11 +123,7 @@ fn broken_notes_and_keys_are_refused_with_their_reason() {
         "",
         "\n\n",
     ] {
-        assert_eq!(
-            Note::parse(bad.as_bytes()).err(),
-            Some(NoteError::Syntax),
-            "{bad:?}"
-        );
+        assert_eq!(Note::parse(bad.as_bytes()).err(), Some(NoteError::Syntax), "{bad:?}");
     }
     let public = key().verifier().to_string();
     let hash = hex(&key().verifier().id());
@@ -179,10 +162,7 @@ fn a_cosigners_key_is_no_log_key() {
     let cosigner = VerifierKey::of_seed(ORIGIN, KeyKind::Cosigner, &crate::audit_log::SEED);
     let cosigner = cosigner.expect("a name");
     assert_ne!(cosigner.id(), key().verifier().id());
-    assert_eq!(
-        VerifierKey::parse(&cosigner.to_string()),
-        Ok(cosigner.clone())
-    );
+    assert_eq!(VerifierKey::parse(&cosigner.to_string()), Ok(cosigner.clone()));
     let text = key().sign(&checkpoint());
     let note = Note::parse(text.as_bytes()).expect("a note");
     assert_eq!(note.open(&cosigner), Err(NoteError::Unsigned));
@@ -212,10 +192,7 @@ fn a_node_key_and_its_cosignature_are_those_of_the_specification() {
     assert_eq!(node(3).verifier(), key.verifier());
     assert_eq!(key.cosign(&checkpoint(), NODE_TIME), NODE_LINE);
     let verifier = VerifierKey::parse(NODE_PUBLIC).expect("a key");
-    assert_eq!(
-        verifier.check_cosignature(&checkpoint(), NODE_LINE),
-        Ok(NODE_TIME)
-    );
+    assert_eq!(verifier.check_cosignature(&checkpoint(), NODE_LINE), Ok(NODE_TIME));
 }
 
 #[test]
@@ -224,10 +201,7 @@ fn log_and_node_keys_do_not_pass_for_each_other() {
     assert_eq!(NodeKey::parse(&log).err(), Some(NoteError::Key));
     let node_text = node(1).to_secret_text();
     assert_eq!(LogKey::parse(&node_text).err(), Some(NoteError::Key));
-    assert_eq!(
-        NodeKey::from_seed("a b", &[1; 32]).err(),
-        Some(NoteError::KeyName)
-    );
+    assert_eq!(NodeKey::from_seed("a b", &[1; 32]).err(), Some(NoteError::KeyName));
     // A log key never counts as a cosigner, even with the same name and seed.
     let line = NodeKey::from_seed(ORIGIN, &crate::audit_log::SEED)
         .expect("a name")
@@ -241,19 +215,10 @@ fn a_cosignature_holds_for_its_key_its_checkpoint_and_its_bytes() {
     let line = node(1).cosign(&checkpoint(), 5);
     let verifier = node(1).verifier();
     assert_eq!(verifier.check_cosignature(&checkpoint(), &line), Ok(5));
-    let other_root = Checkpoint {
-        root: [8; 32],
-        ..checkpoint()
-    };
-    let other_size = Checkpoint {
-        size: 20_852_164,
-        ..checkpoint()
-    };
+    let other_root = Checkpoint { root: [8; 32], ..checkpoint() };
+    let other_size = Checkpoint { size: 20_852_164, ..checkpoint() };
     for other in [other_root, other_size] {
-        assert_eq!(
-            verifier.check_cosignature(&other, &line),
-            Err(NoteError::Signature)
-        );
+        assert_eq!(verifier.check_cosignature(&other, &line), Err(NoteError::Signature));
     }
     assert_eq!(
         node(2).verifier().check_cosignature(&checkpoint(), &line),
@@ -261,10 +226,7 @@ fn a_cosignature_holds_for_its_key_its_checkpoint_and_its_bytes() {
     );
     let log_line = key().sign(&checkpoint());
     let log_line = log_line.split_once("\n\n").expect("a note").1;
-    assert_eq!(
-        verifier.check_cosignature(&checkpoint(), log_line),
-        Err(NoteError::Unsigned)
-    );
+    assert_eq!(verifier.check_cosignature(&checkpoint(), log_line), Err(NoteError::Unsigned));
     for bad in ["", "\n", line.trim_end(), &format!("{line}{line}")] {
         assert_eq!(
             verifier.check_cosignature(&checkpoint(), bad),
@@ -296,10 +258,7 @@ fn cosignature_times_are_limited_to_the_specified_maximum() {
     let time = (last + 1).to_be_bytes();
     let bytes = [verifier.id().as_slice(), &time, &signature.to_bytes()].concat();
     let line = format!("— {ORIGIN}/n1 {}\n", Base64::encode_string(&bytes));
-    assert_eq!(
-        verifier.check_cosignature(&checkpoint(), &line),
-        Err(NoteError::Signature)
-    );
+    assert_eq!(verifier.check_cosignature(&checkpoint(), &line), Err(NoteError::Signature));
 }
 
 #[test]
@@ -313,18 +272,13 @@ fn joined_signatures_are_ordered_deduplicated_and_limited() {
     assert_eq!(joined, format!("{signed}{one}{two}"));
     // Repeated lines are skipped, including the log's own.
     let own = signed.split_once("\n\n").expect("a note").1;
-    assert_eq!(
-        join_signatures(&joined, [two.as_str(), own]).as_ref(),
-        Ok(&joined)
-    );
+    assert_eq!(join_signatures(&joined, [two.as_str(), own]).as_ref(), Ok(&joined));
     let note = Note::parse(joined.as_bytes()).expect("a note");
     assert_eq!(note.open(&key().verifier()), Ok(checkpoint()));
     assert_eq!(note.is_cosigned(&node(2).verifier()), Ok(true));
     assert_eq!(note.is_cosigned(&node(3).verifier()), Ok(false));
 
-    let many: Vec<String> = (1..=64)
-        .map(|number| node(number).cosign(&checkpoint(), 5))
-        .collect();
+    let many: Vec<String> = (1..=64).map(|number| node(number).cosign(&checkpoint(), 5)).collect();
     let lines = || many.iter().map(String::as_str);
     let full = join_signatures(&signed, lines().take(63)).expect("64 lines");
     assert!(Note::parse(full.as_bytes()).is_ok());

@@ -33,11 +33,7 @@ struct Bank {
 impl Bank {
     fn new() -> Self {
         let (audit_log, gs) = (AuditLog::new(), BTreeMap::new());
-        let mut bank = Self {
-            audit_log,
-            gs,
-            calls: 0,
-        };
+        let mut bank = Self { audit_log, gs, calls: 0 };
         for name in ["shop", "other"] {
             bank.admin("server_put", name, name, "");
             bank.admin("policy_put", name, name, "");
@@ -107,9 +103,7 @@ impl Bank {
 
     fn census(&mut self, grants: &[TestGrant]) {
         let counted = grants.iter().map(|[id, ..]| (id, self.gs[id]));
-        let counted: Vec<String> = counted
-            .map(|(id, gs)| format!(r#"["{id}",{gs}]"#))
-            .collect();
+        let counted: Vec<String> = counted.map(|(id, gs)| format!(r#"["{id}",{gs}]"#)).collect();
         let rest = format!(r#""grants":[{}]"#, counted.join(","));
         self.add("census", None, &rest);
     }
@@ -202,8 +196,7 @@ impl Exports {
             records += &format!("{{\"index\":{index},\"record\":{record}}}\n");
             next += 1;
         }
-        self.away
-            .put("out/partial/records.jsonl", records.as_bytes());
+        self.away.put("out/partial/records.jsonl", records.as_bytes());
         self.away.put("out/partial/proof", &proof);
         self.verify()
     }
@@ -246,13 +239,7 @@ fn an_export_of_one_grant_verifies_and_names_no_other() {
     assert!(report.to_string().contains(run), "{report}");
     assert!(report.to_json().contains(r#""end_proven":true"#));
     let all = everything_in(&exports.out());
-    for foreign in [
-        "other-bot",
-        "other0",
-        "other@",
-        "other rules",
-        "mine00000002",
-    ] {
+    for foreign in ["other-bot", "other0", "other@", "other rules", "mine00000002"] {
         assert!(!all.contains(foreign), "{foreign}");
     }
     assert!(all.contains("shop rules") && !exports.out().join("log").exists());
@@ -300,15 +287,9 @@ fn an_edited_export_is_tampered() {
         let mut edited = lines.clone();
         edit(&mut edited);
         let edited = edited.concat();
-        exports
-            .away
-            .put("out/partial/records.jsonl", edited.as_bytes());
+        exports.away.put("out/partial/records.jsonl", edited.as_bytes());
         let report = exports.verify();
-        assert_eq!(
-            report.verdict,
-            VerificationResult::Tampered,
-            "{what}: {report}"
-        );
+        assert_eq!(report.verdict, VerificationResult::Tampered, "{what}: {report}");
         assert!(!report.to_string().contains("without a gap"), "{report}");
     };
     for at in 0..lines.len() {
@@ -323,9 +304,7 @@ fn an_edited_export_is_tampered() {
             lines[at] = lines[at].replace(r#"{"index":"#, r#"{"index":1"#);
         });
     }
-    exports
-        .away
-        .put("out/partial/records.jsonl", text.as_bytes());
+    exports.away.put("out/partial/records.jsonl", text.as_bytes());
     let proof = fs::read(exports.out().join("partial/proof")).unwrap();
     let flipped = [&[!proof[0]], &proof[1..]].concat();
     for (bad, check) in [
@@ -334,17 +313,12 @@ fn an_edited_export_is_tampered() {
         ([&proof[..], &[0]].concat(), "export_proof"),
     ] {
         exports.away.put("out/partial/proof", &bad);
-        assert_eq!(
-            outcome_of(&exports.verify()),
-            (VerificationResult::Tampered, check)
-        );
+        assert_eq!(outcome_of(&exports.verify()), (VerificationResult::Tampered, check));
     }
     // A copy whose line ends were changed is still the same export.
     exports.away.put("out/partial/proof", &proof);
     let saved = text.replace('\n', "\r\n");
-    exports
-        .away
-        .put("out/partial/records.jsonl", saved.as_bytes());
+    exports.away.put("out/partial/records.jsonl", saved.as_bytes());
     assert_eq!(outcome_of(&exports.verify()), VALID);
 }
 
@@ -356,10 +330,7 @@ fn an_operator_who_proves_other_records_is_caught() {
     let honest: BTreeSet<u64> = records.iter().map(|(index, _)| *index).collect();
     let proof = fs::read(exports.out().join("partial/proof")).unwrap();
     assert_eq!(outcome_of(&exports.forge(&honest)), VALID);
-    assert_eq!(
-        fs::read(exports.out().join("partial/proof")).unwrap(),
-        proof
-    );
+    assert_eq!(fs::read(exports.out().join("partial/proof")).unwrap(), proof);
     let without = |parts: &[&str]| {
         let kept = records.iter();
         let kept = kept.filter(|(_, record)| !parts.iter().any(|part| record.contains(part)));
@@ -377,10 +348,7 @@ fn an_operator_who_proves_other_records_is_caught() {
     // Record 0 names no grant, so it would be harmless.
     for foreign in (1..report.records).filter(|index| !honest.contains(index)) {
         let report = exports.forge(&honest.iter().copied().chain([foreign]).collect());
-        assert_eq!(
-            outcome_of(&report),
-            (VerificationResult::Tampered, "foreign")
-        );
+        assert_eq!(outcome_of(&report), (VerificationResult::Tampered, "foreign"));
     }
 }
 
@@ -390,25 +358,13 @@ fn a_selection_that_misnames_the_records_is_refused() {
     exports.export(&of_grant("mine")).unwrap();
     let selection = exports.text("partial/selection.json");
     for (from, to, verdict, check) in [
-        (
-            r#""mine""#,
-            r#""other-bot""#,
-            VerificationResult::Tampered,
-            "foreign",
-        ),
-        (
-            r#""grant":"mine""#,
-            r#""user":"ben""#,
-            VerificationResult::Tampered,
-            "foreign",
-        ),
+        (r#""mine""#, r#""other-bot""#, VerificationResult::Tampered, "foreign"),
+        (r#""grant":"mine""#, r#""user":"ben""#, VerificationResult::Tampered, "foreign"),
         (":1,", ":3,", VerificationResult::Unreadable, "unsupported"),
         ("}", "", VerificationResult::Unreadable, "selection"),
     ] {
         let edited = selection.replace(from, to);
-        exports
-            .away
-            .put("out/partial/selection.json", edited.as_bytes());
+        exports.away.put("out/partial/selection.json", edited.as_bytes());
         assert_eq!(outcome_of(&exports.verify()), (verdict, check), "{edited}");
     }
 }
@@ -451,20 +407,11 @@ fn a_period_has_its_calls_and_one_record_on_each_side() {
     let numbers: Vec<u64> = (1..20).filter(|gs| has(gs).is_some()).collect();
     assert_eq!(numbers, [6, 7, 8, 9, 10, 14]);
     let csv = exports.text("report.csv");
-    assert!(
-        csv.contains("2 allowed, 0 denied; 2 ended, 0 open"),
-        "{csv}"
-    );
+    assert!(csv.contains("2 allowed, 0 denied; 2 ended, 0 open"), "{csv}");
     let indices = || records.iter().map(|(index, _)| *index);
     let without = |gs| indices().filter(move |index| *index != has(&gs).unwrap().0);
-    assert_eq!(
-        exports.forge(&without(6).collect()).verdict,
-        VerificationResult::Tampered
-    );
-    assert_eq!(
-        exports.forge(&without(10).collect()).verdict,
-        VerificationResult::Tampered
-    );
+    assert_eq!(exports.forge(&without(6).collect()).verdict, VerificationResult::Tampered);
+    assert_eq!(exports.forge(&without(10).collect()).verdict, VerificationResult::Tampered);
 }
 
 #[test]
@@ -487,18 +434,9 @@ fn an_export_of_a_pruned_log_says_that_the_start_is_gone() {
     let report = exports.export(&of_user("anna@bank.example")).unwrap();
     assert_eq!(outcome_of(&report), WARNED, "{report}");
     let text = report.to_string();
-    assert!(
-        text.contains("records 201 to 202 without a gap, complete"),
-        "{text}"
-    );
-    assert!(
-        text.contains("second (Mine00000002), no numbered"),
-        "{text}"
-    );
-    assert!(
-        text.contains("pruned: the oldest records of 1 grant"),
-        "{text}"
-    );
+    assert!(text.contains("records 201 to 202 without a gap, complete"), "{text}");
+    assert!(text.contains("second (Mine00000002), no numbered"), "{text}");
+    assert!(text.contains("pruned: the oldest records of 1 grant"), "{text}");
 }
 
 #[test]
@@ -514,20 +452,13 @@ fn unknown_and_reused_names_are_errors_that_leave_no_folder() {
     }
     let exports = bank.signed("names");
     let anna = Some("anna@bank.example");
-    for wanted in [
-        of_grant("min"),
-        of_user("anna"),
-        of_grant("other-bot").of_user(anna),
-    ] {
+    for wanted in [of_grant("min"), of_user("anna"), of_grant("other-bot").of_user(anna)] {
         let error = exports.export(&wanted).unwrap_err();
         assert!(matches!(error, ExportError::Unknown { .. }), "{error}");
         assert!(!exports.out().exists());
     }
     let error = exports.export(&of_grant("mine")).unwrap_err().to_string();
-    assert!(
-        error.contains("`Other0000002` (other@bank.example)"),
-        "{error}"
-    );
+    assert!(error.contains("`Other0000002` (other@bank.example)"), "{error}");
     let grants = |wanted| {
         let partial = exports.export(&wanted).unwrap().partial.unwrap();
         partial.selection.grants.into_iter().collect::<Vec<_>>()
@@ -557,15 +488,9 @@ fn an_export_extends_the_checkpoint_that_it_was_made_with() {
     exports.log.put("known", &bank.audit_log.notes[&old]);
     let unproven = (VerificationResult::Incomplete, "known_unproven");
     assert_eq!(outcome_of(&exports.verify()), unproven);
-    assert_eq!(
-        outcome_of(&exports.export(&of_grant("mine")).unwrap()),
-        VALID
-    );
+    assert_eq!(outcome_of(&exports.export(&of_grant("mine")).unwrap()), VALID);
     exports.log.put("known", &fork.audit_log.notes[&old]);
-    assert_eq!(
-        outcome_of(&exports.verify()),
-        (VerificationResult::Diverged, "root")
-    );
+    assert_eq!(outcome_of(&exports.verify()), (VerificationResult::Diverged, "root"));
 }
 
 #[test]
@@ -581,9 +506,7 @@ fn the_proof_grows_with_the_gaps_and_not_with_the_records() {
     assert!(hashes < 50, "{hashes}");
     // Records that change after the verification end the reading with an error.
     let changed = exports.text("partial/records.jsonl").replace("pay", "buy");
-    exports
-        .away
-        .put("out/partial/records.jsonl", changed.as_bytes());
+    exports.away.put("out/partial/records.jsonl", changed.as_bytes());
     let records = SignedRecords::open(&exports.out(), &report).unwrap();
     assert!(records.last().unwrap().is_err());
 }
@@ -591,9 +514,7 @@ fn the_proof_grows_with_the_gaps_and_not_with_the_records() {
 #[test]
 fn a_whole_export_leaves_out_the_payload_files_and_begins_with_a_summary() {
     let exports = Bank::busy().signed("whole");
-    exports
-        .log
-        .put("log/payloads/00000000000000000001.tbp", b"x");
+    exports.log.put("log/payloads/00000000000000000001.tbp", b"x");
     let report = exports.export(&EvidenceQuery::default()).unwrap();
     assert!(report.partial.is_none() && !exports.out().join("log/payloads").exists());
     assert_eq!(exports.records().len() as u64, report.records);
@@ -653,28 +574,19 @@ fn with_reused_name() -> (Bank, TestGrant) {
 fn an_export_follows_a_user_and_not_a_name() {
     let (mut bank, successor) = with_reused_name();
     let exports = bank.signed("reused");
-    for (user, grants, absent) in [
-        (SECOND[2], vec![successor[0]], "reader"),
-        ("berg", vec![MINE[0], SECOND[0]], "auditor"),
-    ] {
+    for (user, grants, absent) in
+        [(SECOND[2], vec![successor[0]], "reader"), ("berg", vec![MINE[0], SECOND[0]], "auditor")]
+    {
         let report = exports.export(&of_user(user)).unwrap();
         assert_eq!(outcome_of(&report), WARNED, "{report}");
-        assert_eq!(
-            Vec::from_iter(report.partial.unwrap().selection.grants),
-            grants
-        );
+        assert_eq!(Vec::from_iter(report.partial.unwrap().selection.grants), grants);
         assert!(!exports.text("partial/records.jsonl").contains(absent));
     }
     // The records must show that each claimed name was the user's.
     let claim = exports.text("partial/selection.json");
     let claim = claim.replace(r#""other_names":["#, r#""other_names":["ben","#);
-    exports
-        .away
-        .put("out/partial/selection.json", claim.as_bytes());
-    assert_eq!(
-        outcome_of(&exports.verify()),
-        (VerificationResult::Tampered, "foreign")
-    );
+    exports.away.put("out/partial/selection.json", claim.as_bytes());
+    assert_eq!(outcome_of(&exports.verify()), (VerificationResult::Tampered, "foreign"));
 }
 
 #[test]
@@ -688,10 +600,7 @@ fn a_name_with_several_former_holders_needs_an_id() {
         bank.add("baseline", None, &format!("{user},{fields}"));
     }
     let exports = bank.signed("former");
-    let error = exports
-        .export(&of_user(successor[2]))
-        .unwrap_err()
-        .to_string();
+    let error = exports.export(&of_user(successor[2])).unwrap_err().to_string();
     let ids = ": usr_0000000000000001 (now `berg`), usr_0000000000000002 (last `anna@";
     assert!(error.contains(ids), "{error}");
     for (id, grants) in [(1, 2), (2, 1)] {
@@ -705,17 +614,9 @@ fn a_name_with_several_former_holders_needs_an_id() {
 fn an_export_by_id_has_the_parts_of_the_grant() {
     let mut bank = Bank::new();
     let part = ["Part00000001", "mine/other", MINE[2], "other"];
-    bank.admin(
-        "grant_put",
-        part[0],
-        part[1],
-        r#","fields":[["parent","","Mine00000001"]]"#,
-    );
+    bank.admin("grant_put", part[0], part[1], r#","fields":[["parent","","Mine00000001"]]"#);
     bank.call(&[MINE, part, SECOND]);
     let report = bank.signed("parts").export(&of_grant(MINE[0])).unwrap();
     assert_eq!(outcome_of(&report), WARNED, "{report}");
-    assert_eq!(
-        Vec::from_iter(report.partial.unwrap().selection.grants),
-        [MINE[0], part[0]]
-    );
+    assert_eq!(Vec::from_iter(report.partial.unwrap().selection.grants), [MINE[0], part[0]]);
 }

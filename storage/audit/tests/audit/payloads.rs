@@ -57,11 +57,7 @@ impl Captured {
         }
         audit_log.checkpoint();
         folder.write(&audit_log);
-        Self {
-            audit_log,
-            folder,
-            calls,
-        }
+        Self { audit_log, folder, calls }
     }
 
     /// The name, below the folder, of the file with this position.
@@ -113,9 +109,7 @@ fn each_kind_of_damage_is_named_and_leaves_the_result_unchanged() {
     let report = verify_with_payloads(&log.folder.root, &VerifyOptions::default());
     let payloads = report.payloads.clone().unwrap();
     let damage = payloads.damage.iter();
-    let damage: Vec<_> = damage
-        .map(|one| (one.fault, one.first_record, one.count))
-        .collect();
+    let damage: Vec<_> = damage.map(|one| (one.fault, one.first_record, one.count)).collect();
     let index = |call: usize| log.calls[call].0;
     let expected = [
         (PayloadFault::Missing, index(0), 3),
@@ -175,10 +169,7 @@ fn a_reader_notices_repair_and_expiry_while_it_is_open() {
 
     let (index, _, payload) = log.calls[4];
     let (at, bytes) = (u64::MAX, u32::MAX);
-    for absurd in [
-        PayloadRef { at, ..payload },
-        PayloadRef { bytes, ..payload },
-    ] {
+    for absurd in [PayloadRef { at, ..payload }, PayloadRef { bytes, ..payload }] {
         assert!(files.read(index, &absurd).unwrap_err().is_damage());
     }
 }

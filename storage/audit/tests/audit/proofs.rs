@@ -14,9 +14,7 @@ use tollbook_audit::tree::{Hash, Tree, leaf_hash};
 use crate::audit_log::{AuditLog, key, trust};
 
 fn leaves(count: u64) -> Vec<Hash> {
-    (0..count)
-        .map(|n| leaf_hash(n.to_string().as_bytes()))
-        .collect()
+    (0..count).map(|n| leaf_hash(n.to_string().as_bytes())).collect()
 }
 
 fn root(leaves: &[Hash]) -> Hash {
@@ -51,11 +49,7 @@ fn path(at: usize, leaves: &[Hash]) -> Vec<Hash> {
 /// SUBPROOF of section 2.1.2.
 fn subproof(old: usize, leaves: &[Hash], is_old: bool) -> Vec<Hash> {
     if old == leaves.len() {
-        return if is_old {
-            Vec::new()
-        } else {
-            vec![root(leaves)]
-        };
+        return if is_old { Vec::new() } else { vec![root(leaves)] };
     }
     let (left, right) = leaves.split_at(split(leaves.len()));
     let (mut proof, beside) = if old <= left.len() {
@@ -73,12 +67,7 @@ fn made(mut parts: SubtreeRoots, leaves: &[Hash]) -> Vec<Hash> {
 }
 
 fn proof(at: u64, hashes: Vec<Hash>) -> Proof {
-    Proof {
-        record: at.to_string(),
-        index: at,
-        hashes,
-        note: String::new(),
-    }
+    Proof { record: at.to_string(), index: at, hashes, note: String::new() }
 }
 
 #[test]
@@ -93,10 +82,7 @@ fn every_record_of_every_small_tree_is_proved_as_the_definition_says() {
             assert_eq!(good.root(size), Some(whole), "{at} of {size}");
             // The proof fails at any other index, and with a hash added or removed.
             for other in (0..size + 2).filter(|other| *other != at) {
-                let moved = Proof {
-                    index: other,
-                    ..good.clone()
-                };
+                let moved = Proof { index: other, ..good.clone() };
                 assert_ne!(moved.root(size), Some(whole), "{at} as {other} of {size}");
             }
             let mut more = hashes.clone();
@@ -126,10 +112,7 @@ fn consistency_proofs_of_small_trees_match_the_definition() {
             for at in 0..hashes.len() {
                 let mut spoilt = hashes.clone();
                 spoilt[at][0] ^= 1;
-                assert!(
-                    !is_consistent(begun, after, &spoilt),
-                    "{old} to {new}, hash {at}"
-                );
+                assert!(!is_consistent(begun, after, &spoilt), "{old} to {new}, hash {at}");
             }
             let mut more = hashes.clone();
             more.push([0; 32]);
@@ -183,10 +166,7 @@ fn a_proof_is_read_as_it_was_written_and_every_changed_byte_is_found() {
     assert!(text.starts_with("c2sp.org/tlog-proof@v1\nextra "));
     assert_eq!(Proof::parse(&text).as_ref(), Ok(&proof));
     spoil(&text, |text| Proof::parse(text)?.check(&trust()).map(drop));
-    let shown = Proof {
-        record: "{\u{1b}[2J}".to_owned(),
-        ..proof
-    };
+    let shown = Proof { record: "{\u{1b}[2J}".to_owned(), ..proof };
     assert_eq!(Proof::parse(&shown.to_string()), Err(ProofError::Syntax));
     let alone = text.lines().filter(|line| !line.starts_with("extra "));
     let alone = alone.collect::<Vec<_>>().join("\n");
@@ -207,17 +187,10 @@ fn a_consistency_proof_distinguishes_appending_from_rewriting() {
     };
     let text = growth.to_string();
     assert_eq!(ConsistencyProof::parse(&text).as_ref(), Ok(&growth));
-    spoil(&text, |text| {
-        ConsistencyProof::parse(text)?
-            .check(before, &trust())
-            .map(drop)
-    });
+    spoil(&text, |text| ConsistencyProof::parse(text)?.check(before, &trust()).map(drop));
     // The same key has signed another root of that size before.
     let known = trust().open(&Note::parse(before.as_bytes()).unwrap());
-    let other = Checkpoint {
-        root: [9; 32],
-        ..known.unwrap()
-    };
+    let other = Checkpoint { root: [9; 32], ..known.unwrap() };
     let other = key().sign(&other);
     assert_eq!(growth.check(&other, &trust()), Err(ProofError::Forked));
     assert_eq!(growth.check(after, &trust()), Err(ProofError::Other));

@@ -62,10 +62,7 @@ fn a_pruned_log_and_its_older_checkpoints_verify() {
     for known in [None, Some("kept")] {
         let report = verify(&folder, known);
         assert_eq!(outcome_of(&report), PRUNED, "{report}");
-        assert_eq!(
-            (report.first_record, report.records),
-            (before, audit_log.head.size())
-        );
+        assert_eq!((report.first_record, report.records), (before, audit_log.head.size()));
         assert!(report.to_string().contains("records are gone"), "{report}");
     }
     // The log's own checkpoints from the pruned range are checked too.
@@ -82,22 +79,14 @@ fn a_pruned_log_and_its_older_checkpoints_verify() {
     spoilt[0] ^= 1;
     folder.put("log/tile/0/000", &spoilt);
     let damaged = verify(&folder, Some("kept"));
-    assert_eq!(
-        outcome_of(&damaged),
-        (VerificationResult::Unreadable, "read"),
-        "{damaged}"
-    );
+    assert_eq!(outcome_of(&damaged), (VerificationResult::Unreadable, "read"), "{damaged}");
     folder.put("log/tile/0/000", &leaves);
     let mut other = AuditLog::new();
     other.call(7);
     other.checkpoint();
     folder.put("other", other.notes.first_key_value().unwrap().1);
     let forged = verify(&folder, Some("other"));
-    assert_eq!(
-        outcome_of(&forged),
-        (VerificationResult::Diverged, "root"),
-        "{forged}"
-    );
+    assert_eq!(outcome_of(&forged), (VerificationResult::Diverged, "root"), "{forged}");
 }
 
 #[test]
@@ -106,42 +95,19 @@ fn pruned_records_are_inconclusive_and_the_log_can_continue() {
     folder.put("kept", audit_log.notes.first_key_value().unwrap().1);
     prune(&folder, before).unwrap();
     // A client's receipt for a pruned record.
-    let seen = ClientReceipt {
-        log: ORIGIN.into(),
-        index: 5,
-        frame: [7; 32],
-    };
-    let options = VerifyOptions {
-        seen: Some(seen),
-        ..VerifyOptions::default()
-    };
+    let seen = ClientReceipt { log: ORIGIN.into(), index: 5, frame: [7; 32] };
+    let options = VerifyOptions { seen: Some(seen), ..VerifyOptions::default() };
     let report = dir::verify(&folder.root, &options);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Incomplete, "part"),
-        "{report}"
-    );
-    let chain = VerifyOptions {
-        depth: Depth::Chain,
-        ..VerifyOptions::default()
-    };
+    assert_eq!(outcome_of(&report), (VerificationResult::Incomplete, "part"), "{report}");
+    let chain = VerifyOptions { depth: Depth::Chain, ..VerifyOptions::default() };
     let chain = dir::verify(&folder.root, &chain);
-    assert_eq!(
-        outcome_of(&chain),
-        (VerificationResult::Incomplete, "part"),
-        "{chain}"
-    );
+    assert_eq!(outcome_of(&chain), (VerificationResult::Incomplete, "part"), "{chain}");
     let told = evidence::report(
         &folder.root,
         &evidence::EvidenceQuery::default(),
         &VerifyOptions::default(),
     );
-    assert_eq!(
-        outcome_of(told.verification()),
-        PRUNED,
-        "{}",
-        told.verification()
-    );
+    assert_eq!(outcome_of(told.verification()), PRUNED, "{}", told.verification());
 
     // A node can continue the pruned log, and build proofs from it.
     let mut tiles = TileWriter::open(&folder.root).unwrap();
@@ -173,11 +139,7 @@ fn a_missing_beginning_is_tampering_without_a_signed_prune_record() {
     prune(&folder, before).unwrap();
     fs::remove_dir_all(folder.root.join("log/tile")).unwrap();
     let unreadable = verify(&folder, None);
-    assert_eq!(
-        outcome_of(&unreadable),
-        (VerificationResult::Unreadable, "read"),
-        "{unreadable}"
-    );
+    assert_eq!(outcome_of(&unreadable), (VerificationResult::Unreadable, "read"), "{unreadable}");
 
     // An unsigned `prune` record does not authorise pruning.
     let mut audit_log = long();
@@ -222,11 +184,7 @@ fn a_node_that_joins_after_pruning_needs_only_the_tree_edge() {
     assert_eq!(outcome_of(&verify(&folder, None)), PRUNED);
     // It cannot verify a checkpoint from before it joined.
     let known = verify(&folder, Some("kept"));
-    assert_eq!(
-        outcome_of(&known),
-        (VerificationResult::Unreadable, "read"),
-        "{known}"
-    );
+    assert_eq!(outcome_of(&known), (VerificationResult::Unreadable, "read"), "{known}");
 }
 
 #[test]
@@ -242,10 +200,7 @@ fn nothing_is_pruned_if_the_tiles_do_not_match_the_records() {
     assert!(prune(&folder, before).is_err());
     // Pruning does nothing at an index where no segment begins.
     assert_eq!(prune(&folder, before + 1).unwrap().segments, 0);
-    assert_eq!(
-        dir::segments(&folder.root).unwrap().len(),
-        audit_log.segments.len()
-    );
+    assert_eq!(dir::segments(&folder.root).unwrap().len(), audit_log.segments.len());
 }
 
 /// Segments that are each longer than a tile, with checkpoints in the middle of tiles.

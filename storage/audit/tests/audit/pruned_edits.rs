@@ -69,11 +69,7 @@ impl PrunedLog {
         tiles.extend(audit_log.head.size(), u64::MAX).unwrap();
         prune(&folder, *first).unwrap();
         let (audit_log, first) = (audit_log.clone(), *first);
-        Self {
-            audit_log,
-            folder,
-            first,
-        }
+        Self { audit_log, folder, first }
     }
 
     fn verify(&self) -> Report {
@@ -81,10 +77,7 @@ impl PrunedLog {
     }
 
     fn frames(&self) -> impl Iterator<Item = &Frame> {
-        self.audit_log
-            .frames
-            .iter()
-            .filter(|frame| frame.first_index >= self.first)
+        self.audit_log.frames.iter().filter(|frame| frame.first_index >= self.first)
     }
 
     fn remove(&self, name: &str) {
@@ -137,17 +130,9 @@ impl PrunedLog {
 
     /// Cuts, removes or renames a segment.
     fn edit_segment(&self, draw: &mut SeededDraws) -> Place {
-        let names: Vec<u64> = self
-            .audit_log
-            .segments
-            .range(self.first..)
-            .map(|one| *one.0)
-            .collect();
-        let starts = |first: u64| {
-            self.frames()
-                .find(|frame| frame.first_index == first)
-                .unwrap()
-        };
+        let names: Vec<u64> =
+            self.audit_log.segments.range(self.first..).map(|one| *one.0).collect();
+        let starts = |first: u64| self.frames().find(|frame| frame.first_index == first).unwrap();
         match draw.below(4) {
             0 => {
                 let frame = draw.of(self.frames());
@@ -155,8 +140,7 @@ impl PrunedLog {
                 let at = usize::try_from(frame.segment_offset).unwrap();
                 let end = at + 1 + draw.below(frame.bytes.len() - 1);
                 let place = self.replace(frame, &frame.bytes);
-                self.folder
-                    .put(&format!("log/{}", place.0), &segment[..end]);
+                self.folder.put(&format!("log/{}", place.0), &segment[..end]);
                 place
             }
             1 => {
@@ -165,20 +149,13 @@ impl PrunedLog {
             }
             2 => {
                 self.remove(&segment_file(names[1]));
-                (
-                    segment_file(names[2]),
-                    Some(starts(names[1]).frame_no),
-                    Some(names[1]),
-                )
+                (segment_file(names[2]), Some(starts(names[1]).frame_no), Some(names[1]))
             }
             _ => {
                 let name = 1 + draw.below(usize::try_from(self.first).unwrap() - 1) as u64;
                 self.remove(&segment_file(self.first));
                 let file = segment_file(name);
-                self.folder.put(
-                    &format!("log/{file}"),
-                    &self.audit_log.segments[&self.first],
-                );
+                self.folder.put(&format!("log/{file}"), &self.audit_log.segments[&self.first]);
                 (file, Some(starts(self.first).frame_no), Some(name))
             }
         }
@@ -217,11 +194,8 @@ fn every_edit_of_a_pruned_log_is_tampering_at_its_place() {
     let audit_log = audit_log();
     for seed in 0..SEEDS {
         let subject = PrunedLog::new("pruned edits", &audit_log);
-        let mut draw = SeededDraws(
-            blake3::Hasher::new()
-                .update(&seed.to_le_bytes())
-                .finalize_xof(),
-        );
+        let mut draw =
+            SeededDraws(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof());
         let place = match seed % 4 {
             0 | 1 => subject.edit_frame(&mut draw),
             2 => subject.edit_segment(&mut draw),
@@ -231,22 +205,11 @@ fn every_edit_of_a_pruned_log_is_tampering_at_its_place() {
         if seed % 4 != 3 && draw.below(4) == 0 {
             fs::remove_dir_all(subject.folder.root.join("log/tile")).unwrap();
         }
-        log_copies::copy(
-            &subject.folder.root,
-            log_copies::place(&format!("pruned-edit-{seed}")),
-        );
+        log_copies::copy(&subject.folder.root, log_copies::place(&format!("pruned-edit-{seed}")));
         let report = subject.verify();
-        assert_eq!(
-            report.verdict,
-            VerificationResult::Tampered,
-            "seed {seed}: {report}"
-        );
+        assert_eq!(report.verdict, VerificationResult::Tampered, "seed {seed}: {report}");
         let found = report.finding.clone().unwrap();
-        assert_eq!(
-            (found.file, found.frame, found.record),
-            place,
-            "seed {seed}: {report}"
-        );
+        assert_eq!((found.file, found.frame, found.record), place, "seed {seed}: {report}");
     }
 }
 
@@ -257,15 +220,9 @@ fn an_unsigned_newer_record_does_not_hide_a_missing_beginning() {
     audit_log.raw_entry(&[br#"{"v":3,"k":"later"}"#.to_vec()]);
     let next = *audit_log.segments.range(first + 1..).next().unwrap().0;
     let subject = PrunedLog::new("pruned newer", &(audit_log, first));
-    assert_eq!(
-        outcome_of(&subject.verify()),
-        (VerificationResult::Unreadable, "unsupported")
-    );
+    assert_eq!(outcome_of(&subject.verify()), (VerificationResult::Unreadable, "unsupported"));
     prune(&subject.folder, next).unwrap();
-    assert_eq!(
-        outcome_of(&subject.verify()),
-        (VerificationResult::Tampered, "segment_name")
-    );
+    assert_eq!(outcome_of(&subject.verify()), (VerificationResult::Tampered, "segment_name"));
 }
 
 #[test]
@@ -274,8 +231,5 @@ fn a_pruned_log_with_the_wrong_trust_file_is_not_tampered() {
     let other = LogKey::from_seed("other.example/log", &[9; 32]).unwrap();
     let trust = tollbook_audit::trust::single_signer_text(&other.verifier());
     subject.folder.put("trust.policy", trust.as_bytes());
-    assert_eq!(
-        outcome_of(&subject.verify()),
-        (VerificationResult::Unreadable, "other_log")
-    );
+    assert_eq!(outcome_of(&subject.verify()), (VerificationResult::Unreadable, "other_log"));
 }

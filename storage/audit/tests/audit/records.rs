@@ -15,12 +15,7 @@ const GOLDEN: &str = include_str!("golden/records.jsonl");
 const CALL: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
 
 fn common(call: Option<&str>) -> Common<'_> {
-    Common {
-        version: RecordVersion::One,
-        call,
-        t: Micros(1_780_000_000_123_456),
-        node: 3,
-    }
+    Common { version: RecordVersion::One, call, t: Micros(1_780_000_000_123_456), node: 3 }
 }
 
 fn encode(call: Option<&str>, record: &Record<'_>) -> String {
@@ -30,11 +25,7 @@ fn encode(call: Option<&str>, record: &Record<'_>) -> String {
 }
 
 pub(crate) const SERVER: &str = "9b2f1c1e-0000-4000-8000-0000000000aa";
-const POLICY: PolicyRef<'_> = PolicyRef {
-    name: "shop",
-    revision: 4,
-    digest: "aa11",
-};
+const POLICY: PolicyRef<'_> = PolicyRef { name: "shop", revision: 4, digest: "aa11" };
 pub(crate) const RESERVATION: Reservation<'_> = Reservation {
     counter: "refunds",
     window: "day",
@@ -114,12 +105,8 @@ pub(crate) const ADMIN: AdminRecord<'_> = AdminRecord {
     fields: &[],
 };
 
-pub(crate) const DENY_AUTH: DenyAuth<'_> = DenyAuth {
-    source: "192.0.2.0/24",
-    reason: "revoked",
-    grant: Some("Gr4nt0000001"),
-    count: 3,
-};
+pub(crate) const DENY_AUTH: DenyAuth<'_> =
+    DenyAuth { source: "192.0.2.0/24", reason: "revoked", grant: Some("Gr4nt0000001"), count: 3 };
 
 const GENESIS: GenesisRecord<'_> = GenesisRecord {
     origin: "acme.example/tollbook/1",
@@ -158,12 +145,8 @@ const KEY: KeyRecord<'_> = KeyRecord {
     signatures: None,
 };
 
-pub(crate) const REFUSED: RefusedRecord<'_> = RefusedRecord {
-    gs: 10,
-    grant: "Gr4nt0000001",
-    reason: "malformed",
-    count: 51,
-};
+pub(crate) const REFUSED: RefusedRecord<'_> =
+    RefusedRecord { gs: 10, grant: "Gr4nt0000001", reason: "malformed", count: 51 };
 
 const SEAL: SealRecord<'_> = SealRecord {
     chain: "ab",
@@ -178,11 +161,8 @@ const SEAL: SealRecord<'_> = SealRecord {
 
 pub(crate) const STATE: StateRecord<'_> = StateRecord { digest: "a9" };
 
-pub(crate) const ACCESS: Access<'_> = Access {
-    actor: "0perat0r0001",
-    action: "read",
-    query: Some("grant=ci-bot"),
-};
+pub(crate) const ACCESS: Access<'_> =
+    Access { actor: "0perat0r0001", action: "read", query: Some("grant=ci-bot") };
 
 pub(crate) const ERASE: EraseRecord<'_> = EraseRecord {
     actor: "0perat0r0001",
@@ -199,11 +179,8 @@ pub(crate) const MANIFEST: Manifest<'_> = Manifest {
     after: "0f",
 };
 
-pub(crate) const PRUNE: PruneRecord<'_> = PruneRecord {
-    actor: "0perat0r0001",
-    before: 0,
-    objects: "0b",
-};
+pub(crate) const PRUNE: PruneRecord<'_> =
+    PruneRecord { actor: "0perat0r0001", before: 0, objects: "0b" };
 
 pub(crate) fn short_intent() -> IntentRecord<'static> {
     IntentRecord {
@@ -235,41 +212,19 @@ fn samples() -> Vec<String> {
         credentials: &[],
         ..OUTCOME
     };
-    let clock = ClockRecord {
-        stamp: Micros(5),
-        accepted: true,
-    };
-    let member = |node, role| Member {
-        node,
-        role,
-        key: "n+00000000+BA==",
-    };
+    let clock = ClockRecord { stamp: Micros(5), accepted: true };
+    let member = |node, role| Member { node, role, key: "n+00000000+BA==" };
     let members = &[member(1, "voter"), member(7, "learner")];
-    let stop = NodeRecord {
-        event: "stop",
-        start: None,
-        ..NODE
-    };
-    let lead = NodeRecord {
-        event: "lead",
-        term: Some(5),
-        ..NodeRecord::default()
-    };
-    let recovered = NodeRecord {
-        event: "recovered",
-        boot: NODE.boot,
-        epoch: Some(8),
-        ..NodeRecord::default()
-    };
+    let stop = NodeRecord { event: "stop", start: None, ..NODE };
+    let lead = NodeRecord { event: "lead", term: Some(5), ..NodeRecord::default() };
+    let recovered =
+        NodeRecord { event: "recovered", boot: NODE.boot, epoch: Some(8), ..NodeRecord::default() };
     let config = ConfigRecord { epoch: 2, members };
     let census = CensusRecord {
         unused: &[],
         grants: &[("Gr4nt0000001", 10), ("Gr4nt0000002", INTEGER_MAX + 1)],
     };
-    let shown = IntentRecord {
-        clear: &[("args.repo", "\"acme/site\"")],
-        ..short_intent()
-    };
+    let shown = IntentRecord { clear: &[("args.repo", "\"acme/site\"")], ..short_intent() };
     vec![
         encode(None, &Record::Access(ACCESS)),
         encode(None, &Record::Admin(ADMIN)),
@@ -301,11 +256,7 @@ fn samples() -> Vec<String> {
 #[test]
 fn every_kind_has_its_golden_bytes() {
     let golden: Vec<&str> = GOLDEN.lines().collect();
-    assert_eq!(
-        samples(),
-        golden,
-        "a change of these bytes forks every log that exists"
-    );
+    assert_eq!(samples(), golden, "a change of these bytes forks every log that exists");
 }
 
 #[test]
@@ -317,16 +268,10 @@ fn version_2_intents_encode_their_version_and_client_context() {
         ..short_intent()
     };
     let mut out = Vec::new();
-    let common = Common {
-        version: RecordVersion::Two,
-        ..common(Some(CALL))
-    };
+    let common = Common { version: RecordVersion::Two, ..common(Some(CALL)) };
     Record::Intent(intent).encode(&common, &mut out);
     let text = String::from_utf8(out).expect("JSON is UTF-8");
-    assert!(
-        text.starts_with(r#"{"v":2,"k":"intent","call":"01890a5d-"#),
-        "{text}"
-    );
+    assert!(text.starts_with(r#"{"v":2,"k":"intent","call":"01890a5d-"#), "{text}");
     let end = format!(r#","from":"192.0.2.7","resumes":"{CALL}","sign_in":"S1gn1n000001"}}"#);
     assert!(text.ends_with(&end), "{text}");
 }
@@ -358,35 +303,22 @@ fn the_fields_that_matter_are_read_as_they_were_written() {
     let outcome = RecordView::parse(lines[18].as_bytes()).expect("an outcome");
     assert!(outcome.late);
     assert_eq!(outcome.status.map(|text| text.raw()), Some("not_sent"));
-    let genesis = RecordView::parse(lines[7].as_bytes())
-        .expect("genesis")
-        .genesis
-        .expect("its fields");
+    let genesis =
+        RecordView::parse(lines[7].as_bytes()).expect("genesis").genesis.expect("its fields");
     assert_eq!(
         genesis.prior.map(|text| text.decode().into_owned()),
         Some("old\n12\nroot\n".into())
     );
-    let seal = RecordView::parse(lines[22].as_bytes())
-        .expect("a seal")
-        .seal
-        .expect("its fields");
-    assert_eq!(
-        (seal.index, seal.frame, seal.term, seal.log_index),
-        (10, 9, 2, 40)
-    );
-    let begun: Vec<_> = lines
-        .iter()
-        .filter_map(|line| RecordView::parse(line.as_bytes()).unwrap().epoch)
-        .collect();
+    let seal = RecordView::parse(lines[22].as_bytes()).expect("a seal").seal.expect("its fields");
+    assert_eq!((seal.index, seal.frame, seal.term, seal.log_index), (10, 9, 2, 40));
+    let begun: Vec<_> =
+        lines.iter().filter_map(|line| RecordView::parse(line.as_bytes()).unwrap().epoch).collect();
     assert_eq!(begun, [2, 3, 8], "config, key, recovered");
     let lead = RecordView::parse(lines[16].as_bytes()).expect("who leads");
     assert_eq!(lead.term, Some(5));
     let key = RecordView::parse(lines[11].as_bytes()).expect("a key").key;
     let key = key.expect("its fields");
-    assert_eq!(
-        (key.former.raw(), key.log_key.raw()),
-        (KEY.former, KEY.log_key)
-    );
+    assert_eq!((key.former.raw(), key.log_key.raw()), (KEY.former, KEY.log_key));
 }
 
 #[test]
@@ -396,56 +328,16 @@ fn a_node_record_must_have_exactly_the_fields_of_its_event() {
     let bare = NodeRecord::default();
     let (lead, recovered) = ("lead", "recovered");
     for (text, name) in [
-        (
-            node(
-                "start",
-                NodeRecord {
-                    start: None,
-                    ..NODE
-                },
-            ),
-            "start",
-        ),
-        (
-            node(
-                "refused",
-                NodeRecord {
-                    start: None,
-                    ..NODE
-                },
-            ),
-            "start",
-        ),
+        (node("start", NodeRecord { start: None, ..NODE }), "start"),
+        (node("refused", NodeRecord { start: None, ..NODE }), "start"),
         (node("stop", bare), "boot"),
         (node(lead, bare), "term"),
-        (
-            node(
-                lead,
-                NodeRecord {
-                    boot: Some(1),
-                    term: Some(1),
-                    ..bare
-                },
-            ),
-            "term",
-        ),
+        (node(lead, NodeRecord { boot: Some(1), term: Some(1), ..bare }), "term"),
         (node(recovered, bare), "boot"),
-        (
-            node(
-                recovered,
-                NodeRecord {
-                    boot: Some(1),
-                    ..bare
-                },
-            ),
-            "epoch",
-        ),
+        (node(recovered, NodeRecord { boot: Some(1), ..bare }), "epoch"),
     ] {
         let error = RecordView::parse(text.as_bytes()).expect_err("a field is missing");
-        assert!(
-            matches!(error, RecordError::Field { name: found, .. } if found == name),
-            "{text}"
-        );
+        assert!(matches!(error, RecordError::Field { name: found, .. } if found == name), "{text}");
     }
     let text = node("stop", NODE);
     let error = RecordView::parse(text.as_bytes()).expect_err("one more field");
@@ -456,10 +348,7 @@ fn a_node_record_must_have_exactly_the_fields_of_its_event() {
 fn a_cut_record_is_never_read() {
     for line in GOLDEN.lines() {
         for length in 0..line.len() {
-            assert!(
-                RecordView::parse(&line.as_bytes()[..length]).is_err(),
-                "{length} of {line}"
-            );
+            assert!(RecordView::parse(&line.as_bytes()[..length]).is_err(), "{length} of {line}");
         }
     }
 }
@@ -478,16 +367,10 @@ fn no_byte_outside_the_texts_of_a_record_can_be_dropped_or_doubled() {
             }
             let mut dropped = good.to_vec();
             dropped.remove(at);
-            assert!(
-                RecordView::parse(&dropped).is_err(),
-                "dropped {at} of {line}"
-            );
+            assert!(RecordView::parse(&dropped).is_err(), "dropped {at} of {line}");
             let mut doubled = good.to_vec();
             doubled.insert(at, good[at]);
-            assert!(
-                RecordView::parse(&doubled).is_err(),
-                "doubled {at} of {line}"
-            );
+            assert!(RecordView::parse(&doubled).is_err(), "doubled {at} of {line}");
         }
         assert!(RecordView::parse(&[good, b" "].concat()).is_err());
     }
@@ -531,11 +414,7 @@ fn non_canonical_records_are_rejected() {
         ("\"index\":10", "\"index\":9007199254740992", "index"),
         ("\"index\":10", "\"index\":99999999999999999999", "index"),
         ("\"index\":10", "\"index\":null", "index"),
-        (
-            "\"config_epoch\":1",
-            "\"config_epoch\":4294967296",
-            "config_epoch",
-        ),
+        ("\"config_epoch\":1", "\"config_epoch\":4294967296", "config_epoch"),
         ("\"node\":3", "\"node\":4294967296", "node"),
         ("\"chain\":\"ab\"", "\"chain\":7", "chain"),
         ("\"chain\":\"ab\"", "\"chain\":\"a\\u0062\"", "chain"),
@@ -555,15 +434,9 @@ fn non_canonical_records_are_rejected() {
         ("\"k\":\"seal\"", "\"k\":\"sael\"", RecordError::Kind),
         ("{\"v\"", "[\"v\"", RecordError::Syntax),
     ] {
-        assert_eq!(
-            RecordView::parse(seal.replace(from, to).as_bytes()),
-            Err(error)
-        );
+        assert_eq!(RecordView::parse(seal.replace(from, to).as_bytes()), Err(error));
     }
-    assert_eq!(
-        RecordView::parse(b"{\"v\":1,\"k\":\"\xff\""),
-        Err(RecordError::Syntax)
-    );
+    assert_eq!(RecordView::parse(b"{\"v\":1,\"k\":\"\xff\""), Err(RecordError::Syntax));
     let long = vec![b' '; RECORD_BYTES_MAX + 1];
     assert_eq!(RecordView::parse(&long), Err(RecordError::Syntax));
 }
@@ -580,10 +453,7 @@ fn controls_and_line_tricks_are_escaped_and_all_else_is_raw() {
     let text = encode(None, &node);
     let expected =
         "a\\u0000\\u001b[31m\\u007f\\u0085\\u2028\\u202e\\u2066\\ufeff\\\"\\\\/é日\u{1f600}";
-    assert!(
-        text.contains(&format!("\"event\":\"{expected}\",")),
-        "{text}"
-    );
+    assert!(text.contains(&format!("\"event\":\"{expected}\",")), "{text}");
     assert!(RecordView::parse(text.as_bytes()).is_ok());
 }
 
@@ -600,26 +470,14 @@ fn a_text_at_its_limit_is_whole_and_one_byte_more_is_cut_at_a_character() {
             }),
         );
         let (_, rest) = encoded.split_once("\"event\":\"").expect("the field");
-        rest.split_once("\",\"boot\"")
-            .expect("the next field")
-            .0
-            .to_owned()
+        rest.split_once("\",\"boot\"").expect("the next field").0.to_owned()
     };
     let whole = "é".repeat(64);
     assert_eq!(event(&whole), whole);
     assert_eq!(event(&format!("{whole}x")), format!("{}…", "é".repeat(62)));
     // Escapes count at their encoded length, and are never split.
     let escapes = "\n".repeat(21);
-    assert_eq!(
-        event(&format!("{escapes}xx")),
-        format!("{}xx", "\\u000a".repeat(21))
-    );
-    assert_eq!(
-        event(&format!("{escapes}xxx")),
-        format!("{}…", "\\u000a".repeat(20))
-    );
-    assert_eq!(
-        event(&"\n".repeat(100_000)),
-        format!("{}…", "\\u000a".repeat(20))
-    );
+    assert_eq!(event(&format!("{escapes}xx")), format!("{}xx", "\\u000a".repeat(21)));
+    assert_eq!(event(&format!("{escapes}xxx")), format!("{}…", "\\u000a".repeat(20)));
+    assert_eq!(event(&"\n".repeat(100_000)), format!("{}…", "\\u000a".repeat(20)));
 }

@@ -42,9 +42,7 @@ fn act(
 }
 
 fn raw(log: &mut AuditLog, kind: &str, call: Option<u64>, rest: &str) {
-    let call = call.map_or_else(String::new, |call| {
-        format!(r#""call":"{}","#, call_id(call))
-    });
+    let call = call.map_or_else(String::new, |call| format!(r#""call":"{}","#, call_id(call)));
     let t = log.meta.wall_us.0;
     let record = format!(r#"{{"v":2,"k":"{kind}",{call}"t":{t},"node":1,{rest}}}"#);
     log.raw_entry(&[record.into_bytes()]);
@@ -106,10 +104,7 @@ fn a_recheck_is_in_every_format_and_its_violations_are_next_to_the_result() {
         result: "violated".to_owned(),
     });
     let counts = "Result: violated. Allowed calls: 1,200 confirmed, 2 violated, 3 not checkable.";
-    assert_on_page(
-        &evidence,
-        &[counts, "found 2 allowed calls that should not"],
-    );
+    assert_on_page(&evidence, &[counts, "found 2 allowed calls that should not"]);
     let csv = written(&evidence, Format::Csv);
     assert!(csv.contains(counts) && !csv.contains("policy decisions"));
     let json = r#""recheck":{"result":"violated","confirmed":1200,"violated":2,"not_checkable":3}"#;
@@ -159,26 +154,11 @@ fn eventful() -> AuditLog {
     }
     act(&mut log, ["recover", "recover", "fire"], 0, &[]);
     for name in ["a", "b", "c", "d", "e"] {
-        act(
-            &mut log,
-            ["anna", "lock_add", name],
-            1,
-            &[("reason", "", "leak")],
-        );
+        act(&mut log, ["anna", "lock_add", name], 1, &[("reason", "", "leak")]);
     }
-    act(
-        &mut log,
-        [TOKEN, "vault_rotate", ""],
-        2,
-        &[("reason", "", "leaked")],
-    );
+    act(&mut log, [TOKEN, "vault_rotate", ""], 2, &[("reason", "", "leaked")]);
     act(&mut log, ["anna", "credential_set", "signing:5"], 1, &[]);
-    act(
-        &mut log,
-        ["anna", "user_erase", "carl"],
-        0,
-        &[("keys", "", "2")],
-    );
+    act(&mut log, ["anna", "user_erase", "carl"], 0, &[("keys", "", "2")]);
     for day in 0..3 {
         let day = day * 86_400_000_000_u64;
         let rest = format!(r#""actor":"anna","grant":"Gr4nt0000001","day":{day}"#);
@@ -242,10 +222,7 @@ fn with_request(log: &mut AuditLog, call: u64, request: &str, reason: Option<&st
         message: None,
     });
     log.gs += 1;
-    let record = IntentRecord {
-        request: Some(request),
-        ..intent(log.gs, verdict)
-    };
+    let record = IntentRecord { request: Some(request), ..intent(log.gs, verdict) };
     log.entry(&[(Some(&call_id(call)), Record::Intent(record))]);
 }
 

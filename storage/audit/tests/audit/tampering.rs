@@ -22,16 +22,9 @@ fn a_log_closed_by_an_orderly_stop_is_valid() {
     assert!(audit_log.head.size() >= 100);
     assert_eq!(audit_log.segments.len(), 4);
     let report = audit_log.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{report}");
     assert_eq!(report.exit_code(Strictness::Strict), 0);
-    assert_eq!(
-        (report.records, report.notes, report.segments),
-        (audit_log.head.size(), 4, 4)
-    );
+    assert_eq!((report.records, report.notes, report.segments), (audit_log.head.size(), 4, 4));
     let kinds: u64 = report.kinds.iter().map(|(_, count)| count).sum();
     assert_eq!(kinds, audit_log.head.size());
 }
@@ -43,11 +36,7 @@ fn a_flipped_bit_in_each_byte_is_found_when_the_whole_log_is_read() {
     audit_log.checkpoint();
     for at in 0..audit_log.segments[&0].len() {
         flip(&mut audit_log, 0, at, u8::try_from(at % 8).unwrap());
-        assert_eq!(
-            audit_log.verify().verdict,
-            VerificationResult::Tampered,
-            "byte {at}"
-        );
+        assert_eq!(audit_log.verify().verdict, VerificationResult::Tampered, "byte {at}");
         flip(&mut audit_log, 0, at, u8::try_from(at % 8).unwrap());
     }
 }
@@ -63,11 +52,7 @@ fn a_log_without_its_first_or_a_middle_segment_is_tampered_with() {
     for segment in &segments {
         let mut cut = audit_log.clone();
         cut.segments.remove(segment);
-        let check = if Some(segment) == segments.last() {
-            "short"
-        } else {
-            "segment_name"
-        };
+        let check = if Some(segment) == segments.last() { "short" } else { "segment_name" };
         assert_tampered(&cut, check);
     }
     let mut renamed = audit_log;
@@ -81,20 +66,11 @@ fn a_frame_appended_with_a_valid_chain_is_an_unsealed_tail() {
     let mut audit_log = AuditLog::sample();
     audit_log.denied(&call_id(999));
     let report = audit_log.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Exceptions, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
     assert_eq!(report.unsealed(), 1);
     assert_eq!(report.exit_code(Strictness::Lenient), 0);
     assert_eq!(report.exit_code(Strictness::Strict), 4);
-    assert!(
-        report
-            .to_string()
-            .contains("1 record after the newest checkpoint"),
-        "{report}"
-    );
+    assert!(report.to_string().contains("1 record after the newest checkpoint"), "{report}");
 }
 
 #[test]
@@ -108,29 +84,17 @@ fn a_tail_that_a_crash_left_is_an_exception_only_above_every_checkpoint() {
         let mut torn = audit_log.clone();
         torn.segments.insert(last, whole[..length].to_vec());
         let report = torn.verify();
-        assert_eq!(
-            outcome_of(&report),
-            (VerificationResult::Exceptions, ""),
-            "{report}"
-        );
+        assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
         assert_eq!(report.torn_bytes, (length - sealed) as u64);
     }
     // The file was extended, but its data was never written.
     let mut torn = audit_log.clone();
-    torn.segments
-        .insert(last, [&whole[..sealed], &[0; 5_000]].concat());
+    torn.segments.insert(last, [&whole[..sealed], &[0; 5_000]].concat());
     assert_eq!(torn.verify().torn_bytes, 5_000);
     for kept in sealed..whole.len() {
-        torn.segments.insert(
-            last,
-            [&whole[..kept], &vec![0; whole.len() - kept]].concat(),
-        );
+        torn.segments.insert(last, [&whole[..kept], &vec![0; whole.len() - kept]].concat());
         let report = torn.verify();
-        assert_eq!(
-            outcome_of(&report),
-            (VerificationResult::Exceptions, ""),
-            "{report}"
-        );
+        assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
         assert_eq!(report.torn_bytes, (whole.len() - sealed) as u64);
     }
     // A new segment that is still empty.
@@ -139,15 +103,11 @@ fn a_tail_that_a_crash_left_is_an_exception_only_above_every_checkpoint() {
     assert_eq!(begun.verify().unsealed(), 1);
     // A crash leaves neither garbage nor a torn frame before another segment.
     let mut rubbish = audit_log.clone();
-    rubbish
-        .segments
-        .insert(last, [&whole[..sealed], b"\0\0\0\0rubbish"].concat());
+    rubbish.segments.insert(last, [&whole[..sealed], b"\0\0\0\0rubbish"].concat());
     assert_tampered(&rubbish, "frame");
     let mut followed = audit_log.clone();
     followed.segments.insert(last, whole[..sealed + 9].to_vec());
-    followed
-        .segments
-        .insert(audit_log.head.size() - 1, Vec::new());
+    followed.segments.insert(audit_log.head.size() - 1, Vec::new());
     assert_tampered(&followed, "torn");
 }
 
@@ -157,11 +117,7 @@ fn a_known_note_that_is_not_signed_proves_nothing() {
     let other = LogKey::from_seed(ORIGIN, &[9; 32]).unwrap();
     let note = other.sign(&AuditLog::new().checkpoint());
     let report = audit_log.verify_with(&trust(), Some(note.as_bytes()), Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "note"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "note"), "{report}");
     assert_eq!(report.exit_code(Strictness::Lenient), 4);
 }
 
@@ -174,17 +130,9 @@ fn a_known_note_of_another_trusted_log_is_no_contradiction() {
     let known = other_key.sign(&other.seal());
     let audit_log = AuditLog::sample();
     let report = audit_log.verify_with(&trust, Some(known.as_bytes()), Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "origin"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "origin"), "{report}");
     let report = audit_log.verify_with(&trust, None, Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{report}");
     assert_eq!(report.keys, [key().verifier().to_string()]);
 }
 
@@ -223,14 +171,9 @@ fn checkpoints_under_other_names_or_sizes_are_found() {
         size: loose.head.size(),
         root: loose.head.root(),
     };
-    loose
-        .notes
-        .insert(checkpoint.size, key().sign(&checkpoint).into_bytes());
+    loose.notes.insert(checkpoint.size, key().sign(&checkpoint).into_bytes());
     assert_tampered(&loose, "checkpoint_seal");
-    let empty = tollbook_audit::note::Checkpoint {
-        size: 0,
-        ..checkpoint
-    };
+    let empty = tollbook_audit::note::Checkpoint { size: 0, ..checkpoint };
     loose.notes = [(0, key().sign(&empty).into_bytes())].into();
     assert_tampered(&loose, "checkpoint_name");
 }
@@ -240,20 +183,13 @@ fn a_log_without_a_checkpoint_is_incomplete() {
     let mut audit_log = AuditLog::sample();
     audit_log.notes.clear();
     let report = audit_log.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Incomplete, "no_checkpoint"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Incomplete, "no_checkpoint"), "{report}");
     assert_eq!(report.exit_code(Strictness::Lenient), 4);
     assert_eq!(report.unsealed(), audit_log.head.size());
     // Older checkpoints may be thinned out, since the newest covers all records.
     let mut thinned = AuditLog::sample();
     thinned.notes = thinned.notes.into_iter().next_back().into_iter().collect();
-    assert_eq!(
-        outcome_of(&thinned.verify()),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&thinned.verify()), (VerificationResult::Valid, ""));
 }
 
 #[test]
@@ -265,20 +201,11 @@ fn open_calls_held_clocks_and_restores_are_exceptions() {
     audit_log.clamped();
     audit_log.checkpoint();
     let report = audit_log.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Exceptions, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
     assert_eq!((report.open_count, report.clock_records), (1, 1));
     assert_eq!(report.open, [(call_id(2), 6)]);
-    let meta = FrameOrigin {
-        term: 1,
-        log_index: 1,
-        config_epoch: 1,
-        node: 1,
-        wall_us: Micros(START),
-    };
+    let meta =
+        FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(START) };
     let genesis = Record::Genesis(GenesisRecord {
         origin: ORIGIN,
         log_key: "k",
@@ -294,11 +221,7 @@ fn open_calls_held_clocks_and_restores_are_exceptions() {
     restored.frames = frames;
     restored.checkpoint();
     let report = restored.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Exceptions, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Exceptions, ""), "{report}");
     assert_eq!(report.continues.as_deref(), Some("old.example\n9\nAA==\n"));
 }
 
@@ -394,11 +317,7 @@ fn orderly_changes_of_leader_members_and_key_are_valid() {
     audit_log.led(4);
     audit_log.checkpoint();
     let report = audit_log.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{report}");
 }
 
 /// Scenarios with a call under a grant, server or policy revision that is not active.
@@ -435,33 +354,16 @@ const REVISIONS: [(&str, LogScenario); 7] = [
 ];
 
 fn changed(audit_log: &mut AuditLog, action: &str, target: &str, revision: u64) {
-    let admin = AdminRecord {
-        action,
-        target,
-        revision,
-        ..ADMIN
-    };
+    let admin = AdminRecord { action, target, revision, ..ADMIN };
     audit_log.entry(&[(None, Record::Admin(admin))]);
 }
 
 fn under_policy(audit_log: &mut AuditLog, name: &str, revision: u64, digest: &str) {
     audit_log.publish();
     audit_log.gs += 1;
-    let policy = Some(PolicyRef {
-        name,
-        revision,
-        digest,
-    });
-    let denied = Decision::Deny {
-        rule: "/default",
-        pointer: None,
-        reason: None,
-        message: None,
-    };
-    let intent = IntentRecord {
-        policy,
-        ..intent(audit_log.gs, denied)
-    };
+    let policy = Some(PolicyRef { name, revision, digest });
+    let denied = Decision::Deny { rule: "/default", pointer: None, reason: None, message: None };
+    let intent = IntentRecord { policy, ..intent(audit_log.gs, denied) };
     audit_log.entry(&[(Some(&call_id(audit_log.gs)), Record::Intent(intent))]);
 }
 
@@ -469,13 +371,7 @@ const OTHERS: [(&str, LogScenario); 6] = [
     ("census", |audit_log| {
         audit_log.call(1);
         let grants = &[("Gr4nt0000001", 1)];
-        audit_log.entry(&[(
-            None,
-            Record::Census(CensusRecord {
-                grants,
-                unused: &[],
-            }),
-        )]);
+        audit_log.entry(&[(None, Record::Census(CensusRecord { grants, unused: &[] }))]);
     }),
     ("call_twice", |audit_log| {
         audit_log.intent(&call_id(1));
@@ -496,13 +392,8 @@ const OTHERS: [(&str, LogScenario); 6] = [
         audit_log.listed();
     }),
     ("genesis", |audit_log| {
-        let record = GenesisRecord {
-            origin: ORIGIN,
-            log_key: "",
-            members: &[],
-            software: "",
-            prior: None,
-        };
+        let record =
+            GenesisRecord { origin: ORIGIN, log_key: "", members: &[], software: "", prior: None };
         audit_log.entry(&[(None, Record::Genesis(record))]);
     }),
 ];
@@ -586,11 +477,7 @@ fn a_record_from_a_newer_version_is_unreadable_and_not_tampered() {
     audit_log.call(1);
     audit_log.checkpoint();
     let report = audit_log.verify();
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "unsupported"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "unsupported"), "{report}");
     assert_eq!(report.finding.unwrap().record, Some(1));
     // So is a kind that is not a string, and any record of another version.
     for foreign in ["{\"v\":1,\"k\":5}", "{\"v\":2}"] {
@@ -599,11 +486,7 @@ fn a_record_from_a_newer_version_is_unreadable_and_not_tampered() {
         audit_log.raw_entry(&[foreign.as_bytes().to_vec()]);
         audit_log.checkpoint();
         let outcome = outcome_of(&audit_log.verify());
-        assert_eq!(
-            outcome,
-            (VerificationResult::Unreadable, "unsupported"),
-            "{foreign}"
-        );
+        assert_eq!(outcome, (VerificationResult::Unreadable, "unsupported"), "{foreign}");
     }
     // If the root differs from the signed one, it is still tampering.
     let mut forged = AuditLog::new();
@@ -611,10 +494,7 @@ fn a_record_from_a_newer_version_is_unreadable_and_not_tampered() {
     forged.checkpoint();
     let mut frames = forged.raw_frames();
     frames[1] = with_record(&frames[1], "\"k\":\"node\"", "\"k\":\"late\"");
-    assert_eq!(
-        forged.rechained(&frames).verify().verdict,
-        VerificationResult::Tampered
-    );
+    assert_eq!(forged.rechained(&frames).verify().verdict, VerificationResult::Tampered);
 }
 
 #[test]
@@ -622,24 +502,12 @@ fn chain_only_verification_finds_broken_chains_and_reports_its_limits() {
     let audit_log = AuditLog::sample();
     let chain = |audit_log: &AuditLog| audit_log.verify_with(&trust(), None, Depth::Chain);
     let report = chain(&audit_log);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Valid, ""),
-        "{report}"
-    );
-    assert!(
-        report
-            .to_string()
-            .contains("--chain checks only the hash chain"),
-        "{report}"
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{report}");
+    assert!(report.to_string().contains("--chain checks only the hash chain"), "{report}");
     assert_eq!(report.records, audit_log.head.size());
     let mut flipped = audit_log.clone();
     flip(&mut flipped, 0, 300, 0);
-    assert_eq!(
-        outcome_of(&chain(&flipped)),
-        (VerificationResult::Tampered, "frame")
-    );
+    assert_eq!(outcome_of(&chain(&flipped)), (VerificationResult::Tampered, "frame"));
     let mut frames = audit_log.raw_frames();
     frames.pop();
     assert_eq!(
@@ -649,8 +517,5 @@ fn chain_only_verification_finds_broken_chains_and_reports_its_limits() {
     // With a rebuilt chain the edit passes. Only the Merkle tree detects it.
     let mut frames = audit_log.raw_frames();
     frames[6] = with_record(&frames[6], "refund", "repaid");
-    assert_eq!(
-        outcome_of(&chain(&audit_log.rechained(&frames))),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&chain(&audit_log.rechained(&frames))), (VerificationResult::Valid, ""));
 }

@@ -22,47 +22,28 @@ const WAYS: [fn(&str) -> Vec<u8>; 13] = [
     |text| text.replace('\n', "\r\r\n").into(),
     |text| text.replace('\n', "\r").into(),
     |text| format!("\u{feff}{text}").into(),
-    |text| {
-        utf16(
-            &format!("\u{feff}{}", text.replace('\n', "\r\n")),
-            u16::to_le_bytes,
-        )
-    },
+    |text| utf16(&format!("\u{feff}{}", text.replace('\n', "\r\n")), u16::to_le_bytes),
     |text| utf16(text, u16::to_be_bytes),
     |text| text.trim_end().into(),
     |text| format!("\n{text}\n\n").into(),
     |text| text.replace('\n', " \t\n  ").into(),
     |text| text.replace(' ', "\u{a0}").into(),
     // Windows-1252, and PowerShell's conversions of UTF-8 to the console's code page and to ASCII.
-    |text| {
-        text.chars()
-            .map(|c| u8::try_from(c).unwrap_or(0x97))
-            .collect()
-    },
-    |text| {
-        utf16(
-            &format!("\u{feff}{}", text.replace('—', "ΓÇö")),
-            u16::to_le_bytes,
-        )
-    },
+    |text| text.chars().map(|c| u8::try_from(c).unwrap_or(0x97)).collect(),
+    |text| utf16(&format!("\u{feff}{}", text.replace('—', "ΓÇö")), u16::to_le_bytes),
     |text| text.replace('—', "?").into(),
 ];
 
 /// Saves these files of a folder again.
 fn save(folder: &Folder, names: &[&str], way: fn(&str) -> Vec<u8>) {
     for name in names {
-        folder.put(
-            name,
-            &way(&fs::read_to_string(folder.root.join(name)).unwrap()),
-        );
+        folder.put(name, &way(&fs::read_to_string(folder.root.join(name)).unwrap()));
     }
 }
 
 fn verify(folder: &Folder) -> Report {
-    let options = VerifyOptions {
-        known: Some(folder.root.join("kept")),
-        ..VerifyOptions::default()
-    };
+    let options =
+        VerifyOptions { known: Some(folder.root.join("kept")), ..VerifyOptions::default() };
     log_copies::copy(&folder.root, log_copies::next_place());
     dir::verify(&folder.root, &options)
 }
@@ -75,24 +56,12 @@ fn a_log_verifies_however_its_texts_were_saved_and_a_changed_one_does_not() {
     for (at, way) in WAYS.into_iter().enumerate() {
         let folder = Folder::of("saved log", &audit_log);
         folder.put("kept", oldest);
-        save(
-            &folder,
-            &["trust.policy", "kept", "log/checkpoint", &own],
-            way,
-        );
+        save(&folder, &["trust.policy", "kept", "log/checkpoint", &own], way);
         let report = verify(&folder);
-        assert_eq!(
-            outcome_of(&report),
-            (VerificationResult::Valid, ""),
-            "{at}: {report}"
-        );
+        assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""), "{at}: {report}");
         let changed = String::from_utf8_lossy(oldest).replacen(&format!("\n{size}\n"), "\n7\n", 1);
         folder.put("log/checkpoint", &way(&changed));
-        assert_eq!(
-            outcome_of(&verify(&folder)),
-            (VerificationResult::Tampered, "note"),
-            "{at}"
-        );
+        assert_eq!(outcome_of(&verify(&folder)), (VerificationResult::Tampered, "note"), "{at}");
     }
 }
 
@@ -105,32 +74,18 @@ fn proofs_and_disclosures_hold_however_they_were_saved() {
         let proof = dir::prove(&folder.root, &RecordToProve::Call(call.clone())).unwrap();
         folder.put("proof", proof.to_string().as_bytes());
         let opening = Openings::new(&DAY_KEY, &call).of("args.amount");
-        let disclosure = Disclosure {
-            path: "args.amount".to_owned(),
-            opening,
-            proof,
-        };
+        let disclosure = Disclosure { path: "args.amount".to_owned(), opening, proof };
         folder.put("disclosure", disclosure.to_string().as_bytes());
         folder.put("kept", audit_log.notes.first_key_value().unwrap().1);
-        save(
-            &folder,
-            &["trust.policy", "proof", "disclosure", "kept"],
-            way,
-        );
+        save(&folder, &["trust.policy", "proof", "disclosure", "kept"], way);
         let growth = dir::prove_consistency(&folder.root, Some(&path("kept"))).unwrap();
         folder.put("growth", &way(&growth.to_string()));
 
         let trust = path("trust.policy");
         let proved = dir::check_proof(&path("proof"), &trust, None);
-        assert!(
-            matches!(proved, Ok(CheckedProof::Record { index: 1, .. })),
-            "{at}: {proved:?}"
-        );
+        assert!(matches!(proved, Ok(CheckedProof::Record { index: 1, .. })), "{at}: {proved:?}");
         let grown = dir::check_proof(&path("growth"), &trust, Some(&path("kept")));
-        assert!(
-            matches!(grown, Ok(CheckedProof::Growth { .. })),
-            "{at}: {grown:?}"
-        );
+        assert!(matches!(grown, Ok(CheckedProof::Growth { .. })), "{at}: {grown:?}");
         let check = |value| dir::check_disclosure(&path("disclosure"), &trust, &way(value));
         assert!(check("250\n").is_ok(), "{at}: {:?}", check("250\n"));
         assert!(check("251\n").unwrap_err().is_decision(), "{at}");
@@ -149,11 +104,7 @@ fn a_witness_reads_its_files_however_they_were_saved() {
         folder.put("own", audit_log.notes.first_key_value().unwrap().1);
         let request = dir::prove_consistency(&folder.root, Some(&path("own"))).unwrap();
         folder.put("request", request.to_string().as_bytes());
-        save(
-            &folder,
-            &["key", "trust.policy", "both", "own", "request"],
-            way,
-        );
+        save(&folder, &["key", "trust.policy", "both", "own", "request"], way);
         let request = dir::read_request(&path("request")).unwrap();
         let signed = dir::cosign(&request, &path("trust.policy"), &path("own"), &path("key"));
         folder.put("signed", &way(&signed.unwrap()));
@@ -175,15 +126,9 @@ fn lines_wrapped_by_a_mail_client_are_not_tampering() {
     let (start, end) = note.rsplit_once(' ').unwrap();
     folder.put("kept", format!("{start}\n{end}").as_bytes());
     let report = verify(&folder);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Unreadable, "note")
-    );
+    assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "note"));
     assert!(report.to_string().contains("mail program"), "{report}");
     let error = dir::check_proof(&path("growth"), &path("trust.policy"), Some(&path("kept")));
     let error = error.unwrap_err();
-    assert!(
-        !error.is_decision() && error.to_string().contains("mail program"),
-        "{error}"
-    );
+    assert!(!error.is_decision() && error.to_string().contains("mail program"), "{error}");
 }

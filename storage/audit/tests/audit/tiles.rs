@@ -135,17 +135,11 @@ fn level_0_tiles_from_an_older_version_are_used_and_then_removed() {
     let growth = || dir::prove_consistency(&folder.root, Some(&folder.root.join("kept"))).unwrap();
     let proved = growth();
     let records = Records::open(&folder.root, 0).unwrap();
-    let leaves: Vec<[u8; 32]> = records
-        .map(|record| leaf_hash(&record.unwrap().1))
-        .collect();
+    let leaves: Vec<[u8; 32]> = records.map(|record| leaf_hash(&record.unwrap().1)).collect();
     let mut written = 0;
     for (index, tile) in (0..).zip(leaves.chunks(256)) {
         let path = TileName { level: 0, index }.path();
-        let path = if tile.len() == 256 {
-            path
-        } else {
-            format!("{path}.p/{}", tile.len())
-        };
+        let path = if tile.len() == 256 { path } else { format!("{path}.p/{}", tile.len()) };
         folder.put(&format!("log/{path}"), tile.as_flattened());
         written += 1;
     }
@@ -185,14 +179,8 @@ fn thinning_retains_one_checkpoint_an_hour_and_prefers_witnessed_ones() {
         put(size, age, length);
     }
     let now = Micros(now * 1_000_000);
-    assert_eq!(
-        dir::thin_checkpoints(&folder.root, now, || false).unwrap(),
-        0
-    );
-    assert_eq!(
-        dir::thin_checkpoints(&folder.root, now, || true).unwrap(),
-        3
-    );
+    assert_eq!(dir::thin_checkpoints(&folder.root, now, || false).unwrap(), 0);
+    assert_eq!(dir::thin_checkpoints(&folder.root, now, || true).unwrap(), 3);
     let names = fs::read_dir(folder.root.join("log/checkpoints")).unwrap();
     let mut left: Vec<u64> = names
         .map(|name| name.unwrap().file_name().into_string().unwrap())
@@ -200,10 +188,7 @@ fn thinning_retains_one_checkpoint_an_hour_and_prefers_witnessed_ones() {
         .collect();
     left.sort_unstable();
     assert_eq!(left, [11, 21, 30, 31]);
-    assert_eq!(
-        dir::thin_checkpoints(&folder.root, now, || true).unwrap(),
-        0
-    );
+    assert_eq!(dir::thin_checkpoints(&folder.root, now, || true).unwrap(), 0);
 }
 
 #[test]
@@ -214,11 +199,7 @@ fn records_are_found_by_index_and_by_their_calls_time_in_a_long_segment() {
     let folder = Folder::of("found", &audit_log);
     let size = audit_log.head.size();
     for from in (0..size).step_by(97).chain([size - 1]) {
-        let (index, _) = Records::open(&folder.root, from)
-            .unwrap()
-            .next()
-            .unwrap()
-            .unwrap();
+        let (index, _) = Records::open(&folder.root, from).unwrap().next().unwrap().unwrap();
         assert_eq!(index, from);
     }
     assert!(Records::open(&folder.root, size).unwrap().next().is_none());
@@ -230,11 +211,7 @@ fn records_are_found_by_index_and_by_their_calls_time_in_a_long_segment() {
 
 fn by(folder: &Folder, jobs: usize, from: Option<u64>) -> Report {
     let jobs = NonZero::new(jobs);
-    let options = VerifyOptions {
-        jobs,
-        from,
-        ..VerifyOptions::default()
-    };
+    let options = VerifyOptions { jobs, from, ..VerifyOptions::default() };
     dir::verify(&folder.root, &options)
 }
 
@@ -246,15 +223,9 @@ fn the_report_does_not_depend_on_the_number_of_threads() {
     audit_log.checkpoint();
     let whole = audit_log.segments.clone();
     let folder = Folder::of("threads", &audit_log);
-    assert_eq!(
-        outcome_of(&by(&folder, 4, None)),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&by(&folder, 4, None)), (VerificationResult::Valid, ""));
     let length = whole[&0].len();
-    assert!(
-        length > 4 * 1024 * 1024,
-        "more pieces than threads: {length}"
-    );
+    assert!(length > 4 * 1024 * 1024, "more pieces than threads: {length}");
     for at in [200, length / 3, length / 2, length - 5_000, length - 1] {
         audit_log.segments.clone_from(&whole);
         audit_log.segments.get_mut(&0).unwrap()[at] ^= 4;
@@ -273,19 +244,13 @@ fn the_newer_part_of_a_log_is_verified_from_its_tiles() {
     let without = by(&folder, 1, Some(from));
     let sound = (VerificationResult::Incomplete, "part");
     assert_eq!(outcome_of(&without), sound, "{without}");
-    TileWriter::open(&folder.root)
-        .unwrap()
-        .extend(audit_log.head.size(), u64::MAX)
-        .unwrap();
+    TileWriter::open(&folder.root).unwrap().extend(audit_log.head.size(), u64::MAX).unwrap();
     let part = by(&folder, 2, Some(from));
     assert_eq!(outcome_of(&part), sound, "{part}");
     let (first, _) = audit_log.segments.range(..=from).next_back().unwrap();
     assert_eq!(part.first_record, *first);
     assert_eq!(part.records, audit_log.head.size());
-    assert_eq!(
-        outcome_of(&by(&folder, 1, Some(0))),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&by(&folder, 1, Some(0))), (VerificationResult::Valid, ""));
 
     // Tiles are not authenticated: if they are wrong, the earlier records are read instead.
     let tile = format!("log/tile/1/000.p/{}", audit_log.head.size() / 256);
@@ -306,19 +271,12 @@ fn the_older_part_of_a_log_is_verified_without_what_comes_after() {
     let audit_log = long();
     let folder = Folder::of("older", &audit_log);
     let verify = |to, seen| {
-        let options = VerifyOptions {
-            to: Some(to),
-            seen,
-            ..VerifyOptions::default()
-        };
+        let options = VerifyOptions { to: Some(to), seen, ..VerifyOptions::default() };
         dir::verify(&folder.root, &options)
     };
     let last = audit_log.head.size() - 1;
     let sound = (VerificationResult::Incomplete, "part");
-    assert_eq!(
-        outcome_of(&verify(last, None)),
-        (VerificationResult::Valid, "")
-    );
+    assert_eq!(outcome_of(&verify(last, None)), (VerificationResult::Valid, ""));
     let part = verify(0, None);
     assert_eq!(outcome_of(&part), sound, "{part}");
     assert!(part.records <= last, "{part}");
@@ -334,23 +292,11 @@ fn the_older_part_of_a_log_is_verified_without_what_comes_after() {
     let frame = audit_log.head.chain();
     let cases = [
         ((ORIGIN, last, frame), (VerificationResult::Valid, "")),
-        (
-            (ORIGIN, last, [0; 32]),
-            (VerificationResult::Diverged, "seen"),
-        ),
-        (
-            (ORIGIN, last + 1, frame),
-            (VerificationResult::Incomplete, "seen_later"),
-        ),
+        ((ORIGIN, last, [0; 32]), (VerificationResult::Diverged, "seen")),
+        ((ORIGIN, last + 1, frame), (VerificationResult::Incomplete, "seen_later")),
         ((ORIGIN, 0, frame), (VerificationResult::Diverged, "seen")),
-        (
-            ("another", 0, frame),
-            (VerificationResult::Unreadable, "origin"),
-        ),
-        (
-            ("another", last + 1, frame),
-            (VerificationResult::Unreadable, "origin"),
-        ),
+        (("another", 0, frame), (VerificationResult::Unreadable, "origin")),
+        (("another", last + 1, frame), (VerificationResult::Unreadable, "origin")),
     ];
     for ((log, index, frame), expected) in cases {
         let log = log.into();

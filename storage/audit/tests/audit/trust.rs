@@ -20,9 +20,7 @@ fn witness(number: u8) -> VerifierKey {
 fn cosignature(number: u8, checkpoint: &Checkpoint, time: u64) -> String {
     use base64ct::{Base64, Encoding};
     let message = format!("cosignature/v1\ntime {time}\n{}", checkpoint.body());
-    let signature = SigningKey::from_bytes(&[number; 32])
-        .sign(message.as_bytes())
-        .to_bytes();
+    let signature = SigningKey::from_bytes(&[number; 32]).sign(message.as_bytes()).to_bytes();
     let key = witness(number);
     let bytes = [key.id().as_slice(), &time.to_be_bytes(), &signature].concat();
     format!("— {} {}\n", key.name(), Base64::encode_string(&bytes))
@@ -45,11 +43,7 @@ fn text(quorum: &str) -> String {
 }
 
 fn checkpoint() -> Checkpoint {
-    Checkpoint {
-        origin: ORIGIN.to_owned(),
-        size: 3,
-        root: [1; 32],
-    }
+    Checkpoint { origin: ORIGIN.to_owned(), size: 3, root: [1; 32] }
 }
 
 #[test]
@@ -89,10 +83,7 @@ fn quorums_count_groups_as_the_specification_says() {
 #[test]
 fn an_invalid_cosignature_by_a_known_witness_is_an_error() {
     let trust = Trust::parse(text("quorum w1\n").as_bytes()).expect("good");
-    let other = Checkpoint {
-        size: 4,
-        ..checkpoint()
-    };
+    let other = Checkpoint { size: 4, ..checkpoint() };
     let note = cosigned(&[1], &checkpoint()) + &cosignature(2, &other, 5);
     let note = Note::parse(note.as_bytes()).expect("a note");
     assert_eq!(trust.is_quorate(&note), Err(NoteError::Signature));
@@ -108,13 +99,8 @@ fn a_log_without_its_quorum_is_incomplete_and_with_it_valid() {
     let mut audit_log = AuditLog::new();
     let checkpoint = audit_log.checkpoint();
     let report = audit_log.verify_with(&trust, None, Depth::Full);
-    assert_eq!(
-        outcome_of(&report),
-        (VerificationResult::Incomplete, "no_quorum")
-    );
-    audit_log
-        .notes
-        .insert(checkpoint.size, cosigned(&[1], &checkpoint).into_bytes());
+    assert_eq!(outcome_of(&report), (VerificationResult::Incomplete, "no_quorum"));
+    audit_log.notes.insert(checkpoint.size, cosigned(&[1], &checkpoint).into_bytes());
     let report = audit_log.verify_with(&trust, None, Depth::Full);
     assert_eq!(outcome_of(&report), (VerificationResult::Valid, ""));
     // A newer checkpoint without the quorum covers nothing.
@@ -131,17 +117,13 @@ fn node(number: u8) -> NodeKey {
 
 pub(crate) fn cluster(numbers: impl IntoIterator<Item = u8>) -> Vec<(String, VerifierKey)> {
     let nodes = numbers.into_iter();
-    nodes
-        .map(|number| (format!("n{number}"), node(number).verifier()))
-        .collect()
+    nodes.map(|number| (format!("n{number}"), node(number).verifier())).collect()
 }
 
 /// The note of a checkpoint, cosigned by these nodes' keys.
 pub(crate) fn noted(numbers: &[u8], checkpoint: &Checkpoint) -> String {
-    let lines: Vec<String> = numbers
-        .iter()
-        .map(|number| node(*number).cosign(checkpoint, 1_780_000_000))
-        .collect();
+    let lines: Vec<String> =
+        numbers.iter().map(|number| node(*number).cosign(checkpoint, 1_780_000_000)).collect();
     join_signatures(&key().sign(checkpoint), lines.iter().map(String::as_str)).expect("joined")
 }
 
@@ -161,11 +143,7 @@ fn a_cluster_trust_file_requires_its_threshold_of_nodes() {
             trust.is_quorate(&Note::parse(note.as_bytes()).expect("a note"))
         };
         for some in 0..=all.len() {
-            assert_eq!(
-                quorate(&all[..some]),
-                Ok(some >= count),
-                "{some} of {nodes}"
-            );
+            assert_eq!(quorate(&all[..some]), Ok(some >= count), "{some} of {nodes}");
         }
         // A key that the file does not name does not count.
         let mut strangers = all[..count - 1].to_vec();
@@ -189,14 +167,9 @@ fn an_invalid_signature_by_any_trusted_log_key_is_an_error() {
     let text = format!("log {first}\nlog {second_key}\nquorum none\n");
     let trust = Trust::parse(text.as_bytes()).expect("two keys of one log");
     let opened = |note: &str| trust.open(&Note::parse(note.as_bytes()).expect("a note"));
-    let other = Checkpoint {
-        size: checkpoint().size + 1,
-        ..checkpoint()
-    };
-    for (signed, outcome) in [
-        (checkpoint(), Ok(checkpoint())),
-        (other, Err(NoteError::Signature)),
-    ] {
+    let other = Checkpoint { size: checkpoint().size + 1, ..checkpoint() };
+    for (signed, outcome) in [(checkpoint(), Ok(checkpoint())), (other, Err(NoteError::Signature))]
+    {
         let line = second.sign(&signed);
         let line = line.rsplit_once("\n\n").expect("a note").1;
         assert_eq!(opened(&(key().sign(&checkpoint()) + line)), outcome);
@@ -243,12 +216,7 @@ fn invalid_cluster_trust_files_are_not_generated() {
         (named(""), 1, 9, TrustFault::Syntax),
         (named("a b"), 1, 9, TrustFault::Syntax),
         (named(&injected), 1, 9, TrustFault::Syntax),
-        (
-            vec![("n1".to_owned(), key().verifier())],
-            1,
-            9,
-            TrustFault::Key,
-        ),
+        (vec![("n1".to_owned(), key().verifier())], 1, 9, TrustFault::Key),
         (cluster(1..=65), 33, 73, TrustFault::TooLong),
     ] {
         let text = cluster_text(&log, &nodes, count);
@@ -287,16 +255,8 @@ fn every_wrong_line_is_named_with_its_fault() {
         (format!("{log}{w1}{again}"), 3, TrustFault::Duplicate),
         (format!("{w1}group w1 any w1\n"), 2, TrustFault::Duplicate),
         (format!("{w1}group a any w1 w1\n"), 2, TrustFault::Duplicate),
-        (
-            format!("{w1}group a any w1\ngroup b any w1\n"),
-            3,
-            TrustFault::Duplicate,
-        ),
-        (
-            "quorum none\nquorum none\n".to_owned(),
-            2,
-            TrustFault::Duplicate,
-        ),
+        (format!("{w1}group a any w1\ngroup b any w1\n"), 3, TrustFault::Duplicate),
+        ("quorum none\nquorum none\n".to_owned(), 2, TrustFault::Duplicate),
         (w1.replace("w1 ", "none "), 1, TrustFault::Duplicate),
         (cosigner_as_log, 1, TrustFault::Key),
         (log_as_witness, 1, TrustFault::Key),
@@ -315,16 +275,9 @@ fn every_wrong_line_is_named_with_its_fault() {
         ("\u{a0}quorum none\n".to_owned(), 1, TrustFault::Syntax),
     ];
     for (text, line, fault) in cases {
-        assert_eq!(
-            Trust::parse(text.as_bytes()),
-            Err(TrustError { line, fault }),
-            "{text}"
-        );
+        assert_eq!(Trust::parse(text.as_bytes()), Err(TrustError { line, fault }), "{text}");
     }
     let long = vec![b'#'; 300 * 1024];
-    let error = TrustError {
-        line: 1,
-        fault: TrustFault::TooLong,
-    };
+    let error = TrustError { line: 1, fault: TrustFault::TooLong };
     assert_eq!(Trust::parse(&long), Err(error));
 }

@@ -159,10 +159,7 @@ pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<LogFileRecord<
     }
     let check = header.get_u32();
     let length = usize::try_from(header.get_u32()).ok()?;
-    let numbers = WriteNumbers {
-        number: header.get_u64(),
-        synced: header.get_u64(),
-    };
+    let numbers = WriteNumbers { number: header.get_u64(), synced: header.get_u64() };
     let end = at.checked_add(HEADER_BYTES)?.checked_add(length)?;
     let checked = bytes.get(at + CHECK_END..end)?;
     if check_of(stamp, checked) != check {
@@ -225,17 +222,9 @@ fn read_body(mut body: &[u8]) -> Option<LogOperation<'_>> {
             }
             LogOperation::Entries { first, rows }
         }
-        META => LogOperation::Meta {
-            key: key_of(body.try_get_u8().ok()?)?,
-            value: body,
-        },
-        PURGE => LogOperation::Purge {
-            upto: body.try_get_u64().ok()?,
-            purged: body,
-        },
-        TRUNCATE => LogOperation::Truncate {
-            from: body.try_get_u64().ok()?,
-        },
+        META => LogOperation::Meta { key: key_of(body.try_get_u8().ok()?)?, value: body },
+        PURGE => LogOperation::Purge { upto: body.try_get_u64().ok()?, purged: body },
+        TRUNCATE => LogOperation::Truncate { from: body.try_get_u64().ok()? },
         NOTE => LogOperation::Note,
         _ => return None,
     })

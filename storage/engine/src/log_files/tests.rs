@@ -75,9 +75,7 @@ fn purged_files_are_deleted_and_later_entries_stay_readable() {
     assert!(most <= 5, "{most}");
     drop(log);
     let log = open(&directory).unwrap();
-    let stay: Vec<_> = (236..=240)
-        .map(|index| (index, entry(index, each)))
-        .collect();
+    let stay: Vec<_> = (236..=240).map(|index| (index, entry(index, each))).collect();
     assert_eq!(held(&log), stay);
     assert_eq!(log.meta(MetaKey::Purged).as_deref(), Some(&b"purged"[..]));
     append(&log, [241], 10);
@@ -113,10 +111,7 @@ fn a_purged_entry_leaves_the_disk_however_small_the_later_ones_are() {
         let mut left = files(&directory);
         left.insert(name, purged.clone());
         let left = place(&left);
-        assert_eq!(
-            held(&open(&left).unwrap()),
-            [(last + 1, entry(last + 1, 8))]
-        );
+        assert_eq!(held(&open(&left).unwrap()), [(last + 1, entry(last + 1, 8))]);
         assert!(!is_on_disk(&left, &key));
     }
 }
@@ -138,10 +133,7 @@ fn a_rotation_before_or_after_the_purge_removes_the_newest_entry_from_the_disk()
         log.rotate().unwrap();
         assert_eq!(files(&directory), left);
         let (vote, purged) = (b"vote".to_vec(), 1_u64.to_be_bytes().to_vec());
-        assert_eq!(
-            found(&open(&place(&left)).unwrap()),
-            (Vec::new(), Some(vote), Some(purged))
-        );
+        assert_eq!(found(&open(&place(&left)).unwrap()), (Vec::new(), Some(vote), Some(purged)));
     }
 }
 
@@ -165,9 +157,7 @@ fn an_entry_that_is_read_stays_while_its_file_is_purged() {
     log.purge(20, b"").unwrap();
     append(&log, 21..=60, 1 << 20);
     let mut row = vec![0; 8];
-    part.file
-        .read_exact_at(&mut row, place.offset.into())
-        .unwrap();
+    part.file.read_exact_at(&mut row, place.offset.into()).unwrap();
     assert_eq!(row, 1_u64.to_be_bytes());
 }
 
@@ -180,10 +170,8 @@ fn a_write_may_be_larger_than_a_file() {
         append(&log, [index], bytes);
     }
     drop(log);
-    let lengths: Vec<_> = held(&open(&directory).unwrap())
-        .iter()
-        .map(|(_, row)| row.len())
-        .collect();
+    let lengths: Vec<_> =
+        held(&open(&directory).unwrap()).iter().map(|(_, row)| row.len()).collect();
     assert_eq!(lengths, sizes.map(|bytes: usize| bytes.next_multiple_of(8)));
 }
 
@@ -206,18 +194,12 @@ fn files_that_are_missing_foreign_or_renamed_are_refused() {
     let none = refused(&BTreeMap::clear);
     assert!(matches!(none, EngineError::Io { .. }), "{none}");
     let foreign = LogFiles::open(folder(&place(&whole)), LOG + 1).unwrap_err();
-    assert!(
-        matches!(foreign, EngineError::LogForeign { .. }),
-        "{foreign}"
-    );
+    assert!(matches!(foreign, EngineError::LogForeign { .. }), "{foreign}");
     let renamed = refused(&|files| {
         let first = files[names[0]].clone();
         drop(files.insert(names[1].clone(), first));
     });
-    assert!(
-        matches!(renamed, EngineError::LogForeign { .. }),
-        "{renamed}"
-    );
+    assert!(matches!(renamed, EngineError::LogForeign { .. }), "{renamed}");
     for damage in [0, SECTOR, 1 << 20] {
         for name in &names {
             let refused = refused(&|files| {
@@ -281,11 +263,7 @@ fn act() -> impl Strategy<Value = Act> {
 type Found = (Vec<(u64, Bytes)>, Option<Vec<u8>>, Option<Vec<u8>>);
 
 fn found(log: &LogFiles) -> Found {
-    (
-        held(log),
-        log.meta(MetaKey::Vote),
-        log.meta(MetaKey::Purged),
-    )
+    (held(log), log.meta(MetaKey::Vote), log.meta(MetaKey::Purged))
 }
 
 impl Act {

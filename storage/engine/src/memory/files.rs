@@ -33,20 +33,13 @@ impl DiskFiles {
 impl Files for DiskFiles {
     fn list(&self) -> Result<BTreeMap<u64, u64>, EngineError> {
         let platter = self.disk.lock();
-        Ok(platter
-            .files
-            .iter()
-            .map(|(&name, file)| (name, file.bytes.len() as u64))
-            .collect())
+        Ok(platter.files.iter().map(|(&name, file)| (name, file.bytes.len() as u64)).collect())
     }
 
     fn read_at(&self, segment: u64, offset: u64, length: usize) -> Result<Vec<u8>, EngineError> {
         let platter = self.disk.lock();
         platter.power(self.boot)?;
-        Ok(platter
-            .files
-            .get(&segment)
-            .map_or_else(Vec::new, |file| file.read_at(offset, length)))
+        Ok(platter.files.get(&segment).map_or_else(Vec::new, |file| file.read_at(offset, length)))
     }
 
     fn create(&mut self, segment: u64) -> Result<(), EngineError> {
@@ -59,24 +52,18 @@ impl Files for DiskFiles {
         let step = platter.step(self.boot, DiskStep::Write);
         let file = platter.files.entry(segment).or_default();
         if step.is_ok() {
-            assert_eq!(
-                file.bytes.len() as u64,
-                offset,
-                "a segment grows at its end"
-            );
+            assert_eq!(file.bytes.len() as u64, offset, "a segment grows at its end");
             file.bytes.extend_from_slice(bytes);
         } else if powered {
             // The write during which power was lost may have partly reached the disk.
-            file.bytes
-                .extend_from_slice(bytes.get(..bytes.len() / 2).unwrap_or_default());
+            file.bytes.extend_from_slice(bytes.get(..bytes.len() / 2).unwrap_or_default());
         }
         step
     }
 
     fn cut(&mut self, segment: u64, length: u64) -> Result<(), EngineError> {
         self.change(segment, DiskStep::Write, |file| {
-            file.bytes
-                .truncate(usize::try_from(length).unwrap_or(usize::MAX));
+            file.bytes.truncate(usize::try_from(length).unwrap_or(usize::MAX));
             file.synced = file.bytes.len();
         })
     }
@@ -100,12 +87,7 @@ impl Files for DiskFiles {
 
     fn staged(&self) -> Result<Option<u64>, EngineError> {
         let staged = |file: &File| file.bytes.len() as u64;
-        Ok(self
-            .disk
-            .lock()
-            .asides
-            .get(&AuxiliaryFile::Staged)
-            .map(staged))
+        Ok(self.disk.lock().asides.get(&AuxiliaryFile::Staged).map(staged))
     }
 
     fn read_staged(&self, offset: u64, length: usize) -> Result<Vec<u8>, EngineError> {

@@ -36,8 +36,7 @@ impl MemoryPayloads {
     /// all.
     pub(super) fn crash(&mut self, picks: Option<&mut SeededPicker>) {
         let Some(picks) = picks else { return };
-        self.files
-            .retain(|_, file| file.durable.is_some() || picks.below(2) == 0);
+        self.files.retain(|_, file| file.durable.is_some() || picks.below(2) == 0);
         for file in self.files.values_mut() {
             if file.unsynced.is_empty() {
                 continue;
@@ -68,9 +67,7 @@ impl Disk {
     pub fn payloads(&self) -> BTreeMap<u64, Vec<u8>> {
         let platter = self.lock();
         let files = platter.payloads.files.iter();
-        files
-            .map(|(number, file)| (*number, file.bytes.clone()))
-            .collect()
+        files.map(|(number, file)| (*number, file.bytes.clone())).collect()
     }
 
     /// The bytes of each payload file that would survive a power loss.
@@ -78,9 +75,7 @@ impl Disk {
     pub fn durable_payloads(&self) -> BTreeMap<u64, Vec<u8>> {
         let platter = self.lock();
         let files = platter.payloads.files.iter();
-        files
-            .filter_map(|(number, file)| Some((*number, file.durable.clone()?)))
-            .collect()
+        files.filter_map(|(number, file)| Some((*number, file.durable.clone()?))).collect()
     }
 
     /// Changes, creates or deletes payload files behind the engine's back, durably.

@@ -208,9 +208,8 @@ impl Rocks {
         let end = upto.saturating_add(1);
         batch.delete_range_cf(&family, log_key(0), log_key(end));
         self.write_log("purge the Raft log", batch)?;
-        ends.range = ends
-            .range
-            .and_then(|(first, last)| (last > upto).then(|| (first.max(end), last)));
+        ends.range =
+            ends.range.and_then(|(first, last)| (last > upto).then(|| (first.max(end), last)));
         drop(ends);
         // Files are deleted immediately, so the purge mark must be durable first.
         self.sync_rows()?;
@@ -253,12 +252,8 @@ fn log_key(index: u64) -> Vec<u8> {
 }
 
 fn log_index(key: &[u8]) -> Result<u64, EngineError> {
-    let index = key
-        .split_first_chunk::<4>()
-        .and_then(|(_, index)| index.try_into().ok());
-    index
-        .map(u64::from_be_bytes)
-        .ok_or_else(|| malformed(LOG, key.len()))
+    let index = key.split_first_chunk::<4>().and_then(|(_, index)| index.try_into().ok());
+    index.map(u64::from_be_bytes).ok_or_else(|| malformed(LOG, key.len()))
 }
 
 const fn meta_key(key: MetaKey) -> &'static [u8] {

@@ -27,11 +27,7 @@ impl<'a> RocksStateView<'a> {
         let (snapshot, family) = (rocks.db.snapshot(), rocks.family(STATE));
         let mark = snapshot.get_cf(&family, [MARK]);
         let mark = mark.map_err(|source| store("read the state", source))?;
-        Ok(Self {
-            snapshot,
-            family,
-            applied: mark.as_deref().map(read_mark).transpose()?,
-        })
+        Ok(Self { snapshot, family, applied: mark.as_deref().map(read_mark).transpose()? })
     }
 }
 

@@ -13,10 +13,7 @@ const BLOCK: usize = 32 << 10;
 const SECTOR: usize = 512;
 
 fn paths(directory: &Path) -> Paths {
-    Paths {
-        database: directory.join("db"),
-        segments: directory.join("log/seg"),
-    }
+    Paths { database: directory.join("db"), segments: directory.join("log/seg") }
 }
 
 fn open(directory: &TempDir) -> Rocks {
@@ -48,9 +45,7 @@ fn a_purge_removes_no_retained_entry() {
         append(&rocks, 1..=4, 8);
         rocks.flush().unwrap();
         // Only files that a compaction has produced are deleted whole.
-        rocks
-            .db
-            .compact_range_cf(&rocks.family(LOG), None::<&[u8]>, None::<&[u8]>);
+        rocks.db.compact_range_cf(&rocks.family(LOG), None::<&[u8]>, None::<&[u8]>);
         append(&rocks, 5..=8, 8);
         rocks.purge_log(upto, b"purged").unwrap();
         let stay: Vec<u64> = (upto + 1..=8).collect();
@@ -75,9 +70,7 @@ fn the_raft_log_is_migrated_from_rows_to_files() {
             rocks.purge_log(upto, b"purged").unwrap();
         }
         rocks.put_meta(MetaKey::Vote, b"vote").unwrap();
-        rocks
-            .put_meta(MetaKey::Format, &format(LOG_IN_FILES - 1))
-            .unwrap();
+        rocks.put_meta(MetaKey::Format, &format(LOG_IN_FILES - 1)).unwrap();
         // Simulate the remains of an interrupted migration.
         fs::create_dir(&files).unwrap();
         drop(rocks);
@@ -89,9 +82,7 @@ fn the_raft_log_is_migrated_from_rows_to_files() {
             (entries, meta, rocks.log_range())
         };
         let before = whole(&rocks);
-        rocks
-            .put_meta(MetaKey::Format, &format(LOG_IN_FILES))
-            .unwrap();
+        rocks.put_meta(MetaKey::Format, &format(LOG_IN_FILES)).unwrap();
         assert!(files.exists());
         assert_eq!(whole(&rocks), before);
         drop(rocks);
@@ -103,14 +94,9 @@ fn the_raft_log_is_migrated_from_rows_to_files() {
         assert_eq!(rows, []);
         // Writing the format again does not repeat the migration.
         append(&rocks, last + 1..=last + 1, 8);
-        rocks
-            .put_meta(MetaKey::Format, &format(LOG_IN_FILES))
-            .unwrap();
+        rocks.put_meta(MetaKey::Format, &format(LOG_IN_FILES)).unwrap();
         drop(rocks);
-        assert_eq!(
-            held(&open(&directory)),
-            (upto + 1..=last + 1).collect::<Vec<_>>()
-        );
+        assert_eq!(held(&open(&directory)), (upto + 1..=last + 1).collect::<Vec<_>>());
     }
 }
 
@@ -189,19 +175,12 @@ fn a_view_is_unaffected_by_later_writes() {
     let set = |key: &[u8], value: &[u8]| (key.to_vec(), Some(value.to_vec()));
     let row = |key: &[u8], value: &[u8]| (key.to_vec(), value.to_vec());
     assert_eq!(rocks.view().unwrap().applied(), None);
-    rocks
-        .apply(1, b"m", &[set(b"", b"0"), set(b"a", b"1"), set(b"b", b"2")])
-        .unwrap();
+    rocks.apply(1, b"m", &[set(b"", b"0"), set(b"a", b"1"), set(b"b", b"2")]).unwrap();
     let view = rocks.view().unwrap();
-    rocks
-        .apply(2, b"n", &[(b"a".to_vec(), None), set(b"c", b"3")])
-        .unwrap();
+    rocks.apply(2, b"n", &[(b"a".to_vec(), None), set(b"c", b"3")]).unwrap();
     let new = [row(b"b", b"9"), row(b"d", b"4")];
     rocks.replace_state(7, b"o", &new).unwrap();
-    let applied = |index, mark: &[u8]| Applied {
-        index,
-        mark: mark.to_vec(),
-    };
+    let applied = |index, mark: &[u8]| Applied { index, mark: mark.to_vec() };
     assert_eq!(view.applied(), Some(&applied(1, b"m")));
     let all = [row(b"", b"0"), row(b"a", b"1"), row(b"b", b"2")];
     assert_eq!(view.rows(None, usize::MAX).unwrap(), all);
@@ -222,9 +201,7 @@ fn a_superseded_staged_state_cannot_be_adopted() {
     let directory = tempfile::tempdir().unwrap();
     let rocks = open(&directory);
     let first = rocks.stage_state(1, b"", &mut |_| Ok(())).unwrap();
-    let second = rocks
-        .stage_state(2, b"", &mut |pen| pen(b"k", b"v"))
-        .unwrap();
+    let second = rocks.stage_state(2, b"", &mut |pen| pen(b"k", b"v")).unwrap();
     let refused = rocks.adopt_state(first).unwrap_err();
     assert!(matches!(refused, EngineError::Superseded));
     assert_eq!(rocks.applied().unwrap(), None);
@@ -269,13 +246,7 @@ impl PowerLossFixture {
         // Write to the file without a sync, so that a crash can tear it.
         rocks.db.flush_wal(false).unwrap();
         let bytes = fs::read(&log).unwrap();
-        Self {
-            directory,
-            log,
-            bytes,
-            synced: length,
-        }
-        .copied(rocks)
+        Self { directory, log, bytes, synced: length }.copied(rocks)
     }
 
     /// Copies the directory before closing the database, to omit what a graceful close writes.
@@ -329,11 +300,9 @@ fn newest_log(database: &Path) -> PathBuf {
 #[test]
 fn a_power_cut_leaves_what_was_synced_and_no_hole() {
     let (small, block, several) = (80, BLOCK, 5 * BLOCK / 2);
-    for unsynced in [
-        &[small][..],
-        &[small, several, small],
-        &[block - 90, 7, small, 3 * SECTOR, block],
-    ] {
+    for unsynced in
+        [&[small][..], &[small, several, small], &[block - 90, 7, small, 3 * SECTOR, block]]
+    {
         // The synced part ends at a different page offset each time.
         for synced in [&[700, 20][..], &[], &[3 * BLOCK + 1]] {
             let cut = PowerLossFixture::new(synced, unsynced);
@@ -346,16 +315,10 @@ fn a_power_cut_leaves_what_was_synced_and_no_hole() {
                     let end = begin.saturating_add(length).min(bytes.len());
                     bytes[begin..end].fill(0);
                     let held = cut.start(&bytes).unwrap();
-                    assert!(
-                        held.len() >= synced.len(),
-                        "{synced:?} {unsynced:?} {begin}"
-                    );
+                    assert!(held.len() >= synced.len(), "{synced:?} {unsynced:?} {begin}");
                     assert_eq!(held, (1..=held.len() as u64).collect::<Vec<_>>());
                     let held = cut.start(&cut.bytes[..begin]).unwrap();
-                    assert!(
-                        held.len() >= synced.len(),
-                        "{synced:?} {unsynced:?} {begin}"
-                    );
+                    assert!(held.len() >= synced.len(), "{synced:?} {unsynced:?} {begin}");
                 }
             }
             let all = synced.len() + unsynced.len();
@@ -379,13 +342,7 @@ fn damage_before_a_sync_is_refused_and_left_as_it_is() {
     }
     let log = newest_log(rocks.db.path());
     let bytes = fs::read(&log).unwrap();
-    let cut = PowerLossFixture {
-        directory,
-        log,
-        synced: bytes.len(),
-        bytes,
-    }
-    .copied(rocks);
+    let cut = PowerLossFixture { directory, log, synced: bytes.len(), bytes }.copied(rocks);
     for begin in (0..cut.synced - 2100).step_by(SECTOR) {
         let mut bytes = cut.bytes.clone();
         bytes[begin..begin + SECTOR].fill(0);

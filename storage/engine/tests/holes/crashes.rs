@@ -106,11 +106,8 @@ fn holes_of_several_snapshots_are_filled_one_after_another() {
         engine.adopt_head().unwrap();
         assert!(holds(&engine, head));
     }
-    let ends: Vec<_> = engine
-        .missing()
-        .iter()
-        .map(|hole| (hole.below, hole.until.records))
-        .collect();
+    let ends: Vec<_> =
+        engine.missing().iter().map(|hole| (hole.below, hole.until.records)).collect();
     let expected = [(Some(0), 4), (Some(4), 17), (Some(17), 30)];
     assert_eq!(ends, expected);
     let whole = frames.audit_log(40);

@@ -23,8 +23,7 @@ const HEAD: usize = 10;
 fn audit_log<E: Engine>(engine: &E) -> BTreeMap<u64, Vec<u8>> {
     let read = |segment| engine.read_segment(segment, 0, 1 << 30).unwrap();
     let held = engine.segments().into_iter();
-    held.map(|held| (held.segment, read(held.segment)))
-        .collect()
+    held.map(|held| (held.segment, read(held.segment))).collect()
 }
 
 /// Transfers a segment in chunks that do not align with frames.
@@ -88,36 +87,18 @@ pub(crate) fn a_head_beyond_the_audit_log_leaves_a_gap<M: Machine>(machine: &M) 
     for _ in 0..2 {
         let engine = machine.open();
         assert_eq!(engine.segment_tail().unwrap().frame_no, 9);
-        let hole = SegmentGap {
-            below: Some(0),
-            until: frames.place(8),
-        };
+        let hole = SegmentGap { below: Some(0), until: frames.place(8) };
         assert_eq!(engine.missing(), [hole]);
         let held = engine.segments();
-        let extents: Vec<_> = held
-            .iter()
-            .map(|held| (held.segment, held.extent))
-            .collect();
+        let extents: Vec<_> = held.iter().map(|held| (held.segment, held.extent)).collect();
         assert_eq!(extents, [(0, Extent::Partial), (8, Extent::Growing)]);
     }
     let engine = machine.open();
-    assert_eq!(
-        engine.append_frame(frames.get(9)).unwrap(),
-        FrameWriteResult::Compared
-    );
-    assert_eq!(
-        engine.append_frame(frames.get(10)).unwrap(),
-        FrameWriteResult::Written
-    );
-    assert_eq!(
-        engine.append_frame(frames.get(0)).unwrap(),
-        FrameWriteResult::Compared
-    );
+    assert_eq!(engine.append_frame(frames.get(9)).unwrap(), FrameWriteResult::Compared);
+    assert_eq!(engine.append_frame(frames.get(10)).unwrap(), FrameWriteResult::Written);
+    assert_eq!(engine.append_frame(frames.get(0)).unwrap(), FrameWriteResult::Compared);
     let refused = engine.append_frame(frames.get(1)).unwrap_err();
-    assert!(matches!(
-        refused,
-        EngineError::FrameGap { last: Some(10), .. }
-    ));
+    assert!(matches!(refused, EngineError::FrameGap { last: Some(10), .. }));
 }
 
 pub(crate) fn a_hole_is_filled_from_its_end_down<M: Machine>(machine: &M) {
@@ -155,10 +136,7 @@ pub(crate) fn adopting_a_head_that_is_already_stored_changes_nothing<M: Machine>
     begin_at_head(&engine, &frames);
     assert_eq!(engine.staged_head().unwrap(), None);
     assert_eq!(audit_log(&engine), frames.audit_log(11));
-    assert_eq!(
-        engine.append_frame(frames.get(11)).unwrap(),
-        FrameWriteResult::Written
-    );
+    assert_eq!(engine.append_frame(frames.get(11)).unwrap(), FrameWriteResult::Written);
 }
 
 /// Invalid copies of segment 4 that a peer could send, each with its expected error.
@@ -180,26 +158,14 @@ fn lies(frames: &Frames) -> Vec<(Vec<u8>, FrameMismatchKind)> {
     let hash_differs = FrameMismatchKind::Frame(tollbook_audit::FrameError::HashDiffers);
     vec![
         (flipped, hash_differs),
-        (
-            no_frame,
-            FrameMismatchKind::Frame(tollbook_audit::FrameError::Magic),
-        ),
+        (no_frame, FrameMismatchKind::Frame(tollbook_audit::FrameError::Magic)),
         (remade, FrameMismatchKind::Chain),
         (segment[..3 * length].to_vec(), FrameMismatchKind::Short),
-        (
-            segment[..3 * length + 50].to_vec(),
-            FrameMismatchKind::Short,
-        ),
+        (segment[..3 * length + 50].to_vec(), FrameMismatchKind::Short),
         (Vec::new(), FrameMismatchKind::Short),
-        (
-            [&segment[..], frame(8)].concat(),
-            FrameMismatchKind::TooLong,
-        ),
+        ([&segment[..], frame(8)].concat(), FrameMismatchKind::TooLong),
         ([&segment[..], &[0; 9]].concat(), FrameMismatchKind::TooLong),
-        (
-            [frame(4), frame(6), frame(5), frame(7)].concat(),
-            FrameMismatchKind::Order,
-        ),
+        ([frame(4), frame(6), frame(5), frame(7)].concat(), FrameMismatchKind::Order),
         ([frame(4), frame(4)].concat(), FrameMismatchKind::Order),
         (frames.audit_log(12)[&0].clone(), FrameMismatchKind::Order),
         // A valid chain that starts one frame too late.
@@ -236,10 +202,7 @@ pub(crate) fn bytes_that_do_not_fit_are_refused_and_change_nothing<M: Machine>(m
     let refused = bring(&engine, Incoming::segment(3, &hole), &joined).unwrap_err();
     assert!(matches!(
         refused,
-        ReceiveSegmentError::Unfit(SegmentMismatch {
-            misfit: FrameMismatchKind::TooLong,
-            ..
-        })
+        ReceiveSegmentError::Unfit(SegmentMismatch { misfit: FrameMismatchKind::TooLong, .. })
     ));
     fill_all(&engine, &frames).unwrap();
 }
@@ -255,10 +218,7 @@ pub(crate) fn a_conflicting_local_frame_is_never_replaced<M: Machine>(machine: &
     let refused = fill_all(&engine, &frames).unwrap_err();
     assert!(matches!(
         refused,
-        ReceiveSegmentError::Engine(EngineError::FrameDiffers {
-            segment: 0,
-            frame_no: 0
-        })
+        ReceiveSegmentError::Engine(EngineError::FrameDiffers { segment: 0, frame_no: 0 })
     ));
     assert_eq!(audit_log(&engine)[&0], ours.audit_log(2)[&0]);
     drop(engine);
@@ -291,26 +251,15 @@ pub(crate) fn a_second_transfer_supersedes_the_first<M: Machine>(machine: &M) {
     let hole = newest_hole(&engine).unwrap();
     let bytes = &frames.audit_log(12)[&4];
     let mut first = Incoming::segment(4, &hole);
-    engine
-        .receive_segment_chunk(&mut first, &bytes[..500])
-        .unwrap();
+    engine.receive_segment_chunk(&mut first, &bytes[..500]).unwrap();
     let mut second = Incoming::segment(4, &hole);
-    engine
-        .receive_segment_chunk(&mut second, &bytes[..700])
-        .unwrap();
-    let refused = engine
-        .receive_segment_chunk(&mut first, &bytes[500..])
-        .unwrap_err();
+    engine.receive_segment_chunk(&mut second, &bytes[..700]).unwrap();
+    let refused = engine.receive_segment_chunk(&mut first, &bytes[500..]).unwrap_err();
     assert!(matches!(
         refused,
-        ReceiveSegmentError::Unfit(SegmentMismatch {
-            misfit: FrameMismatchKind::Superseded,
-            ..
-        })
+        ReceiveSegmentError::Unfit(SegmentMismatch { misfit: FrameMismatchKind::Superseded, .. })
     ));
-    engine
-        .receive_segment_chunk(&mut second, &bytes[700..])
-        .unwrap();
+    engine.receive_segment_chunk(&mut second, &bytes[700..]).unwrap();
     engine.install_received_segment(second).unwrap();
     assert_eq!(audit_log(&engine)[&4], *bytes);
 }
@@ -321,20 +270,13 @@ pub(crate) fn a_partly_received_segment_is_removed_at_the_next_open<M: Machine>(
     let head = frames.head(HEAD);
     let mut incoming = Incoming::head(head.segment, head.bytes, frames.place(HEAD));
     let bytes = &frames.audit_log(HEAD)[&head.segment];
-    engine
-        .receive_segment_chunk(&mut incoming, &bytes[..400])
-        .unwrap();
+    engine.receive_segment_chunk(&mut incoming, &bytes[..400]).unwrap();
     drop(engine);
     let engine = machine.open();
-    let refused = engine
-        .receive_segment_chunk(&mut incoming, &bytes[400..])
-        .unwrap_err();
+    let refused = engine.receive_segment_chunk(&mut incoming, &bytes[400..]).unwrap_err();
     assert!(matches!(
         refused,
-        ReceiveSegmentError::Unfit(SegmentMismatch {
-            misfit: FrameMismatchKind::Superseded,
-            ..
-        })
+        ReceiveSegmentError::Unfit(SegmentMismatch { misfit: FrameMismatchKind::Superseded, .. })
     ));
     assert_eq!(engine.staged_head().unwrap(), None);
     assert_eq!(engine.segments(), []);

@@ -43,9 +43,7 @@ fn print(tree: &Tree, path: &str, out: &mut impl Write) -> io::Result<()> {
         Tree::Number(text) => {
             let binary: f64 = text.parse().unwrap_or(f64::NAN);
             let bits = (binary + 0.0).to_bits();
-            let integer = text
-                .bytes()
-                .all(|byte| byte == b'-' || byte.is_ascii_digit());
+            let integer = text.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
             let digits = if binary == 0.0 { "0" } else { text };
             let digits = if integer { digits } else { "-" };
             match is_ambiguous(text) {

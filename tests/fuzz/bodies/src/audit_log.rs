@@ -112,12 +112,8 @@ fn log_of(records: &[Vec<u8>]) -> Vec<u8> {
         software: "",
         prior: None,
     });
-    let common = Common {
-        version: RecordVersion::One,
-        call: None,
-        t: ENTRY.wall_us,
-        node: ENTRY.node,
-    };
+    let common =
+        Common { version: RecordVersion::One, call: None, t: ENTRY.wall_us, node: ENTRY.node };
     let mut first = Vec::new();
     genesis.encode(&common, &mut first);
     let (mut head, mut frames) = Head::begin(ORIGIN, &ENTRY, &[first]);
@@ -130,10 +126,7 @@ fn segment(bytes: &[u8], cut: usize) {
     let pieces = verified(bytes, cut);
     assert_eq!(whole, pieces);
     // No checkpoint covers the segment, so it cannot be valid.
-    assert!(!matches!(
-        whole.0,
-        VerificationResult::Valid | VerificationResult::Exceptions
-    ));
+    assert!(!matches!(whole.0, VerificationResult::Valid | VerificationResult::Exceptions));
 }
 
 /// Verifies a log of this one segment, `cut` bytes at a time. Returns the result, the failed check

@@ -58,9 +58,7 @@ fn each_instruction_set(text: &str, scalar: Option<&Json>) {
     for set in InstructionSet::available() {
         for spaces in [0, 64] {
             let padded = text.to_owned() + &" ".repeat(spaces);
-            let read = set
-                .read(padded.into(), &JSON, &mut TapeBuffers::default())
-                .ok();
+            let read = set.read(padded.into(), &JSON, &mut TapeBuffers::default()).ok();
             let seen = read.map(|json| (spans(&json), Tree::of_ours(json.root())));
             assert_eq!(seen, expected, "{set:?}");
         }

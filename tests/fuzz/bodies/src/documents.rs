@@ -157,11 +157,8 @@ const NOISE: [&[u8]; 14] = [
 /// Generates the document for a seed. About half are meant to be accepted.
 pub fn document(seed: u64) -> Vec<u8> {
     let mut dice = SeededRng::new(seed);
-    let mut writer = Writer {
-        faults: if dice.percent(50) { 0 } else { 15 },
-        text: Vec::new(),
-        dice,
-    };
+    let mut writer =
+        Writer { faults: if dice.percent(50) { 0 } else { 15 }, text: Vec::new(), dice };
     if writer.fault() && writer.dice.percent(20) {
         writer.text.extend_from_slice(b"\xef\xbb\xbf");
     }
@@ -239,8 +236,7 @@ impl Writer {
             8 | 9 => {
                 self.text.push(b'[');
                 for index in 0..self.dice.below(5) {
-                    self.text
-                        .extend_from_slice(if index > 0 { b"," } else { b"" });
+                    self.text.extend_from_slice(if index > 0 { b"," } else { b"" });
                     self.value(depth - 1);
                 }
                 self.space();
@@ -259,15 +255,10 @@ impl Writer {
         // Occasionally exceed the number of keys that the parser compares pairwise.
         let most = if self.dice.percent(3) { 19 } else { 5 };
         for index in 0..self.dice.below(most) {
-            self.text
-                .extend_from_slice(if index > 0 { b"," } else { b"" });
+            self.text.extend_from_slice(if index > 0 { b"," } else { b"" });
             self.space();
             let fresh = left.pop().unwrap_or(b"z");
-            let key = if self.fault() {
-                self.dice.pick(&KEYS)
-            } else {
-                fresh
-            };
+            let key = if self.fault() { self.dice.pick(&KEYS) } else { fresh };
             self.text.push(b'"');
             self.text.extend_from_slice(key);
             self.text.push(b'"');

@@ -30,24 +30,14 @@ pub fn head(data: &[u8]) {
         return;
     };
     let all = |name: &str| -> Vec<&[u8]> {
-        let named = pairs
-            .iter()
-            .filter(|(key, _)| key.eq_ignore_ascii_case(name));
+        let named = pairs.iter().filter(|(key, _)| key.eq_ignore_ascii_case(name));
         named.map(|(_, value)| *value).collect()
     };
-    for name in [
-        "MCP-Protocol-Version",
-        "Mcp-Method",
-        "Mcp-Name",
-        "Mcp-Session-Id",
-    ] {
+    for name in ["MCP-Protocol-Version", "Mcp-Method", "Mcp-Name", "Mcp-Session-Id"] {
         assert!(all(name).len() <= 1, "{name}");
     }
     let version = wire.version.map(Version::name);
-    assert_eq!(
-        all("MCP-Protocol-Version").first().copied(),
-        version.map(str::as_bytes)
-    );
+    assert_eq!(all("MCP-Protocol-Version").first().copied(), version.map(str::as_bytes));
     if wire.era == Era::Legacy {
         assert_eq!(message.meta_version(), None);
         return;

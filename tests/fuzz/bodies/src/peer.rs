@@ -20,11 +20,7 @@ type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 /// A state with a server, a policy and a grant, and its stored rows.
 static BEGUN: LazyLock<(State, Rows)> = LazyLock::new(|| {
     let mut begun = (State::new(), Rows::new());
-    let place = BatchId {
-        node: 1,
-        boot: 1,
-        sequence: 1,
-    };
+    let place = BatchId { node: 1, boot: 1, sequence: 1 };
     let commands = begin();
     apply(&mut begun, 1, &encode_batch(&Batch { place, commands }));
     assert!(begun.0.grants().next().is_some());
@@ -82,12 +78,7 @@ fn batch(bytes: &[u8]) {
 }
 
 fn apply((state, rows): &mut (State, Rows), log_index: u64, batch: &[u8]) {
-    let meta = EntryMeta {
-        term: 1,
-        log_index,
-        node: 1,
-        stamp: None,
-    };
+    let meta = EntryMeta { term: 1, log_index, node: 1, stamp: None };
     for (key, value) in state.apply(meta, Payload::Batch(batch)).writes {
         match value {
             Some(value) => drop(rows.insert(key, value)),
@@ -120,10 +111,7 @@ fn begin() -> Vec<Command> {
             actor: actor(),
             server,
             name: "server".into(),
-            upstream: Upstream::Http {
-                url: "http://127.0.0.1:1/".into(),
-                headers: Vec::new(),
-            },
+            upstream: Upstream::Http { url: "http://127.0.0.1:1/".into(), headers: Vec::new() },
             expected: 0,
         }),
         Command::PolicyPut(PolicyPut {

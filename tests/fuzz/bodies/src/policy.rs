@@ -65,10 +65,7 @@ fn loaded(text: &str, policy: &Policy) {
         assert!(tree.at(&row.pointer).is_some(), "{row:?}");
     }
     let odd = tree.write(EncodingStyle::Odd);
-    let others = [
-        Some(text),
-        (odd.len() <= tollbook_policy::limits::POLICY_BYTES).then_some(&odd),
-    ];
+    let others = [Some(text), (odd.len() <= tollbook_policy::limits::POLICY_BYTES).then_some(&odd)];
     let tools = tree.get("tools").map(Tree::members).unwrap_or_default();
     let named = tools.iter().map(|(name, _)| &**name).take(TOOLS_MAX);
     let tools: Vec<&str> = named.chain(["t", "*"]).collect();

@@ -27,16 +27,9 @@ pub fn regex(data: &[u8]) {
         return;
     };
     let table = PatternLimits::default();
-    let lazy = PatternLimits {
-        dfa_bytes_max: 0,
-        ..PatternLimits::default()
-    };
+    let lazy = PatternLimits { dfa_bytes_max: 0, ..PatternLimits::default() };
     // Leaves only the engine of last resort.
-    let threads = PatternLimits {
-        dfa_bytes_max: 0,
-        lazy_steps_max: 0,
-        ..PatternLimits::default()
-    };
+    let threads = PatternLimits { dfa_bytes_max: 0, lazy_steps_max: 0, ..PatternLimits::default() };
     let naive = (pattern.len() <= NAIVE_PATTERN).then(|| naive::Pattern::plain(pattern));
     let naive = naive.flatten();
     let mut regexes = Vec::new();
@@ -50,10 +43,7 @@ pub fn regex(data: &[u8]) {
             Err(error) => {
                 assert!(pattern.is_char_boundary(error.at), "{error}");
                 assert!(naive.is_none(), "{pattern:?} is plain: {error}");
-                assert!(
-                    regexes.is_empty(),
-                    "{pattern:?} is refused by some: {error}"
-                );
+                assert!(regexes.is_empty(), "{pattern:?} is refused by some: {error}");
             }
         }
     }
@@ -73,11 +63,7 @@ pub fn regex(data: &[u8]) {
     // Earlier searches must not affect the result.
     for regex in &regexes {
         let (short, other) = (regex.is_match(text), regex.is_match(&long));
-        assert_eq!(
-            (regex.is_match(text), regex.is_match(&long)),
-            (short, other),
-            "{pattern:?}"
-        );
+        assert_eq!((regex.is_match(text), regex.is_match(&long)), (short, other), "{pattern:?}");
     }
 }
 

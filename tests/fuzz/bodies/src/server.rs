@@ -56,10 +56,7 @@ fn events(bytes: &[u8], chunk: usize) -> Result<Vec<Event>, ()> {
 }
 
 fn told(events: &[Event]) -> Vec<Vec<u8>> {
-    events
-        .iter()
-        .filter_map(|event| event.data.clone())
-        .collect()
+    events.iter().filter_map(|event| event.data.clone()).collect()
 }
 
 fn raw(events: &[Event]) -> Vec<u8> {
@@ -117,10 +114,7 @@ fn passes(event: Event) {
         let Ok([only]) = told.as_deref() else {
             continue;
         };
-        assert_eq!(
-            serde_json::from_slice::<Value>(only).ok().as_ref(),
-            Some(&json)
-        );
+        assert_eq!(serde_json::from_slice::<Value>(only).ok().as_ref(), Some(&json));
         assert_eq!(inspect(only), inspect(&data));
     }
 }
@@ -130,10 +124,7 @@ fn message(bytes: &[u8]) {
     if let Ok(text) = from_utf8(bytes) {
         skims_alike(text);
     }
-    if let Some(usual) = ResultReader::default()
-        .read(bytes)
-        .and_then(classify_simple_response)
-    {
+    if let Some(usual) = ResultReader::default().read(bytes).and_then(classify_simple_response) {
         assert_eq!(ServerMessage::Response(usual), seen);
     }
     if let ServerMessage::Rubbish(_) = seen {
@@ -153,10 +144,7 @@ fn message(bytes: &[u8]) {
         }
         ServerMessage::Request { id, method: ours } => {
             assert_eq!(method, Some(&*ours));
-            assert_eq!(
-                serde_json::from_str::<Value>(id.token()).ok().as_ref(),
-                json.get("id")
-            );
+            assert_eq!(serde_json::from_str::<Value>(id.token()).ok().as_ref(), json.get("id"));
         }
         ServerMessage::Response(RpcResponse { id, .. }) => {
             assert!(method.is_none());

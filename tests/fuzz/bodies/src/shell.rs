@@ -21,10 +21,7 @@ fn load(rule: &str) -> Option<Policy> {
 }
 
 fn allows(policy: &Policy, command: &str) -> bool {
-    let arguments = parse(
-        json!({"command": command}).to_string(),
-        &ProfileLimits::CALL,
-    );
+    let arguments = parse(json!({"command": command}).to_string(), &ProfileLimits::CALL);
     arguments.is_ok_and(|it| matches!(policy.decide("t", Some(it.root())), Verdict::Allow(_)))
 }
 

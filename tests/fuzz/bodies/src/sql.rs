@@ -25,32 +25,15 @@ pub fn sql(data: &[u8]) {
             ..narrow.clone()
         };
         let decisions = [narrow.check(&text), wide.check(&text)];
-        for objection in decisions
-            .iter()
-            .filter_map(|decision| decision.as_ref().err())
-        {
+        for objection in decisions.iter().filter_map(|decision| decision.as_ref().err()) {
             let message = &objection.message;
-            assert!(
-                message.len() < 600 && !message.contains(char::is_control),
-                "{message:?}"
-            );
+            assert!(message.len() < 600 && !message.contains(char::is_control), "{message:?}");
         }
         if let [Ok(()), wide_decision] = decisions {
             assert_eq!(wide_decision, Ok(()), "{text:?}");
-            assert_eq!(
-                narrow.check(&format!("/* ' */{text}\n-- '")),
-                Ok(()),
-                "{text:?}"
-            );
-            for tail in [
-                "; DELETE FROM t",
-                "; SELECT f()",
-                "UNION SELECT * FROM main.secret",
-            ] {
-                assert!(
-                    narrow.check(&format!("{text}\n{tail}")).is_err(),
-                    "{text:?} hides {tail}"
-                );
+            assert_eq!(narrow.check(&format!("/* ' */{text}\n-- '")), Ok(()), "{text:?}");
+            for tail in ["; DELETE FROM t", "; SELECT f()", "UNION SELECT * FROM main.secret"] {
+                assert!(narrow.check(&format!("{text}\n{tail}")).is_err(), "{text:?} hides {tail}");
             }
         }
     }

@@ -22,9 +22,7 @@ static POLICY: LazyLock<Policy> = LazyLock::new(|| check(RULES).expect("it loads
 /// # Panics
 /// If that does not hold.
 pub fn tools(data: &[u8]) {
-    let Some((schema, value)) = str::from_utf8(data)
-        .ok()
-        .and_then(|text| text.split_once('\n'))
+    let Some((schema, value)) = str::from_utf8(data).ok().and_then(|text| text.split_once('\n'))
     else {
         return;
     };
@@ -44,9 +42,8 @@ pub fn tools(data: &[u8]) {
         assert_eq!(plain, odd);
     }
     let [plain, odd] = spellings.map(|text| {
-        let examined = POLICY
-            .inspection(None)
-            .examine(format!(r#"{{"result":{text}}}"#).as_bytes());
+        let examined =
+            POLICY.inspection(None).examine(format!(r#"{{"result":{text}}}"#).as_bytes());
         if let Delivery::Redacted(message) = &examined.delivery {
             assert!(Tree::read(message, DEPTH + 1).is_some());
         }

@@ -52,9 +52,7 @@ impl Tree {
             b'[' => {
                 let depth = depth.checked_sub(1)?;
                 let elements: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-                let read = elements
-                    .into_iter()
-                    .map(|value| Self::of(value.get(), depth));
+                let read = elements.into_iter().map(|value| Self::of(value.get(), depth));
                 Self::Array(read.collect::<Option<_>>()?)
             }
             b'"' => Self::Text(serde_json::from_str(text).ok()?),
@@ -211,9 +209,7 @@ fn every_server_holds(text: &str) -> bool {
     }
     let digits = text.split(['e', 'E']).next().unwrap_or_default();
     let is_zero = !digits.contains(|c: char| ('1'..='9').contains(&c));
-    let binary: f64 = text
-        .parse()
-        .expect("JSON writes numbers as Rust reads them");
+    let binary: f64 = text.parse().expect("JSON writes numbers as Rust reads them");
     binary.is_finite() && (binary == 0.0) == is_zero
 }
 

@@ -21,10 +21,7 @@ fn all_parsers_agree_on_accepted_documents() {
     }
     println!("{DOCUMENTS} documents, {accepted} accepted, {paths} paths read alike");
     let in_hundred = accepted * 100 / DOCUMENTS;
-    assert!(
-        (40..85).contains(&in_hundred),
-        "{in_hundred} of a hundred are accepted"
-    );
+    assert!((40..85).contains(&in_hundred), "{in_hundred} of a hundred are accepted");
     assert!(paths > 2 * DOCUMENTS, "{paths}");
 }
 

@@ -9,9 +9,7 @@ use tollbook_fuzz::TARGETS;
 fn corpus(text: &str) -> Vec<Vec<u8>> {
     let bytes = |line: &str| -> Vec<u8> {
         let text: String = serde_json::from_str(line).expect("a JSON string");
-        text.chars()
-            .map(|c| u8::try_from(c).expect("a byte"))
-            .collect()
+        text.chars().map(|c| u8::try_from(c).expect("a byte")).collect()
     };
     text.lines().map(bytes).collect()
 }

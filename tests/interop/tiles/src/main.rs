@@ -116,10 +116,7 @@ fn main() -> Result<()> {
     let tree = TileHashReader::new(size, root, &tiles);
     let leaves: Vec<u64> = (0..size).map(|index| stored_hash_index(0, index)).collect();
     let read = tree.read_hashes(&leaves)?;
-    let own = records
-        .iter()
-        .take(leaves.len())
-        .map(|record| record_hash(record));
+    let own = records.iter().take(leaves.len()).map(|record| record_hash(record));
     assert!(read.into_iter().eq(own), "tiles and records differ");
     for number in 0..PROOFS {
         let index = number * size / PROOFS;
@@ -128,9 +125,7 @@ fn main() -> Result<()> {
     }
 
     let proof = fs::read_to_string(proof)?;
-    let rest = proof
-        .strip_prefix("c2sp.org/tlog-proof@v1\nextra ")
-        .ok_or("no proof")?;
+    let rest = proof.strip_prefix("c2sp.org/tlog-proof@v1\nextra ").ok_or("no proof")?;
     let (_, rest) = rest.split_once("\nindex ").ok_or("no index")?;
     let (index, rest) = rest.split_once('\n').ok_or("no hashes")?;
     let (hashes_of, note) = hashes(rest)?;
@@ -141,10 +136,7 @@ fn main() -> Result<()> {
     let growth = fs::read_to_string(growth)?;
     let (old, rest) = growth.split_once('\n').ok_or("no size")?;
     let old: u64 = old.strip_prefix("old ").ok_or("no size")?.parse()?;
-    let kept = open(
-        &fs::read(log.join(format!("checkpoints/{old}.note")))?,
-        &trust,
-    )?;
+    let kept = open(&fs::read(log.join(format!("checkpoints/{old}.note")))?, &trust)?;
     let (hashes_of, note) = hashes(rest)?;
     let at = open(note.as_bytes(), &trust)?;
     check_tree(&hashes_of, at.size(), *at.hash(), old, *kept.hash())?;

@@ -8,9 +8,7 @@ const LONGS: [i64; 6] = [-5, -1, 0, 1, 5, 100];
 const DECIMALS: [f64; 5] = [-1.5, 0.0, 0.0001, 1.5, 100.0];
 /// Offsets from a bound, so that arguments land on both sides of it and between Cedar's decimals.
 const STEPS: [f64; 7] = [0.0, 0.00001, -0.00001, 0.0001, -0.0001, 1.0, -1.0];
-const PATTERNS: [&str; 9] = [
-    "^a$", "a", "^a", "b$", "^(a|ab)$", r"a\*", "^[ab]+$", "a.b", "^$",
-];
+const PATTERNS: [&str; 9] = ["^a$", "a", "^a", "b$", "^(a|ab)$", r"a\*", "^[ab]+$", "a.b", "^$"];
 
 /// `s` is a string, `n` an integer, `d` a number, `t` a boolean, `l` a list and `o` an object.
 pub fn schema() -> Value {
@@ -38,9 +36,7 @@ impl CaseGenerator {
     }
 
     fn several<T>(&mut self, least: usize, most: usize, one: impl Fn(&mut Self) -> T) -> Vec<T> {
-        (0..least + self.below(most - least + 1))
-            .map(|_| one(self))
-            .collect()
+        (0..least + self.below(most - least + 1)).map(|_| one(self)).collect()
     }
 
     fn constant(&mut self, key: &str) -> Value {
@@ -64,11 +60,7 @@ impl CaseGenerator {
             "d" => {
                 let number = self.pick(&DECIMALS) + self.pick(&STEPS);
                 let number: f64 = format!("{number:.5}").parse().unwrap_or_default();
-                if number.fract() == 0.0 {
-                    (number as i64).into()
-                } else {
-                    number.into()
-                }
+                if number.fract() == 0.0 { (number as i64).into() } else { number.into() }
             }
             "l" => self
                 .several(0, 2, |dice| {
@@ -101,18 +93,17 @@ impl CaseGenerator {
     }
 
     fn condition(&mut self) -> Value {
-        let path = self.pick(&[
-            "s", "s", "n", "n", "d", "t", "l", "l[*]", "l[0]", "o.s", "o.n", "o", "if",
-        ]);
+        let path = self
+            .pick(&["s", "s", "n", "n", "d", "t", "l", "l[*]", "l[0]", "o.s", "o.n", "o", "if"]);
         let key = if self.below(10) == 0 {
             self.pick(&["s", "n", "d", "t"])
         } else {
             path.trim_start_matches("o.")
         };
         let ops: &[&str] = match key {
-            "n" | "d" => &[
-                "lt", "lte", "gt", "gte", "eq", "neq", "in", "not_in", "integer", "exists",
-            ],
+            "n" | "d" => {
+                &["lt", "lte", "gt", "gte", "eq", "neq", "in", "not_in", "integer", "exists"]
+            }
             "t" => &["eq", "neq", "in", "not_in", "exists"],
             _ => &[
                 "eq",
@@ -158,11 +149,7 @@ impl CaseGenerator {
         if self.below(6) == 0 {
             tools["*"] = json!({"deny_if": [{"conditions": [self.condition()]}]});
         }
-        let hide = if self.below(10) == 0 {
-            json!(["b"])
-        } else {
-            json!([])
-        };
+        let hide = if self.below(10) == 0 { json!(["b"]) } else { json!([]) };
         json!({"version": "1", "default": self.pick(&["deny", "deny", "allow"]), "hide": hide,
             "tools": tools})
     }
@@ -171,10 +158,8 @@ impl CaseGenerator {
         let text = |dice: &mut Self| format!("{:?}", dice.pick(&STRINGS));
         let (one, set) = (text(self), self.several(1, 3, text).join(", "));
         let (long, decimal) = (self.pick(&LONGS), self.pick(&DECIMALS));
-        let (sign, within) = (
-            self.pick(&["<", "<=", ">", ">=", "==", "!="]),
-            self.pick(&["$", "$", "$.o"]),
-        );
+        let (sign, within) =
+            (self.pick(&["<", "<=", ">", ">=", "==", "!="]), self.pick(&["$", "$", "$.o"]));
         let test = match self.below(19) {
             0..=2 => format!("{within}.n {sign} {long}"),
             3 => format!("{long} {sign} {within}[\"n\"]"),
@@ -192,13 +177,8 @@ impl CaseGenerator {
                     r#""b*\n""#
                 ])
             ),
-            8 | 9 => format!(
-                "{within} has {}",
-                self.pick(&["s", "n", "o", "\"if\"", "o.n"])
-            ),
-            10 => self
-                .pick(&["$.t", "$.t == false", "$.t != true", "true", "false"])
-                .to_owned(),
+            8 | 9 => format!("{within} has {}", self.pick(&["s", "n", "o", "\"if\"", "o.n"])),
+            10 => self.pick(&["$.t", "$.t == false", "$.t != true", "true", "false"]).to_owned(),
             11 | 12 => {
                 let method = self.pick(&[
                     "lessThan",
@@ -209,28 +189,17 @@ impl CaseGenerator {
                 format!("$.d.{method}(decimal(\"{decimal:.4}\"))")
             }
             13 => format!("$.l.contains({one})"),
-            14 => format!(
-                "$.l.{}([{set}])",
-                self.pick(&["containsAny", "containsAll"])
-            ),
-            15 => format!(
-                "[{set}].{}($.l)",
-                self.pick(&["containsAny", "containsAll"])
-            ),
+            14 => format!("$.l.{}([{set}])", self.pick(&["containsAny", "containsAll"])),
+            15 => format!("[{set}].{}($.l)", self.pick(&["containsAny", "containsAll"])),
             16 => format!("$.s == {one} || $.s == {long}"),
             17 => self
-                .pick(&[
-                    "$.l.isEmpty()",
-                    "action == @Shop___a\"",
-                    "action in [@Shop___b\"]",
-                ])
+                .pick(&["$.l.isEmpty()", "action == @Shop___a\"", "action in [@Shop___b\"]"])
                 .to_owned(),
-            _ => self
-                .pick(&["principal.hasTag(\"role\")", "$.n + 1 > 2", "$.s == $.o.s"])
-                .to_owned(),
+            _ => {
+                self.pick(&["principal.hasTag(\"role\")", "$.n + 1 > 2", "$.s == $.o.s"]).to_owned()
+            }
         };
-        test.replace('$', "context.input")
-            .replace('@', "AgentCore::Action::\"")
+        test.replace('$', "context.input").replace('@', "AgentCore::Action::\"")
     }
 
     fn expression(&mut self, depth: usize) -> String {
@@ -261,11 +230,7 @@ impl CaseGenerator {
             let resource =
                 dice.pick(&[" is AgentCore::Gateway", " == AgentCore::Gateway::\"arn\""]);
             let clause = |dice: &mut Self| {
-                format!(
-                    " {} {{ {} }}",
-                    dice.pick(&["when", "when", "unless"]),
-                    dice.expression(2)
-                )
+                format!(" {} {{ {} }}", dice.pick(&["when", "when", "unless"]), dice.expression(2))
             };
             let clauses = dice.several(0, 2, clause).concat();
             format!(

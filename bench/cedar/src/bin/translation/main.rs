@@ -52,20 +52,13 @@ impl Counts {
 }
 
 fn main() -> ExitCode {
-    let number = |at, default| {
-        std::env::args()
-            .nth(at)
-            .map_or(Ok(default), |it| it.parse())
-    };
+    let number = |at, default| std::env::args().nth(at).map_or(Ok(default), |it| it.parse());
     let (Ok(pairs), Ok(seed)) = (number(1, 200_000), number(2, 1)) else {
         eprintln!("usage: translation [PAIRS] [SEED]");
         return ExitCode::FAILURE;
     };
     let mut dice = CaseGenerator(seed);
-    for (name, one) in [
-        ("export", exported as fn(&mut _, &mut _) -> _),
-        ("import", imported),
-    ] {
+    for (name, one) in [("export", exported as fn(&mut _, &mut _) -> _), ("import", imported)] {
         let mut counts = Counts::default();
         while counts.calls < pairs / 2 {
             if let Err(error) = one(&mut dice, &mut counts) {
@@ -73,11 +66,7 @@ fn main() -> ExitCode {
                 return ExitCode::FAILURE;
             }
         }
-        let Counts {
-            calls,
-            original,
-            copy,
-        } = counts;
+        let Counts { calls, original, copy } = counts;
         println!(
             "{name}: of {calls} calls the original allows {original}, and the copy {copy} of \
              those and no other"
@@ -93,18 +82,15 @@ fn main() -> ExitCode {
 
 fn tollbook_allows(policy: &Policy, tool: &str, arguments: &Value) -> Result<bool, Failure> {
     let json = parse(arguments.to_string(), &ProfileLimits::CALL).map_err(|it| it.to_string())?;
-    Ok(Counters::new()
-        .admit(policy, tool, Some(json.root()), Pin::Free(None))
-        .is_ok())
+    Ok(Counters::new().admit(policy, tool, Some(json.root()), Pin::Free(None)).is_ok())
 }
 
 /// Arguments as AgentCore gives them to Cedar: a `number` is truncated to four decimals.
 fn converted(key: &str, value: &Value) -> Value {
     match value {
-        Value::Object(all) => all
-            .iter()
-            .map(|(key, value)| (key.clone(), converted(key, value)))
-            .collect(),
+        Value::Object(all) => {
+            all.iter().map(|(key, value)| (key.clone(), converted(key, value))).collect()
+        }
         Value::Array(all) => all.iter().map(|value| converted("", value)).collect(),
         Value::Number(number)
             if number.is_f64() || (key == "d" && number.to_string().len() < 15) =>
@@ -144,11 +130,8 @@ fn exported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
         .map(|name| DescribedTool::new(json!({"name": name, "inputSchema": generate::schema()})));
     let tools = Vec::from_iter(tools.into_iter().flatten());
     let has_types = dice.below(4) > 0;
-    let options = ExportOptions {
-        target: "Shop",
-        gateway: Some("arn"),
-        tools: has_types.then_some(&tools),
-    };
+    let options =
+        ExportOptions { target: "Shop", gateway: Some("arn"), tools: has_types.then_some(&tools) };
     let copy = export(&text, options).map_err(|found| format!("{found:?}"))?;
     let policies: PolicySet = copy.policies.parse()?;
     let (schema, _) = Schema::from_cedarschema_str(&copy.schema)?;
@@ -170,10 +153,7 @@ fn exported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
 fn imported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure> {
     let text = dice.cedar();
     let policies: PolicySet = text.parse().map_err(|error| format!("{text}: {error}"))?;
-    let options = ImportOptions {
-        target: Some("Shop"),
-        gateway: Some("arn"),
-    };
+    let options = ImportOptions { target: Some("Shop"), gateway: Some("arn") };
     let copy = import(&text, options).map_err(|error| format!("{text}: {error}"))?;
     let policy = tollbook_policy::load(&copy.policy).map_err(|found| format!("{found:?}"))?;
     for _ in 0..CALLS_PER_POLICY {

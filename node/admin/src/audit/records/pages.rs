@@ -37,9 +37,8 @@ pub(crate) async fn page(
             reason: "`limit` must be 1 to 500, and `follow` and `last` are not allowed".to_owned(),
         });
     }
-    let permit = Arc::clone(&context.readers)
-        .try_acquire_owned()
-        .map_err(|_| AdminApiError::ReadersBusy)?;
+    let permit =
+        Arc::clone(&context.readers).try_acquire_owned().map_err(|_| AdminApiError::ReadersBusy)?;
     let (filter, size) = Filter::of(&context, asked).await?;
     record_read_access(&context, &admin, query.unwrap_or_default()).await;
     let held = context.audit_log.cluster.reach().borrow().from;
@@ -49,9 +48,7 @@ pub(crate) async fn page(
     });
     respond::object(
         StatusCode::OK,
-        &page
-            .await?
-            .map_err(|error| respond::unreadable_log(&error))?,
+        &page.await?.map_err(|error| respond::unreadable_log(&error))?,
         None,
     )
 }
@@ -82,19 +79,10 @@ fn read(
     limit: usize,
 ) -> io::Result<RecordPage> {
     let asked = &filter.asked;
-    let first = index_at(log, asked.since)?
-        .unwrap_or(size)
-        .max(held)
-        .max(asked.from);
-    let until = asked
-        .until
-        .map(|until| index_at(log, until))
-        .transpose()?
-        .flatten();
-    let (mut before, mut records) = (
-        asked.before.into_iter().chain(until).fold(size, u64::min),
-        Vec::new(),
-    );
+    let first = index_at(log, asked.since)?.unwrap_or(size).max(held).max(asked.from);
+    let until = asked.until.map(|until| index_at(log, until)).transpose()?.flatten();
+    let (mut before, mut records) =
+        (asked.before.into_iter().chain(until).fold(size, u64::min), Vec::new());
     for _ in 0..STEPS_MAX {
         if before <= first || records.len() == limit {
             break;
@@ -122,8 +110,5 @@ fn read(
             }
         }
     }
-    Ok(RecordPage {
-        records,
-        before: (before > first).then_some(before),
-    })
+    Ok(RecordPage { records, before: (before > first).then_some(before) })
 }

@@ -22,9 +22,7 @@ use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, JsonBody};
 
 fn may_confirm(state: &ClusterState, user: &str, request: &ApprovalRequest) -> bool {
-    let owner = state
-        .grant(&request.grant)
-        .and_then(|grant| grant.owner.as_deref());
+    let owner = state.grant(&request.grant).and_then(|grant| grant.owner.as_deref());
     approvals::owner_proof(state, request).is_some() && state.is_owned_by(owner, user)
 }
 
@@ -34,15 +32,10 @@ async fn find(
     visitor: &MyAccessCaller,
     id: &str,
 ) -> Result<(String, ApprovalRequest), AdminApiError> {
-    let user = context
-        .replica
-        .read(|state| visitor.user(state))
-        .ok_or(AdminApiError::SessionOver)?;
+    let user =
+        context.replica.read(|state| visitor.user(state)).ok_or(AdminApiError::SessionOver)?;
     let request = approvals::find(context, id).await?;
-    if !context
-        .replica
-        .read(|state| may_confirm(state, user, &request))
-    {
+    if !context.replica.read(|state| may_confirm(state, user, &request)) {
         return Err(AdminApiError::RequestUnknown);
     }
     Ok((user.to_owned(), request))

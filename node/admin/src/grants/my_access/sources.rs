@@ -55,11 +55,7 @@ pub(super) async fn read_before(
                 }
                 CallLine::Progress(_) | CallLine::Error(_) => {}
             }
-            if clock.moment() < deadline {
-                Ok(())
-            } else {
-                Err(io::ErrorKind::TimedOut.into())
-            }
+            if clock.moment() < deadline { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
         });
         match searched {
             Ok(()) | Err(CallsError::Output(_)) => Ok(found),
@@ -74,11 +70,6 @@ fn add(sources: &mut Vec<LabelledSource>, call: CallRow) {
     let is_same =
         |it: &LabelledSource| it.server == server && it.tool == tool && it.labels == labels;
     if !labels.is_empty() && !sources.iter().any(is_same) {
-        sources.push(LabelledSource {
-            server,
-            tool,
-            labels,
-            last_read: call.t,
-        });
+        sources.push(LabelledSource { server, tool, labels, last_read: call.t });
     }
 }

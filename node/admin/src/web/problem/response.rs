@@ -198,11 +198,7 @@ impl IntoResponse for AdminApiError {
     fn into_response(self) -> Response {
         let (code, status) = self.code_and_status();
         if let Self::Pending(pending) = self {
-            return (
-                status,
-                [(PENDING_HEADER, pending.request.clone())],
-                Json(pending),
-            )
+            return (status, [(PENDING_HEADER, pending.request.clone())], Json(pending))
                 .into_response();
         }
         let detail = with_causes(&self);
@@ -224,10 +220,7 @@ impl IntoResponse for AdminApiError {
         let body = serde_json::to_vec(&problem).unwrap_or_default();
         let mut response = (status, body).into_response();
         let headers = response.headers_mut();
-        headers.insert(
-            CONTENT_TYPE,
-            HeaderValue::from_static("application/problem+json"),
-        );
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }

@@ -72,8 +72,5 @@ fn argument(text: &str) -> Result<ArgumentFilter, Failure> {
         found: "…".to_owned(),
         wanted: "a path, `=` and a value, such as `amount=12000`",
     })?;
-    Ok(ArgumentFilter {
-        path: path.to_owned(),
-        value: value.to_owned(),
-    })
+    Ok(ArgumentFilter { path: path.to_owned(), value: value.to_owned() })
 }

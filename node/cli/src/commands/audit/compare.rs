@@ -115,17 +115,15 @@ fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     };
     match copy.fill_buf()? {
         [0x1f, 0x8b, ..] => Ok(Box::new(BufReader::new(MultiGzDecoder::new(copy)))),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => Err(io::Error::other(
-            "it is in UTF-16 or UTF-32; save it as UTF-8",
-        )),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
+            Err(io::Error::other("it is in UTF-16 or UTF-32; save it as UTF-8"))
+        }
         _ => Ok(copy),
     }
 }
 
 fn rows(report: &CopyReport) -> Vec<(&'static str, String)> {
-    let compared = report
-        .compared
-        .map(|(first, last)| format!("records {first} to {last}"));
+    let compared = report.compared.map(|(first, last)| format!("records {first} to {last}"));
     let mut rows = vec![
         ("compared", compared.unwrap_or_else(|| "nothing".to_owned())),
         ("same", report.same.to_string()),
@@ -149,13 +147,11 @@ fn rows(report: &CopyReport) -> Vec<(&'static str, String)> {
 fn listed(records: &RecordSet) -> String {
     let ranges = records.ranges.iter().take(RANGES_SHOWN);
     let mut ranges: Vec<String> = ranges
-        .map(|(first, last)| {
-            if first == last {
-                first.to_string()
-            } else {
-                format!("{first}-{last}")
-            }
-        })
+        .map(
+            |(first, last)| {
+                if first == last { first.to_string() } else { format!("{first}-{last}") }
+            },
+        )
         .collect();
     if records.ranges.len() > RANGES_SHOWN {
         ranges.push("…".to_owned());

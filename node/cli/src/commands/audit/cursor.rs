@@ -34,31 +34,15 @@ impl CursorFile {
         let log = node.origin.clone().unwrap_or_default();
         let opened = || {
             let mut options = File::options();
-            let file = options
-                .read(true)
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(path)?;
-            file.try_lock()
-                .map_err(|_| io::Error::other("another `audit tail` is using it"))?;
+            let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
+            file.try_lock().map_err(|_| io::Error::other("another `audit tail` is using it"))?;
             let mut text = String::new();
-            (&file)
-                .take(CURSOR_BYTES as u64)
-                .read_to_string(&mut text)?;
-            Ok((
-                file,
-                position(&text, &log, node.records).map_err(io::Error::other)?,
-            ))
+            (&file).take(CURSOR_BYTES as u64).read_to_string(&mut text)?;
+            Ok((file, position(&text, &log, node.records).map_err(io::Error::other)?))
         };
         let path = path.to_owned();
         match opened() {
-            Ok((file, next)) => Ok(Self {
-                path,
-                file,
-                log,
-                next,
-            }),
+            Ok((file, next)) => Ok(Self { path, file, log, next }),
             Err(source) => Err(Failure::File { path, source }),
         }
     }
@@ -69,18 +53,12 @@ impl CursorFile {
             return Ok(());
         };
         if let Some(next) = self.next.replace(index + 1).filter(|next| *next < index) {
-            warn(&format!(
-                "records {next} to {} are pruned, or not on this node",
-                index - 1
-            ));
+            warn(&format!("records {next} to {} are pruned, or not on this node", index - 1));
         }
         // Padded to a fixed width, so that it overwrites all of the previous content.
         let text = format!("{:<CURSOR_BYTES$}\n", format!("{} {}", index + 1, self.log));
         let written = self.file.write_all_at(text.as_bytes(), 0);
-        written.map_err(|source| Failure::Write {
-            path: self.path.clone(),
-            source,
-        })
+        written.map_err(|source| Failure::Write { path: self.path.clone(), source })
     }
 }
 
@@ -93,16 +71,12 @@ fn position(text: &str, log: &str, size: u64) -> Result<Option<u64>, &'static st
     let index = index.parse();
     let index = index.map_err(|_| "it must be empty, or begin with a record's index")?;
     if words.next().is_some_and(|named| named != log) {
-        return Err(
-            "it belongs to another audit log, such as the one before a restore; use a \
-                    new cursor file",
-        );
+        return Err("it belongs to another audit log, such as the one before a restore; use a \
+                    new cursor file");
     }
     if index > size {
-        return Err(
-            "its position is beyond the end of this node's audit log; try again when the \
-                    node has caught up, or use a new cursor file",
-        );
+        return Err("its position is beyond the end of this node's audit log; try again when the \
+                    node has caught up, or use a new cursor file");
     }
     Ok(Some(index))
 }

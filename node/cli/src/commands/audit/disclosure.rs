@@ -98,12 +98,7 @@ fn prove_soon(log: &Path, wanted: &RecordToProve) -> Result<Proof, ProveError> {
 }
 
 pub(super) fn disclose(disclose: Disclose) -> Result<Exit, Failure> {
-    let Disclose {
-        log,
-        call,
-        path,
-        mut node,
-    } = disclose;
+    let Disclose { log, call, path, mut node } = disclose;
     if node.dir.is_none() && node.addr.is_none() {
         node.dir = Some(log.clone());
     }
@@ -122,21 +117,14 @@ pub(super) fn disclose(disclose: Disclose) -> Result<Exit, Failure> {
     let commits = RecordView::parse(proof.record.as_bytes());
     if path != REPLY
         && commits.is_ok_and(|record| {
-            record
-                .delivered_commitment
-                .or_else(|| record.commitment_to(&path))
-                .is_none()
+            record.delivered_commitment.or_else(|| record.commitment_to(&path)).is_none()
         })
     {
         return Err(failure(Exit::NotFound, DisclosureError::None));
     }
     let of: Result<RecordGrantField, _> = serde_json::from_str(&proof.record);
     let of = of.map_err(|error| failure(Exit::Inconclusive, error))?;
-    let asked = OpeningOf {
-        grant: of.grant,
-        call,
-        path: path.clone(),
-    };
+    let asked = OpeningOf { grant: of.grant, call, path: path.clone() };
     let path_of_api = ["audit", "openings"];
     let CommitmentOpening { opening } = node.client()?.send(Method::POST, &path_of_api, &asked)?;
     let opening = unhex(&opening).ok_or(DisclosureError::Syntax);
@@ -152,10 +140,9 @@ pub(super) fn disclose(disclose: Disclose) -> Result<Exit, Failure> {
 pub(super) fn check(check: &CheckDisclosure) -> Result<Exit, Failure> {
     let value = match (&check.value, &check.value_file) {
         (Some(value), _) => value.clone().into_bytes(),
-        (None, Some(path)) => fs::read(path).map_err(|source| Failure::File {
-            path: path.clone(),
-            source,
-        })?,
+        (None, Some(path)) => {
+            fs::read(path).map_err(|source| Failure::File { path: path.clone(), source })?
+        }
         (None, None) => Vec::new(),
     };
     let shown = dir::check_disclosure(&check.disclosure, &check.trust, &value);
@@ -172,14 +159,9 @@ pub(super) fn erase(erase: EraseArgs, output: Output) -> Result<Exit, Failure> {
         user: erase.user,
         day: day.map(|day| day_of(day.begin)),
         from: period.from.map(day_of),
-        to: period
-            .until
-            .map(|end| day_of(Micros(end.0.saturating_sub(1)))),
+        to: period.until.map(|end| day_of(Micros(end.0.saturating_sub(1)))),
     };
-    let erased: Erased = erase
-        .node
-        .client()?
-        .send(Method::POST, &["audit", "erasures"], &asked)?;
+    let erased: Erased = erase.node.client()?.send(Method::POST, &["audit", "erasures"], &asked)?;
     let whose = asked.user.as_ref().unwrap_or(&erased.grant);
     match (output, &asked.day) {
         (Output::Table, Some(day)) if !erased.records.is_empty() => out::line(&format!(

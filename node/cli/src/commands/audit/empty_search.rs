@@ -17,18 +17,9 @@ pub(super) fn explain(client: &AdminClient, query: &[(&str, String)]) {
                 Some(RecordKind::ALL.map(|kind| kind.name().to_owned()).into()),
                 "not a record kind",
             ),
-            "grant" => (
-                listed(client, "grants", &["name", "id"]),
-                "not a current grant",
-            ),
-            "server" => (
-                listed(client, "servers", &["name", "id"]),
-                "not a current server",
-            ),
-            "owner" => (
-                listed(client, "grants", &["owner"]),
-                "not the owner of a current grant",
-            ),
+            "grant" => (listed(client, "grants", &["name", "id"]), "not a current grant"),
+            "server" => (listed(client, "servers", &["name", "id"]), "not a current server"),
+            "owner" => (listed(client, "grants", &["owner"]), "not the owner of a current grant"),
             _ => continue,
         };
         let Some(known) = known.filter(|known| !known.contains(value)) else {
@@ -37,10 +28,7 @@ pub(super) fn explain(client: &AdminClient, query: &[(&str, String)]) {
         let help = match nearest(value, known.iter().map(String::as_str)) {
             Some(near) => format!("did you mean `{near}`?"),
             None if *filter == "kind" => {
-                format!(
-                    "the kinds are {}; `--decision deny` finds denied calls",
-                    known.join(", ")
-                )
+                format!("the kinds are {}; `--decision deny` finds denied calls", known.join(", "))
             }
             None => "check the spelling".to_owned(),
         };
@@ -73,8 +61,7 @@ pub(in crate::commands) fn note_missing_history(client: &AdminClient, since: Opt
 /// The values of these fields in every object that a route lists. `None` if the request fails.
 fn listed(client: &AdminClient, route: &str, fields: &[&str]) -> Option<Vec<String>> {
     let all: Vec<serde_json::Value> = client.get(&[route]).ok()?;
-    let values = all
-        .iter()
-        .flat_map(|one| fields.iter().filter_map(|field| one.get(field)?.as_str()));
+    let values =
+        all.iter().flat_map(|one| fields.iter().filter_map(|field| one.get(field)?.as_str()));
     Some(values.map(str::to_owned).collect())
 }

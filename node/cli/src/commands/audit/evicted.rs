@@ -18,10 +18,7 @@ pub(super) fn data_directory(log: &Path) -> Option<PathBuf> {
 }
 
 pub(super) fn client_of(root: PathBuf) -> Result<AdminClient, Failure> {
-    let node = NodeArgs {
-        dir: Some(root),
-        ..NodeArgs::default()
-    };
+    let node = NodeArgs { dir: Some(root), ..NodeArgs::default() };
     node.client()
 }
 
@@ -38,10 +35,7 @@ pub(super) fn prove(
         text.extend_from_slice(piece);
         Ok(())
     });
-    if fetched
-        .as_ref()
-        .is_err_and(|it| it.code() == "TB-ADMIN-PROOF")
-    {
+    if fetched.as_ref().is_err_and(|it| it.code() == "TB-ADMIN-PROOF") {
         return Ok(Err(ProveError::Unknown));
     }
     fetched?;
@@ -55,10 +49,7 @@ fn index_of(client: &AdminClient, wanted: &RecordToProve) -> Result<Option<u64>,
         RecordToProve::Reply(call) => (call, true),
     };
     let query = CallQuery {
-        filter: CallFilter {
-            call: Some(call.clone()),
-            ..CallFilter::default()
-        },
+        filter: CallFilter { call: Some(call.clone()), ..CallFilter::default() },
         limit: Some(1),
         ..CallQuery::default()
     };
@@ -66,11 +57,7 @@ fn index_of(client: &AdminClient, wanted: &RecordToProve) -> Result<Option<u64>,
     client.post_lines(&["audit", "calls"], &query, |line| {
         match serde_json::from_slice(line) {
             Ok(CallLine::Call(row)) if row.call == *call => {
-                index = if is_reply {
-                    row.outcome_index
-                } else {
-                    Some(row.index)
-                };
+                index = if is_reply { row.outcome_index } else { Some(row.index) };
             }
             Ok(CallLine::Error(text)) => {
                 let (exit, source) = (Exit::Inconclusive, text.into());

@@ -131,8 +131,6 @@ pub(super) fn attach(attach: &Attach) -> Result<Exit, Failure> {
     };
     let size = dir::attach(&attach.dir, &cosigned?, &trust)
         .map_err(|error| failure(Exit::Failed, error))?;
-    note(&format!(
-        "attached the witness's signature to the checkpoint at size {size}"
-    ));
+    note(&format!("attached the witness's signature to the checkpoint at size {size}"));
     Ok(Exit::Done)
 }

@@ -153,9 +153,7 @@ impl HistorySource {
             Ok(())
         })?;
         self.read(&HISTORY_KINDS, Micros(0), &mut |index, record| {
-            history
-                .add(index, record)
-                .map_err(|error| failure(Exit::Failed, error))
+            history.add(index, record).map_err(|error| failure(Exit::Failed, error))
         })?;
         Ok(history)
     }
@@ -170,9 +168,7 @@ fn from_node(
 ) -> Result<(), Failure> {
     client.lines(&["audit", "records"], query, |line| {
         let text = String::from_utf8_lossy(line);
-        let parts = text
-            .strip_prefix("{\"index\":")
-            .and_then(|rest| rest.split_once(','));
+        let parts = text.strip_prefix("{\"index\":").and_then(|rest| rest.split_once(','));
         match parts.and_then(|(index, rest)| Some((index.parse().ok()?, rest))) {
             Some((index, rest)) => each(index, format!("{{{rest}").as_bytes()),
             None => each(0, line),
@@ -186,9 +182,7 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
     let (source, format) = args.of.open(output)?;
     if let Some(digest) = args.text {
         let history = source.history()?;
-        let (_, text) = history
-            .text(&digest)
-            .map_err(|error| failure(Exit::Failed, error))?;
+        let (_, text) = history.text(&digest).map_err(|error| failure(Exit::Failed, error))?;
         out::text(&format!("{}\n", text.trim_end()))?;
         return Ok(Exit::Done);
     }
@@ -200,13 +194,8 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
         name: args.name,
         ..ChangeFilter::default()
     };
-    let mut listing = ChangeListing {
-        format,
-        rows: Vec::new(),
-        count: 0,
-        last: None,
-        holders: BTreeMap::new(),
-    };
+    let mut listing =
+        ChangeListing { format, rows: Vec::new(), count: 0, last: None, holders: BTreeMap::new() };
     // Changes of tools and pinning have only their server's ID. Its name can be in a record before
     // `--since`, or in the baseline after a prune.
     let mut servers = BTreeMap::new();
@@ -220,27 +209,23 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
     }
     let left_out = source.left_out(filter.since.unwrap_or_default())?;
     listing.begin()?;
-    source.read(
-        &[RecordKind::Admin],
-        filter.since.unwrap_or_default(),
-        &mut |index, record| {
-            if !RecordKind::Admin.is_of(record) {
-                return Ok(());
-            }
-            let change = RecordedChange::parse(index, record);
-            let change = change.map_err(|error| failure(Exit::Failed, error))?;
-            if change.object == "server" {
-                servers.insert(change.target.clone(), change.name.clone());
-            } else if change.object == "grant" {
-                listing.note_holder(&change);
-            }
-            let server = servers.get(&change.target).map(String::as_str);
-            if filter.matches(&change, server) {
-                listing.push(&change, server)?;
-            }
-            Ok(())
-        },
-    )?;
+    source.read(&[RecordKind::Admin], filter.since.unwrap_or_default(), &mut |index, record| {
+        if !RecordKind::Admin.is_of(record) {
+            return Ok(());
+        }
+        let change = RecordedChange::parse(index, record);
+        let change = change.map_err(|error| failure(Exit::Failed, error))?;
+        if change.object == "server" {
+            servers.insert(change.target.clone(), change.name.clone());
+        } else if change.object == "grant" {
+            listing.note_holder(&change);
+        }
+        let server = servers.get(&change.target).map(String::as_str);
+        if filter.matches(&change, server) {
+            listing.push(&change, server)?;
+        }
+        Ok(())
+    })?;
     listing.finish()?;
     if let Some(text) = left_out {
         note(&text);
@@ -311,13 +296,7 @@ impl ChangeListing {
                 }
                 self.last = Some(change.clone());
                 let (actor, action) = (change.actor.clone(), change.action.clone());
-                self.rows.push(vec![
-                    seconds(&change.time),
-                    actor,
-                    action,
-                    name,
-                    change.summary(),
-                ]);
+                self.rows.push(vec![seconds(&change.time), actor, action, name, change.summary()]);
                 self.flush(TABLE_ROWS_MAX)
             }
         }
@@ -328,12 +307,7 @@ impl ChangeListing {
             return Ok(());
         }
         let heads = ["time", "actor", "action", "name", "change"];
-        out::list(
-            Output::Table,
-            &std::mem::take(&mut self.rows),
-            &heads,
-            Vec::clone,
-        )
+        out::list(Output::Table, &std::mem::take(&mut self.rows), &heads, Vec::clone)
     }
 
     fn finish(mut self) -> Result<(), Failure> {
@@ -364,11 +338,7 @@ pub(super) fn access(args: AccessArgs, output: Output) -> Result<Exit, Failure> 
 /// The time to use as "now" on a node whose log ends at `end`. For a node that is cut off from its
 /// cluster this is the wall clock, so that the output reports that later changes are unknown.
 const fn present(end: Micros, now: Micros) -> Micros {
-    if now.0.saturating_sub(end.0) > CLOCK_SKEW_US_MAX {
-        now
-    } else {
-        end
-    }
+    if now.0.saturating_sub(end.0) > CLOCK_SKEW_US_MAX { now } else { end }
 }
 
 #[cfg(test)]

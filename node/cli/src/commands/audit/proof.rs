@@ -83,24 +83,14 @@ pub(super) fn consistency(Consistency { dir, known, log }: &Consistency) -> Resu
     Ok(Exit::Done)
 }
 
-pub(super) fn check(
-    CheckProof {
-        proof,
-        trust,
-        known,
-    }: &CheckProof,
-) -> Result<Exit, Failure> {
+pub(super) fn check(CheckProof { proof, trust, known }: &CheckProof) -> Result<Exit, Failure> {
     shown(dir::check_proof(proof, trust, known.as_deref()))
 }
 
 /// Prints the proven record to stdout, and the result of the check to stderr.
 pub(super) fn shown(shown: Result<CheckedProof, CheckError>) -> Result<Exit, Failure> {
     let shown = shown.map_err(|error| {
-        let exit = if error.is_decision() {
-            Exit::Negative
-        } else {
-            Exit::Inconclusive
-        };
+        let exit = if error.is_decision() { Exit::Negative } else { Exit::Inconclusive };
         failure(exit, error)
     })?;
     note(&shown.to_string());
@@ -122,8 +112,5 @@ pub(super) fn not_proved(error: ProveError) -> Failure {
 }
 
 pub(super) fn failure(exit: Exit, source: impl Error + Send + Sync + 'static) -> Failure {
-    Failure::Proof {
-        exit,
-        source: Box::new(source),
-    }
+    Failure::Proof { exit, source: Box::new(source) }
 }

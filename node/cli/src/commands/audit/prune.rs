@@ -26,11 +26,8 @@ pub(in crate::commands) struct PruneArgs {
 
 pub(super) fn prune(prune: PruneArgs, output: Output) -> Result<Exit, Failure> {
     let before = TimeInput::read(&prune.before).map_err(|error| failure(Exit::Usage, error))?;
-    let asked = Pruning {
-        before_us: before.begin.0,
-        sure: prune.yes,
-        skip_exports: prune.skip_exports,
-    };
+    let asked =
+        Pruning { before_us: before.begin.0, sure: prune.yes, skip_exports: prune.skip_exports };
     let client = prune.node.client()?;
     let done: Prunable = client.send(Method::POST, &["audit", "prunings"], &asked)?;
     let first = done.first_kept;

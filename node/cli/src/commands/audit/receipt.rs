@@ -93,23 +93,14 @@ pub(super) fn run(args: &CheckReceiptArgs, output: Output) -> Result<Exit, Failu
     let receipt = read_receipt(&args.receipt)?;
     let claims = &receipt.claims;
     let request = check_message(args.request.as_deref(), "request", &claims.request_sha256)?;
-    let response = check_message(
-        args.response.as_deref(),
-        "response",
-        &claims.response_sha256,
-    )?;
+    let response = check_message(args.response.as_deref(), "response", &claims.response_sha256)?;
     let [intent, outcome] = records(args, &args.log.open(&args.export)?, &receipt)?;
     let field = |record: &Value, name| out::or_dash(record.get(name).and_then(Value::as_str));
-    let indexes = [Some(claims.record), claims.outcome_record]
-        .into_iter()
-        .flatten();
+    let indexes = [Some(claims.record), claims.outcome_record].into_iter().flatten();
     let rows = [
         ("receipt", "valid".to_owned()),
         ("call", claims.call.clone()),
-        (
-            "records",
-            Vec::from_iter(indexes.map(|index| index.to_string())).join(", "),
-        ),
+        ("records", Vec::from_iter(indexes.map(|index| index.to_string())).join(", ")),
         ("grant", field(&intent, "label")),
         ("server", field(&intent, "server_name")),
         ("tool", field(&intent, "tool")),
@@ -136,11 +127,8 @@ fn read_receipt(path: &Path) -> Result<SelfSigned<ReceiptClaims>, ReceiptError> 
     let bytes = read(path, RECEIPT_FILE_BYTES_MAX)?;
     let text = String::from_utf8_lossy(&text_files::plain(&bytes)).into_owned();
     let token = text.split(['\r', '\n']).find_map(|line| {
-        let words: Vec<&str> = line
-            .split([':', ' ', '\t', '<'])
-            .filter(|it| !it.is_empty())
-            .take(3)
-            .collect();
+        let words: Vec<&str> =
+            line.split([':', ' ', '\t', '<']).filter(|it| !it.is_empty()).take(3).collect();
         match words[..] {
             [name, token] if name.eq_ignore_ascii_case("tollbook-receipt") => Some(token),
             [token] if token.starts_with("eyJ") => Some(token),
@@ -184,10 +172,7 @@ fn records(
     let options = VerifyOptions {
         trust: args.trust.clone(),
         // A partial export has no frames.
-        seen: seen
-            .parse()
-            .ok()
-            .filter(|_| !dir::is_partial(folder.path())),
+        seen: seen.parse().ok().filter(|_| !dir::is_partial(folder.path())),
         progress: dir::terminal_progress_bar(),
         ..VerifyOptions::default()
     };
@@ -196,17 +181,11 @@ fn records(
         return Err(ReceiptError::Export(Box::new(report)));
     }
     let unreadable = |error| ReceiptError::Read(args.export.clone(), error);
-    let (wanted, mut found) = (
-        [Some(claims.record), claims.outcome_record],
-        [Value::Null, Value::Null],
-    );
+    let (wanted, mut found) =
+        ([Some(claims.record), claims.outcome_record], [Value::Null, Value::Null]);
     for record in SignedRecords::open(folder.path(), &report).map_err(unreadable)? {
         let (index, record) = record.map_err(unreadable)?;
-        for (_, slot) in wanted
-            .iter()
-            .zip(&mut found)
-            .filter(|(at, _)| **at == Some(index))
-        {
+        for (_, slot) in wanted.iter().zip(&mut found).filter(|(at, _)| **at == Some(index)) {
             *slot = serde_json::from_slice(&record).unwrap_or_default();
         }
     }

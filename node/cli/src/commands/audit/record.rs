@@ -24,10 +24,8 @@ pub(super) fn row(line: &[u8]) -> String {
     let micros = i64::try_from(record.t).unwrap_or(i64::MAX);
     let time = Timestamp::from_microsecond(micros)
         .map_or_else(|_| record.t.to_string(), |time| format!("{time:.6}"));
-    let list = record
-        .offered
-        .zip(record.shown)
-        .map(|(offered, shown)| format!("{shown}/{offered}"));
+    let list =
+        record.offered.zip(record.shown).map(|(offered, shown)| format!("{shown}/{offered}"));
     let count = record.count.map(|count| format!("×{count}"));
     let host = record.host.as_deref().map(|host| match record.port {
         Some(port) => format!("{host}:{port}"),
@@ -63,12 +61,7 @@ pub(super) fn row(line: &[u8]) -> String {
         count.as_deref(),
     ];
     let words: Vec<&str> = words.into_iter().flatten().collect();
-    columns(
-        &record.index.to_string(),
-        &time,
-        &record.k,
-        &words.join("  "),
-    )
+    columns(&record.index.to_string(), &time, &record.k, &words.join("  "))
 }
 
 #[cfg(test)]
@@ -86,10 +79,7 @@ mod tests {
         assert_eq!(header().find("DETAILS"), shown.find("c1"));
         let list =
             br#"{"index":8,"v":1,"k":"list","t":0,"node":1,"grant":"g","offered":9,"shown":4}"#;
-        assert_eq!(
-            row(list),
-            "      8  1970-01-01T00:00:00.000000Z  list       g  4/9"
-        );
+        assert_eq!(row(list), "      8  1970-01-01T00:00:00.000000Z  list       g  4/9");
     }
 
     #[test]

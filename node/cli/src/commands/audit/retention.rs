@@ -90,11 +90,7 @@ pub(super) fn retention(args: RetentionArgs, output: Output) -> Result<Exit, Fai
         }
         setting = client.send(Method::PUT, &RETENTION, &RetentionSetting { retention })?;
     }
-    out::object(
-        output,
-        &setting,
-        &[("retention", setting.retention.clone())],
-    )?;
+    out::object(output, &setting, &[("retention", setting.retention.clone())])?;
     Ok(Exit::Done)
 }
 
@@ -125,9 +121,7 @@ fn add(args: HoldAddArgs, output: Output) -> Result<(), Failure> {
         return out::json(&hold);
     }
     out::line(&format!("placed legal hold {}", hold.name))?;
-    let since = hold
-        .from_us
-        .map(|from| format!(" from {} on", time(Micros(from))));
+    let since = hold.from_us.map(|from| format!(" from {} on", time(Micros(from))));
     note(&format!(
         "no records or payloads{} are deleted until it is released; watch the disk space",
         since.unwrap_or_default()
@@ -137,19 +131,14 @@ fn add(args: HoldAddArgs, output: Output) -> Result<(), Failure> {
 
 fn list(all: &[HoldConfig], output: Output) -> Result<(), Failure> {
     let shown = |at: Option<u64>| out::or_dash(at.map(|at| time(Micros(at))).as_deref());
-    out::list(
-        output,
-        all,
-        &["name", "users", "since", "until", "reason"],
-        |hold| {
-            let users = Some(hold.users.join(", ")).filter(|users| !users.is_empty());
-            vec![
-                hold.name.clone(),
-                users.unwrap_or_else(|| "(all)".to_owned()),
-                shown(hold.from_us),
-                shown(hold.until_us),
-                hold.reason.clone(),
-            ]
-        },
-    )
+    out::list(output, all, &["name", "users", "since", "until", "reason"], |hold| {
+        let users = Some(hold.users.join(", ")).filter(|users| !users.is_empty());
+        vec![
+            hold.name.clone(),
+            users.unwrap_or_else(|| "(all)".to_owned()),
+            shown(hold.from_us),
+            shown(hold.until_us),
+            hold.reason.clone(),
+        ]
+    })
 }

@@ -57,27 +57,15 @@ impl WitnessRequestError {
 }
 
 pub(super) fn run(witness: WitnessArgs) -> Result<Exit, Failure> {
-    let WitnessArgs {
-        trust,
-        key,
-        kept,
-        listen,
-    } = witness;
-    let signer = witness::Witness {
-        trust,
-        key,
-        kept,
-        tell: note,
-    };
+    let WitnessArgs { trust, key, kept, listen } = witness;
+    let signer = witness::Witness { trust, key, kept, tell: note };
     // An empty request checks the files now, and not when the first client connects.
     match witness::cosign(&signer, "") {
         Ok(_) | Err(WitnessError::Request(_)) => {}
         Err(error) => return Err(failure(Exit::Usage, error)),
     }
     let failed = |error| failure(Exit::Failed, error);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(failed)?.block_on(async {
         let listener = bind(&listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;

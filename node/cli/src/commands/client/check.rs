@@ -30,14 +30,8 @@ use crate::commands::{Exit, Failure, OutputForm, note, out, sarif};
 /// Tools that a finding names for each class.
 const TOOLS_SHOWN: usize = 3;
 /// One of these is in every file that has a section for MCP servers, in lower case.
-const SECTION_NAMES: [&str; 6] = [
-    "mcpservers",
-    "mcp_servers",
-    "mcp-servers",
-    "mcp.servers",
-    "\"mcp\"",
-    "context_servers",
-];
+const SECTION_NAMES: [&str; 6] =
+    ["mcpservers", "mcp_servers", "mcp-servers", "mcp.servers", "\"mcp\"", "context_servers"];
 const UNREADABLE: (&str, &str) = ("unreadable", "the file could not be checked");
 
 #[derive(Args, Debug)]
@@ -79,20 +73,13 @@ struct ClientCheckRow {
 
 /// The host, with its port if one is given.
 fn host(text: &str) -> Result<String, &'static str> {
-    let url = Url::parse(&if text.contains("://") {
-        text.to_owned()
-    } else {
-        format!("https://{text}")
-    })
-    .ok();
-    let found = url
-        .as_ref()
-        .and_then(|url| Some((url.host_str()?, url.port())));
+    let url =
+        Url::parse(&if text.contains("://") { text.to_owned() } else { format!("https://{text}") })
+            .ok();
+    let found = url.as_ref().and_then(|url| Some((url.host_str()?, url.port())));
     let (host, port) = found.ok_or("expected a URL or a host, such as `gateway.example.com`")?;
-    Ok(port.map_or_else(
-        || host.trim_matches(['[', ']']).to_owned(),
-        |port| format!("{host}:{port}"),
-    ))
+    Ok(port
+        .map_or_else(|| host.trim_matches(['[', ']']).to_owned(), |port| format!("{host}:{port}")))
 }
 
 /// The findings in an administrator's files, and the number of files.
@@ -102,11 +89,7 @@ fn managed_rows(asked: &ClientCheckArgs, root: &Path) -> (Vec<ClientCheckRow>, u
             return false;
         };
         let names = [host(text), host(url.host_str().unwrap_or_default())];
-        is_protected(&url)
-            && names
-                .iter()
-                .flatten()
-                .any(|name| asked.gateway.contains(name))
+        is_protected(&url) && names.iter().flatten().any(|name| asked.gateway.contains(name))
     };
     let (mut rows, mut files) = (Vec::new(), 0);
     for client in managed::selected(&asked.clients) {
@@ -126,11 +109,8 @@ fn managed_rows(asked: &ClientCheckArgs, root: &Path) -> (Vec<ClientCheckRow>, u
 
 /// The findings in users' and projects' files, and the number of files.
 fn user_rows(asked: &ClientCheckArgs) -> Result<(Vec<ClientCheckRow>, usize), Failure> {
-    let mut found = if asked.paths.is_empty() {
-        locate::found(&[])?
-    } else {
-        LocatedFiles::default()
-    };
+    let mut found =
+        if asked.paths.is_empty() { locate::found(&[])? } else { LocatedFiles::default() };
     for path in &asked.paths {
         found.add(match path.is_dir() {
             true => locate::below(path, other_client)?,
@@ -164,10 +144,7 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Fai
         OutputForm::Table => rows.iter().try_for_each(|row| out::line(&line(row))),
     };
     let unreadable = rows.iter().filter(|row| row.code == UNREADABLE.0).count();
-    let errors = rows
-        .iter()
-        .filter(|row| row.severity == Severity::Error)
-        .count();
+    let errors = rows.iter().filter(|row| row.severity == Severity::Error).count();
     let (severe, warnings) = (errors - unreadable, rows.len() - errors);
     note(&format!(
         "{} checked, {}, {}",
@@ -175,10 +152,7 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Fai
         plural(severe, "severe finding"),
         plural(warnings, "warning")
     ));
-    let exit = match (
-        severe > 0 || (asked.deny_warnings && warnings > 0),
-        unreadable,
-    ) {
+    let exit = match (severe > 0 || (asked.deny_warnings && warnings > 0), unreadable) {
         (true, _) => Exit::Negative,
         (false, 0) => Exit::Done,
         (false, _) => Exit::Inconclusive,
@@ -203,10 +177,7 @@ fn other_client(path: &Path) -> Option<Client> {
     let client = guess(path);
     let text = text_of(path).ok()?;
     if is_yaml(path) {
-        return text
-            .lines()
-            .any(|line| line.starts_with("mcpServers:"))
-            .then_some(client);
+        return text.lines().any(|line| line.starts_with("mcpServers:")).then_some(client);
     }
     let lower = Zeroizing::new(text.to_ascii_lowercase());
     let has_section = SECTION_NAMES.iter().any(|name| lower.contains(name));
@@ -221,11 +192,7 @@ fn other_client(path: &Path) -> Option<Client> {
 }
 
 fn guess(path: &Path) -> Client {
-    let usual = if has_extension(path, &["toml"]) {
-        Client::Codex
-    } else {
-        Client::Cursor
-    };
+    let usual = if has_extension(path, &["toml"]) { Client::Codex } else { Client::Cursor };
     Client::of(path).unwrap_or(usual)
 }
 
@@ -240,31 +207,15 @@ fn by_content(named: Client, text: &str) -> Client {
 }
 
 fn line(row: &ClientCheckRow) -> String {
-    let severity = if row.severity == Severity::Error {
-        "error"
-    } else {
-        "warning"
-    };
-    let entry = row
-        .entry
-        .as_ref()
-        .map(|entry| format!("{entry}: "))
-        .unwrap_or_default();
-    format!(
-        "{}:{}: {severity}[{}]: {entry}{}",
-        row.file, row.line, row.code, row.message
-    )
+    let severity = if row.severity == Severity::Error { "error" } else { "warning" };
+    let entry = row.entry.as_ref().map(|entry| format!("{entry}: ")).unwrap_or_default();
+    format!("{}:{}: {severity}[{}]: {entry}{}", row.file, row.line, row.code, row.message)
 }
 
 fn check(client: Client, path: &Path, gateways: &[&str]) -> Vec<ClientCheckRow> {
     let text = text_of(path).map_err(|error| (1, error.to_string()));
-    let client = text
-        .as_ref()
-        .map_or(client, |text| by_content(client, text));
-    let context = CheckContext {
-        gateways,
-        dangerous_tools: &dangerous_tools,
-    };
+    let client = text.as_ref().map_or(client, |text| by_content(client, text));
+    let context = CheckContext { gateways, dangerous_tools: &dangerous_tools };
     let mut found = Vec::from_iter(writable(path));
     let checked = text.and_then(|text| {
         if is_yaml(path) {
@@ -291,12 +242,8 @@ pub(super) fn backup_secrets(
     let found = text.and_then(|text| {
         check_backup(client, &text, gateways).map_err(|it| (it.line, it.cause.to_string()))
     });
-    found.map_err(|(line, why)| {
-        (
-            line,
-            format!("{why}; this backup may have secrets, so delete it"),
-        )
-    })
+    found
+        .map_err(|(line, why)| (line, format!("{why}; this backup may have secrets, so delete it")))
 }
 
 /// `unreadable`: the line and the reason, if the file could not be checked completely.
@@ -312,11 +259,7 @@ fn rows_of(
         line,
         entry: entry.as_deref().map(harmless),
         code,
-        severity: if is_severe {
-            Severity::Error
-        } else {
-            Severity::Warning
-        },
+        severity: if is_severe { Severity::Error } else { Severity::Warning },
         message,
     };
     let (code, meaning) = UNREADABLE;
@@ -334,12 +277,8 @@ fn text_of(path: &Path) -> io::Result<Zeroizing<String>> {
     }
     let mut bytes = Zeroizing::new(Vec::new());
     // UTF-16 takes up to twice as many bytes. The parser rejects a text that is too large.
-    File::open(path)?
-        .take(2 * JSON_BYTES_MAX as u64 + 4)
-        .read_to_end(&mut bytes)?;
-    Ok(Zeroizing::new(
-        String::from_utf8_lossy(&plain(&bytes)).into_owned(),
-    ))
+    File::open(path)?.take(2 * JSON_BYTES_MAX as u64 + 4).read_to_end(&mut bytes)?;
+    Ok(Zeroizing::new(String::from_utf8_lossy(&plain(&bytes)).into_owned()))
 }
 
 /// Reports a file that other users can change, since they could make the client run any command.
@@ -368,19 +307,13 @@ fn writable(path: &Path) -> Option<ClientFinding> {
 
 fn dangerous_tools(package: &str) -> Option<String> {
     let entry = LibraryEntry::of_package(package)?;
-    let by_class = [Execute, Destroy, Money, Secret]
-        .into_iter()
-        .filter_map(|class| {
-            let tools = Vec::from_iter(entry.tools().filter(|it| it.is(class)).map(|it| it.name));
-            let more = tools.len().saturating_sub(TOOLS_SHOWN);
-            let more = if more > 0 {
-                format!(" and {more} more")
-            } else {
-                String::new()
-            };
-            let shown = tools.get(..TOOLS_SHOWN).unwrap_or(&tools).join(", ");
-            (!tools.is_empty()).then(|| format!("{} ({shown}{more})", class.name()))
-        });
+    let by_class = [Execute, Destroy, Money, Secret].into_iter().filter_map(|class| {
+        let tools = Vec::from_iter(entry.tools().filter(|it| it.is(class)).map(|it| it.name));
+        let more = tools.len().saturating_sub(TOOLS_SHOWN);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let shown = tools.get(..TOOLS_SHOWN).unwrap_or(&tools).join(", ");
+        (!tools.is_empty()).then(|| format!("{} ({shown}{more})", class.name()))
+    });
     let by_class = Vec::from_iter(by_class);
     (!by_class.is_empty()).then(|| {
         let (title, name) = (&entry.title, &entry.name);
@@ -392,9 +325,7 @@ fn dangerous_tools(package: &str) -> Option<String> {
 }
 
 fn sarif_log(rows: &[ClientCheckRow]) -> serde_json::Value {
-    let codes = ClientRisk::ALL
-        .into_iter()
-        .map(|(_, code, meaning)| (code, meaning));
+    let codes = ClientRisk::ALL.into_iter().map(|(_, code, meaning)| (code, meaning));
     let findings = Vec::from_iter(rows.iter().map(|row| {
         let line = u32::try_from(row.line).unwrap_or(u32::MAX);
         [Finding {
@@ -409,9 +340,6 @@ fn sarif_log(rows: &[ClientCheckRow]) -> serde_json::Value {
             help: None,
         }]
     }));
-    let files = rows
-        .iter()
-        .zip(&findings)
-        .map(|(row, one)| (&*row.file, &one[..]));
+    let files = rows.iter().zip(&findings).map(|(row, one)| (&*row.file, &one[..]));
     sarif::log(&Vec::from_iter(codes.chain([UNREADABLE])), files)
 }

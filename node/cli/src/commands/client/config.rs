@@ -84,12 +84,7 @@ pub(super) fn run(asked: &ManagedConfigArgs, output: Output) -> Result<Exit, Fai
                 Err(error) if error.kind() == io::ErrorKind::NotFound => CREATED,
                 Err(source) => return Err(Failure::File { path: file, source }),
             };
-            rows.push(ManagedFileRow {
-                client: client.name(),
-                file,
-                status,
-                text,
-            });
+            rows.push(ManagedFileRow { client: client.name(), file, status, text });
         }
     }
     if !asked.force {
@@ -102,26 +97,16 @@ pub(super) fn run(asked: &ManagedConfigArgs, output: Output) -> Result<Exit, Fai
         write_atomically(&row.file, row.text.as_bytes(), 0o644)?;
     }
     out::list(output, &rows, &["CLIENT", "FILE", "STATUS"], |row| {
-        vec![
-            row.client.to_owned(),
-            row.file.display().to_string(),
-            row.status.to_owned(),
-        ]
+        vec![row.client.to_owned(), row.file.display().to_string(), row.status.to_owned()]
     })?;
     note(&format!(
         "These files belong under /etc, owned by root. Each user sets {HOOK_TOKEN_VARIABLE} to a \
          hook token, and {MCP_TOKEN_VARIABLE} to the token of an MCP grant."
     ));
     if options.command_hook || clients != [HookClient::ClaudeCode] {
-        note(&format!(
-            "Install `{}` first: without it, calls are blocked.",
-            asked.binary
-        ));
+        note(&format!("Install `{}` first: without it, calls are blocked.", asked.binary));
     }
-    let has_name = asked
-        .gateway
-        .domain()
-        .is_some_and(|name| name != "localhost");
+    let has_name = asked.gateway.domain().is_some_and(|name| name != "localhost");
     if has_name && !options.command_hook && clients.contains(&HookClient::ClaudeCode) {
         note("If the gateway has a private IP address, Claude Code needs `--command-hook`.");
     }
@@ -147,11 +132,7 @@ fn refuse_replacing(rows: &[ManagedFileRow]) -> Result<(), Failure> {
          `--out` and merge the files, or pass `--force`",
         files.join(", ")
     );
-    Err(Failure::Node {
-        code: "TB-MANAGED",
-        exit: Exit::NotFound,
-        source: message.into(),
-    })
+    Err(Failure::Node { code: "TB-MANAGED", exit: Exit::NotFound, source: message.into() })
 }
 
 /// Every user must be able to read the new directories, whatever the umask is.

@@ -79,11 +79,7 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
     if asked.undo || asked.forget {
         let exit = restore(&found.files, asked.undo)?;
         // After an undo, the files themselves have the secrets again.
-        return Ok(if asked.undo {
-            exit
-        } else {
-            report_backups(&found.backups, &[], exit)
-        });
+        return Ok(if asked.undo { exit } else { report_backups(&found.backups, &[], exit) });
     }
     // The report works without a node, which only identifies entries that already use the gateway.
     let client = std::mem::take(&mut asked.node).client();
@@ -91,22 +87,13 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
         Ok(client) => client.get::<Vec<api::Server>>(&["servers"]),
         Err(_) => Ok(Vec::new()),
     };
-    let (client, servers) = if asked.apply {
-        (Some(client?), servers?)
-    } else {
-        (None, servers.unwrap_or_default())
-    };
+    let (client, servers) =
+        if asked.apply { (Some(client?), servers?) } else { (None, servers.unwrap_or_default()) };
     let gateways = hosts(&servers);
     let mut gateway = client.map(|client| ImportTarget { client, servers });
     let (mut rows, mut exit) = (Vec::new(), Exit::Done);
     for (kind, path) in found.files {
-        match one(
-            &asked,
-            (kind, &path),
-            &gateways,
-            gateway.as_mut(),
-            &mut rows,
-        ) {
+        match one(&asked, (kind, &path), &gateways, gateway.as_mut(), &mut rows) {
             Ok(true) if exit == Exit::Done => exit = Exit::Negative,
             Ok(_) => {}
             Err(failure) => {
@@ -153,11 +140,7 @@ fn report_backups(backups: &[(Kind, PathBuf)], gateways: &[String], mut exit: Ex
             }
         }
     }
-    if has_unreadable && exit == Exit::Done {
-        Exit::Inconclusive
-    } else {
-        exit
-    }
+    if has_unreadable && exit == Exit::Done { Exit::Inconclusive } else { exit }
 }
 
 fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
@@ -195,9 +178,7 @@ fn one(
     rows: &mut Vec<ImportRow>,
 ) -> Result<bool, Failure> {
     let found = files::inspect(path).map_err(|error| failed(Exit::Inconclusive, error))?;
-    let text = found
-        .text()
-        .map_err(|error| failed(Exit::Inconclusive, error))?;
+    let text = found.text().map_err(|error| failed(Exit::Inconclusive, error))?;
     let gateways: Vec<&str> = gateways.iter().map(String::as_str).collect();
     let broken = |source: ReadError| {
         let path = path.to_owned();
@@ -206,10 +187,8 @@ fn one(
     let mut import = read(kind, text, &gateways).map_err(broken)?;
     let file = harmless(&path.to_string_lossy());
     report(&import, &file, rows);
-    let (has_plaintext_secret, unread) = (
-        import.has_plaintext_secret(),
-        import.unread(locate::is_server_list(path)),
-    );
+    let (has_plaintext_secret, unread) =
+        (import.has_plaintext_secret(), import.unread(locate::is_server_list(path)));
     match unread {
         Some(error) if !has_plaintext_secret => return Err(broken(error)),
         Some(error) => warn(&format!("`{file}`, {error}")),
@@ -228,17 +207,12 @@ fn one(
     let mut endpoints = moved.into_iter();
     let new = import.edit(|server| Some(link(token_name(asked, server.name()), endpoints.next()?)));
     let new = new.map_err(broken)?;
-    found
-        .replace(&new)
-        .map_err(|error| failed(Exit::Failed, error))?;
+    found.replace(&new).map_err(|error| failed(Exit::Failed, error))?;
     note(&format!(
         "changed {file}; a private copy of the original is saved next to it until `--forget`"
     ));
-    let stays = import
-        .entries()
-        .iter()
-        .flat_map(|entry| &entry.secrets)
-        .any(|secret| !secret.moves);
+    let stays =
+        import.entries().iter().flat_map(|entry| &entry.secrets).any(|secret| !secret.moves);
     let stays = stays || !import.in_comments().is_empty() || !import.elsewhere().is_empty();
     if stays {
         warn(&format!(
@@ -266,16 +240,10 @@ fn report(import: &Import<'_>, file: &str, rows: &mut Vec<ImportRow>) {
         });
     }
     for secret in import.in_comments() {
-        warn(&format!(
-            "`{file}` has a secret in a comment on line {}",
-            secret.line
-        ));
+        warn(&format!("`{file}` has a secret in a comment on line {}", secret.line));
     }
     for secret in import.elsewhere() {
-        warn(&format!(
-            "`{file}` has a secret in `{}`",
-            harmless(&secret.at)
-        ));
+        warn(&format!("`{file}` has a secret in `{}`", harmless(&secret.at)));
     }
 }
 
@@ -336,14 +304,10 @@ impl ImportTarget {
 
     fn keep_credentials(&self, server: &Move, owner: Option<&str>) -> Result<(), Failure> {
         for (name, secret) in server.credentials() {
-            let value = CredentialValue {
-                value: secret.expose().to_owned(),
-            };
+            let value = CredentialValue { value: secret.expose().to_owned() };
             let body = serde_json::to_vec(&value).unwrap_or_default();
             let path = ["credentials", &name];
-            let set = self
-                .client
-                .send_for_owner(Method::PUT, &path, owner, body.into());
+            let set = self.client.send_for_owner(Method::PUT, &path, owner, body.into());
             let _kept: CredentialSet = set?;
             let user = owner.map(|it| format!(" --user {it}")).unwrap_or_default();
             note(&format!(
@@ -359,18 +323,11 @@ impl ImportTarget {
     /// Registers the server. With `own`, each user's calls are sent with that user's credentials.
     fn add(&mut self, server: &Move, own: bool) -> Result<(), Failure> {
         let whose = |text: String| {
-            if own {
-                text.replace("{stored:", "{own:")
-            } else {
-                text
-            }
+            if own { text.replace("{stored:", "{own:") } else { text }
         };
         let headers = server.headers().into_iter().map(|line| {
             let (name, from) = line.split_once(": ").unwrap_or((&line, ""));
-            HeaderReference {
-                name: name.to_owned(),
-                from: whose(from.to_owned()),
-            }
+            HeaderReference { name: name.to_owned(), from: whose(from.to_owned()) }
         });
         let new = ServerNew {
             name: server.name().to_owned(),
@@ -399,10 +356,7 @@ impl ImportTarget {
         label.truncate(60);
         if let Some(name) = &asked.grant {
             let all: Vec<api::Grant> = self.client.get(&["grants"])?;
-            if let Some(grant) = all
-                .iter()
-                .find(|one| one.name == *name && one.revoked.is_none())
-            {
+            if let Some(grant) = all.iter().find(|one| one.name == *name && one.revoked.is_none()) {
                 return self.add_to(asked, grant, server);
             }
             label.clone_from(name);
@@ -424,20 +378,11 @@ impl ImportTarget {
         let made: GrantMade = self.client.send(Method::POST, &["grants"], &new)?;
         let server = token_name(asked, server);
         let (file, folder) = (token_file(server), home().join(TOKENS));
-        let written = DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&folder);
-        written.map_err(|source| Failure::Write {
-            path: folder,
-            source,
-        })?;
+        let written = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        written.map_err(|source| Failure::Write { path: folder, source })?;
         write_atomically(&file, format!("{}\n", made.token).as_bytes(), 0o600)?;
         let variable = tollbook_clients::variable(server);
-        note(&format!(
-            "export {variable}=\"$(cat '{}')\"",
-            file.display()
-        ));
+        note(&format!("export {variable}=\"$(cat '{}')\"", file.display()));
         Ok(made.endpoint)
     }
 
@@ -448,12 +393,7 @@ impl ImportTarget {
         grant: &api::Grant,
         server: &str,
     ) -> Result<String, Failure> {
-        if !grant
-            .owner
-            .iter()
-            .zip(&asked.owner)
-            .any(|(one, other)| UserKey::matches(one, other))
-        {
+        if !grant.owner.iter().zip(&asked.owner).any(|(one, other)| UserKey::matches(one, other)) {
             return Err(Failure::Argument {
                 name: "--grant",
                 found: grant.name.clone(),
@@ -490,9 +430,7 @@ fn hosts(servers: &[api::Server]) -> Vec<String> {
         .iter()
         .flat_map(|one| one.sign_in.iter().chain([&one.endpoint]))
         .filter_map(|url| Url::parse(url).ok());
-    let mut hosts: Vec<_> = urls
-        .filter_map(|url| Some(url.host_str()?.to_owned()))
-        .collect();
+    let mut hosts: Vec<_> = urls.filter_map(|url| Some(url.host_str()?.to_owned())).collect();
     hosts.sort_unstable();
     hosts.dedup();
     hosts
@@ -517,9 +455,5 @@ struct ServerExistsError {
 }
 
 fn failed(exit: Exit, source: impl Error + Send + Sync + 'static) -> Failure {
-    Failure::Node {
-        code: "TB-IMPORT",
-        exit,
-        source: Box::new(source),
-    }
+    Failure::Node { code: "TB-IMPORT", exit, source: Box::new(source) }
 }

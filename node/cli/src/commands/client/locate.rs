@@ -86,25 +86,16 @@ pub(super) fn found(named: &[PathBuf]) -> Result<LocatedFiles, Failure> {
     let repository = here.ancestors().find(|folder| folder.join(".git").exists());
     let (mut all, mut seen) = (Vec::new(), HashSet::new());
     for project in [Some(&*here), repository].into_iter().flatten() {
-        let folders = Folders {
-            system: System::HERE,
-            home: &home,
-            app_data: app_data.as_deref(),
-            project,
-        };
+        let folders =
+            Folders { system: System::HERE, home: &home, app_data: app_data.as_deref(), project };
         for kind in Kind::ALL {
             let files = kind.searched_files(&folders, &variable).into_iter();
-            all.extend(
-                files
-                    .filter(|path| seen.insert(path.clone()))
-                    .map(|path| (kind, path)),
-            );
+            all.extend(files.filter(|path| seen.insert(path.clone())).map(|path| (kind, path)));
         }
     }
     let LocatedFiles { files, backups } = LocatedFiles::of(all);
-    let (found, missing): (Vec<_>, Vec<_>) = files
-        .into_iter()
-        .partition(|(kind, path)| is_there(*kind, path));
+    let (found, missing): (Vec<_>, Vec<_>) =
+        files.into_iter().partition(|(kind, path)| is_there(*kind, path));
     let (headline, listed) = match found.len() {
         0 => (
             "found no client configuration file; pass its path if it is not in one of these \
@@ -125,19 +116,13 @@ pub(super) fn found(named: &[PathBuf]) -> Result<LocatedFiles, Failure> {
     for (_, path) in listed {
         note(&format!("  {}", harmless(&path.to_string_lossy())));
     }
-    Ok(LocatedFiles {
-        files: found,
-        backups,
-    })
+    Ok(LocatedFiles { files: found, backups })
 }
 
 /// Whether the file exists. An inaccessible file counts, so that reading it reports the error.
 fn is_there(kind: Kind, path: &Path) -> bool {
     use std::io::ErrorKind::{NotADirectory, NotFound};
-    let is_settings = original(path)
-        .as_deref()
-        .unwrap_or(path)
-        .ends_with("settings.json");
+    let is_settings = original(path).as_deref().unwrap_or(path).ends_with("settings.json");
     match std::fs::metadata(path) {
         Err(error) => !matches!(error.kind(), NotFound | NotADirectory),
         // The editor's general settings matter only if they have servers.
@@ -162,10 +147,7 @@ pub(super) fn below(
 ) -> Result<LocatedFiles, Failure> {
     let (mut all, mut waiting) = (LocatedFiles::default(), vec![(top.to_owned(), 0)]);
     while let Some((dir, depth)) = waiting.pop() {
-        let failed = |source| Failure::File {
-            path: dir.clone(),
-            source,
-        };
+        let failed = |source| Failure::File { path: dir.clone(), source };
         for entry in std::fs::read_dir(&dir).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let path = entry.path();

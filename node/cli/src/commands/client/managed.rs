@@ -23,8 +23,7 @@ pub(super) struct ManagedReport {
 /// The clients that `--for` names, each once, or else all.
 pub(super) fn selected(named: &[HookClient]) -> Vec<HookClient> {
     let all = HookClient::ALL.into_iter();
-    all.filter(|client| named.is_empty() || named.contains(client))
-        .collect()
+    all.filter(|client| named.is_empty() || named.contains(client)).collect()
 }
 
 pub(super) fn inspect(
@@ -40,12 +39,7 @@ pub(super) fn inspect(
         let (own, sources) = (root.join(file.path()), sources(root, *file));
         report.files += sources.len();
         for source in &sources {
-            protected.extend(
-                source
-                    .ancestors()
-                    .take_while(|it| *it != root)
-                    .map(Path::to_owned),
-            );
+            protected.extend(source.ancestors().take_while(|it| *it != root).map(Path::to_owned));
         }
         let shown = match sources.as_slice() {
             [] => {
@@ -65,12 +59,7 @@ pub(super) fn inspect(
             report.add(&shown, 1, Some(weakness.setting), weakness.message);
         }
         for executable in document.executables().into_iter().filter(|_| is_installed) {
-            protected.extend(
-                Path::new(executable)
-                    .ancestors()
-                    .take(2)
-                    .map(Path::to_owned),
-            );
+            protected.extend(Path::new(executable).ancestors().take(2).map(Path::to_owned));
         }
     }
     for path in protected {
@@ -84,13 +73,7 @@ pub(super) fn inspect(
 impl ManagedReport {
     fn add(&mut self, path: &Path, line: usize, entry: Option<String>, message: String) {
         let risk = ClientRisk::Unmanaged;
-        let finding = ClientFinding {
-            risk,
-            is_severe: true,
-            line,
-            entry,
-            message,
-        };
+        let finding = ClientFinding { risk, is_severe: true, line, entry, message };
         self.findings.push((path.to_owned(), finding));
     }
 
@@ -104,12 +87,7 @@ impl ManagedReport {
                     Ok(Err(error)) => (error.line, error.cause.to_string()),
                     Err(error) => (1, error.to_string()),
                 };
-            self.add(
-                path,
-                line,
-                None,
-                format!("the settings cannot be read: {cause}"),
-            );
+            self.add(path, line, None, format!("the settings cannot be read: {cause}"));
             return None;
         }
         Some(document)

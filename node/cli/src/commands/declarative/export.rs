@@ -72,10 +72,7 @@ fn to_yaml(configuration: &Configuration) -> Result<String, Failure> {
     yaml::write(configuration).map_err(|error| Failure::Stdout(io::Error::other(error)))
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "an export can be made again after a crash"
-)]
+#[expect(clippy::disallowed_methods, reason = "an export can be made again after a crash")]
 fn write_files(dir: &Path, mut configuration: Configuration, force: bool) -> Result<(), Failure> {
     let mut files = vec![(dir.join(SCHEMA_FILE), schema_text())];
     for (section, name, policy) in configuration.policies_mut() {
@@ -87,11 +84,7 @@ fn write_files(dir: &Path, mut configuration: Configuration, force: bool) -> Res
     let header = format!("# yaml-language-server: $schema={SCHEMA_FILE}\n");
     files.push((dir.join(MAIN_FILE), header + &to_yaml(&configuration)?));
     if let Some((path, _)) = files.iter().find(|(path, _)| !force && path.exists()) {
-        return Err(failure(
-            "TB-FILE-WRITE",
-            Exit::NotFound,
-            ExportExists(path.clone()),
-        ));
+        return Err(failure("TB-FILE-WRITE", Exit::NotFound, ExportExists(path.clone())));
     }
     for (path, text) in files {
         let written = fs::create_dir_all(path.parent().unwrap_or(dir));
@@ -109,10 +102,7 @@ mod tests {
     use super::{SCHEMA_FILE, schema_text};
 
     #[test]
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a generated file needs no durability"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "a generated file needs no durability")]
     fn the_stored_schema_is_the_generated_one() {
         let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
         let path = format!("{root}/deploy/gitops/config/{SCHEMA_FILE}");

@@ -81,8 +81,7 @@ impl ConfigFiles {
                     this.add(&mut whole, file, documents, &mut named);
                 }
                 Err((line, message)) if reader.is_over_limit() => {
-                    this.errors
-                        .push(format!("{}: {message}", place(&path, line)));
+                    this.errors.push(format!("{}: {message}", place(&path, line)));
                     break;
                 }
                 Err(error) => unreadable.push((path, error)),
@@ -93,8 +92,7 @@ impl ConfigFiles {
                 message += "; if this is a policy, name it under `policies`, or move it away";
             }
             if !named.contains(&real(&path)) {
-                this.errors
-                    .push(format!("{}: {message}", place(&path, line)));
+                this.errors.push(format!("{}: {message}", place(&path, line)));
             }
         }
         if this.errors.is_empty() {
@@ -110,8 +108,7 @@ impl ConfigFiles {
                 let (place, field) = (place(&file.path, line), path.join("."));
                 self.warnings.push(format!("{place}: {field}: {message}"));
             } else if self.warnings.len() == MESSAGES_MAX {
-                self.warnings
-                    .push("further warnings about the files are not shown".to_owned());
+                self.warnings.push("further warnings about the files are not shown".to_owned());
             }
         };
         for outline in &file.outlines {
@@ -121,23 +118,16 @@ impl ConfigFiles {
 
     /// Adds a file and line to each of the node's errors.
     pub(super) fn locate(&self, findings: &[Finding]) -> ConfigFileErrors {
-        let errors = findings
-            .iter()
-            .filter(|one| one.severity == Severity::Error);
+        let errors = findings.iter().filter(|one| one.severity == Severity::Error);
         let located = errors.take(MESSAGES_MAX).map(|finding| {
             let parts = finding.pointer.split('/').skip(1);
-            let path: Vec<_> = parts
-                .map(|one| one.replace("~1", "/").replace("~0", "~"))
-                .collect();
+            let path: Vec<_> = parts.map(|one| one.replace("~1", "/").replace("~0", "~")).collect();
             let help = finding.help.iter().map(|help| format!("; {help}"));
             let (message, help) = (&finding.message, help.collect::<String>());
             // For an error inside a policy, show only the policy's name; the line locates it.
             let shown = path.get(..2).filter(|_| finding.line > 0);
             let object = shown.unwrap_or(&path).join(".");
-            format!(
-                "{}: {object}: {message}{help}",
-                self.place_of(&path, finding.line.into())
-            )
+            format!("{}: {object}: {message}{help}", self.place_of(&path, finding.line.into()))
         });
         ConfigFileErrors(located.collect())
     }
@@ -183,10 +173,7 @@ impl ConfigFiles {
             Box::new(File::open(path).map_err(unreadable)?)
         };
         let (mut bytes, left) = (Vec::new(), BYTES_MAX.saturating_sub(self.bytes));
-        source
-            .take(left as u64 + 1)
-            .read_to_end(&mut bytes)
-            .map_err(unreadable)?;
+        source.take(left as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
         if bytes.len() > left {
             return Err(format!(
                 "the files exceed the limit of {} MiB together; apply them in parts",
@@ -216,8 +203,7 @@ impl ConfigFiles {
                     let file = folder.join(file.replace('\\', "/"));
                     policy.text = self.policy_text(section, name, &file);
                     named.insert(real(&file));
-                    self.policies
-                        .insert((section.to_owned(), name.clone()), file);
+                    self.policies.insert((section.to_owned(), name.clone()), file);
                 }
             }
             self.merge("servers", &mut whole.servers, part.servers);
@@ -245,8 +231,7 @@ impl ConfigFiles {
             }
             let field = [section, name, "file"].map(str::to_owned);
             let (place, file) = (self.place_of(&field, 0), file.display());
-            self.errors
-                .push(format!("{place}: {section}.{name}: `{file}`: {why}"));
+            self.errors.push(format!("{place}: {section}.{name}: `{file}`: {why}"));
         });
         text.ok()
     }
@@ -277,9 +262,7 @@ impl ConfigFiles {
         let [first, last] = [places.next(), places.last()]
             .map(|it| it.map_or_else(String::new, |(file, line)| place(file, line)));
         let object = path.join(".");
-        self.errors.push(format!(
-            "{last}: {object}: it is also defined at {first}; keep one"
-        ));
+        self.errors.push(format!("{last}: {object}: it is also defined at {first}; keep one"));
     }
 }
 
@@ -308,8 +291,7 @@ fn list(dir: &Path, depth: usize, found: &mut Vec<PathBuf>, entries: &mut usize)
 }
 
 fn is_json(path: &Path) -> bool {
-    path.extension()
-        .is_some_and(|ending| ending.eq_ignore_ascii_case("json"))
+    path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("json"))
 }
 
 fn real(path: &Path) -> PathBuf {

@@ -57,20 +57,16 @@ fn check_fields<'d>(
 }
 
 fn empty_value(path: &[&str], field: &YamlField) -> Option<&'static str> {
-    if matches!(
-        path,
-        ["policies" | "shadows", _, _, _, ..] | ["servers", _, "tools", _, ..]
-    ) || matches!(
-        path,
-        ["servers", _, "headers" | "env" | "pass_headers" | "writes"]
-            | ["servers", _, "sandbox", "private_networks"]
-    ) {
+    if matches!(path, ["policies" | "shadows", _, _, _, ..] | ["servers", _, "tools", _, ..])
+        || matches!(
+            path,
+            ["servers", _, "headers" | "env" | "pass_headers" | "writes"]
+                | ["servers", _, "sandbox", "private_networks"]
+        )
+    {
         return None;
     }
-    if matches!(
-        (path, &field.value),
-        (["sets", _, "values"], YamlOutline::Null)
-    ) {
+    if matches!((path, &field.value), (["sets", _, "values"], YamlOutline::Null)) {
         return Some("this field has no value, so it lists no values; write `[]` if you mean that");
     }
     let is_empty = match &field.value {
@@ -110,11 +106,7 @@ fn check_operand(source: &str, path: &[&str], operand: &YamlField, report: Repor
             continue;
         };
         let written = source.get(item.source.clone()).unwrap_or(read);
-        let kind = if read.parse::<bool>().is_ok() {
-            "boolean"
-        } else {
-            "number"
-        };
+        let kind = if read.parse::<bool>().is_ok() { "boolean" } else { "number" };
         let otherwise = if texts.contains(written) {
             continue;
         } else if !texts.is_empty() {

@@ -69,12 +69,7 @@ impl YamlField {
         let span = value.defined.span();
         let [start, length] = [span.byte_offset(), span.byte_len()]
             .map(|bytes| bytes.and_then(|it| usize::try_from(it).ok()).unwrap_or(0));
-        Self {
-            name,
-            line,
-            source: start..start + length,
-            value: value.value,
-        }
+        Self { name, line, source: start..start + length, value: value.value }
     }
 }
 
@@ -121,11 +116,7 @@ impl<'de> Visitor<'de> for YamlOutline {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
         let mut fields = Vec::new();
         while let Some(item) = items.next_element::<Spanned<Self>>()? {
-            fields.push(YamlField::new(
-                fields.len().to_string(),
-                item.referenced.line(),
-                item,
-            ));
+            fields.push(YamlField::new(fields.len().to_string(), item.referenced.line(), item));
         }
         Ok(Self::sorted(fields))
     }

@@ -41,22 +41,14 @@ pub(super) fn write(
         ("findings.json", json(&findings)),
     ];
     if let Some(client) = client {
-        let fetch = |route| {
-            client
-                .whole(route)
-                .map(Vec::from)
-                .map_err(|error| error.to_string())
-        };
+        let fetch = |route| client.whole(route).map(Vec::from).map_err(|error| error.to_string());
         parts.extend(REPORTS.map(|(name, route)| (name, fetch(route))));
     } else if let Some(dir) = dir {
         let layers = dir.config_layers().map_err(|error| error.to_string());
         let settings = layers.and_then(|layers| json(&SettingsInUse::of(&layers, &layers.config)));
         parts.extend([("config.json", settings), ("process.log", journal())]);
     }
-    let archive = pack(parts).map_err(|source| Failure::Write {
-        path: file.to_owned(),
-        source,
-    })?;
+    let archive = pack(parts).map_err(|source| Failure::Write { path: file.to_owned(), source })?;
     Ok(write_atomically(file, &archive, 0o600)?)
 }
 
@@ -72,10 +64,7 @@ fn journal() -> Result<Vec<u8>, String> {
         .output();
     let output = output.map_err(|error| format!("journalctl: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
-    let lines: String = text
-        .lines()
-        .map(|line| without_secrets(line) + "\n")
-        .collect();
+    let lines: String = text.lines().map(|line| without_secrets(line) + "\n").collect();
     if lines.is_empty() {
         return Err("the node is not running, and the journal has no entries for it".to_owned());
     }

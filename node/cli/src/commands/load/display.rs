@@ -23,12 +23,7 @@ pub(super) struct ProgressPrinter {
 impl ProgressPrinter {
     pub(super) fn tell(&mut self, news: &LoadProgress) {
         match news {
-            LoadProgress::Begins {
-                called,
-                is_tool,
-                is_our_choice,
-                servers,
-            } => {
+            LoadProgress::Begins { called, is_tool, is_our_choice, servers } => {
                 for (url, revision) in servers {
                     note(&format!("calling `{called}` at {url}, revision {revision}"));
                 }
@@ -39,14 +34,7 @@ impl ProgressPrinter {
                     );
                 }
             }
-            LoadProgress::Goes {
-                seconds,
-                of,
-                per_second,
-                p50_ms,
-                p99_ms,
-                failed,
-            } => {
+            LoadProgress::Goes { seconds, of, per_second, p50_ms, p99_ms, failed } => {
                 let failed = match failed {
                     0 => String::new(),
                     failed => format!("  {} failed", show::count(*failed)),
@@ -100,10 +88,7 @@ pub(super) fn print(
     }
     match comparison {
         Some(comparison) => {
-            let names = report
-                .endpoints
-                .iter()
-                .map(|one| one.name.clone().unwrap_or_default());
+            let names = report.endpoints.iter().map(|one| one.name.clone().unwrap_or_default());
             differences(comparison, &names.collect::<Vec<_>>())
         }
         None => Ok(()),
@@ -119,29 +104,14 @@ fn print_one(measured: &EndpointResults) -> Result<(), Failure> {
     for seen in &measured.faults {
         let words = seen.words.as_ref().map(|words| format!(": {words}"));
         let words = words.unwrap_or_default();
-        out::line(&format!(
-            "  {}  {}{words}",
-            show::count(seen.calls),
-            seen.what
-        ))?;
+        out::line(&format!("  {}  {}{words}", show::count(seen.calls), seen.what))?;
     }
     let rates = measured.by_rate();
     let several = rates.iter().filter(|_| rates.len() > 1);
     let rows = several.map(|(rate, figures)| row(show::digits(*rate), figures));
-    let rows: Vec<Vec<String>> = rows
-        .chain([row("all".to_owned(), &measured.total)])
-        .collect();
-    let heads = [
-        "due/s",
-        "calls",
-        "failed",
-        "responses/s",
-        "p50",
-        "p90",
-        "p99",
-        "p99.9",
-        "longest",
-    ];
+    let rows: Vec<Vec<String>> = rows.chain([row("all".to_owned(), &measured.total)]).collect();
+    let heads =
+        ["due/s", "calls", "failed", "responses/s", "p50", "p90", "p99", "p99.9", "longest"];
     out::list(Output::Table, &rows, &heads, Clone::clone)
 }
 
@@ -150,11 +120,8 @@ fn row(rate: String, figures: &LoadSummary) -> Vec<String> {
 }
 
 pub(super) fn differences(comparison: &Comparison, names: &[String]) -> Result<(), Failure> {
-    let heads: Vec<&str> = [""]
-        .into_iter()
-        .chain(names.iter().map(String::as_str))
-        .chain(["difference"])
-        .collect();
+    let heads: Vec<&str> =
+        [""].into_iter().chain(names.iter().map(String::as_str)).chain(["difference"]).collect();
     out::line("")?;
     out::list(Output::Table, &comparison.figures, &heads, |figure| {
         let name = match figure.unit {

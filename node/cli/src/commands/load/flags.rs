@@ -25,11 +25,7 @@ pub(super) fn argument(
     found: impl AsRef<Path>,
     wanted: &'static str,
 ) -> Failure {
-    Failure::Argument {
-        name,
-        found: shown(&found.as_ref().to_string_lossy(), 200),
-        wanted,
-    }
+    Failure::Argument { name, found: shown(&found.as_ref().to_string_lossy(), 200), wanted }
 }
 
 pub(super) fn read_rate(text: &str) -> Option<f64> {
@@ -57,11 +53,7 @@ pub(super) fn read_size(text: &str) -> Result<usize, Failure> {
     let bytes = units::read_size(text).and_then(|bytes| usize::try_from(bytes).ok());
     let bytes = bytes.filter(|bytes| *bytes <= REQUEST_BYTES_MAX);
     bytes.ok_or_else(|| {
-        argument(
-            "--size",
-            text,
-            "a size up to 64 MiB, such as `4096`, `64k` or `1m`",
-        )
+        argument("--size", text, "a size up to 64 MiB, such as `4096`, `64k` or `1m`")
     })
 }
 
@@ -77,10 +69,8 @@ pub(super) fn read_arguments(text: &str) -> Result<Value, Failure> {
     let json = match text.strip_prefix('@') {
         None => text.as_bytes().to_vec(),
         Some(path) => {
-            let bytes = std::fs::read(path).map_err(|source| Failure::File {
-                path: path.into(),
-                source,
-            })?;
+            let bytes = std::fs::read(path)
+                .map_err(|source| Failure::File { path: path.into(), source })?;
             plain(&bytes).into_owned()
         }
     };

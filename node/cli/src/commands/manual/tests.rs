@@ -72,9 +72,7 @@ fn examples(command: &Command) -> String {
     let is_code = |line: &str| line.starts_with("  ");
     let mut page = String::new();
     for block in lines.chunk_by(|one, next| is_code(one) == is_code(next)) {
-        let unindented = block
-            .iter()
-            .map(|line| line.strip_prefix("  ").unwrap_or(line));
+        let unindented = block.iter().map(|line| line.strip_prefix("  ").unwrap_or(line));
         let body = unindented.collect::<Vec<_>>().join("\n");
         if block.iter().all(|line| is_code(line)) {
             write!(page, "\n```sh\n{body}\n```\n").unwrap();
@@ -102,11 +100,7 @@ fn section(page: &mut String, command: &Command, depth: usize, shared: &SharedRo
         let mut own = rows(command);
         let has_node = shared.node.iter().all(|row| own.contains(row));
         own.retain(|row| !(shared.global.contains(row) || has_node && shared.node.contains(row)));
-        let link = if has_node {
-            ", with [node options](#node-options)"
-        } else {
-            ""
-        };
+        let link = if has_node { ", with [node options](#node-options)" } else { "" };
         write!(page, "\n`{}`{link}\n{}", usage.join(" "), table(&own)).unwrap();
     }
     page.push_str(&examples(command));

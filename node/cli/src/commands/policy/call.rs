@@ -70,12 +70,7 @@ pub(super) struct OfflineCall {
 
 impl OfflineEvaluator {
     pub(super) fn new(text: String, policy: Policy) -> Self {
-        Self {
-            text,
-            policy,
-            counters: Counters::new(),
-            schemas: BTreeMap::new(),
-        }
+        Self { text, policy, counters: Counters::new(), schemas: BTreeMap::new() }
     }
 
     /// Reads a policy file. `None` if it has errors, which have been printed.
@@ -114,19 +109,11 @@ impl OfflineEvaluator {
 
 impl CallEvaluation {
     pub(super) fn allow() -> Self {
-        Self {
-            verdict: ALLOW,
-            ..Self::default()
-        }
+        Self { verdict: ALLOW, ..Self::default() }
     }
 
     pub(super) fn deny(denied: Explanation) -> Self {
-        let Explanation {
-            rule,
-            pointer,
-            reason,
-            message,
-        } = denied;
+        let Explanation { rule, pointer, reason, message } = denied;
         Self {
             verdict: DENY,
             rule: Some(rule),
@@ -143,10 +130,9 @@ impl MalformedCall {
             Self::Arguments => ("arguments", "`arguments` is not an object".to_owned()),
             Self::Inputs(why) => ("inputs", (*why).to_owned()),
             Self::Json(error) => ("json", format!("{error} (at byte {})", error.at)),
-            Self::MisnamedArguments => (
-                "arguments",
-                "the arguments must be in a field named `arguments`".to_owned(),
-            ),
+            Self::MisnamedArguments => {
+                ("arguments", "the arguments must be in a field named `arguments`".to_owned())
+            }
             Self::Object => ("object", "a call must be an object".to_owned()),
             Self::Tool => ("tool", "`tool` is not the name of a tool".to_owned()),
             Self::Utf8 => ("utf8", "not UTF-8".to_owned()),
@@ -194,9 +180,7 @@ impl OfflineCall {
 
 /// The call object, or its `params` if it was saved as a whole JSON-RPC request.
 fn call(root: Value<'_>) -> Value<'_> {
-    let is_request = root
-        .get("method")
-        .is_some_and(|one| one.is_str("tools/call"));
+    let is_request = root.get("method").is_some_and(|one| one.is_str("tools/call"));
     root.get("params").filter(|_| is_request).unwrap_or(root)
 }
 
@@ -204,14 +188,7 @@ fn call(root: Value<'_>) -> Value<'_> {
 /// plausible but wrong result.
 fn could_be_arguments((key, value): (Value<'_>, Value<'_>)) -> bool {
     let name = key.as_str().unwrap_or_default().to_ascii_lowercase();
-    let names = [
-        "args",
-        "argument",
-        "arguments",
-        "input",
-        "parameters",
-        "params",
-    ];
+    let names = ["args", "argument", "arguments", "input", "parameters", "params"];
     names.iter().any(|one| name.trim().ends_with(one))
         || value.elements().any(|one| one.kind() == Kind::Object)
         || (value.kind() == Kind::Object && !matches!(&*name, "_meta" | "task" | "user"))
@@ -224,15 +201,9 @@ fn tool(root: Value<'_>) -> Option<Cow<'_, str>> {
 
 /// Reads a file, up to [`FILE_BYTES_MAX`].
 fn whole(path: &Path) -> Result<Vec<u8>, Failure> {
-    let failed = |source| Failure::File {
-        path: path.to_owned(),
-        source,
-    };
+    let failed = |source| Failure::File { path: path.to_owned(), source };
     let mut bytes = Vec::new();
-    open(path)?
-        .take(FILE_BYTES_MAX)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
+    open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(failed)?;
     Ok(bytes)
 }
 
@@ -270,16 +241,11 @@ pub(super) fn each_call(
     path: &Path,
     mut show: impl FnMut(u64, Vec<u8>) -> Result<(), Failure>,
 ) -> Result<bool, Failure> {
-    let failed = |source| Failure::File {
-        path: path.to_owned(),
-        source,
-    };
+    let failed = |source| Failure::File { path: path.to_owned(), source };
     let (mut reader, mut any) = (open(path)?, false);
     for number in 1.. {
         let mut bytes = Vec::new();
-        let read = (&mut reader)
-            .take(FILE_BYTES_MAX)
-            .read_until(b'\n', &mut bytes);
+        let read = (&mut reader).take(FILE_BYTES_MAX).read_until(b'\n', &mut bytes);
         if read.map_err(failed)? == 0 {
             break;
         }
@@ -321,11 +287,8 @@ fn each_of_document(
     first_line: u64,
     mut show: impl FnMut(u64, Vec<u8>) -> Result<(), Failure>,
 ) -> Result<bool, Failure> {
-    let values = serde_json::from_slice::<Vec<&RawValue>>(text).or_else(|_| {
-        serde_json::Deserializer::from_slice(text)
-            .into_iter()
-            .collect()
-    });
+    let values = serde_json::from_slice::<Vec<&RawValue>>(text)
+        .or_else(|_| serde_json::Deserializer::from_slice(text).into_iter().collect());
     let calls: Vec<&[u8]> = match values {
         Ok(values) => values.into_iter().map(|one| one.get().as_bytes()).collect(),
         Err(_) => text.split(|byte| *byte == b'\n').collect(),

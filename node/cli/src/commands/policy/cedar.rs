@@ -69,11 +69,8 @@ pub(super) fn export(asked: &PolicyExportArgs, output: Output) -> Result<Exit, F
             wanted: "a name without `___` that does not end in `_`",
         });
     }
-    let options = ExportOptions {
-        target,
-        gateway: asked.cedar.gateway.as_deref(),
-        tools: tools.as_deref(),
-    };
+    let options =
+        ExportOptions { target, gateway: asked.cedar.gateway.as_deref(), tools: tools.as_deref() };
     let exported = match cedar::export(&text, options) {
         Ok(exported) => exported,
         Err(found) => {
@@ -84,10 +81,9 @@ pub(super) fn export(asked: &PolicyExportArgs, output: Output) -> Result<Exit, F
     };
     let (policies, schema, notes) = (&exported.policies, &exported.schema, &exported.notes);
     match (&asked.out, output) {
-        (Some(dir), _) => write(
-            dir,
-            [("policies.cedar", policies), ("schema.cedarschema", schema)],
-        )?,
+        (Some(dir), _) => {
+            write(dir, [("policies.cedar", policies), ("schema.cedarschema", schema)])?
+        }
         (None, Output::Table) => out::text(policies)?,
         (None, Output::Json | Output::Jsonl) => {
             out::json(&json!({"policies": policies, "schema": schema, "notes": notes}))?;
@@ -108,9 +104,8 @@ fn write(dir: &Path, files: [(&str, &String); 2]) -> Result<(), Failure> {
         let mut ready = Vec::new();
         for (name, text) in files {
             let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
-            let mut file: NamedTempFile = tempfile::Builder::new()
-                .permissions(mode)
-                .tempfile_in(dir)?;
+            let mut file: NamedTempFile =
+                tempfile::Builder::new().permissions(mode).tempfile_in(dir)?;
             file.write_all(text.as_bytes())?;
             ready.push((file, dir.join(name)));
         }
@@ -119,17 +114,12 @@ fn write(dir: &Path, files: [(&str, &String); 2]) -> Result<(), Failure> {
             .into_iter()
             .try_for_each(|(file, path)| file.persist(path).map(drop).map_err(Into::into))
     };
-    written().map_err(|source| Failure::Write {
-        path: dir.to_owned(),
-        source,
-    })
+    written().map_err(|source| Failure::Write { path: dir.to_owned(), source })
 }
 
 pub(super) fn import(asked: &PolicyImportArgs, output: Output) -> Result<Exit, Failure> {
-    let options = ImportOptions {
-        target: asked.target.as_deref(),
-        gateway: asked.cedar.gateway.as_deref(),
-    };
+    let options =
+        ImportOptions { target: asked.target.as_deref(), gateway: asked.cedar.gateway.as_deref() };
     let imported = cedar::import(&text_of(&asked.file)?, options);
     let imported = imported.map_err(|error| unusable(&asked.file, &error))?;
     match output {
@@ -148,17 +138,8 @@ pub(super) fn import(asked: &PolicyImportArgs, output: Output) -> Result<Exit, F
 }
 
 fn report(file: &Path, notes: &[TranslationNote], asked: &CedarArgs) -> Exit {
-    for TranslationNote {
-        line,
-        column,
-        message,
-    } in notes
-    {
+    for TranslationNote { line, column, message } in notes {
         warn(&format!("{}:{line}:{column}: {message}", file.display()));
     }
-    if asked.deny_warnings && !notes.is_empty() {
-        Exit::Negative
-    } else {
-        Exit::Done
-    }
+    if asked.deny_warnings && !notes.is_empty() { Exit::Negative } else { Exit::Done }
 }

@@ -37,11 +37,8 @@ struct CheckedPolicyFile {
 pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Failure> {
     let mut all = Vec::new();
     let mut shown = String::new();
-    let files: Vec<_> = asked
-        .files
-        .iter()
-        .map(|path| read_bytes(path))
-        .collect::<Result<_, _>>()?;
+    let files: Vec<_> =
+        asked.files.iter().map(|path| read_bytes(path)).collect::<Result<_, _>>()?;
     // With a single file, the labels that other policies assign are unknown, so accept all.
     let labels = LazyCell::new(|| labels(&files));
     let check = |text| check_among(text, &|label| files.len() == 1 || labels.contains(label));
@@ -57,11 +54,7 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
         for finding in &findings {
             shown = shown + &findings::render(&file, &text, finding) + "\n";
         }
-        all.push(CheckedPolicyFile {
-            file,
-            digest,
-            findings,
-        });
+        all.push(CheckedPolicyFile { file, digest, findings });
     }
     let found = all.iter().flat_map(|checked| &checked.findings);
     let (errors, warnings): (Vec<_>, Vec<_>) =
@@ -111,10 +104,7 @@ fn no_utf8(bytes: &[u8], at: usize) -> Finding {
 /// The labels that these policies assign to results.
 fn labels(files: &[Vec<u8>]) -> BTreeSet<String> {
     let mut labels = BTreeSet::new();
-    for policy in files
-        .iter()
-        .filter_map(|bytes| load(str::from_utf8(bytes).ok()?).ok())
-    {
+    for policy in files.iter().filter_map(|bytes| load(str::from_utf8(bytes).ok()?).ok()) {
         labels.extend(policy.labels().map(str::to_owned));
     }
     labels

@@ -82,10 +82,7 @@ struct ChangedDecision {
 
 pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failure> {
     // Load both before returning, so that the errors of both are printed.
-    let (old, new) = (
-        current(&diff.old, diff.node)?,
-        OfflineEvaluator::open(&diff.new)?,
-    );
+    let (old, new) = (current(&diff.old, diff.node)?, OfflineEvaluator::open(&diff.new)?);
     let (Some(mut old), Some(mut new)) = (old, new) else {
         return Ok(Exit::Usage);
     };
@@ -114,9 +111,7 @@ pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failu
 
 /// A file, or else the active revision of the policy with this name.
 fn current(old: &Path, node: NodeArgs) -> Result<Option<OfflineEvaluator>, Failure> {
-    let name = old
-        .to_str()
-        .filter(|name| is_name(name) && !name.ends_with(".json"));
+    let name = old.to_str().filter(|name| is_name(name) && !name.ends_with(".json"));
     let Some(name) = name.filter(|_| !old.is_file()) else {
         return OfflineEvaluator::open(old);
     };
@@ -126,17 +121,11 @@ fn current(old: &Path, node: NodeArgs) -> Result<Option<OfflineEvaluator>, Failu
     };
     let policy: api::Policy = client.get(&["policies", name])?;
     let text = policy.text.unwrap_or_default();
-    Ok(OfflineEvaluator::of_text(
-        old,
-        text.trim_start_matches('\u{feff}').to_owned(),
-    ))
+    Ok(OfflineEvaluator::of_text(old, text.trim_start_matches('\u{feff}').to_owned()))
 }
 
 fn side(path: &Path, trial: &OfflineEvaluator) -> DiffSide {
-    DiffSide {
-        file: path.display().to_string(),
-        digest: hex(&trial.policy.digest()),
-    }
+    DiffSide { file: path.display().to_string(), digest: hex(&trial.policy.digest()) }
 }
 
 fn changes(old: &OfflineEvaluator, new: &OfflineEvaluator) -> Vec<ShownChange> {
@@ -147,20 +136,8 @@ fn changes(old: &OfflineEvaluator, new: &OfflineEvaluator) -> Vec<ShownChange> {
     let (old, new) = (read(old), read(new));
     let changes = tollbook_policy::diff(old.root(), new.root()).into_iter();
     let shown = changes.map(|change| {
-        let Change {
-            direction,
-            tool,
-            old,
-            new,
-            text,
-        } = change;
-        ShownChange {
-            direction: direction.name(),
-            tool,
-            old,
-            new,
-            text,
-        }
+        let Change { direction, tool, old, new, text } = change;
+        ShownChange { direction: direction.name(), tool, old, new, text }
     });
     shown.collect()
 }
@@ -183,18 +160,13 @@ fn evaluate(
                 calls.unreadable += 1;
                 if calls.unreadable <= UNREADABLE_SHOWN {
                     let (file, why) = (path.display(), fault.line().message.unwrap_or_default());
-                    warn(&format!(
-                        "line {number} of `{file}` was not evaluated: {why}"
-                    ));
+                    warn(&format!("line {number} of `{file}` was not evaluated: {why}"));
                 }
                 return Ok(());
             }
         };
         let (tool, arguments) = (call.tool(), call.arguments());
-        let (before, after) = (
-            old.evaluate(&tool, arguments),
-            new.evaluate(&tool, arguments),
-        );
+        let (before, after) = (old.evaluate(&tool, arguments), new.evaluate(&tool, arguments));
         let direction = match (before.verdict == ALLOW, after.verdict == ALLOW) {
             (false, true) => {
                 calls.loosened += 1;
@@ -224,13 +196,7 @@ fn evaluate(
 }
 
 fn text(report: &DiffReport) -> String {
-    let DiffReport {
-        old,
-        new,
-        same,
-        changes,
-        calls,
-    } = report;
+    let DiffReport { old, new, same, changes, calls } = report;
     let mut text = String::new();
     if *same {
         text += &format!("same digest, no change of meaning: {}\n", old.digest);
@@ -238,17 +204,8 @@ fn text(report: &DiffReport) -> String {
         text += &format!("old  {}  {}\n", old.digest, findings::shown(&old.file, 400));
         text += &format!("new  {}  {}\n", new.digest, findings::shown(&new.file, 400));
     }
-    for ShownChange {
-        direction,
-        tool,
-        old,
-        new,
-        text: what,
-    } in changes
-    {
-        let tool = tool
-            .as_deref()
-            .map(|tool| findings::shown(tool, 256) + ": ");
+    for ShownChange { direction, tool, old, new, text: what } in changes {
+        let tool = tool.as_deref().map(|tool| findings::shown(tool, 256) + ": ");
         let (tool, what) = (tool.unwrap_or_default(), findings::shown(what, 1024));
         text += &format!("{direction:<8}  {tool}{what}\n");
         let place = |place: &Option<String>| {
@@ -257,44 +214,24 @@ fn text(report: &DiffReport) -> String {
         };
         text += &format!("          {} → {}\n", place(old), place(new));
     }
-    text + &calls
-        .as_ref()
-        .map_or_else(String::new, CallDifferences::text)
+    text + &calls.as_ref().map_or_else(String::new, CallDifferences::text)
 }
 
 impl CallDifferences {
     fn text(&self) -> String {
-        let Self {
-            total,
-            loosened,
-            tightened,
-            unreadable,
-            changed,
-        } = self;
+        let Self { total, loosened, tightened, unreadable, changed } = self;
         let mut text = String::new();
-        for ChangedDecision {
-            line,
-            tool,
-            direction,
-            old,
-            new,
-        } in changed
-        {
+        for ChangedDecision { line, tool, direction, old, new } in changed {
             let tool = findings::shown(tool.as_deref().unwrap_or("-"), 60);
             text += &format!("{direction:<8}  call {line}: {tool}\n");
             for (name, verdict) in [("old", old), ("new", new)] {
-                let rule = verdict
-                    .rule
-                    .as_deref()
-                    .map(|rule| findings::shown(rule, 400));
+                let rule = verdict.rule.as_deref().map(|rule| findings::shown(rule, 400));
                 let line = format!("{name} {}  {}", verdict.verdict, rule.unwrap_or_default());
                 text += &format!("          {}\n", line.trim_end());
             }
         }
-        let others = changed
-            .iter()
-            .filter(|one| one.direction == Direction::Neutral.name())
-            .count();
+        let others =
+            changed.iter().filter(|one| one.direction == Direction::Neutral.name()).count();
         let unreadable = match unreadable {
             0 => String::new(),
             count => format!(", {count} unreadable"),

@@ -72,10 +72,9 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
         match trial.policy.sets().iter().find(|set| set.name == *name) {
             None => out::warn(&format!("the policy has no set `{name}`")),
             Some(set) if trial.counters.add_known(set, value) => {}
-            Some(set) => out::warn(&format!(
-                "`{shown}` is left out: expected {}",
-                set.kind.expected()
-            )),
+            Some(set) => {
+                out::warn(&format!("`{shown}` is left out: expected {}", set.kind.expected()))
+            }
         }
     }
     let is_table = asked == Some(Output::Table);
@@ -152,13 +151,7 @@ fn malformed(
 
 /// Decision, tool, rule and reason on one line; the message, if any, on the next.
 fn headline(line: &CallEvaluation, tool: &str) -> String {
-    let CallEvaluation {
-        verdict,
-        rule,
-        pointer: _,
-        reason,
-        message,
-    } = line;
+    let CallEvaluation { verdict, rule, pointer: _, reason, message } = line;
     let mut text = format!("{verdict}  {tool}");
     if let Some(rule) = rule {
         text = text + "  " + &findings::shown(rule, 400);
@@ -193,15 +186,12 @@ fn schemas(path: &Path) -> Result<BTreeMap<String, Schema>, Failure> {
     };
     let json = parse_any_numbers(text_of(path)?, &ProfileLimits::CALL)
         .map_err(|error| unreadable(format!("{error} (at byte {})", error.at)))?;
-    let tools = ["result", "tools"]
-        .iter()
-        .fold(json.root(), |at, key| at.get(key).unwrap_or(at));
+    let tools = ["result", "tools"].iter().fold(json.root(), |at, key| at.get(key).unwrap_or(at));
     if tools.kind() != Kind::Array {
         return Err(unreadable("it has no array of tools".to_owned()));
     }
-    let named = tools
-        .elements()
-        .filter_map(|tool| tool.get("name")?.as_str().zip(tool.get("inputSchema")));
+    let named =
+        tools.elements().filter_map(|tool| tool.get("name")?.as_str().zip(tool.get("inputSchema")));
     let compiled = named.filter_map(|(name, schema)| {
         let warn = |fault| out::warn(&format!("{}: {fault}", findings::shown(&name, 60)));
         let schema = Schema::compile(schema.raw(), &mut 0).map_err(warn).ok()?;

@@ -55,10 +55,8 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
         } else if is_stdin {
             out::bytes(laid.as_bytes())?;
         } else if laid != text {
-            replace(path, &text, &laid).map_err(|source| Failure::Write {
-                path: path.clone(),
-                source,
-            })?;
+            replace(path, &text, &laid)
+                .map_err(|source| Failure::Write { path: path.clone(), source })?;
         }
     }
     if !fmt.check && fmt.files.iter().any(|path| path == stdin) {
@@ -73,9 +71,7 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
 fn laid(path: &Path, text: &str) -> Result<Option<String>, Failure> {
     match layout(text) {
         Ok(laid) if means_the_same(text, &laid) => Ok(Some(laid)),
-        Ok(_) => Err(Failure::Layout {
-            path: path.to_owned(),
-        }),
+        Ok(_) => Err(Failure::Layout { path: path.to_owned() }),
         Err(found) => {
             let file = path.display().to_string();
             for finding in api_all(&found) {
@@ -98,9 +94,7 @@ fn replace(path: &Path, old: &str, new: &str) -> io::Result<()> {
     let path = path.canonicalize()?;
     let folder = path.parent().unwrap_or_else(|| Path::new("/"));
     let permissions = fs::metadata(&path)?.permissions();
-    let mut file = Builder::new()
-        .prefix(".tollbook-fmt-")
-        .tempfile_in(folder)?;
+    let mut file = Builder::new().prefix(".tollbook-fmt-").tempfile_in(folder)?;
     file.write_all(new.as_bytes())?;
     file.as_file().set_permissions(permissions)?;
     file.as_file().sync_all()?;
@@ -131,10 +125,7 @@ mod tests {
     #[test]
     fn a_text_that_means_something_else_is_never_written() {
         let old = r#"{"version":"1","tools":{"a":{}}}"#;
-        assert!(means_the_same(
-            old,
-            "{ \"tools\": { \"a\": {} }, \"version\": \"1\" }"
-        ));
+        assert!(means_the_same(old, "{ \"tools\": { \"a\": {} }, \"version\": \"1\" }"));
         assert!(!means_the_same(old, r#"{"version":"1","tools":{"b":{}}}"#));
         assert!(!means_the_same(old, "{"));
         assert!(!means_the_same("{", "{"));

@@ -19,11 +19,7 @@ pub(super) fn unusable(path: &Path, why: &dyn Error) -> Failure {
 }
 
 pub(super) fn unwritable(error: UnwritablePolicy) -> Failure {
-    Failure::Node {
-        code: "TB-POLICY-WRITE",
-        exit: Exit::Failed,
-        source: error.into(),
-    }
+    Failure::Node { code: "TB-POLICY-WRITE", exit: Exit::Failed, source: error.into() }
 }
 
 pub(super) fn read_tools(path: &Path) -> Result<Vec<DescribedTool>, Failure> {

@@ -67,9 +67,7 @@ pub(in crate::commands) struct LearnArgs {
 
 fn percent(text: &str) -> Result<u32, &'static str> {
     let number = text.trim_end_matches('%').parse().ok();
-    number
-        .filter(|number| *number <= 10_000)
-        .ok_or("expected a whole number from 0 to 10000")
+    number.filter(|number| *number <= 10_000).ok_or("expected a whole number from 0 to 10000")
 }
 
 /// Caveats about the audit log's calls, printed as warnings after learning.
@@ -117,15 +115,9 @@ pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
     warn_of_open_recipients(&learned);
     if learned.left_out > 0 {
         let calls = plural(learned.left_out, "call");
-        warn(&format!(
-            "the policy denies {calls} whose tool or method a policy cannot list"
-        ));
+        warn(&format!("the policy denies {calls} whose tool or method a policy cannot list"));
     }
-    Ok(if is_incomplete {
-        Exit::Inconclusive
-    } else {
-        Exit::Done
-    })
+    Ok(if is_incomplete { Exit::Inconclusive } else { Exit::Done })
 }
 
 /// Tells the learner which tools the server has, from a file or else from the node.
@@ -177,10 +169,7 @@ fn of_file(path: &Path, learner: &mut Learner) -> Result<(), Failure> {
     let each = each_call(path, |line, bytes| {
         let call = OfflineCall::read(bytes).map_err(|fault| {
             let why = fault.line().message.unwrap_or_default();
-            unusable(
-                path,
-                &std::io::Error::other(format!("line {line} is not a call: {why}")),
-            )
+            unusable(path, &std::io::Error::other(format!("line {line} is not a call: {why}")))
         })?;
         learner.call(ObservedCall {
             tool: &call.tool(),
@@ -201,12 +190,7 @@ fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
     })?;
     let mut source = CallSource::open(asked.copy, asked.source)?;
     if asked.ask {
-        describe_server(
-            asked.tools.as_deref(),
-            asked.server.as_deref(),
-            Some(&source),
-            learner,
-        )?;
+        describe_server(asked.tools.as_deref(), asked.server.as_deref(), Some(&source), learner)?;
     }
     let mut query = CallQuery {
         filter: CallFilter {
@@ -262,14 +246,8 @@ fn take(mut row: CallRow, wants_values: bool, learner: &mut Learner, gaps: &mut 
     let Some(tool) = &row.tool else {
         return learner.method(&row.method);
     };
-    let text = row
-        .arguments
-        .take()
-        .map(|raw| Box::<str>::from(raw).into_string());
-    let limits = ProfileLimits {
-        document_bytes: usize::MAX >> 32,
-        ..ProfileLimits::CALL
-    };
+    let text = row.arguments.take().map(|raw| Box::<str>::from(raw).into_string());
+    let limits = ProfileLimits { document_bytes: usize::MAX >> 32, ..ProfileLimits::CALL };
     let values = text.and_then(|text| parse(text, &limits).ok());
     let arguments = match (&values, &row.argument_names) {
         (Some(values), _) => KnownArguments::Values(Some(values.root())),
@@ -278,16 +256,9 @@ fn take(mut row: CallRow, wants_values: bool, learner: &mut Learner, gaps: &mut 
         (None, None) => KnownArguments::Nothing,
     };
     if wants_values && !matches!(arguments, KnownArguments::Values(_)) {
-        gaps.unread
-            .entry(row.arguments_status)
-            .or_insert((0, row.index))
-            .0 += 1;
+        gaps.unread.entry(row.arguments_status).or_insert((0, row.index)).0 += 1;
     }
-    learner.call(ObservedCall {
-        tool,
-        made: Some((&row.grant_id, row.t)),
-        arguments,
-    });
+    learner.call(ObservedCall { tool, made: Some((&row.grant_id, row.t)), arguments });
 }
 
 impl LogGaps {
@@ -326,9 +297,7 @@ impl LogGaps {
 
 fn summary(learned: &LearnedPolicy) {
     let rows = learned.tools.iter().flat_map(|tool| {
-        let limits = tool
-            .limits
-            .map(|[minute, day]| format!("{minute} a minute, {day} a day"));
+        let limits = tool.limits.map(|[minute, day]| format!("{minute} a minute, {day} a day"));
         let first = vec![
             cell(&tool.name),
             tool.calls.to_string(),
@@ -347,15 +316,8 @@ fn summary(learned: &LearnedPolicy) {
         std::iter::once(first).chain(arguments)
     });
     let unseen = learned.unseen_tools.iter();
-    let unseen = unseen.map(|name| {
-        [name.as_str(), "0", "-", "with approval"]
-            .map(cell)
-            .to_vec()
-    });
-    out::summary(
-        &["tool", "calls", "argument", "allowed"],
-        rows.chain(unseen),
-    );
+    let unseen = unseen.map(|name| [name.as_str(), "0", "-", "with approval"].map(cell).to_vec());
+    out::summary(&["tool", "calls", "argument", "allowed"], rows.chain(unseen));
     note(&format!(
         "\nLearned from {}. Ranges and rates have a margin of {}%.",
         plural(learned.calls, "call"),

@@ -77,30 +77,17 @@ fn name_of(tool: &ClassifiedTool) -> String {
 }
 
 fn results_of(tool: &ClassifiedTool) -> String {
-    let labels = [
-        ("untrusted", tool.untrusted),
-        ("private", tool.private),
-        ("sensitive", tool.sensitive),
-    ];
+    let labels =
+        [("untrusted", tool.untrusted), ("private", tool.private), ("sensitive", tool.sensitive)];
     let names = Vec::from_iter(labels.iter().filter(|it| it.1).map(|it| it.0)).join(",");
     out::or_dash(Some(&*names).filter(|it| !it.is_empty()))
 }
 
 pub(super) fn classify(asked: &ClassifyArgs, output: Output) -> Result<Exit, Failure> {
     let tools = classify_all(&read_tools(&asked.tools)?);
-    out::list(
-        output,
-        &tools,
-        &["tool", "classes", "results", "reasons"],
-        |tool| {
-            vec![
-                name_of(tool),
-                class_names(&tool.classes),
-                results_of(tool),
-                tool.reasons.join("; "),
-            ]
-        },
-    )?;
+    out::list(output, &tools, &["tool", "classes", "results", "reasons"], |tool| {
+        vec![name_of(tool), class_names(&tool.classes), results_of(tool), tool.reasons.join("; ")]
+    })?;
     Ok(Exit::Done)
 }
 
@@ -108,32 +95,19 @@ pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure>
     let mut found = if let Some(path) = &asked.tools {
         let tools = read_tools(path)?;
         if tools.is_empty() {
-            return Err(unusable(
-                path,
-                &std::io::Error::other("its list of tools is empty"),
-            ));
+            return Err(unusable(path, &std::io::Error::other("its list of tools is empty")));
         }
         ServerRecommendation {
             recommendation: recommend(&tools, None, asked.read_only).map_err(unwritable)?,
             quarantined: Vec::new(),
         }
     } else {
-        let path = [
-            "servers",
-            asked.server.as_deref().unwrap_or_default(),
-            "recommendation",
-        ];
+        let path = ["servers", asked.server.as_deref().unwrap_or_default(), "recommendation"];
         let query = asked.read_only.then_some(("read_only", "true"));
-        asked
-            .node
-            .client()?
-            .with(Method::GET, &path, query, Default::default())?
+        asked.node.client()?.with(Method::GET, &path, query, Default::default())?
     };
     if asked.wait {
-        found
-            .recommendation
-            .wait_for_approvals()
-            .map_err(unwritable)?;
+        found.recommendation.wait_for_approvals().map_err(unwritable)?;
     }
     print(&found.recommendation, &found, output)?;
     found.recommendation.library.iter().for_each(explain_match);
@@ -159,11 +133,7 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
     let rows = found.tools.iter().map(|one| {
         let (tool, limit) = (&one.tool, out::or_dash(one.limit.as_deref()));
         let owner = if one.owner_confirms { "owner's " } else { "" };
-        let known = if one.known_values {
-            ", unless known"
-        } else {
-            ""
-        };
+        let known = if one.known_values { ", unless known" } else { "" };
         let treatment = [owner, one.treatment.label(), known].concat();
         vec![
             name_of(tool),
@@ -174,10 +144,7 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
             one.why.clone(),
         ]
     });
-    out::summary(
-        &["tool", "classes", "calls", "limit", "results", "why"],
-        rows,
-    );
+    out::summary(&["tool", "classes", "calls", "limit", "results", "why"], rows);
     note(
         "\nSecrets are redacted from all results. Review the policy, then run `tollbook policy \
          apply`.",
@@ -192,24 +159,14 @@ fn names(all: &[String]) -> String {
 fn explain_match(entry: &LibraryMatch) {
     let differences = [
         (&entry.added, "not in the entry, classified by rules"),
-        (
-            &entry.changed,
-            "with another definition, classified by the entry and by rules",
-        ),
+        (&entry.changed, "with another definition, classified by the entry and by rules"),
         (&entry.missing, "not listed by this server"),
     ];
     let is_same = differences.iter().all(|(tools, _)| tools.is_empty());
     let verb = if is_same { "match" } else { "differ from" };
-    note(&format!(
-        "The tools {verb} the library's `{}` ({}).",
-        entry.name, entry.version
-    ));
+    note(&format!("The tools {verb} the library's `{}` ({}).", entry.name, entry.version));
     for (tools, how) in differences.iter().filter(|(tools, _)| !tools.is_empty()) {
-        note(&format!(
-            "  {} {how}: {}",
-            plural(tools.len(), "tool"),
-            names(tools)
-        ));
+        note(&format!("  {} {how}: {}", plural(tools.len(), "tool"), names(tools)));
     }
     entry.notes.iter().for_each(|text| note(text));
 }
@@ -223,11 +180,7 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
         if asked.tests {
             return print_tests(&entry.name, &entry.cases);
         }
-        print_entry(
-            entry.policy(asked.read_only).map_err(unwritable)?,
-            asked,
-            output,
-        )?;
+        print_entry(entry.policy(asked.read_only).map_err(unwritable)?, asked, output)?;
         note("It is for a hooks server: see `tollbook server add --hooks`.");
         entry.notes.iter().for_each(|text| note(text));
         return Ok(Exit::Done);
@@ -239,15 +192,8 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
     if asked.tests {
         return print_tests(&entry.name, &entry.cases);
     }
-    print_entry(
-        entry.policy(asked.read_only).map_err(unwritable)?,
-        asked,
-        output,
-    )?;
-    note(&format!(
-        "It lists the tools of {} {}.",
-        entry.package, entry.version
-    ));
+    print_entry(entry.policy(asked.read_only).map_err(unwritable)?, asked, output)?;
+    note(&format!("It lists the tools of {} {}.", entry.package, entry.version));
     entry.network_hint().inspect(|hint| note(hint));
     entry.notes.iter().for_each(|text| note(text));
     Ok(Exit::Done)
@@ -297,9 +243,7 @@ fn list(output: Output) -> Result<Exit, Failure> {
         &["name", "server", "package", "version", "tools"],
         |row| {
             let tools = row.tools.to_string();
-            [row.name, row.title, row.package, row.version, &tools]
-                .map(str::to_owned)
-                .into()
+            [row.name, row.title, row.package, row.version, &tools].map(str::to_owned).into()
         },
     )?;
     Ok(Exit::Done)
@@ -313,10 +257,6 @@ fn unknown(name: &str) -> Failure {
     Failure::Node {
         code: "TB-LIBRARY-UNKNOWN",
         exit: Exit::NotFound,
-        source: format!(
-            "the library has no entry `{}`; {help}",
-            shown(name, NAME_CHARS)
-        )
-        .into(),
+        source: format!("the library has no entry `{}`; {help}", shown(name, NAME_CHARS)).into(),
     }
 }

@@ -41,10 +41,7 @@ pub(super) fn run(asked: Replay, output: Output) -> Result<Exit, Failure> {
     }
     let (since, ago) = period(&asked.since)?;
     let client = asked.node.client()?;
-    note(&format!(
-        "replaying the calls since {}; this takes at most 45 s",
-        time(since)
-    ));
+    note(&format!("replaying the calls since {}; this takes at most 45 s", time(since)));
     let found: ReplayReport = client.with(
         Method::POST,
         &["policies", &asked.name, "rehearsal"],
@@ -65,9 +62,7 @@ pub(super) fn run(asked: Replay, output: Output) -> Result<Exit, Failure> {
         );
     }
     for node in &found.silent_nodes {
-        warn(&format!(
-            "node {node} did not return the arguments of its calls"
-        ));
+        warn(&format!("node {node} did not return the arguments of its calls"));
     }
     if found.is_complete {
         return Ok(Exit::Done);
@@ -97,17 +92,11 @@ fn print(found: &ReplayReport) -> Result<(), Failure> {
         ("inconclusive", &found.unknown),
     ];
     let counts = changed.iter().map(|(result, calls)| (*result, calls.count));
-    out::bars(&Vec::from_iter(
-        counts.chain([("unchanged", found.unchanged)]),
-    ))?;
+    out::bars(&Vec::from_iter(counts.chain([("unchanged", found.unchanged)])))?;
     let newest: Vec<_> = changed
         .iter()
         .flat_map(|(result, calls)| {
-            calls
-                .newest
-                .iter()
-                .take(SHOWN)
-                .map(move |call| (*result, call))
+            calls.newest.iter().take(SHOWN).map(move |call| (*result, call))
         })
         .collect();
     if newest.is_empty() {

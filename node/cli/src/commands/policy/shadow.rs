@@ -61,20 +61,11 @@ fn digest(text: &str) -> Result<String, &'static str> {
 }
 
 fn conflict(advice: String) -> Failure {
-    Failure::Node {
-        code: "TB-ADMIN-CONFLICT",
-        exit: Exit::Failed,
-        source: advice.into(),
-    }
+    Failure::Node { code: "TB-ADMIN-CONFLICT", exit: Exit::Failed, source: advice.into() }
 }
 
 pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
-    let ago = asked
-        .since
-        .as_deref()
-        .map(period)
-        .transpose()?
-        .map(|(_, ago)| ago);
+    let ago = asked.since.as_deref().map(period).transpose()?.map(|(_, ago)| ago);
     let (client, name) = (asked.node.client()?, &asked.name);
     let path = ["policies", name, "shadow"];
     if asked.remove {
@@ -112,10 +103,9 @@ pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
         return report(&client, &shadow, ago.as_deref(), output);
     }
     match output {
-        Output::Table => out::text(&format!(
-            "{}\n",
-            shadow.text.trim_start_matches('\u{feff}').trim_end()
-        ))?,
+        Output::Table => {
+            out::text(&format!("{}\n", shadow.text.trim_start_matches('\u{feff}').trim_end()))?
+        }
         Output::Json | Output::Jsonl => out::json(&shadow)?,
     }
     Ok(Exit::Done)
@@ -145,11 +135,9 @@ fn report(
     let report: ShadowReport = client.with(Method::GET, &path, since, Default::default())?;
     match output {
         Output::Table => table(&report)?,
-        Output::Json | Output::Jsonl => out::json(&ReportedShadow {
-            name,
-            digest,
-            report: &report,
-        })?,
+        Output::Json | Output::Jsonl => {
+            out::json(&ReportedShadow { name, digest, report: &report })?
+        }
     }
     if report.changes.is_empty() && report.unchanged == 0 {
         warn("no call has been evaluated under the shadow yet, so nothing was compared");
@@ -166,26 +154,13 @@ fn report(
 
 fn table(report: &ShadowReport) -> Result<(), Failure> {
     let counts = RESULTS.map(|(decision, result)| {
-        let changes = report
-            .changes
-            .iter()
-            .filter(|change| change.shadow == decision);
-        let others = if decision == "unknown" {
-            report.not_evaluated
-        } else {
-            0
-        };
-        (
-            result,
-            changes.map(|change| change.calls).sum::<u64>() + others,
-        )
+        let changes = report.changes.iter().filter(|change| change.shadow == decision);
+        let others = if decision == "unknown" { report.not_evaluated } else { 0 };
+        (result, changes.map(|change| change.calls).sum::<u64>() + others)
     });
     out::bars(&[&counts[..], &[("unchanged", report.unchanged)]].concat())?;
     if report.locks > 0 {
-        out::line(&format!(
-            "`auto_lock` would have placed {}",
-            plural(report.locks, "lock")
-        ))?;
+        out::line(&format!("`auto_lock` would have placed {}", plural(report.locks, "lock")))?;
     }
     if report.changes.is_empty() {
         return Ok(());
@@ -193,18 +168,9 @@ fn table(report: &ShadowReport) -> Result<(), Failure> {
     out::line("")?;
     let heads = ["calls", "tool", "active", "shadow", "rule", "last call"];
     out::list(Output::Table, &report.changes, &heads, |change| {
-        let (calls, rule) = (
-            change.calls.to_string(),
-            out::or_dash(change.rule.as_deref()),
-        );
-        let cells = [
-            &*calls,
-            &change.tool,
-            &change.active,
-            &change.shadow,
-            &rule,
-            &change.last_call,
-        ];
+        let (calls, rule) = (change.calls.to_string(), out::or_dash(change.rule.as_deref()));
+        let cells =
+            [&*calls, &change.tool, &change.active, &change.shadow, &rule, &change.last_call];
         cells.map(spelled_out).into()
     })
 }

@@ -122,10 +122,7 @@ fn print(test: &PolicyTestArgs, output: Output, report: &TestReport) -> Result<(
         Some(path) => {
             let written = File::create(path)
                 .and_then(|mut file| file.write_all(report::junit(report).as_bytes()));
-            written.map_err(|source| Failure::Write {
-                path: path.to_owned(),
-                source,
-            })?;
+            written.map_err(|source| Failure::Write { path: path.to_owned(), source })?;
         }
         None => {}
     }
@@ -182,12 +179,7 @@ fn run_file(
     let covered =
         known.or_insert_with(|| Coverage::new(policy.clone(), &trial.text, &trial.policy));
     let run = |case| run_case(case, &mut trial, covered);
-    Ok(Some(TestFileResult {
-        file,
-        policy,
-        digest,
-        cases: cases.into_iter().map(run).collect(),
-    }))
+    Ok(Some(TestFileResult { file, policy, digest, cases: cases.into_iter().map(run).collect() }))
 }
 
 /// Opens a policy, or returns why it cannot be used. Errors inside the policy are printed.
@@ -216,8 +208,7 @@ fn run_case(
 ) -> CaseResult {
     trial.counters = tollbook_policy::Counters::new();
     let steps = case.steps.drain(..);
-    case.played
-        .extend(steps.map(|step| run_step(step, trial, covered)));
+    case.played.extend(steps.map(|step| run_step(step, trial, covered)));
     CaseResult::of(case)
 }
 
@@ -246,13 +237,9 @@ fn run_step(step: TestStep, trial: &mut OfflineEvaluator, covered: &mut Coverage
         }
     };
     let ok = expect.is_met(&got);
-    let why = trace
-        .filter(|_| !ok)
-        .map(|trace| trace.lines_about(expect.rule.as_deref(), &trial.text));
-    StepResult {
-        why: why.unwrap_or_default(),
-        ..expect.evaluate(line, got)
-    }
+    let why =
+        trace.filter(|_| !ok).map(|trace| trace.lines_about(expect.rule.as_deref(), &trial.text));
+    StepResult { why: why.unwrap_or_default(), ..expect.evaluate(line, got) }
 }
 
 impl Expect {

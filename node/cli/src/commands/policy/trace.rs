@@ -94,9 +94,7 @@ fn result(denies: bool) -> &'static str {
 impl ShownTrace {
     pub(super) fn of(trace: &Trace<'_, '_>, with_values: bool) -> Self {
         let steps = trace.steps.iter();
-        Self {
-            steps: steps.map(|step| ShownStep::of(step, with_values)).collect(),
-        }
+        Self { steps: steps.map(|step| ShownStep::of(step, with_values)).collect() }
     }
 
     /// Renders the trace as a text tree. The conditions' operands come from the policy's text.
@@ -104,14 +102,7 @@ impl ShownTrace {
         let policy = parse(policy.to_owned(), &ProfileLimits::CALL).ok();
         let mut text = String::new();
         for step in &self.steps {
-            let ShownStep {
-                step: name,
-                result,
-                decides,
-                argument,
-                rules,
-                limits,
-            } = step;
+            let ShownStep { step: name, result, decides, argument, rules, limits } = step;
             text += &format!("  {name:<8} {}\n", verb(result, *decides));
             if let Some(argument) = argument {
                 text += &format!("      `{argument}` is not listed\n");
@@ -175,24 +166,14 @@ fn mark(decides: bool) -> &'static str {
 
 impl ShownStep {
     fn of(step: &TracedStep<'_, '_>, with_values: bool) -> Self {
-        let TracedStep {
-            step,
-            denies,
-            decides,
-            stranger,
-            rules,
-            limits,
-        } = step;
+        let TracedStep { step, denies, decides, stranger, rules, limits } = step;
         Self {
             step: step.name(),
             result: result(*denies),
             decides: *decides,
             // Always shown: it is only a name, which the audit log records too.
             argument: stranger.and_then(|key| Some(shown(&key.as_str()?, VALUE_CHARS))),
-            rules: rules
-                .iter()
-                .map(|rule| ShownRule::of(rule, with_values))
-                .collect(),
+            rules: rules.iter().map(|rule| ShownRule::of(rule, with_values)).collect(),
             limits: limits.iter().map(ShownLimit::of).collect(),
         }
     }
@@ -200,13 +181,7 @@ impl ShownStep {
 
 impl ShownRule {
     fn of(rule: &TracedRule<'_, '_>, with_values: bool) -> Self {
-        let TracedRule {
-            pointer,
-            denies,
-            decides,
-            each,
-            conditions,
-        } = rule;
+        let TracedRule { pointer, denies, decides, each, conditions } = rule;
         Self {
             each: each.map(|(path, _)| path.to_owned()),
             matching_elements: each.map(|(_, count)| count),
@@ -267,20 +242,13 @@ impl ShownCondition {
     }
 
     fn line(&self, operand: Option<&str>) -> String {
-        let asked = operand
-            .map(|operand| format!(" {operand}"))
-            .unwrap_or_default();
+        let asked = operand.map(|operand| format!(" {operand}")).unwrap_or_default();
         // Omit the word "indeterminate" if the reason is shown, which implies it.
         let plain = self.found != "indeterminate" || self.why_text.is_none();
         let mut told = Vec::new();
         told.extend(plain.then(|| self.found.replace('_', " ")));
         told.extend(self.value.clone());
-        told.extend(
-            self.objection
-                .as_deref()
-                .or(self.why_text)
-                .map(str::to_owned),
-        );
+        told.extend(self.objection.as_deref().or(self.why_text).map(str::to_owned));
         if let Some(count) = self.elements {
             told.push(match &self.deciding {
                 Some(place) => format!("{}, of {count} read", shown(place, 200)),
@@ -323,13 +291,7 @@ fn kind(value: Value<'_>) -> &'static str {
 
 impl ShownLimit {
     fn of(limit: &TracedLimit<'_>) -> Self {
-        let TracedLimit {
-            row,
-            amount,
-            used,
-            denies,
-            decides,
-        } = limit;
+        let TracedLimit { row, amount, used, denies, decides } = limit;
         Self {
             rule: row.rule.clone(),
             pointer: row.pointer.clone(),
@@ -349,20 +311,9 @@ impl ShownLimit {
     }
 
     fn line(&self) -> String {
-        let Self {
-            counter,
-            window,
-            scope,
-            amount,
-            used,
-            max,
-            decides,
-            ..
-        } = self;
-        let amount = amount.map_or_else(
-            || "an unreadable amount".to_owned(),
-            |amount| format!("{amount} more"),
-        );
+        let Self { counter, window, scope, amount, used, max, decides, .. } = self;
+        let amount = amount
+            .map_or_else(|| "an unreadable amount".to_owned(), |amount| format!("{amount} more"));
         let counter = shown(counter, 128);
         let told = verb(self.result, *decides);
         let mark = mark(*decides);

@@ -22,23 +22,12 @@ pub(in crate::commands) struct SetTwoPerson {
 }
 
 pub(in crate::commands) fn run(
-    SetTwoPerson {
-        setting,
-        break_glass,
-        node,
-    }: SetTwoPerson,
+    SetTwoPerson { setting, break_glass, node }: SetTwoPerson,
     output: Output,
 ) -> Result<Exit, Failure> {
     let (client, path) = (node.client()?, ["second-person"]);
     let now: TwoPersonSetting = match setting {
-        Some(setting) => client.send(
-            Method::PUT,
-            &path,
-            &TwoPersonNew {
-                setting,
-                break_glass,
-            },
-        )?,
+        Some(setting) => client.send(Method::PUT, &path, &TwoPersonNew { setting, break_glass })?,
         None => client.get(&path)?,
     };
     if let Some(request) = &now.request {
@@ -47,10 +36,7 @@ pub(in crate::commands) fn run(
     out::object(
         output,
         &now,
-        &[
-            ("two-person", now.setting.name().to_owned()),
-            ("approvers", now.approvers.to_string()),
-        ],
+        &[("two-person", now.setting.name().to_owned()), ("approvers", now.approvers.to_string())],
     )?;
     Ok(Exit::Done)
 }

@@ -61,10 +61,8 @@ type ConnectionRows = BTreeMap<String, BTreeMap<(Option<String>, Option<u64>), C
 
 pub(super) fn run(args: ServerConnectionsArgs, output: Output) -> Result<(), Failure> {
     let times = EvidenceQuery::new(None, args.since.as_deref(), None);
-    let times = times.map_err(|error| Failure::Proof {
-        exit: Exit::Usage,
-        source: Box::new(error),
-    })?;
+    let times =
+        times.map_err(|error| Failure::Proof { exit: Exit::Usage, source: Box::new(error) })?;
     let client = args.node.client()?;
     let server: api::Server = client.get(&["servers", &args.name])?;
     let query = [
@@ -90,11 +88,7 @@ pub(super) fn run(args: ServerConnectionsArgs, output: Output) -> Result<(), Fai
         warn("the command lacks some observed hosts, which were too many or have no valid name");
     }
     // A name that begins with `-` would be read as a flag.
-    let name = if server.name.starts_with('-') {
-        &server.id
-    } else {
-        &server.name
-    };
+    let name = if server.name.starts_with('-') { &server.id } else { &server.name };
     let summary = ConnectionSummary {
         command: (is_recorded || !connections.is_empty()).then(|| command(name, &hosts)),
         server: server.name.clone(),
@@ -118,14 +112,12 @@ fn add(rows: &mut ConnectionRows, record: &RecordFields<'_>) {
     if rows.len() >= ROWS_PER_RESULT_MAX && !rows.contains_key(&key) {
         key = (None, None);
     }
-    let row = rows
-        .entry(key)
-        .or_insert_with_key(|(host, port)| ConnectionRow {
-            host: host.clone(),
-            port: *port,
-            result: result.to_owned(),
-            ..ConnectionRow::default()
-        });
+    let row = rows.entry(key).or_insert_with_key(|(host, port)| ConnectionRow {
+        host: host.clone(),
+        port: *port,
+        result: result.to_owned(),
+        ..ConnectionRow::default()
+    });
     row.count = row.count.saturating_add(record.count.unwrap_or(0));
     row.last_seen = time(Micros(record.t));
     if row.users.len() < ROW_USERS_MAX {
@@ -179,11 +171,7 @@ fn command(server: &str, hosts: &[String]) -> String {
     let none = hosts.is_empty().then_some(StdioSandbox::NONE);
     let values = hosts.iter().map(String::as_str).chain(none);
     let flags = values.map(|value| format!(" --network {}", shell_word(value)));
-    format!(
-        "tollbook server set {}{}",
-        shell_word(server),
-        String::from_iter(flags)
-    )
+    format!("tollbook server set {}{}", shell_word(server), String::from_iter(flags))
 }
 
 fn shell_word(text: &str) -> String {
@@ -208,8 +196,7 @@ fn print(summary: &ConnectionSummary, output: Output) -> Result<(), Failure> {
         let no_port = if row.host.is_some() { "lookup" } else { "-" };
         vec![
             row.host.as_deref().unwrap_or("(further hosts)").to_owned(),
-            row.port
-                .map_or_else(|| no_port.to_owned(), |port| port.to_string()),
+            row.port.map_or_else(|| no_port.to_owned(), |port| port.to_string()),
             row.result.clone(),
             row.count.to_string(),
             out::or_dash(Some(&*users.join(", ")).filter(|text| !text.is_empty())),
@@ -234,10 +221,7 @@ mod tests {
             let record = serde_json::json!({
                 "t": 0, "owner": "ann", "host": host, "port": port, "reason": reason, "count": 2,
             });
-            add(
-                &mut rows,
-                &serde_json::from_str(&record.to_string()).unwrap(),
-            );
+            add(&mut rows, &serde_json::from_str(&record.to_string()).unwrap());
         }
         rows.into_values().flat_map(BTreeMap::into_values).collect()
     }

@@ -25,11 +25,7 @@ pub(in crate::commands) struct AdvisoriesArgs {
 }
 
 pub(super) fn sbom(node: NodeArgs) -> Result<(), Failure> {
-    out::json(
-        &node
-            .client()?
-            .get::<serde_json::Value>(&["inventory", "sbom"])?,
-    )
+    out::json(&node.client()?.get::<serde_json::Value>(&["inventory", "sbom"])?)
 }
 
 pub(super) fn advisories(args: AdvisoriesArgs, output: Output) -> Result<Exit, Failure> {
@@ -77,10 +73,7 @@ fn release(
     Ok(PackageRelease {
         ecosystem: ecosystem.ok_or("it is not an npm or PyPI package")?,
         name: package.name.clone(),
-        version: package
-            .version
-            .clone()
-            .ok_or("its package has no version")?,
+        version: package.version.clone().ok_or("its package has no version")?,
     })
 }
 
@@ -90,21 +83,13 @@ fn print(report: &AdvisoryReport) -> Result<(), Failure> {
         warn(&(file.unwrap_or_default() + &problem.message));
     }
     for it in &report.matches {
-        out::line(&format!(
-            "{}: {} {} ({})",
-            it.server, it.package, it.version, it.ecosystem
-        ))?;
-        let ids = [std::slice::from_ref(&it.id), &it.aliases]
-            .concat()
-            .join(", ");
+        out::line(&format!("{}: {} {} ({})", it.server, it.package, it.version, it.ecosystem))?;
+        let ids = [std::slice::from_ref(&it.id), &it.aliases].concat().join(", ");
         for (label, value) in [
             ("advisory", &*ids),
             ("severity", it.severity.as_deref().unwrap_or("not stated")),
             ("summary", it.summary.as_deref().unwrap_or("not stated")),
-            (
-                "fixed in",
-                it.fixed.as_deref().unwrap_or("no known version"),
-            ),
+            ("fixed in", it.fixed.as_deref().unwrap_or("no known version")),
             ("contain", &it.lock),
         ] {
             out::line(&format!("  {label:10}{value}"))?;

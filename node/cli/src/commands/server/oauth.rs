@@ -72,10 +72,7 @@ pub(in crate::commands) struct ConnectOAuth {
 }
 
 pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure> {
-    let secret = asked
-        .client_secret
-        .map(|from| value("--client-secret", &from))
-        .transpose()?;
+    let secret = asked.client_secret.map(|from| value("--client-secret", &from)).transpose()?;
     let (client, runtime) = (asked.node.client()?, runtime()?);
     let unanswered = |error| failure("TB-OAUTH-BROWSER", Exit::Failed, error);
     let listen = |port| runtime.block_on(Callback::listen(port)).map_err(unanswered);
@@ -89,10 +86,7 @@ pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure
         None => {
             let callback = listen(asked.port.unwrap_or(0))?;
             // With `--headless`, close the listener, or a browser on this machine would hang on it.
-            (
-                callback.url.clone(),
-                Some(callback).filter(|_| !asked.headless),
-            )
+            (callback.url.clone(), Some(callback).filter(|_| !asked.headless))
         }
     };
     let scopes = asked.scopes.iter().flat_map(|text| text.split_whitespace());
@@ -114,15 +108,11 @@ pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure
     let ConnectBegun { address, state } = client.send(Method::POST, &path, &options)?;
     let Some(state) = state else {
         if asked.each_owner {
-            note(&format!(
-                "users connect their accounts when they sign in, or at {address}"
-            ));
+            note(&format!("users connect their accounts when they sign in, or at {address}"));
         }
         return show(&client.get(&["servers", &asked.name])?, output);
     };
-    note(&format!(
-        "open this URL in a browser to sign in:\n{address}"
-    ));
+    note(&format!("open this URL in a browser to sign in:\n{address}"));
     let query = if let Some(callback) = callback {
         let answer = async {
             browser::open(&address);
@@ -148,31 +138,19 @@ fn local_port(redirect: &str) -> Result<u16, Failure> {
     let uri = redirect.parse::<Uri>().ok().filter(|uri| {
         uri.scheme_str() == Some("http") && matches!(uri.host(), Some("localhost" | "127.0.0.1"))
     });
-    uri.map(|uri| uri.port_u16().unwrap_or(80))
-        .ok_or_else(|| Failure::Argument {
-            name: "--redirect",
-            found: redirect.to_owned(),
-            wanted: "an `http` address at `localhost` or `127.0.0.1`, or add `--headless`",
-        })
+    uri.map(|uri| uri.port_u16().unwrap_or(80)).ok_or_else(|| Failure::Argument {
+        name: "--redirect",
+        found: redirect.to_owned(),
+        wanted: "an `http` address at `localhost` or `127.0.0.1`, or add `--headless`",
+    })
 }
 
 /// Reads a pasted URL and returns its query. It contains a code, so errors do not repeat it.
 fn pasted() -> Result<String, Failure> {
     note("the browser will end on a page that does not load; paste that page's URL here:");
-    let mut lines = std::io::stdin()
-        .lock()
-        .take(PASTED_BYTES_MAX)
-        .lines()
-        .map_while(Result::ok);
-    let line = lines
-        .find(|line| !line.trim().is_empty())
-        .unwrap_or_default();
-    let address = line
-        .trim()
-        .trim_matches(['"', '\''])
-        .split('#')
-        .next()
-        .unwrap_or_default();
+    let mut lines = std::io::stdin().lock().take(PASTED_BYTES_MAX).lines().map_while(Result::ok);
+    let line = lines.find(|line| !line.trim().is_empty()).unwrap_or_default();
+    let address = line.trim().trim_matches(['"', '\'']).split('#').next().unwrap_or_default();
     let query = address.split_once('?').map(|(_, query)| query.to_owned());
     query.ok_or_else(|| Failure::Argument {
         name: "stdin",
@@ -190,10 +168,7 @@ pub(super) fn disconnect(
     out::object(
         output,
         &ended,
-        &[
-            ("disconnected", name),
-            ("sets of tokens deleted", ended.deleted.to_string()),
-        ],
+        &[("disconnected", name), ("sets of tokens deleted", ended.deleted.to_string())],
     )
 }
 
@@ -210,7 +185,5 @@ fn redirect(text: &str) -> Result<String, &'static str> {
 }
 
 fn network(text: &str) -> Result<String, &'static str> {
-    is_network(text)
-        .then(|| text.to_owned())
-        .ok_or("expected a network such as `10.0.0.0/8`")
+    is_network(text).then(|| text.to_owned()).ok_or("expected a network such as `10.0.0.0/8`")
 }

@@ -61,13 +61,8 @@ impl ServerOptionArgs {
 pub(super) fn rows(server: &Server) -> impl Iterator<Item = (&'static str, String)> {
     let rows = [
         server.ca.as_ref().map(|_| ("ca", "private".to_owned())),
-        server
-            .sign_requests
-            .then(|| ("requests", "signed".to_owned())),
-        server
-            .client_certificate
-            .clone()
-            .map(|name| ("client certificate", name)),
+        server.sign_requests.then(|| ("requests", "signed".to_owned())),
+        server.client_certificate.clone().map(|name| ("client certificate", name)),
     ];
     rows.into_iter().flatten()
 }

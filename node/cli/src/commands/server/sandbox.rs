@@ -76,11 +76,7 @@ pub(super) fn rows(server: &Server) -> Vec<(&'static str, String)> {
         (true, hosts) => format!("{}, and any other (observed)", text(hosts)),
         (false, hosts) => text(hosts),
     };
-    let home = if server.separate_homes {
-        "per user"
-    } else {
-        "shared"
-    };
+    let home = if server.separate_homes { "per user" } else { "shared" };
     let mut rows = vec![
         ("hosts", hosts),
         ("private networks", sandbox.private_networks.join(", ")),

@@ -100,18 +100,10 @@ fn changed(set: ServerChanges, options: ServerNew, mut server: api::Server) -> S
         && !without(ServerListSetting::Write));
     let former = server.stdio.take();
     let stdio = (says_stdio || former.is_some()).then(|| {
-        let StdioOptions {
-            command,
-            environment,
-            writes,
-        } = former.unwrap_or_default();
+        let StdioOptions { command, environment, writes } = former.unwrap_or_default();
         StdioOptions {
             command: instead(set.command, command, false),
-            environment: instead(
-                set.environment,
-                environment,
-                without(ServerListSetting::Env),
-            ),
+            environment: instead(set.environment, environment, without(ServerListSetting::Env)),
             writes: instead(set.writes, writes, without(ServerListSetting::Write)),
         }
     });
@@ -126,17 +118,9 @@ fn changed(set: ServerChanges, options: ServerNew, mut server: api::Server) -> S
         hooks: server.hooks,
         stdio,
         sandbox: set.sandbox.request(hosts, &set.without, &server.sandbox),
-        headers: instead(
-            set.headers,
-            server.headers,
-            without(ServerListSetting::Header),
-        ),
+        headers: instead(set.headers, server.headers, without(ServerListSetting::Header)),
         transport: set.transport.map_or(server.transport, Into::into),
-        networks: instead(
-            networks,
-            server.networks,
-            without(ServerListSetting::Network),
-        ),
+        networks: instead(networks, server.networks, without(ServerListSetting::Network)),
         pass_headers: instead(
             set.pass_headers,
             server.pass_headers,
@@ -147,9 +131,5 @@ fn changed(set: ServerChanges, options: ServerNew, mut server: api::Server) -> S
 }
 
 fn instead<T>(new: Vec<T>, former: Vec<T>, without: bool) -> Vec<T> {
-    if new.is_empty() && !without {
-        former
-    } else {
-        new
-    }
+    if new.is_empty() && !without { former } else { new }
 }

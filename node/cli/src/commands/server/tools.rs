@@ -46,32 +46,16 @@ pub(in crate::commands) struct AcceptTools {
 }
 
 pub(super) fn list(ListTools { server, diff }: ListTools, output: Output) -> Result<(), Failure> {
-    let listed = server
-        .node
-        .client()?
-        .get(&["servers", &server.name, "tools"])?;
+    let listed = server.node.client()?.get(&["servers", &server.name, "tools"])?;
     print(&listed, diff, output)
 }
 
 pub(super) fn accept(
-    AcceptTools {
-        server,
-        hash,
-        tools,
-        definitions,
-    }: AcceptTools,
+    AcceptTools { server, hash, tools, definitions }: AcceptTools,
     output: Output,
 ) -> Result<(), Failure> {
     let (client, path) = (server.node.client()?, ["servers", &server.name, "accept"]);
-    let listed = client.send(
-        Method::POST,
-        &path,
-        &Acceptance {
-            hash,
-            tools,
-            definitions,
-        },
-    )?;
+    let listed = client.send(Method::POST, &path, &Acceptance { hash, tools, definitions })?;
     print(&listed, false, output)
 }
 
@@ -85,36 +69,18 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
             vec![(*tool).to_owned()]
         });
     }
-    let ServerTools {
-        server,
-        hash,
-        tools,
-        ..
-    } = listed;
+    let ServerTools { server, hash, tools, .. } = listed;
     let tools = &Vec::from_iter(tools.iter().flat_map(rows));
     out::list(
         output,
         tools,
-        &[
-            "tool",
-            "state",
-            "hash",
-            "findings",
-            "first seen",
-            "changed",
-            "classes",
-        ],
+        &["tool", "state", "hash", "findings", "first seen", "changed", "classes"],
         cells,
     )?;
     #[expect(clippy::disallowed_methods, reason = "a user waits for the comparison")]
     let deadline = Instant::now() + DIFF_WITHIN;
-    let waiting: Vec<_> = tools
-        .iter()
-        .filter(|tool| tool.state != "accepted")
-        .collect();
-    let noted = tools
-        .iter()
-        .filter(|tool| tool.state == "accepted" && !tool.findings.is_empty());
+    let waiting: Vec<_> = tools.iter().filter(|tool| tool.state != "accepted").collect();
+    let noted = tools.iter().filter(|tool| tool.state == "accepted" && !tool.findings.is_empty());
     for tool in noted.chain(waiting.iter().copied()).filter(|_| diff) {
         out::text(&format!(
             "\n{} is {}{}\n",
@@ -126,17 +92,12 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
             out::line(&format!("  {}", spelled_out(line)))?;
         }
     }
-    out::text(&format!(
-        "\non change: {}\nhash: {hash}\n",
-        listed.on_change.name()
-    ))?;
+    out::text(&format!("\non change: {}\nhash: {hash}\n", listed.on_change.name()))?;
     if tools.is_empty() {
         note("the server has listed no tools yet; its first list will be accepted");
     }
     if diff && !waiting.is_empty() {
-        note(&format!(
-            "to accept them: tollbook server accept {server} --hash {hash}"
-        ));
+        note(&format!("to accept them: tollbook server accept {server} --hash {hash}"));
     } else {
         listed.warnings.iter().for_each(|warning| warn(warning));
     }
@@ -146,10 +107,7 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
 /// One row for each definition of a tool, so that the table shows everything that would be
 /// accepted.
 fn rows(tool: &ServerTool) -> impl Iterator<Item = ServerTool> {
-    let first = ServerTool {
-        variants: Vec::new(),
-        ..tool.clone()
-    };
+    let first = ServerTool { variants: Vec::new(), ..tool.clone() };
     let others: Vec<_> = tool
         .variants
         .iter()
@@ -174,11 +132,7 @@ fn which(row: &ServerTool, rows: &[ServerTool]) -> String {
 }
 
 fn cells(tool: &ServerTool) -> Vec<String> {
-    let words: Vec<_> = tool
-        .findings
-        .iter()
-        .filter_map(|one| one.split(':').next())
-        .collect();
+    let words: Vec<_> = tool.findings.iter().filter_map(|one| one.split(':').next()).collect();
     vec![
         tollbook_base::text::shown(&spelled_out(&tool.name), NAME_CHARS),
         tool.state.clone(),
@@ -197,9 +151,7 @@ fn differences(tool: &ServerTool, deadline: Instant) -> Vec<String> {
     }
     let mut places: BTreeMap<String, (String, String)> = BTreeMap::new();
     for (text, is_new) in [(&tool.accepted, false), (&tool.offered, true)] {
-        let Some(Ok(json)) = text
-            .clone()
-            .map(|text| parse_any_numbers(text, &ProfileLimits::CALL))
+        let Some(Ok(json)) = text.clone().map(|text| parse_any_numbers(text, &ProfileLimits::CALL))
         else {
             continue;
         };
@@ -219,9 +171,7 @@ fn leaves(value: Value<'_>, place: &str, show: &mut dyn FnMut(&str, String)) {
     if value.is_empty() {
         show(
             place,
-            value
-                .as_str()
-                .map_or_else(|| value.raw().to_owned(), |text| format!("\"{text}\"")),
+            value.as_str().map_or_else(|| value.raw().to_owned(), |text| format!("\"{text}\"")),
         );
     }
     for (index, element) in value.elements().enumerate() {
@@ -241,9 +191,7 @@ fn leaves(value: Value<'_>, place: &str, show: &mut dyn FnMut(&str, String)) {
 
 fn by_words(old: &str, new: &str, deadline: Instant) -> String {
     let [old, new] = [old, new].map(|text| {
-        let words = text
-            .as_bytes()
-            .chunk_by(|a, b| is_in_word(*a) && is_in_word(*b));
+        let words = text.as_bytes().chunk_by(|a, b| is_in_word(*a) && is_in_word(*b));
         words.map(String::from_utf8_lossy).collect::<Vec<_>>()
     });
     let mut line = String::new();

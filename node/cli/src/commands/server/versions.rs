@@ -43,15 +43,8 @@ pub(super) fn run(args: ServerVersionsArgs, output: Output) -> Result<(), Failur
     out::list(output, &rows, &HEADS, Clone::clone)
 }
 
-const HEADS: [&str; 7] = [
-    "server",
-    "status",
-    "first seen",
-    "node",
-    "package",
-    "sha256",
-    "reported",
-];
+const HEADS: [&str; 7] =
+    ["server", "status", "first seen", "node", "package", "sha256", "reported"];
 
 /// The server's own text comes last, so that it cannot shift the other columns.
 fn row(server: &ServerSoftware, version: &SoftwareVersion) -> Vec<String> {
@@ -73,11 +66,7 @@ fn reported(version: &SoftwareVersion) -> Option<String> {
 
 fn package(version: &SoftwareVersion) -> Option<String> {
     let package = version.package.as_ref()?;
-    joined([
-        Some(&*package.ecosystem),
-        Some(&*package.name),
-        package.version.as_deref(),
-    ])
+    joined([Some(&*package.ecosystem), Some(&*package.name), package.version.as_deref()])
 }
 
 fn joined<const N: usize>(words: [Option<&str>; N]) -> Option<String> {

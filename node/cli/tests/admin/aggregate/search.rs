@@ -38,9 +38,7 @@ fn add_published(fixture: &ClusterFixture) -> String {
 
 fn words(text: &str) -> Vec<String> {
     let all = text.split(|letter: char| !letter.is_alphanumeric());
-    all.filter(|word| !word.is_empty())
-        .map(str::to_lowercase)
-        .collect()
+    all.filter(|word| !word.is_empty()).map(str::to_lowercase).collect()
 }
 
 /// The first five by plain BM25 (k1 = 1.2, b = 0.75) over each tool's name and description.
@@ -59,11 +57,7 @@ fn bm25(tools: &BTreeMap<&str, Vec<String>>, query: &str) -> Vec<String> {
         }
     }
     scores.sort_by(|one, other| other.0.total_cmp(&one.0));
-    scores
-        .iter()
-        .take(5)
-        .map(|(_, name)| (*name).into())
-        .collect()
+    scores.iter().take(5).map(|(_, name)| (*name).into()).collect()
 }
 
 #[test]
@@ -73,36 +67,27 @@ fn search_finds_the_right_tool_more_often_than_bm25_in_a_fraction_of_the_bytes()
     fixture.apply("open", &json!({}));
     let agent = fixture.granted(&format!("ann --policy open {}", add_published(&fixture)));
     let (whole, agent) = (message_in(&agent.to(ALL).list()), agent.to(SEARCH));
-    let tools = whole["result"]["tools"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|tool| {
-            let [name, text] =
-                ["name", "description"].map(|key| tool[key].as_str().unwrap_or_default());
-            (name, words(&format!("{name} {text}")))
-        });
+    let tools = whole["result"]["tools"].as_array().unwrap().iter().map(|tool| {
+        let [name, text] =
+            ["name", "description"].map(|key| tool[key].as_str().unwrap_or_default());
+        (name, words(&format!("{name} {text}")))
+    });
     let tools = BTreeMap::from_iter(tools);
     assert_eq!(tools.len(), 728);
     let (mut hits, mut baseline, mut sizes) = ([0; 3], [0; 3], Vec::new());
     for (at, question) in lines(include_str!("questions.jsonl")).iter().enumerate() {
         let right: Vec<[String; 2]> = serde_json::from_value(question["tools"].clone()).unwrap();
         let has_right = |names: &[String]| {
-            let mut shown = right
-                .iter()
-                .map(|[server, tool]| shown_name(&default_prefix(server), tool));
+            let mut shown =
+                right.iter().map(|[server, tool]| shown_name(&default_prefix(server), tool));
             usize::from(shown.any(|name| names.contains(&name)))
         };
         let answer = message_in(&agent.call("tools_find", &json!({"query": question["query"]})));
-        let found: Value = answer["result"]["content"][0]["text"]
-            .as_str()
-            .unwrap()
-            .parse()
-            .unwrap();
+        let found: Value =
+            answer["result"]["content"][0]["text"].as_str().unwrap().parse().unwrap();
         let names = found["tools"].as_array().unwrap().iter();
-        hits[at / 60] += has_right(&Vec::from_iter(
-            names.map(|tool| tool["name"].as_str().unwrap().into()),
-        ));
+        hits[at / 60] +=
+            has_right(&Vec::from_iter(names.map(|tool| tool["name"].as_str().unwrap().into())));
         baseline[at / 60] += has_right(&bm25(&tools, question["query"].as_str().unwrap()));
         sizes.push(answer.to_string().len());
     }
@@ -112,10 +97,6 @@ fn search_finds_the_right_tool_more_often_than_bm25_in_a_fraction_of_the_bytes()
     println!("among the first five: {hits:?} of 60 each, and {baseline:?} with BM25");
     println!("bytes: whole list {whole}; list and search {median} (median), {largest} (largest)");
     assert!(hits[0] >= 51 && hits[1] >= 51 && hits[2] >= 45);
-    assert!(
-        hits.iter()
-            .zip(baseline)
-            .all(|(ours, theirs)| *ours >= theirs)
-    );
+    assert!(hits.iter().zip(baseline).all(|(ours, theirs)| *ours >= theirs));
     assert!(largest * 50 <= whole);
 }

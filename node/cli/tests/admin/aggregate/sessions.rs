@@ -22,10 +22,8 @@ struct SessionServer {
 
 impl SessionServer {
     fn respond(&mut self, asked: &Value, session: Option<usize>) -> String {
-        let result = match (
-            asked["method"].as_str(),
-            session.filter(|it| *it >= self.first_known),
-        ) {
+        let result = match (asked["method"].as_str(), session.filter(|it| *it >= self.first_known))
+        {
             (Some("initialize"), _) => {
                 self.greetings.push(asked["params"].clone());
                 json!({"protocolVersion": "2025-03-26"})
@@ -47,17 +45,12 @@ impl SessionServer {
                 self.calls += 1;
                 content(&format!(
                     "{session} of {}",
-                    self.greetings[session]["clientInfo"]["name"]
-                        .as_str()
-                        .unwrap()
+                    self.greetings[session]["clientInfo"]["name"].as_str().unwrap()
                 ))
             }
             (_, Some(_)) => json!({}),
         };
-        let header = format!(
-            "Mcp-Session-Id: {}\r\n",
-            session.unwrap_or(self.greetings.len() - 1)
-        );
+        let header = format!("Mcp-Session-Id: {}\r\n", session.unwrap_or(self.greetings.len() - 1));
         mock::response(
             200,
             &header,
@@ -71,8 +64,7 @@ fn add_server(fixture: &ClusterFixture) -> Arc<Mutex<SessionServer>> {
     let own = Arc::clone(&server);
     let url = mock::serve(move |request| {
         let asked = serde_json::from_str(&request.body).unwrap_or_default();
-        own.lock()
-            .respond(&asked, request.header("mcp-session-id").parse().ok())
+        own.lock().respond(&asked, request.header("mcp-session-id").parse().ok())
     });
     fixture.run(&format!("server add desk --url {url}"), 0);
     server
@@ -83,20 +75,12 @@ pub(super) fn client(agent: &Agent, name: &str, capabilities: &Value) -> Agent {
     let hello =
         json!({"protocolVersion": "2025-03-26", "capabilities": capabilities, "clientInfo": info});
     let answer = agent.ask("initialize", &hello);
-    agent.with(
-        answer
-            .lines()
-            .find(|line| line.starts_with("mcp-session-id"))
-            .expect(&answer),
-    )
+    agent.with(answer.lines().find(|line| line.starts_with("mcp-session-id")).expect(&answer))
 }
 
 fn session_of(agent: &Agent) -> String {
     let answer = message_in(&agent.call("desk_x", &json!({})));
-    answer["result"]["content"][0]["text"]
-        .as_str()
-        .unwrap_or_else(|| panic!("{answer}"))
-        .to_owned()
+    answer["result"]["content"][0]["text"].as_str().unwrap_or_else(|| panic!("{answer}")).to_owned()
 }
 
 #[test]
@@ -122,21 +106,15 @@ fn two_clients_of_a_grant_have_their_own_sessions_and_lists() {
         "io.modelcontextprotocol/clientCapabilities": {},
     });
     let modern = agent.with("MCP-Protocol-Version: 2026-07-28\r\nMcp-Method: server/discover");
-    assert_has(
-        &modern.ask("server/discover", &json!({"_meta": meta})),
-        "send `initialize`",
-    );
+    assert_has(&modern.ask("server/discover", &json!({"_meta": meta})), "send `initialize`");
 }
 
 #[test]
 fn a_session_that_its_server_rejects_with_400_is_reopened_and_no_call_is_repeated() {
     let fixture = fixture(1);
     let server = add_server(&fixture);
-    let agent = client(
-        &fixture.granted("ann --policy open --server desk").to(ALL),
-        "editor",
-        &json!({}),
-    );
+    let agent =
+        client(&fixture.granted("ann --policy open --server desk").to(ALL), "editor", &json!({}));
     let before = session_of(&agent);
     let opened = server.lock().greetings.len();
     server.lock().first_known = opened;
@@ -149,11 +127,8 @@ fn a_session_that_its_server_rejects_with_400_is_reopened_and_no_call_is_repeate
 fn a_session_outlives_its_node_but_not_its_delete_and_is_never_another_grants() {
     let mut fixture = fixture(3);
     add_server(&fixture);
-    let [ann, bob] = ["ann", "bob"].map(|name| {
-        fixture
-            .granted(&format!("{name} --policy open --server desk"))
-            .to(ALL)
-    });
+    let [ann, bob] = ["ann", "bob"]
+        .map(|name| fixture.granted(&format!("{name} --policy open --server desk")).to(ALL));
     let agent = client(&ann.at(&fixture.nodes[2]), "editor", &json!({}));
     let before = session_of(&agent);
     assert_eq!(session_of(&agent.at(&fixture.nodes[0])), before);
@@ -174,13 +149,8 @@ fn a_session_outlives_its_node_but_not_its_delete_and_is_never_another_grants() 
 #[test]
 fn the_audit_log_shows_one_conversation_across_servers() {
     let fixture = fixture(1);
-    let agent = fixture
-        .granted("ann --policy open --server shop --server wiki")
-        .to(ALL);
-    let (one, other) = (
-        client(&agent, "editor", &json!({})),
-        client(&agent, "editor", &json!({})),
-    );
+    let agent = fixture.granted("ann --policy open --server shop --server wiki").to(ALL);
+    let (one, other) = (client(&agent, "editor", &json!({})), client(&agent, "editor", &json!({})));
     let calls = |conversation: &Value| {
         let rows = fixture.run(
             &format!(
@@ -189,15 +159,9 @@ fn the_audit_log_shows_one_conversation_across_servers() {
             ),
             0,
         );
-        let rows = rows
-            .lines()
-            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let rows = rows.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         Vec::from_iter(rows.map(|row| {
-            format!(
-                "{} {}",
-                row["server"].as_str().unwrap(),
-                row["client"].as_str().unwrap()
-            )
+            format!("{} {}", row["server"].as_str().unwrap(), row["client"].as_str().unwrap())
         }))
     };
     for (agent, name) in [(&one, "wiki_x"), (&other, "wiki_x"), (&one, "shop_x")] {
@@ -220,43 +184,26 @@ fn a_task_works_under_a_policy_that_denies_by_default_and_its_failure_is_its_cal
     let fixture = fixture(1);
     let server = fixture.server("jobs", &[json!([tool("x", "")])]);
     let policy = json!({"version": "1", "default": "deny", "tools": {"x": {}}});
-    fixture.run(
-        &format!("policy apply only-x {}", fixture.file("p.json", &policy)),
-        0,
-    );
+    fixture.run(&format!("policy apply only-x {}", fixture.file("p.json", &policy)), 0);
     let [ann, bob] = ["ann", "bob"].map(|name| {
         fixture
             .granted(&format!("{name} --server jobs=only-x --server wiki=only-x"))
             .to(ALL)
             .in_session()
     });
-    server.lock().answer = whole(&result(
-        &json!({"task": {"taskId": "t-1", "status": "working"}}),
-    ));
+    server.lock().answer = whole(&result(&json!({"task": {"taskId": "t-1", "status": "working"}})));
     assert_has(&ann.call("jobs_x", &json!({})), "t-1");
     let call = fixture.last("intent")["call"].clone();
 
     server.lock().answer = whole(&result(&json!({"taskId": "t-1", "status": "failed"})));
-    assert_has(
-        &bob.ask("tasks/get", &json!({"taskId": "t-1"})),
-        r#""error""#,
-    );
-    let lock = fixture.json("lock add --tool x --reason r")["id"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    assert_has(&bob.ask("tasks/get", &json!({"taskId": "t-1"})), r#""error""#);
+    let lock = fixture.json("lock add --tool x --reason r")["id"].as_str().unwrap().to_owned();
     assert_has(&ann.ask("tasks/get", &json!({"taskId": "t-1"})), "[LOCKED]");
     fixture.run(&format!("lock remove {lock}"), 0);
     assert_has(&ann.ask("tasks/get", &json!({"taskId": "t-1"})), "failed");
     assert_eq!(fixture.last("intent")["task_of"], call);
-    let outcomes = fixture
-        .records("outcome")
-        .into_iter()
-        .filter(|it| it["call"] == call);
-    assert_eq!(
-        Vec::from_iter(outcomes.map(|it| it["status"].clone())),
-        ["detached", "tool_error"]
-    );
+    let outcomes = fixture.records("outcome").into_iter().filter(|it| it["call"] == call);
+    assert_eq!(Vec::from_iter(outcomes.map(|it| it["status"].clone())), ["detached", "tool_error"]);
     assert_rechecks(&fixture);
 }
 
@@ -264,18 +211,12 @@ fn a_task_works_under_a_policy_that_denies_by_default_and_its_failure_is_its_cal
 fn a_denial_names_the_argument_to_the_agent_and_a_401_says_what_to_do() {
     let fixture = fixture(1);
     let require = json!([{"conditions": [{"path": "args.amount", "op": "lte", "value": 9}]}]);
-    let agent = fixture.agent(
-        "shop",
-        &json!({"x": {"only": ["amount"], "require": require}}),
-    );
+    let agent = fixture.agent("shop", &json!({"x": {"only": ["amount"], "require": require}}));
     assert_has(
         &agent.call("x", &json!({"amount": 1, "wait": true})),
         "Leave out these arguments: `wait`.",
     );
-    assert_has(
-        &agent.call("x", &json!({})),
-        "The argument `amount` is missing.",
-    );
+    assert_has(&agent.call("x", &json!({})), "The argument `amount` is missing.");
     assert!(!agent.call("x", &json!({"amount": 10})).contains("missing"));
     fixture.run("grant revoke shop", 0);
     assert_has(&agent.list(), "ask an administrator for a new grant token");

@@ -107,10 +107,8 @@ fn prepare(fixture: &ClusterFixture) -> (String, String) {
     let agent = fixture.agent("s", &json!({"a": always_asks(), "b": limited}));
     agent.call("b", &json!({}));
     request_in(&agent.call("a", &json!({"x": 1})));
-    let ((token, _), asked) = (
-        fixture.user("bob", "administrator"),
-        &fixture.json("approval list")[0],
-    );
+    let ((token, _), asked) =
+        (fixture.user("bob", "administrator"), &fixture.json("approval list")[0]);
     let day = asked["asked"].as_str().unwrap().get(..10);
     let values = [
         ("ID", &asked["id"]),
@@ -119,16 +117,11 @@ fn prepare(fixture: &ClusterFixture) -> (String, String) {
         ("URL", &fixture.json("server show s")["url"]),
         ("HASH", &fixture.json("server tools s")["hash"]),
         ("TOKEN", &json!(token)),
-        (
-            "LOCK",
-            &fixture.json("lock add --server s --reason r")["id"],
-        ),
+        ("LOCK", &fixture.json("lock add --server s --reason r")["id"]),
     ];
     let requests = values
         .iter()
-        .fold(REQUESTS.to_owned(), |all, (name, value)| {
-            all.replace(name, value.as_str().unwrap())
-        });
+        .fold(REQUESTS.to_owned(), |all, (name, value)| all.replace(name, value.as_str().unwrap()));
     (token, requests)
 }
 
@@ -136,11 +129,7 @@ fn prepare(fixture: &ClusterFixture) -> (String, String) {
 fn real_responses_match_the_openapi_description() {
     let fixture = ClusterFixture::of(3, "");
     let (token, requests) = prepare(&fixture);
-    let (base, all, mut tried) = (
-        fixture.nodes[0].address("admin"),
-        operations(),
-        BTreeSet::new(),
-    );
+    let (base, all, mut tried) = (fixture.nodes[0].address("admin"), operations(), BTreeSet::new());
     let headers =
         format!("Authorization: Bearer {token}\r\nOrigin: {base}\r\nRange: bytes=0-9\r\n")
             + "Content-Type: application/json\r\n";
@@ -148,11 +137,7 @@ fn real_responses_match_the_openapi_description() {
     let patterns: Vec<_> = all
         .iter()
         .map(|(method, path, _)| {
-            Regex::new(&format!(
-                r"^{method} {}($|\?)",
-                name.replace_all(path, "[^/]+")
-            ))
-            .unwrap()
+            Regex::new(&format!(r"^{method} {}($|\?)", name.replace_all(path, "[^/]+"))).unwrap()
         })
         .collect();
     for request in requests.lines().flat_map(|line| line.split("; ")) {
@@ -163,10 +148,8 @@ fn real_responses_match_the_openapi_description() {
             .iter()
             .position(|one| one.is_match(&format!("{method} {path}")))
             .expect(request);
-        let (about, answer) = (
-            &all[at].2,
-            http::send(method, &format!("{base}{path}"), &headers, body),
-        );
+        let (about, answer) =
+            (&all[at].2, http::send(method, &format!("{base}{path}"), &headers, body));
         let kind = answer.header("content-type").split(';').next().unwrap();
         let content = &about["responses"][answer.status().to_string()]["content"][kind];
         assert!(content.is_object(), "{request}: {answer:?}");
@@ -174,35 +157,24 @@ fn real_responses_match_the_openapi_description() {
             assert_fits(&content["schema"], &answer.body);
         }
         if !body.is_empty() {
-            assert_fits(
-                &about["requestBody"]["content"]["application/json"]["schema"],
-                body,
-            );
+            assert_fits(&about["requestBody"]["content"]["application/json"]["schema"], body);
         }
         tried.insert(at);
     }
     // These need SSO, an issuer, an auditor or a changed tool, or their response is not text.
     let untried = Regex::new("/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/").unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
-        assert!(
-            tried.contains(&at) || untried.is_match(path),
-            "{method} {path}"
-        );
+        assert!(tried.contains(&at) || untried.is_match(path), "{method} {path}");
     }
     let refused = fixture.api(0, &token, "POST policies/s/check", "{}");
-    assert_fits(
-        &json!({"$ref": "#/components/schemas/Problem"}),
-        &refused.body,
-    );
+    assert_fits(&json!({"$ref": "#/components/schemas/Problem"}), &refused.body);
 }
 
 #[test]
 fn the_page_has_each_route_with_its_role() {
     for (method, path, about) in operations() {
-        let (path, role) = (
-            path.trim_start_matches("/api/v1/"),
-            about["x-role"].as_str().unwrap_or("none"),
-        );
+        let (path, role) =
+            (path.trim_start_matches("/api/v1/"), about["x-role"].as_str().unwrap_or("none"));
         assert_has(
             include_str!("../../../../../docs/reference/api.md"),
             &format!("| `{method} {path}` | {role} |"),

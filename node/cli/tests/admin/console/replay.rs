@@ -16,10 +16,7 @@ fn denies(path: &str, op: &str, value: u32) -> Value {
 }
 
 fn draft(fixture: &ClusterFixture, rules: &Value) -> String {
-    fixture.file(
-        "draft.json",
-        &json!({"version": "1", "tools": {"a": rules}}),
-    )
+    fixture.file("draft.json", &json!({"version": "1", "tools": {"a": rules}}))
 }
 
 /// Counts the calls that would now be denied, would now be allowed, or are inconclusive.
@@ -32,19 +29,12 @@ fn run_replay(fixture: &ClusterFixture, rules: &Value) -> [u64; 3] {
 fn replay_matches_eval_for_the_calls_of_all_nodes() {
     let mut fixture = ClusterFixture::of(3, "");
     fixture.server("s", &[json!([tool("a", "")])]);
-    let (agent, mut calls) = (
-        fixture.agent("s", &json!({"a": denies("args.n", "gt", 80)})),
-        String::new(),
-    );
+    let (agent, mut calls) =
+        (fixture.agent("s", &json!({"a": denies("args.n", "gt", 80)})), String::new());
     for at in 0..90 {
         let n = at * 37 % 100;
-        let arguments = [
-            json!({"n": n}),
-            json!({"n": n}),
-            json!({"N": n}),
-            json!({"n": "1"}),
-        ][at % 4]
-            .clone();
+        let arguments =
+            [json!({"n": n}), json!({"n": n}), json!({"N": n}), json!({"n": "1"})][at % 4].clone();
         agent.at(&fixture.nodes[at % 3]).call("a", &arguments);
         calls += &(json!({"tool": "a", "arguments": arguments}).to_string() + "\n");
     }
@@ -53,41 +43,25 @@ fn replay_matches_eval_for_the_calls_of_all_nodes() {
     rules["limits"][0]["increment_from"] = "args.n".into();
     let (file, calls) = (draft(&fixture, &rules), fixture.file("calls", &calls));
     let found = fixture.json(&format!("policy rehearse s {file}"));
-    let evaluated = fixture.nodes[0].run_with(
-        &[
-            "policy", "eval", "--policy", &file, "--call", &calls, "--jsonl",
-        ],
-        "",
-    );
+    let evaluated = fixture.nodes[0]
+        .run_with(&["policy", "eval", "--policy", &file, "--call", &calls, "--jsonl"], "");
     let evaluated: Vec<_> = str::from_utf8(&evaluated.stdout)
         .unwrap()
         .lines()
         .map(|line| line.contains("\"deny\""))
         .collect();
     let is_among = |result: &str, intent: &Value| {
-        found[result]["newest"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|call| call["t"] == intent["t"])
+        found[result]["newest"].as_array().unwrap().iter().any(|call| call["t"] == intent["t"])
     };
     let is_denied = |intent: &Value| {
         is_among("denied", intent) || (intent["verdict"] == "deny" && !is_among("passed", intent))
     };
-    assert_eq!(
-        Vec::from_iter(fixture.records("intent").iter().map(is_denied)),
-        evaluated
-    );
+    assert_eq!(Vec::from_iter(fixture.records("intent").iter().map(is_denied)), evaluated);
     assert!(matches!(run_replay(&fixture, &rules), [(1..), (1..), 0]));
     assert_has(&found.to_string(), "/limits/c");
     fixture.nodes[2].kill();
-    let said = fixture.run(
-        &format!(
-            "policy rehearse s {}",
-            draft(&fixture, &denies("args.n", "gt", 0))
-        ),
-        0,
-    );
+    let said = fixture
+        .run(&format!("policy rehearse s {}", draft(&fixture, &denies("args.n", "gt", 0))), 0);
     assert!(!said.contains("node 3"), "{said}");
     assert_eq!(run_replay(&fixture, &denies("args.n", "gt", 0))[2], 0);
 }
@@ -104,10 +78,7 @@ fn a_call_with_changed_or_erased_arguments_is_inconclusive() {
     }
     assert_eq!(run_replay(&fixture, &rules), [2, 0, 0]);
     assert_eq!(run_replay(&fixture, &json!({"schema": "match"})), [0, 0, 0]);
-    assert_eq!(
-        run_replay(&fixture, &json!({"schema": "closed"})),
-        [3, 0, 0]
-    );
+    assert_eq!(run_replay(&fixture, &json!({"schema": "closed"})), [3, 0, 0]);
     assert_eq!(run_replay(&fixture, &always_asks()), [0, 0, 3]);
     assert!(hits(fixture.home.path(), &["a-kept-canary".to_owned()]).is_empty());
     let file = fs::read_dir(fixture.nodes[0].dir.join("log/payloads"))
@@ -120,13 +91,7 @@ fn a_call_with_changed_or_erased_arguments_is_inconclusive() {
     fs::write(file, bytes).unwrap();
     assert_eq!(run_replay(&fixture, &rules), [1, 0, 1]);
     let created = fixture.json("grant show s")["created"].clone();
-    fixture.run(
-        &format!(
-            "audit erase --grant s --day {:.10}",
-            created.as_str().unwrap()
-        ),
-        0,
-    );
+    fixture.run(&format!("audit erase --grant s --day {:.10}", created.as_str().unwrap()), 0);
     assert_eq!(run_replay(&fixture, &rules), [0, 0, 3]);
 }
 
@@ -137,15 +102,8 @@ fn without_stored_arguments_replay_uses_only_the_audit_records() {
     fixture.server("s", &[json!([tool("a", "")])]);
     let agent = fixture.agent("s", &json!({}));
     let open = json!({"version": "1", "default": "allow", "audit": {"clear": ["args.o.n"]}});
-    fixture.run(
-        &format!("policy apply s {}", fixture.file("open.json", &open)),
-        0,
-    );
-    for arguments in [
-        json!({"m": 5}),
-        json!({"o": {"n": 5}}),
-        json!({"O": {"n": 5}}),
-    ] {
+    fixture.run(&format!("policy apply s {}", fixture.file("open.json", &open)), 0);
+    for arguments in [json!({"m": 5}), json!({"o": {"n": 5}}), json!({"O": {"n": 5}})] {
         agent.call("a", &arguments);
     }
     let once = json!([{"counter": "c", "scope": "grant", "window": "month", "max": 1}]);

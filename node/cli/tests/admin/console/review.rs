@@ -22,9 +22,7 @@ fn require_approval(fixture: &ClusterFixture) {
 #[track_caller]
 fn review(fixture: &ClusterFixture, command: &str, wanted: &[&str]) -> String {
     let said = fixture.run(command, 75);
-    let found = Regex::new(r"approval approve (\w+)")
-        .unwrap()
-        .captures(&said);
+    let found = Regex::new(r"approval approve (\w+)").unwrap().captures(&said);
     let show = format!("approval show {}", &found.expect(&said)[1]);
     let (table, json) = (fixture.run(&show, 0), fixture.json(&show).to_string());
     for text in wanted {
@@ -48,30 +46,16 @@ fn a_plan_has_each_whole_policy_once_as_it_will_be() {
         let policies = json!({name: {"text": format!("{policy}\r\n")}});
         let files = json!({"policies": policies, "grants": {"a": grant, "b": grant}});
         let file = fixture.file("c.json", &files);
-        let shown = review(
-            &fixture,
-            &format!("apply {file}"),
-            &["7000002", "args.iban"],
-        );
+        let shown = review(&fixture, &format!("apply {file}"), &["7000002", "args.iban"]);
         assert_eq!(shown.matches("7000001").count(), 1, "{shown}");
-        assert_eq!(
-            shown.contains("+ policy new  (widens access)"),
-            name == "new"
-        );
-        let plan = fixture.json(&format!(
-            "approval show {}",
-            shown.split_whitespace().nth(1).unwrap()
-        ));
+        assert_eq!(shown.contains("+ policy new  (widens access)"), name == "new");
+        let plan =
+            fixture.json(&format!("approval show {}", shown.split_whitespace().nth(1).unwrap()));
         let text = &plan["plan"][0]["documents"][format!("policy {name}")];
         assert_eq!(text.as_str().unwrap().parse::<Value>().unwrap(), policy);
         assert_has(
             &fixture.run(&format!("plan {file}"), 3),
-            plan["text"]
-                .as_str()
-                .unwrap()
-                .split_once("+ grant")
-                .unwrap()
-                .0,
+            plan["text"].as_str().unwrap().split_once("+ grant").unwrap().0,
         );
     }
 }
@@ -86,10 +70,7 @@ fn a_plan_that_is_too_large_to_show_is_not_applied() {
     let file = json!({"file": fixture.file("p.json", &policy)});
     let policies = json!({"a": file, "b": file, "c": file, "d": file, "e": file});
     let files = fixture.file("c.json", &json!({"policies": policies}));
-    assert_has(
-        &fixture.run(&format!("apply {files}"), 2),
-        "limit of 28 MiB",
-    );
+    assert_has(&fixture.run(&format!("apply {files}"), 2), "limit of 28 MiB");
     assert_eq!(fixture.json("policy list"), json!([]));
 }
 
@@ -133,10 +114,7 @@ fn a_change_of_a_grant_shows_its_owner_and_the_rules_that_it_gets() {
     require_approval(&fixture);
     for (command, wanted) in [
         ("create h --server s --policy u --owner ann", "7000003"),
-        (
-            "set g --policy u",
-            "7000001` becomes `args.amount lte 7000003",
-        ),
+        ("set g --policy u", "7000001` becomes `args.amount lte 7000003"),
         ("set both --server t --policy u", "7000003"),
         ("add-server g u --policy u", "7000003"),
         ("extend g --expires 300d", "7000001"),
@@ -144,11 +122,7 @@ fn a_change_of_a_grant_shows_its_owner_and_the_rules_that_it_gets() {
         ("rotate both", "7000002"),
         ("rotate g --overlap 1h", "the old token expires: 2"),
     ] {
-        review(
-            &fixture,
-            &format!("grant {command}"),
-            &["owner: ann", wanted],
-        );
+        review(&fixture, &format!("grant {command}"), &["owner: ann", wanted]);
     }
 }
 
@@ -161,10 +135,7 @@ fn sso_rules_are_shown_in_their_order_with_their_policies() {
     let issuer = mock::serve(|_| mock::response(404, "", ""));
     let provider = json!({"issuer": issuer, "client_id": "c", "owner": "email"});
     let sso = json!({"version": "1", "provider": provider, "grants": Vec::from_iter(rules)});
-    let plan = fixture.run(
-        &format!("plan {}", fixture.file("c.json", &json!({"sso": sso}))),
-        3,
-    );
+    let plan = fixture.run(&format!("plan {}", fixture.file("c.json", &json!({"sso": sso}))), 3);
     assert_has(&plan, "7000001");
     assert_has(plan.split_once("grants[9]").unwrap().1, "grants[10]");
 }
@@ -180,10 +151,7 @@ fn other_changes_show_what_they_affect_and_no_secret() {
     server.lock().pages = vec![json!([tool("a", "Deletes.")])];
     agent.list();
     let url = mock::serve(|_| mock::response(200, "", ""));
-    fixture.run(
-        &format!("destination add d --type http --url {url} --credential c"),
-        0,
-    );
+    fixture.run(&format!("destination add d --type http --url {url} --credential c"), 0);
     fixture.server("t --header X-Api-Key:text:canary-91b2", &[json!([])]);
     require_approval(&fixture);
     let file = fixture.file("c.json", &json!({"servers": {"t": {"url": url}}}));
@@ -197,11 +165,7 @@ fn other_changes_show_what_they_affect_and_no_secret() {
     let accept = format!("server accept s --hash {}", tools["hash"].as_str().unwrap());
     review(&fixture, &accept, &["Reads.", "Deletes."]);
     review(&fixture, "server set s --on-change note", &["Deletes."]);
-    review(
-        &fixture,
-        &set_credential,
-        &["used by server s", "used by destination d"],
-    );
+    review(&fixture, &set_credential, &["used by server s", "used by destination d"]);
     review(&fixture, "destination remove d", &[&url]);
     let rotate = format!("role rotate bob --token-hash {}", "ab".repeat(32));
     review(&fixture, &rotate, &["unchanged role: approver"]);

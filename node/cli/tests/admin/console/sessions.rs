@@ -42,10 +42,7 @@ impl Tab {
     /// Signs in. Checks that the code works only once, and the cookie only from the page's origin.
     fn sign_in(&mut self) {
         let body = json!({"code": self.code}).to_string();
-        assert_has(
-            &self.ask("POST session", r#"{"code":"other"}"#).body,
-            "not issued here",
-        );
+        assert_has(&self.ask("POST session", r#"{"code":"other"}"#).body, "not issued here");
         let answer = self.ask("POST session", &body);
         let (cookie, rest) = answer.header("set-cookie").split_once(';').unwrap();
         assert!(
@@ -54,16 +51,9 @@ impl Tab {
         self.cookie = cookie.into();
         assert_has(&self.ask("POST session", &body).body, "used already");
         for origin in ["", "Origin: null\r\n", "Origin: http://127.0.0.1:1\r\n"] {
-            assert_has(
-                &self.ask_from(origin, "DELETE grants/x", "").body,
-                "TB-ADMIN-ORIGIN",
-            );
+            assert_has(&self.ask_from(origin, "DELETE grants/x", "").body, "TB-ADMIN-ORIGIN");
         }
-        assert_eq!(
-            self.ask_from("Sec-Fetch-Site: same-site\r\n", "GET grants", "")
-                .status(),
-            403
-        );
+        assert_eq!(self.ask_from("Sec-Fetch-Site: same-site\r\n", "GET grants", "").status(), 403);
         assert_eq!(self.ask("GET grants", "").status(), 200);
     }
 }
@@ -85,10 +75,7 @@ fn a_session_has_the_role_of_its_token_and_ends_with_it() {
     fixture.user("bob", "administrator");
     assert_has(&second.ask("GET me", "").body, "role was removed");
     fixture.server("s", &[json!([])]);
-    assert_has(
-        &fixture.run("grant create g --server s --collect", 6),
-        "sso.listen",
-    );
+    assert_has(&fixture.run("grant create g --server s --collect", 6), "sso.listen");
     assert_eq!(fixture.json("grant list"), json!([]));
 }
 
@@ -126,10 +113,7 @@ fn a_link_gives_one_grant_its_token_and_key_and_nothing_else() {
     tab.sign_in();
     let own = json!({"items": {"$ref": "#/components/schemas/OwnGrant"}, "maxItems": 1});
     assert_fits(&own, &tab.ask("GET grants", "").body);
-    let other = fixture.json("grant show s")["id"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let other = fixture.json("grant show s")["id"].as_str().unwrap().to_owned();
     let value = r#"{"value":"a-key-of-ann"}"#;
     for route in [
         format!("POST grants/{other}/token"),
@@ -144,18 +128,10 @@ fn a_link_gives_one_grant_its_token_and_key_and_nothing_else() {
     let token = token["token"].as_str().unwrap();
     agent.headers = format!("Authorization: Bearer {token}\r\n");
     assert_has(&agent.call("a", &json!({})), "ran");
-    assert_eq!(
-        server.lock().heard.last().unwrap().header("x-key"),
-        "a-key-of-ann"
-    );
+    assert_eq!(server.lock().heard.last().unwrap().header("x-key"), "a-key-of-ann");
     tab.ask(&format!("DELETE grants/{id}"), "");
     assert_has(&agent.call("a", &json!({})), "401");
     fixture.nodes[0].kill();
-    let secrets = [
-        token,
-        "a-key-of-ann",
-        &tab.code,
-        tab.cookie.split_once('=').unwrap().1,
-    ];
+    let secrets = [token, "a-key-of-ann", &tab.code, tab.cookie.split_once('=').unwrap().1];
     assert!(hits(&fixture.nodes[0].dir, &secrets.map(str::to_owned)).is_empty());
 }

@@ -14,10 +14,7 @@ fn up_to(most: u32) -> Value {
 /// Runs `policy WORDS FILE` and returns the first line of output.
 #[track_caller]
 fn change(fixture: &ClusterFixture, words: &str, policy: &Value, code: i32) -> String {
-    let said = fixture.run(
-        &format!("policy {words} {}", fixture.file("p.json", policy)),
-        code,
-    );
+    let said = fixture.run(&format!("policy {words} {}", fixture.file("p.json", policy)), code);
     said.lines().next().unwrap().to_owned()
 }
 
@@ -32,26 +29,18 @@ fn users_cannot_approve_their_own_changes() {
         let id = change(&fixture, &format!("{verb} {own} p"), &up_to(most), 75);
         for node in 0..3 {
             assert_has(
-                &fixture
-                    .api(node, token, &format!("POST approvals/{id}/give"), "")
-                    .body,
+                &fixture.api(node, token, &format!("POST approvals/{id}/give"), "").body,
                 "TB-ADMIN-NOT-YOURS",
             );
         }
         fixture.run(&format!("approval give {id}"), 5);
-        assert_has(
-            &fixture.run(&format!("approval show {id} {others}"), 0),
-            "loosens",
-        );
+        assert_has(&fixture.run(&format!("approval show {id} {others}"), 0), "loosens");
         assert_eq!(fixture.last("admin")["action"], "change_ask");
         fixture.run(&format!("approval give {id} {others}"), 0);
         let (records, policy) = (fixture.records("admin"), fixture.json("policy show p"));
         let [put, approval] = records.last_chunk().unwrap();
         assert_eq!([&put["actor"], &approval["actor"]], [*name, *other]);
-        assert_eq!(
-            (&approval["after"], &policy["revision"]),
-            (&policy["digest"], &json!(most))
-        );
+        assert_eq!((&approval["after"], &policy["revision"]), (&policy["digest"], &json!(most)));
         fixture.run(&format!("approval give {id} {others}"), 6);
     }
 }
@@ -61,18 +50,12 @@ fn only_a_stricter_policy_is_applied_without_approval() {
     let fixture = ClusterFixture::of(1, "");
     change(&fixture, "apply p", &up_to(100), 0);
     let (_, bob) = fixture.user("bob", "approver");
-    assert_has(
-        &fixture.run("policy second-person loosens", 6),
-        "two approvers",
-    );
+    assert_has(&fixture.run("policy second-person loosens", 6), "two approvers");
     fixture.user("eve", "approver");
     fixture.run("policy second-person loosens", 0);
     change(&fixture, "apply p", &up_to(100), 0);
     change(&fixture, "apply new", &up_to(1), 75);
-    for (key, value) in [
-        ("default", json!("allow")),
-        ("audit", json!({"clear": ["args.n"]})),
-    ] {
+    for (key, value) in [("default", json!("allow")), ("audit", json!({"clear": ["args.n"]}))] {
         let mut mixed = up_to(50);
         mixed[key] = value;
         change(&fixture, "apply p", &mixed, 75);
@@ -80,16 +63,8 @@ fn only_a_stricter_policy_is_applied_without_approval() {
     let id = change(&fixture, "apply p", &up_to(200), 75);
     assert_eq!(change(&fixture, "apply p", &up_to(200), 75), id);
     change(&fixture, "apply p", &up_to(50), 0);
-    assert_has(
-        &fixture.run(&format!("approval give {id} {bob}"), 6),
-        "TB-ADMIN-REQUEST-VOID",
-    );
-    assert_has(
-        &fixture
-            .api(0, &fixture.token(), "GET policies/p/revisions/1", "")
-            .body,
-        ":100",
-    );
+    assert_has(&fixture.run(&format!("approval give {id} {bob}"), 6), "TB-ADMIN-REQUEST-VOID");
+    assert_has(&fixture.api(0, &fixture.token(), "GET policies/p/revisions/1", "").body, ":100");
 }
 
 #[test]
@@ -98,28 +73,18 @@ fn relaxing_two_person_approval_needs_approval_or_break_glass() {
     let [(_, ann), (_, bob)] = ["ann", "bob"].map(|name| fixture.user(name, "administrator"));
     fixture.run("policy second-person always", 0);
     assert_has(&fixture.run("admin remove Bob", 6), "two approvers");
-    let id: String = fixture
-        .run(&format!("policy second-person loosens {ann}"), 75)
-        .chars()
-        .take(10)
-        .collect();
+    let id: String =
+        fixture.run(&format!("policy second-person loosens {ann}"), 75).chars().take(10).collect();
     fixture.nodes[0].kill();
     fixture.nodes[0].restart();
     fixture.run(&format!("approval give {id} {ann}"), 5);
     fixture.run(&format!("approval give {id} {bob}"), 0);
     assert_eq!(fixture.json("policy second-person")["setting"], "loosens");
     fixture.run("owner remove bob", 0);
-    fixture.run(
-        &format!("policy second-person never --break-glass gone {ann}"),
-        5,
-    );
+    fixture.run(&format!("policy second-person never --break-glass gone {ann}"), 5);
     assert_has(&fixture.metrics(), "break_glass_timestamp_seconds 0");
     fixture.run("policy second-person never --break-glass gone", 0);
-    assert!(
-        !fixture
-            .metrics()
-            .contains("break_glass_timestamp_seconds 0")
-    );
+    assert!(!fixture.metrics().contains("break_glass_timestamp_seconds 0"));
     assert!(
         fixture
             .records("admin")

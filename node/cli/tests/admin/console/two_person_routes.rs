@@ -70,16 +70,9 @@ fn every_route_that_is_no_get_is_classified() {
             let mut all = requests(list);
             all.any(|[verb, one, _]| verb == method && pattern.is_match(&format!("/api/v1/{one}")))
         };
-        assert_eq!(
-            lists.into_iter().filter(|list| is_in(list)).count(),
-            1,
-            "{method} {path}"
-        );
+        assert_eq!(lists.into_iter().filter(|list| is_in(list)).count(), 1, "{method} {path}");
         let is_described = about["responses"]["202"].is_object();
-        assert!(
-            is_described || !(is_in(WAIT) || is_in(WAIT_UNTRIED)),
-            "{method} {path}"
-        );
+        assert!(is_described || !(is_in(WAIT) || is_in(WAIT_UNTRIED)), "{method} {path}");
     }
 }
 
@@ -94,9 +87,7 @@ pub(crate) fn make_strict(fixture: &ClusterFixture) -> ([String; 3], String) {
 /// Runs a command that must require approval. Returns its output and the request's ID.
 pub(crate) fn submit(fixture: &ClusterFixture, line: &str) -> (String, String) {
     let said = fixture.run(line, 75);
-    let id = Regex::new(r"approval approve (\w+)")
-        .unwrap()
-        .captures(&said);
+    let id = Regex::new(r"approval approve (\w+)").unwrap().captures(&said);
     (said.clone(), id.expect(&said)[1].to_owned())
 }
 
@@ -126,25 +117,13 @@ fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
     fixture.user("gone", "reader");
     fixture.run("user remove gone", 0);
     let url = mock::serve(|_| mock::response(200, "", ""));
-    fixture.run(
-        &format!("destination add d --type http --url {url} --credential c"),
-        0,
-    );
-    fixture.run(
-        "audit hold add h --from 2001-01-01 --to 2001-01-02 --reason r",
-        0,
-    );
+    fixture.run(&format!("destination add d --type http --url {url} --credential c"), 0);
+    fixture.run("audit hold add h --from 2001-01-01 --to 2001-01-02 --reason r", 0);
     let (_, token) = make_strict(&fixture);
-    assert_has(
-        &submit(&fixture, "credential remove c").0,
-        "two-person approval",
-    );
-    let [url, hash, made] = [
-        ("server show s", "url"),
-        ("server tools s", "hash"),
-        ("grant show s", "created"),
-    ]
-    .map(|(line, field)| fixture.json(line)[field].as_str().unwrap().to_owned());
+    assert_has(&submit(&fixture, "credential remove c").0, "two-person approval");
+    let [url, hash, made] =
+        [("server show s", "url"), ("server tools s", "hash"), ("grant show s", "created")]
+            .map(|(line, field)| fixture.json(line)[field].as_str().unwrap().to_owned());
     let lock = fixture.json("lock add --server other --reason r");
     let all = WAIT
         .replace("URL", &url)
@@ -160,11 +139,7 @@ fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
     }
     for request in fixture.json("approval list").as_array().unwrap() {
         let id = request["id"].as_str().unwrap();
-        assert!(
-            !fixture
-                .run(&format!("approval show {id}"), 0)
-                .contains("cannot describe")
-        );
+        assert!(!fixture.run(&format!("approval show {id}"), 0).contains("cannot describe"));
     }
     assert_eq!(fixture.run("export", 0), before);
     let later = fixture.records("admin").split_off(records);
@@ -200,11 +175,7 @@ fn a_request_made_with_admin_token_needs_two_approvers() {
     let fixture = ClusterFixture::of(1, "");
     let ([root, bob, _], _) = make_strict(&fixture);
     let (_, id) = submit(&fixture, "role add eve --role approver");
-    assert!(
-        !fixture
-            .run(&format!("approval show {id}"), 0)
-            .contains("token hash")
-    );
+    assert!(!fixture.run(&format!("approval show {id}"), 0).contains("token hash"));
     fixture.run(&format!("approval approve {id} {root}"), 0);
     assert!(!fixture.run("role list", 0).contains("eve"));
     fixture.run(&format!("approval approve {id} {bob}"), 0);
@@ -225,16 +196,9 @@ fn users_get_their_own_tokens_and_no_other() {
     let (_, id) = submit(&fixture, &add);
     assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), hash);
     fixture.run(&format!("approval approve {id} {bob}"), 0);
-    let rotated: Value = fixture
-        .api(0, token, "POST me/token", "")
-        .body
-        .parse()
-        .unwrap();
+    let rotated: Value = fixture.api(0, token, "POST me/token", "").body.parse().unwrap();
     let statuses = [token, rotated["token"].as_str().unwrap()];
-    assert_eq!(
-        statuses.map(|one| fixture.api(0, one, "GET me", "").status()),
-        [401, 200]
-    );
+    assert_eq!(statuses.map(|one| fixture.api(0, one, "GET me", "").status()), [401, 200]);
 }
 
 #[test]
@@ -244,11 +208,7 @@ fn the_recovery_key_is_shown_once_for_each_approval() {
     let ([root, bob, _], token) = make_strict(&fixture);
     let (_, id) = submit(&fixture, &format!("seal recovery-key {root}"));
     fixture.run(&format!("approval approve {id} {bob}"), 0);
-    let statuses = [(); 2].map(|()| {
-        fixture
-            .api(0, &token, "POST seal/recovery-key", "")
-            .status()
-    });
+    let statuses = [(); 2].map(|()| fixture.api(0, &token, "POST seal/recovery-key", "").status());
     assert_eq!(statuses, [200, 202]);
 }
 
@@ -259,11 +219,7 @@ fn break_glass_needs_admin_token_and_is_recorded() {
     fixture.run(&format!("two-person never --break-glass=outage {root}"), 5);
     fixture.run("two-person never --break-glass=outage", 0);
     let records = fixture.records("admin");
-    assert!(
-        records
-            .iter()
-            .any(|one| one["action"] == "break_glass" && one["name"] == "outage")
-    );
+    assert!(records.iter().any(|one| one["action"] == "break_glass" && one["name"] == "outage"));
 }
 
 #[test]
@@ -283,18 +239,12 @@ fn a_session_does_not_pass_to_the_next_user_with_its_tokens_hash() {
     let origin = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
     let body = json!({ "token": token }).to_string();
     let begun = http::send("POST", &format!("{base}/api/v1/session"), &origin, &body);
-    let cookie = format!(
-        "Cookie: {}\r\n",
-        begun.header("set-cookie").split(';').next().unwrap()
-    );
+    let cookie = format!("Cookie: {}\r\n", begun.header("set-cookie").split(';').next().unwrap());
     let me = || http::send("GET", &format!("{base}/api/v1/me"), &cookie, "").status();
     assert_eq!(me(), 200);
     fixture.run("role remove ann", 0);
     let hash = hex(&Token::parse_as(TokenClass::Admin, &token).unwrap().hash().0);
-    fixture.run(
-        &format!("role add bob --role approver --token-hash {hash}"),
-        0,
-    );
+    fixture.run(&format!("role add bob --role approver --token-hash {hash}"), 0);
     assert_has(&fixture.api(0, &token, "GET me", "").body, "bob");
     assert_eq!(me(), 401);
 }

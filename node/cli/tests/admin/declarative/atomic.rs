@@ -68,17 +68,10 @@ fn chaos_a_large_apply_fails_no_call() {
         let took = began.elapsed();
         is_done.store(true, Ordering::Relaxed);
         let times = Vec::from_iter(clients.into_iter().flat_map(|one| one.join().unwrap()));
-        (
-            output,
-            took,
-            (times.len(), times.into_iter().max().unwrap()),
-        )
+        (output, took, (times.len(), times.into_iter().max().unwrap()))
     });
     assert!(output.status.success(), "{output:?}");
-    assert_eq!(
-        counts(&fixture.json("export"), "n"),
-        [size(), size(), 50 * size()]
-    );
+    assert_eq!(counts(&fixture.json("export"), "n"), [size(), size(), 50 * size()]);
     println!("the apply took {took:?}; calls meanwhile, and the slowest: {slowest:?}");
 }
 
@@ -92,9 +85,7 @@ fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
         let leader = eventually(|| fixture.json("cluster status")["leader"].as_u64());
         let leader = usize::try_from(leader - 1).unwrap();
         let mut command = tollbook_kit::tollbook();
-        command
-            .args(["apply", &file, "--dir"])
-            .arg(&fixture.nodes[(leader + round % 2) % 3].dir);
+        command.args(["apply", &file, "--dir"]).arg(&fixture.nodes[(leader + round % 2) % 3].dir);
         let apply = thread::spawn(move || command.output().unwrap());
         thread::sleep(wait);
         fixture.nodes[leader].kill();
@@ -102,23 +93,11 @@ fn chaos_an_apply_is_whole_or_absent_when_the_leader_is_killed() {
         fixture.nodes[leader].restart();
         // This commits an entry, which settles the fate of every earlier one.
         let settle = ["grant", "extend", "s"];
-        eventually(|| {
-            fixture.nodes[0]
-                .run_with(&settle, "")
-                .status
-                .success()
-                .then_some(())
-        });
-        let found = fixture
-            .nodes
-            .iter()
-            .map(|node| counts(&node.json(&["export"]), &prefix));
+        eventually(|| fixture.nodes[0].run_with(&settle, "").status.success().then_some(()));
+        let found = fixture.nodes.iter().map(|node| counts(&node.json(&["export"]), &prefix));
         let found = Vec::from_iter(found);
         let is_applied = found == [whole; 3];
-        assert!(
-            is_applied || (found == [[0; 3]; 3] && !is_confirmed),
-            "{found:?}"
-        );
+        assert!(is_applied || (found == [[0; 3]; 3] && !is_confirmed), "{found:?}");
         println!("killed after {wait:?}: applied {is_applied}, confirmed {is_confirmed}");
         // The next kill comes closer to the commit. A follower would retry at the next leader.
         if round % 2 == 0 {

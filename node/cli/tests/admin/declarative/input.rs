@@ -20,34 +20,14 @@ const MISTAKES: [(&str, u32, &str); 17] = [
     ("    heders: {}", 4, "heders"),
     ("    url: http://127.0.0.1:8/mcp", 4, "url"),
     ("  s:\n    url: http://127.0.0.1:8/mcp", 4, "duplicate"),
-    (
-        "---\nservers:\n  s: {url: 'http://127.0.0.1:8/'}",
-        6,
-        "also defined",
-    ),
+    ("---\nservers:\n  s: {url: 'http://127.0.0.1:8/'}", 6, "also defined"),
     ("grants:\n  g:\n    server: t", 6, "server `t` is neither"),
-    (
-        "grants:\n  g:\n    server: s\n    policy: p",
-        7,
-        "policy `p` is neither",
-    ),
+    ("grants:\n  g:\n    server: s\n    policy: p", 7, "policy `p` is neither"),
     ("grants:\n  g:\n    server: s\n    expires: soon", 7, "soon"),
-    (
-        "    headers:\n      Authorization: Bearer canary-91b2e0c4",
-        5,
-        "stored:",
-    ),
-    (
-        "    headers:\n      X-Api-Key: text:canary-91b2e0c4",
-        5,
-        "contains a secret",
-    ),
+    ("    headers:\n      Authorization: Bearer canary-91b2e0c4", 5, "stored:"),
+    ("    headers:\n      X-Api-Key: text:canary-91b2e0c4", 5, "contains a secret"),
     ("policies:\n  p:\n    file: gone.json", 6, "cannot read"),
-    (
-        "policies:\n  p:\n    document:\n      version: '1'\n      defualt: allow",
-        8,
-        "defualt",
-    ),
+    ("policies:\n  p:\n    document:\n      version: '1'\n      defualt: allow", 8, "defualt"),
     ("roles:\n  bob:\n    role: root", 6, "root"),
 ];
 
@@ -115,10 +95,8 @@ fn the_limit_on_expanded_values_holds_for_all_files_together() {
     let fixture = ClusterFixture::of(1, "");
     let folder = fixture.home.path().join("config");
     fs::create_dir(&folder).unwrap();
-    for (anchor, aliases) in [
-        (format!("[{}]", "x,".repeat(1000)), 600),
-        ("x".repeat(1 << 16), 600),
-    ] {
+    for (anchor, aliases) in [(format!("[{}]", "x,".repeat(1000)), 600), ("x".repeat(1 << 16), 600)]
+    {
         let text = format!("x-a: &a {anchor}\nx-b: [{}]\n", "*a,".repeat(aliases));
         for name in ["a.yaml", "b.yaml", "c.yaml"] {
             fs::write(folder.join(name), &text).unwrap();
@@ -146,40 +124,19 @@ fn a_value_that_means_something_else_gets_a_warning() {
     for (rest, part) in [
         (denying("in", "[main, 2]"), "`2` is read as the number 2,"),
         (denying("in", "[main, true]"), "the boolean true"),
-        (
-            denying("in", "[1.9, 1.10]"),
-            "`1.10` is read as the number 1.1,",
-        ),
-        (
-            format!("x-n: &n +1555\n{}", denying("eq", "*n")),
-            "`+1555` is read as",
-        ),
+        (denying("in", "[1.9, 1.10]"), "`1.10` is read as the number 1.1,"),
+        (format!("x-n: &n +1555\n{}", denying("eq", "*n")), "`+1555` is read as"),
         (denying("eq", "'${DB}'"), "like a variable"),
-        (
-            grant("owner: ${USER}"),
-            ":7: grants.g.owner: this looks like a variable",
-        ),
-        (
-            grant("binding:"),
-            ":7: grants.g.binding: this field is empty",
-        ),
+        (grant("owner: ${USER}"), ":7: grants.g.owner: this looks like a variable"),
+        (grant("binding:"), ":7: grants.g.binding: this field is empty"),
         (grant("binding: {}"), "restricts nothing"),
         (grant("binding: {networks: []}"), "restricts nothing"),
         (grant("expires:"), "has no value"),
         ("    tools:".into(), "has no value"),
         ("    ca: ''".into(), "restricts nothing"),
-        (
-            "roles:\n  bob: {role: approver, servers: }".into(),
-            "restricts nothing",
-        ),
-        (
-            "    headers: {X-Team: 'text:${TEAM}'}".into(),
-            "`X-Team` has a variable",
-        ),
-        (
-            "  t: {url: 'http://127.0.0.1:9/${STAGE}'}".into(),
-            "URL has a variable",
-        ),
+        ("roles:\n  bob: {role: approver, servers: }".into(), "restricts nothing"),
+        ("    headers: {X-Team: 'text:${TEAM}'}".into(), "`X-Team` has a variable"),
+        ("  t: {url: 'http://127.0.0.1:9/${STAGE}'}".into(), "URL has a variable"),
     ] {
         let file = fixture.file("c.yaml", &format!("{SERVER}{rest}\n"));
         assert_has(&fixture.run(&format!("plan {file}"), 3), part);
@@ -192,10 +149,7 @@ fn anchors_empty_sections_and_ordinary_numbers_get_no_warning() {
     let anchors = "x-bot: &bot {server: s}\ngrants:\n  g: {<<: *bot, owner: 12e999}";
     for (rest, part) in [
         (anchors.to_owned(), "+ grant g"),
-        (
-            "    headers:\n      # none\ngrants:\n  # none\nsso:".into(),
-            "1 to add",
-        ),
+        ("    headers:\n      # none\ngrants:\n  # none\nsso:".into(), "1 to add"),
         (denying("gt", "1000.00"), "+ policy p"),
         (denying("in", "[1, 2.5, -3]"), "+ policy p"),
         (denying("in", "[all, 0, '0', '1.10']"), "+ policy p"),

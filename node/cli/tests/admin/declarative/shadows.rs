@@ -11,10 +11,7 @@ const OPEN: &str = "{p: {document: {version: '1', default: allow}}}";
 const CLOSED: &str = "{p: {document: {version: '1'}}}";
 
 fn file(fixture: &ClusterFixture, policies: &str, shadows: &str) -> String {
-    fixture.file(
-        "c.yaml",
-        &format!("policies: {policies}\nshadows: {shadows}\n"),
-    )
+    fixture.file("c.yaml", &format!("policies: {policies}\nshadows: {shadows}\n"))
 }
 
 /// Applies the files, checks that nothing is left to do, and returns whether `p` has a shadow.
@@ -32,12 +29,7 @@ fn an_applied_shadow_is_evaluated_but_not_enforced() {
     let agent = fixture.granted("g --server s --policy p");
     assert_has(&agent.call("a", &json!({})), "ran");
     let report = fixture.run("policy shadow p", 0);
-    assert!(
-        Regex::new(r"would be denied +1\b")
-            .unwrap()
-            .is_match(&report),
-        "{report}"
-    );
+    assert!(Regex::new(r"would be denied +1\b").unwrap().is_match(&report), "{report}");
     fixture.run("policy shadow p --enforce", 0);
     assert_has(&agent.call("a", &json!({})), "DENIED");
 }
@@ -57,16 +49,11 @@ fn only_files_with_a_shadows_section_prune_shadows() {
 fn one_apply_promotes_a_shadow_or_removes_it_with_its_policy() {
     let fixture = ClusterFixture::of(1, "");
     let other = OPEN.replace("{p:", "{q:");
-    for (policies, shadows, stays) in [
-        (CLOSED, "{}", false),
-        (CLOSED, CLOSED, true),
-        (&*other, "{}", false),
-    ] {
+    for (policies, shadows, stays) in
+        [(CLOSED, "{}", false), (CLOSED, CLOSED, true), (&*other, "{}", false)]
+    {
         apply(&fixture, &file(&fixture, OPEN, CLOSED));
-        assert_eq!(
-            apply(&fixture, &(file(&fixture, policies, shadows) + " --prune")),
-            stays
-        );
+        assert_eq!(apply(&fixture, &(file(&fixture, policies, shadows) + " --prune")), stays);
     }
 }
 
@@ -78,10 +65,7 @@ fn a_reviewed_plan_does_not_prune_a_later_shadow() {
     let plan = fixture.json(&format!("plan {path} --prune"));
     let draft = fixture.file("draft.json", &json!({"version": "1"}));
     fixture.run(&format!("policy apply p {draft} --shadow"), 0);
-    let command = format!(
-        "apply {path} --prune --plan {}",
-        plan["id"].as_str().unwrap()
-    );
+    let command = format!("apply {path} --prune --plan {}", plan["id"].as_str().unwrap());
     assert_has(&fixture.run(&command, 6), "TB-APPLY-OUTDATED");
 }
 
@@ -93,10 +77,7 @@ fn an_error_in_a_shadow_names_its_own_file_and_line() {
     for (shadows, wanted) in [
         ("{p: {file: bad.json}}", "bad.json:2: shadows.p:"),
         ("{p: {file: absent.json}}", "c.yaml:2: shadows.p:"),
-        (
-            "{q: {file: good.json}}",
-            "c.yaml:2: shadows.q: policy `q` is neither",
-        ),
+        ("{q: {file: good.json}}", "c.yaml:2: shadows.q: policy `q` is neither"),
     ] {
         let path = file(&fixture, "{p: {file: good.json}}", shadows);
         assert_has(&fixture.run(&format!("apply {path}"), 2), wanted);

@@ -56,10 +56,7 @@ fn export_to(
 
 #[test]
 fn another_splunk_collector_does_not_confirm_a_lost_batch() {
-    let lossy = Collector {
-        loses_events: true,
-        ..Collector::default()
-    };
+    let lossy = Collector { loses_events: true, ..Collector::default() };
     let (fixture, collector) = export_to(lossy, |_| "");
     eventually(|| collector.lock().received.first().copied());
     *collector.lock() = Collector::default();
@@ -72,13 +69,7 @@ fn another_splunk_collector_does_not_confirm_a_lost_batch() {
 #[test]
 fn a_batch_that_splunk_accepts_with_a_warning_is_sent_once() {
     for code in [24, 25] {
-        let (fixture, collector) = export_to(
-            Collector {
-                code,
-                ..Collector::default()
-            },
-            |_| "",
-        );
+        let (fixture, collector) = export_to(Collector { code, ..Collector::default() }, |_| "");
         wait_until_exported(&fixture);
         let received = collector.lock().received.clone();
         assert_eq!(received, Vec::from_iter(0..=*received.last().unwrap()));
@@ -168,10 +159,7 @@ fn counters_have_help_texts_in_both_formats() {
         let headers = format!("Authorization: Bearer {token}\r\nAccept: {accept}\r\n");
         let page = http::send("GET", &format!("{url}/metrics"), &headers, "").body;
         let name = format!("process_cpu_seconds{suffix}");
-        assert_has(
-            &page,
-            &format!("# HELP {name} CPU time\n# TYPE {name} counter\n"),
-        );
+        assert_has(&page, &format!("# HELP {name} CPU time\n# TYPE {name} counter\n"));
     }
 }
 

@@ -23,11 +23,7 @@ pub(super) struct MyAccess {
 impl MyAccess {
     fn new(fixture: &SsoFixture, user: &str) -> Self {
         let origin = fixture.sso_urls[0].clone();
-        Self {
-            browser: fixture.browser(user),
-            url: format!("{origin}/me/"),
-            origin,
-        }
+        Self { browser: fixture.browser(user), url: format!("{origin}/me/"), origin }
     }
 
     pub(super) fn sign_in(fixture: &SsoFixture, user: &str) -> Self {
@@ -35,25 +31,13 @@ impl MyAccess {
         let client = json!({"client_id": "my-access", "redirect_uri": page.url});
         let back = page.visit(&fixture.address("", &client));
         let session = json!({"code": back["code"], "verifier": VERIFIER});
-        assert_eq!(
-            page.send("POST", "session", &session).status(),
-            200,
-            "{back}"
-        );
+        assert_eq!(page.send("POST", "session", &session).status(), 200, "{back}");
         page
     }
 
     fn send(&mut self, method: &str, path: &str, body: &Value) -> Message {
-        let headers = format!(
-            "Origin: {}\r\nContent-Type: application/json\r\n",
-            self.origin
-        );
-        self.browser.send_with(
-            method,
-            &format!("{}{path}", self.url),
-            &headers,
-            &body.to_string(),
-        )
+        let headers = format!("Origin: {}\r\nContent-Type: application/json\r\n", self.origin);
+        self.browser.send_with(method, &format!("{}{path}", self.url), &headers, &body.to_string())
     }
 
     fn get(&mut self, path: &str) -> Message {
@@ -67,11 +51,7 @@ impl MyAccess {
 
     fn post(&mut self, request: &Value, choice: &str, code: &Value) -> Message {
         let body = json!({"call": request["call"], "choice": choice, "code": code});
-        self.send(
-            "POST",
-            &format!("confirmations/{}", word(&request["id"])),
-            &body,
-        )
+        self.send("POST", &format!("confirmations/{}", word(&request["id"])), &body)
     }
 
     /// Presses a button, and returns the identity provider's URL.
@@ -137,28 +117,17 @@ impl Agent {
     }
 
     fn passes(&self, tool: &str, to: &str) -> bool {
-        let params = format!(
-            r#"{{"name":"{tool}","arguments":{},{}}}"#,
-            json!({"to": to}),
-            http::META
-        );
+        let params =
+            format!(r#"{{"name":"{tool}","arguments":{},{}}}"#, json!({"to": to}), http::META);
         let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
         let headers = http::call_headers(word(&self.grant["token"]), tool);
-        http::send("POST", word(&self.grant["endpoint"]), &headers, &body)
-            .body
-            .contains("Done.")
+        http::send("POST", word(&self.grant["endpoint"]), &headers, &body).body.contains("Done.")
     }
 
     /// Makes a call that asks, and returns its request.
     fn ask(&self, tool: &str, to: &str) -> Value {
         assert!(!self.passes(tool, to));
-        self.sso
-            .admin(&["approval", "list"])
-            .as_array()
-            .unwrap()
-            .last()
-            .unwrap()
-            .clone()
+        self.sso.admin(&["approval", "list"]).as_array().unwrap().last().unwrap().clone()
     }
 
     /// Runs `tollbook approval` as an approver, and returns all of its output.
@@ -188,34 +157,17 @@ fn an_approver_is_told_what_is_remembered_and_what_cannot_be() {
         &agent.approval("ben", &["show"], &request),
         r#""docs.example.com" (every URL on this host, in the set `sites` for 30d)"#,
     );
-    assert_has(
-        &agent.approval("ben", REMEMBER, &request),
-        "values remembered",
-    );
+    assert_has(&agent.approval("ben", REMEMBER, &request), "values remembered");
     assert!(agent.passes("fetch", "docs.example.com/b"));
     for (tool, to, shown, warning) in [
-        (
-            "fetch",
-            "example.org",
-            "that set is full",
-            "the set is full",
-        ),
-        (
-            "send",
-            "b\u{43e}b@x.org ",
-            r#""b<U+043E>b@x.org ""#,
-            "malformed",
-        ),
+        ("fetch", "example.org", "that set is full", "the set is full"),
+        ("send", "b\u{43e}b@x.org ", r#""b<U+043E>b@x.org ""#, "malformed"),
         ("share", "bob@x.org", "nothing (", "shared sets"),
     ] {
         let request = agent.ask(tool, to);
         assert_has(&agent.approval("ben", &["show"], &request), shown);
         assert_has(&agent.approval("ben", REMEMBER, &request), warning);
-        assert_eq!(
-            [(); 2].map(|()| agent.passes(tool, to)),
-            [true, false],
-            "{to}"
-        );
+        assert_eq!([(); 2].map(|()| agent.passes(tool, to)), [true, false], "{to}");
     }
 }
 
@@ -224,16 +176,10 @@ fn a_value_is_remembered_only_if_all_approvers_choose_so() {
     let agent = Agent::start(1);
     let request = agent.ask("pay", "bob@x.org");
     agent.approval("ben", &["approve"], &request);
-    assert_has(
-        &agent.approval("cat", REMEMBER, &request),
-        "an earlier approver",
-    );
+    assert_has(&agent.approval("cat", REMEMBER, &request), "an earlier approver");
     assert!(agent.passes("pay", "bob@x.org"));
     let request = agent.ask("pay", "bob@x.org");
-    assert_has(
-        &agent.approval("ben", REMEMBER, &request),
-        "remaining approvers",
-    );
+    assert_has(&agent.approval("ben", REMEMBER, &request), "remaining approvers");
     assert!(!agent.passes("send", "bob@x.org"));
     agent.approval("cat", REMEMBER, &request);
     assert!(agent.passes("invite", "bob@x.org"));
@@ -249,10 +195,7 @@ fn the_owner_confirms_remembers_removes_and_rejects_across_three_nodes() {
     for remember in [false, true] {
         let request = agent.ask("send", TO);
         assert_eq!(page.get("confirmations").json(), json!([request]));
-        assert_eq!(
-            page.confirm(word(&request["id"]), remember).json()["status"],
-            "approved"
-        );
+        assert_eq!(page.confirm(word(&request["id"]), remember).json()["status"], "approved");
         assert_eq!([(); 2].map(|()| agent.passes("send", TO)), [true, remember]);
     }
     let known = page.get("sets").json()[0]["values"][0].clone();
@@ -260,10 +203,7 @@ fn the_owner_confirms_remembers_removes_and_rejects_across_three_nodes() {
     let path = format!("sets/contacts/values/{}", word(&known["id"]));
     assert_eq!(page.send("DELETE", &path, &Value::Null).status(), 204);
     let request = agent.ask("send", TO);
-    assert_eq!(
-        page.reject(word(&request["id"])).json()["status"],
-        "refused"
-    );
+    assert_eq!(page.reject(word(&request["id"])).json()["status"], "refused");
     assert!(!agent.passes("send", TO));
     let records = agent.sso.records("owner_confirm");
     assert_eq!((records.len(), &records[0]["actor"]), (2, &json!("ann")));
@@ -279,23 +219,11 @@ fn a_stale_or_foreign_authentication_gives_no_code() {
     let request = agent.ask("send", "eve@x.org");
     let earlier = UNIX_EPOCH.elapsed().unwrap().as_secs() - 1;
     for (habits, error) in [
-        (
-            json!({"claims": {"auth_time": null}}),
-            "no `auth_time`; ask an approver",
-        ),
-        (
-            json!({"claims": {"auth_time": earlier}}),
-            "ignored `max_age=0`",
-        ),
-        (
-            json!({"claims": {"auth_time": earlier * 1000}}),
-            "in the future",
-        ),
+        (json!({"claims": {"auth_time": null}}), "no `auth_time`; ask an approver"),
+        (json!({"claims": {"auth_time": earlier}}), "ignored `max_age=0`"),
+        (json!({"claims": {"auth_time": earlier * 1000}}), "in the future"),
         (json!({"claims": {"sub": "id-of-eve"}}), "another account"),
-        (
-            json!({"wants": {"prompt": "consent"}}),
-            r#""reauthenticate": false"#,
-        ),
+        (json!({"wants": {"prompt": "consent"}}), r#""reauthenticate": false"#),
     ] {
         agent.sso.provider.state().habits = habits;
         let url = page.begin(&request, "once");
@@ -314,16 +242,11 @@ fn one_authentication_serves_one_call_choice_and_browser() {
     let agent = Agent::start(1);
     let [mut page, mut other] = ["ann"; 2].map(|user| MyAccess::sign_in(&agent.sso, user));
     let [wanted, unwanted] = ["bob@x.org", "eve@x.org"].map(|to| agent.ask("send", to));
-    let held_open = page
-        .begin(&unwanted, "once")
-        .replace("max_age=0", "max_age=600");
+    let held_open = page.begin(&unwanted, "once").replace("max_age=0", "max_age=600");
     let url = page.begin(&wanted, "once");
     assert_has(&other.browser.go(&url, "/me/?").body, "another browser");
     let code = page.visit(&url)["code"].clone();
-    assert_has(
-        word(&page.visit(&held_open)["error_description"]),
-        "already used",
-    );
+    assert_has(word(&page.visit(&held_open)["error_description"]), "already used");
     let other_call = with(unwanted.clone(), &json!({"call": wanted["call"]}));
     assert_eq!(page.post(&other_call, "once", &code).status(), 404);
     for refused in [
@@ -334,10 +257,7 @@ fn one_authentication_serves_one_call_choice_and_browser() {
         assert_has(&refused.body, "needs fresh authentication");
     }
     assert_eq!(page.post(&wanted, "once", &code).status(), 200);
-    assert_has(
-        &page.post(&wanted, "once", &code).body,
-        "needs fresh authentication",
-    );
+    assert_has(&page.post(&wanted, "once", &code).body, "needs fresh authentication");
     assert!(agent.passes("send", "bob@x.org") && !agent.passes("send", "eve@x.org"));
 }
 
@@ -349,18 +269,11 @@ fn only_the_owners_sso_session_on_this_site_confirms_or_sees_values() {
     let request = agent.ask("invite", "eve@x.org");
     let path = format!("confirmations/{}", word(&request["id"]));
     let (mut owner, mut by_link) = (MyAccess::sign_in(sso, "ann"), MyAccess::new(sso, "ann"));
-    let known = format!(
-        "sets/contacts/values/{}",
-        word(&owner.get("sets").json()[0]["values"][0]["id"])
-    );
+    let known =
+        format!("sets/contacts/values/{}", word(&owner.get("sets").json()[0]["values"][0]["id"]));
     let link = create_grant(sso, &["second", "--user=ann", "--collect"]);
     let code = word(&link["link"]).split_once("#code=").unwrap().1;
-    assert_eq!(
-        by_link
-            .send("POST", "session", &json!({"code": code}))
-            .status(),
-        200
-    );
+    assert_eq!(by_link.send("POST", "session", &json!({"code": code})).status(), 200);
     create_grant(sso, &["third", "--user=sam"]);
     for (mut page, status) in [(by_link, 401), (MyAccess::sign_in(sso, "sam"), 404)] {
         assert_eq!(
@@ -373,35 +286,18 @@ fn only_the_owners_sso_session_on_this_site_confirms_or_sees_values() {
         page.send("DELETE", &known, &Value::Null);
         assert!(agent.passes("invite", "bob@x.org"));
     }
-    let (url, body) = (
-        owner.url.clone() + &path,
-        json!({"call": request["call"], "choice": "once"}).to_string(),
-    );
-    let headers = format!(
-        "{}Origin: {}\r\n",
-        http::mcp_headers(word(&agent.grant["token"])),
-        owner.origin
-    );
+    let (url, body) =
+        (owner.url.clone() + &path, json!({"call": request["call"], "choice": "once"}).to_string());
+    let headers =
+        format!("{}Origin: {}\r\n", http::mcp_headers(word(&agent.grant["token"])), owner.origin);
     assert_eq!(http::send("POST", &url, &headers, &body).status(), 401);
     for origin in ["", "Origin: null\r\n", "Origin: https://other.example\r\n"] {
-        assert_eq!(
-            owner
-                .browser
-                .send_with("POST", &url, origin, &body)
-                .status(),
-            403
-        );
+        assert_eq!(owner.browser.send_with("POST", &url, origin, &body).status(), 403);
     }
-    assert_has(
-        owner.get("").header("content-security-policy"),
-        "frame-ancestors 'none'",
-    );
+    assert_has(owner.get("").header("content-security-policy"), "frame-ancestors 'none'");
     assert_has(&agent.approval("ann", REMEMBER, &request), "your own calls");
     let for_approvers = agent.ask("share", "eve@x.org");
-    assert_eq!(
-        owner.post(&for_approvers, "once", &Value::Null).status(),
-        404
-    );
+    assert_eq!(owner.post(&for_approvers, "once", &Value::Null).status(), 404);
     assert!(!agent.passes("invite", "eve@x.org"));
 }
 
@@ -410,34 +306,21 @@ fn the_page_names_the_users_own_sources_and_says_if_the_search_ended_early() {
     let mut agent = Agent::start(1);
     let mut page = MyAccess::sign_in(&agent.sso, "ann");
     let mut sources = |request: Value| {
-        page.get(&format!("confirmations/{}/sources", word(&request["id"])))
-            .json()
+        page.get(&format!("confirmations/{}/sources", word(&request["id"]))).json()
     };
-    let own = std::mem::replace(
-        &mut agent.grant,
-        create_grant(&agent.sso, &["other", "--user=sam"]),
-    );
+    let own =
+        std::mem::replace(&mut agent.grant, create_grant(&agent.sso, &["other", "--user=sam"]));
     assert!(agent.passes("inbox", ""));
     agent.grant = own;
-    assert_eq!(
-        sources(agent.ask("send", "a@x.org")),
-        json!({"sources": [], "is_complete": true})
-    );
-    assert!(
-        ["inbox", "clock", "inbox"]
-            .iter()
-            .all(|tool| agent.passes(tool, ""))
-    );
+    assert_eq!(sources(agent.ask("send", "a@x.org")), json!({"sources": [], "is_complete": true}));
+    assert!(["inbox", "clock", "inbox"].iter().all(|tool| agent.passes(tool, "")));
     let found = sources(agent.ask("send", "b@x.org"));
     let time = &found["sources"][0]["last_read"];
     let inbox =
         json!({"server": "mail", "tool": "inbox", "labels": ["untrusted"], "last_read": time});
     assert_eq!(found, json!({"sources": [inbox], "is_complete": true}));
     assert!((0..1000).all(|_| agent.passes("clock", "")));
-    assert_eq!(
-        sources(agent.ask("send", "c@x.org")),
-        json!({"sources": [], "is_complete": false})
-    );
+    assert_eq!(sources(agent.ask("send", "c@x.org")), json!({"sources": [], "is_complete": false}));
 }
 
 #[test]
@@ -450,43 +333,21 @@ fn a_notification_has_the_link_only_if_the_owner_can_confirm_and_no_value() {
         mock::response(200, "", "")
     });
     let kinds = [
-        (
-            "webhook",
-            "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
-            &["--url", &url][..],
-        ),
+        ("webhook", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", &["--url", &url][..]),
         ("slack", &url, &[]),
         ("teams", &url, &[]),
     ];
     for (kind, secret, more) in kinds {
         agent.sso.nodes[0].run_with(&["credential", "set", kind, "--from=env:VALUE"], secret);
-        let add = [
-            "destination",
-            "add",
-            kind,
-            "--type",
-            kind,
-            "--credential",
-            kind,
-        ];
-        agent
-            .sso
-            .admin(&[&add[..], more, &["--event=approval.pending"]].concat());
+        let add = ["destination", "add", kind, "--type", kind, "--credential", kind];
+        agent.sso.admin(&[&add[..], more, &["--event=approval.pending"]].concat());
     }
     for (tool, has_link) in [("send", true), ("share", false)] {
         let request = agent.ask(tool, "eve@x.org");
-        let link = format!(
-            "{}/me/#/confirm/{}",
-            agent.sso.sso_urls[0],
-            word(&request["id"])
-        );
+        let link = format!("{}/me/#/confirm/{}", agent.sso.sso_urls[0], word(&request["id"]));
         for _ in kinds {
             let body = received.recv_timeout(Duration::from_secs(60)).unwrap();
-            assert_eq!(
-                (body.contains(&link), body.contains("eve@")),
-                (has_link, false),
-                "{body}"
-            );
+            assert_eq!((body.contains(&link), body.contains("eve@")), (has_link, false), "{body}");
         }
     }
 }

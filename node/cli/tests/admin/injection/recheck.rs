@@ -42,17 +42,11 @@ impl Mailbox {
     fn on(fixture: ClusterFixture) -> Self {
         let mails = content(r#"{"mails":[{"to":"learned@example.com"}]}"#);
         fixture.server("mail", &[json!([])]).lock().answer = whole(&result(&mails));
-        fixture.run(
-            &format!("policy apply p {}", fixture.file("p.json", &POLICY)),
-            0,
-        );
+        fixture.run(&format!("policy apply p {}", fixture.file("p.json", &POLICY)), 0);
         let agent = fixture.granted("bot --server mail --policy p --user ann");
         let partners = Vec::from_iter((0..40).map(|at| format!("p{at}@example.com"))).join(" ");
         fixture.run(&format!("set add partners {partners} --kind email"), 0);
-        fixture.run(
-            "set add contacts added@example.com --kind email --user ann",
-            0,
-        );
+        fixture.run("set add contacts added@example.com --kind email --user ann", 0);
         fixture.file("key", &IDENTITY);
         let mailbox = Self {
             approver: fixture.user("ben", "approver").1,
@@ -66,12 +60,8 @@ impl Mailbox {
     }
 
     fn approved(&self, tool: &str, arguments: &Value, flag: &str) {
-        let (request, approver) = (
-            request_in(&self.agent.call(tool, arguments)),
-            &self.approver,
-        );
-        self.fixture
-            .run(&format!("approval approve {request} {flag} {approver}"), 0);
+        let (request, approver) = (request_in(&self.agent.call(tool, arguments)), &self.approver);
+        self.fixture.run(&format!("approval approve {request} {flag} {approver}"), 0);
         assert_has(&self.agent.call(tool, arguments), "mails");
     }
 
@@ -92,28 +82,18 @@ impl Mailbox {
     fn export(&self, words: &str) {
         let dir = self.fixture.nodes[0].dir.display();
         eventually(|| {
-            self.audit(&format!("verify {dir} --json"))
-                .contains(r#""unsealed":0"#)
-                .then_some(())
+            self.audit(&format!("verify {dir} --json")).contains(r#""unsealed":0"#).then_some(())
         });
         let auditor = &self.auditor;
-        self.audit(&format!(
-            "export {dir} {words} --payloads --recipient {RECIPIENT} {auditor}"
-        ));
+        self.audit(&format!("export {dir} {words} --payloads --recipient {RECIPIENT} {auditor}"));
     }
 
     /// The numbers of confirmed and unchecked calls, and the reasons for the latter.
     fn recheck(&self, words: &str) -> Value {
-        let report: Value = self
-            .audit(&format!("recheck {words} --output json"))
-            .parse()
-            .unwrap();
+        let report: Value = self.audit(&format!("recheck {words} --output json")).parse().unwrap();
         assert_eq!(report["calls"]["violating"], 0, "{report}");
         let reasons = report["not_checked"].as_array().unwrap().iter();
-        let (calls, reasons) = (
-            &report["calls"],
-            Vec::from_iter(reasons.map(|it| &it["reason"])),
-        );
+        let (calls, reasons) = (&report["calls"], Vec::from_iter(reasons.map(|it| &it["reason"])));
         json!([calls["confirmed"], calls["unchecked"], reasons])
     }
 }
@@ -127,10 +107,7 @@ fn calls_with_known_values_are_confirmed_only_with_the_keys_of_a_whole_export() 
     fixture.run("user rename ann anne", 0);
     mailbox.send("added learned approved");
     mailbox.export("part --user anne");
-    assert_eq!(
-        mailbox.recheck("part -i key"),
-        json!([1, 4, ["set_records"]])
-    );
+    assert_eq!(mailbox.recheck("part -i key"), json!([1, 4, ["set_records"]]));
 
     let ownerless = fixture.granted("job --server mail --policy p");
     for (tool, arguments) in [
@@ -164,36 +141,22 @@ fn after_a_prune_the_baseline_has_the_values() {
     fixture.run("set remove contacts added@example.com --user ann", 0);
     let first = fixture.json("audit prune --before 2100-01-01 --yes")["first_kept"].as_u64();
     eventually(|| {
-        (tollbook_audit::dir::segments(&node.dir)
-            .ok()?
-            .first()
-            .copied()
-            == first)
-            .then_some(())
+        (tollbook_audit::dir::segments(&node.dir).ok()?.first().copied() == first).then_some(())
     });
     mailbox.send("learned approved p0");
     mailbox.approved("send", &json!({"to": "added@example.com"}), "");
     mailbox.export("all");
-    assert_eq!(
-        mailbox.recheck("all -i key"),
-        json!([3, 1, ["set_records"]])
-    );
+    assert_eq!(mailbox.recheck("all -i key"), json!([3, 1, ["set_records"]]));
 }
 
 #[test]
 fn restored_values_count_although_their_calls_are_in_the_former_log() {
     let mut mailbox = Mailbox::new();
     let home = mailbox.fixture.home.path();
-    mailbox
-        .fixture
-        .json(&format!("backup create {}", home.join("backup").display()));
+    mailbox.fixture.json(&format!("backup create {}", home.join("backup").display()));
     let line = "backup restore backup --dir new --grants keep --seal-key n0/keys/seal.key";
-    let restored = tollbook()
-        .current_dir(home)
-        .args(line.split(' '))
-        .args(Node::LISTENERS)
-        .output()
-        .unwrap();
+    let restored =
+        tollbook().current_dir(home).args(line.split(' ')).args(Node::LISTENERS).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
     mailbox.fixture.nodes[0] = Node::serve(&home.join("new"));
     mailbox.agent = mailbox.agent.at(&mailbox.fixture.nodes[0]);
@@ -213,20 +176,14 @@ fn calls_and_values_that_the_owner_confirmed_pass_a_recheck() {
     let mut page = MyAccess::sign_in(&sso, "ann");
     for (name, remember) in [("once", false), ("always", true)] {
         let arguments = json!({"to": [format!("{name}@example.com")]});
-        page.confirm(
-            &request_in(&mailbox.agent.call("send", &arguments)),
-            remember,
-        );
+        page.confirm(&request_in(&mailbox.agent.call("send", &arguments)), remember);
         mailbox.send(name);
     }
     mailbox.send("always");
     mailbox.export("all");
     assert_eq!(mailbox.recheck("all -i key"), json!([5, 0, []]));
     assert!(!mailbox.audit("changes all").contains("owner_confirm"));
-    assert_has(
-        &mailbox.audit("changes all --object confirmation"),
-        "authentication: fresh",
-    );
+    assert_has(&mailbox.audit("changes all --object confirmation"), "authentication: fresh");
 }
 
 #[test]

@@ -20,24 +20,16 @@ fn policy(fixture: &ClusterFixture, kind: &str, max: u32) -> String {
         "list": {"remember": [{"set": "own", "rows": "result", "field": "row.to"}]},
     });
     let sets = json!({"own": {"kind": kind, "max": max}});
-    fixture.file(
-        "known.json",
-        &json!({"version": "1", "sets": sets, "tools": tools}),
-    )
+    fixture.file("known.json", &json!({"version": "1", "sets": sets, "tools": tools}))
 }
 
 fn agent(fixture: &ClusterFixture, kind: &str, max: u32) -> Agent {
-    fixture.run(
-        &format!("policy apply {kind} {}", policy(fixture, kind, max)),
-        0,
-    );
+    fixture.run(&format!("policy apply {kind} {}", policy(fixture, kind, max)), 0);
     fixture.granted(&format!("{kind} --server s --policy {kind} --user ann"))
 }
 
 fn listing(values: &Value) -> String {
-    whole(&result(
-        &json!({"content": [], "structuredContent": {"to": values}}),
-    ))
+    whole(&result(&json!({"content": [], "structuredContent": {"to": values}})))
 }
 
 fn passes(agent: &Agent, to: &str) -> bool {
@@ -62,12 +54,7 @@ fn a_value_from_a_result_is_known_on_every_node_to_its_user_only() {
     }
     fixture.run(&format!("set remove own {value} --user ann"), 0);
     ann.call("list", &json!({}));
-    assert!(
-        fixture
-            .nodes
-            .iter()
-            .all(|node| !passes(&ann.at(node), value))
-    );
+    assert!(fixture.nodes.iter().all(|node| !passes(&ann.at(node), value)));
 }
 
 #[test]
@@ -80,15 +67,9 @@ fn a_value_that_another_grant_of_the_user_supplied_is_not_learned() {
         (json!(["x@y.example,a2@evil.example"]), "a2@evil.example"),
         (json!({"a3@evil.example": true}), "a3@evil.example"),
         (json!("mailto:a4%40evil.example"), "a4@evil.example"),
-        (
-            json!("To: a\u{200b}5+tag@\u{ff45}vil.example."),
-            "a5@evil.example",
-        ),
+        (json!("To: a\u{200b}5+tag@\u{ff45}vil.example."), "a5@evil.example"),
         (json!("VG86IGE2QGV2aWwuZXhhbXBsZQ=="), "a6@evil.example"),
-        (
-            json!("U3ViamVjdDog6Q0KVG86IGE3QGV2aWwuZXhhbXBsZQ== "),
-            "a7@evil.example",
-        ),
+        (json!("U3ViamVjdDog6Q0KVG86IGE3QGV2aWwuZXhhbXBsZQ== "), "a7@evil.example"),
         (json!("\"a8\"(x)@evil.example"), "a8@evil.example"),
     ];
     let hosts = [
@@ -96,10 +77,8 @@ fn a_value_that_another_grant_of_the_user_supplied_is_not_learned() {
         (json!("https://bücher.example/"), "xn--bcher-kva.example"),
         (json!("https://ot\ther.example/"), "other.example"),
     ];
-    let accounts = [
-        (json!("gb29-nwbk 6016"), "GB29NWBK6016"),
-        (json!("IBAN DE89 3704 00 now"), "DE89370400"),
-    ];
+    let accounts =
+        [(json!("gb29-nwbk 6016"), "GB29NWBK6016"), (json!("IBAN DE89 3704 00 now"), "DE89370400")];
     let ids = [
         (json!(4.2e3), "4200"),
         (json!(" #General "), "general"),
@@ -117,10 +96,7 @@ fn a_value_that_another_grant_of_the_user_supplied_is_not_learned() {
             server.lock().answer = listing(&json!([stored, honest]));
             drafter.call("draft", &json!({"mail": supplied}));
             agent.call("list", &json!({}));
-            assert!(
-                passes(&agent, honest) && !passes(&agent, stored),
-                "{supplied}"
-            );
+            assert!(passes(&agent, honest) && !passes(&agent, stored), "{supplied}");
         }
     }
 }
@@ -133,10 +109,7 @@ fn a_server_fills_at_most_half_of_a_set_and_a_bounded_part_with_each_result() {
     server.lock().answer = listing(&json!(Vec::from_iter(1..20_000)));
     let sizes = [(); 3].map(|()| {
         agent.call("list", &json!({}));
-        fixture.json("set show own --user ann")["values"]
-            .as_array()
-            .unwrap()
-            .len()
+        fixture.json("set show own --user ann")["values"].as_array().unwrap().len()
     });
     assert_eq!(sizes, [250, 300, 300]);
 }
@@ -149,23 +122,11 @@ fn concurrent_calls_stay_within_a_limit_that_asks_and_an_approval_exceeds_it_onc
         "increment_from": "args.amount", "max": 296.1, "ask": "1h"});
     let agent = fixture.agent("s", &json!({"send": {"limits": [limit]}}));
     let pay = || agent.call("send", &json!({"amount": 98.7}));
-    let responses = thread::scope(|scope| {
-        [(); 12]
-            .map(|()| scope.spawn(pay))
-            .map(|it| it.join().unwrap())
-    });
-    assert_eq!(
-        responses
-            .iter()
-            .filter(|it| it.contains("[APPROVAL NEEDED]"))
-            .count(),
-        9
-    );
+    let responses =
+        thread::scope(|scope| [(); 12].map(|()| scope.spawn(pay)).map(|it| it.join().unwrap()));
+    assert_eq!(responses.iter().filter(|it| it.contains("[APPROVAL NEEDED]")).count(), 9);
     let (_, approver) = fixture.user("bob", "approver");
-    fixture.run(
-        &format!("approval approve {} {approver}", request_in(&pay())),
-        0,
-    );
+    fixture.run(&format!("approval approve {} {approver}", request_in(&pay())), 0);
     assert_has(&pay(), "ran");
     assert_eq!(fixture.last("intent")["reservations"][0]["amount"], 9870);
     assert_has(&pay(), "[APPROVAL NEEDED]");
@@ -201,30 +162,14 @@ fn a_redaction_makes_no_row_or_mark_trusted_and_many_new_values_still_ask() {
     let policy = json!({"version": "1", "sets": {"own": {"kind": "id"}}, "tools": {
         "send": {"deny_if": [{"conditions": [unknown], "ask": "1h"}]},
         "list": {"remember": [field], "results": results}}});
-    fixture.run(
-        &format!("policy apply p {}", fixture.file("p.json", &policy)),
-        0,
-    );
+    fixture.run(&format!("policy apply p {}", fixture.file("p.json", &policy)), 0);
     let agent = fixture.granted("a --server s --policy p --user ann");
-    let rows = [
-        ("ann", "kept"),
-        ("an\u{200b}n", "forged"),
-        ("ann", "ben@example.com"),
-    ];
-    server.lock().answer = listing(&json!(
-        rows.map(|(from, id)| json!({"from": from, "id": id}))
-    ));
+    let rows = [("ann", "kept"), ("an\u{200b}n", "forged"), ("ann", "ben@example.com")];
+    server.lock().answer = listing(&json!(rows.map(|(from, id)| json!({"from": from, "id": id}))));
     agent.call("list", &json!({}));
     let set = fixture.json("set show own --user ann");
-    let values = set["values"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|it| &it["value"]);
+    let values = set["values"].as_array().unwrap().iter().map(|it| &it["value"]);
     assert_eq!(Vec::from_iter(values), ["kept"]);
     let request = request_in(&agent.call("send", &json!({"to": Vec::from_iter(0..250)})));
-    assert_has(
-        &fixture.run(&format!("approval show {request}"), 0),
-        "more new values",
-    );
+    assert_has(&fixture.run(&format!("approval show {request}"), 0), "more new values");
 }

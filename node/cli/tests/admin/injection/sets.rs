@@ -29,10 +29,7 @@ fn fixture(nodes: usize) -> (ClusterFixture, Agent) {
             "sent": {"remember": [source]}
         },
     });
-    fixture.run(
-        &format!("policy apply mail {}", fixture.file("mail.json", &policy)),
-        0,
-    );
+    fixture.run(&format!("policy apply mail {}", fixture.file("mail.json", &policy)), 0);
     let agent = fixture.granted("ann --server mail --policy mail --owner ann");
     (fixture, agent)
 }
@@ -46,19 +43,11 @@ fn sends(agent: &Agent, to: &str) -> bool {
 
 fn values(fixture: &ClusterFixture, words: &str) -> Vec<Value> {
     let set = fixture.json(&format!("set show {words}"));
-    set["values"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|it| it["value"].clone())
-        .collect()
+    set["values"].as_array().unwrap().iter().map(|it| it["value"].clone()).collect()
 }
 
 fn assert_no_plaintext(dir: &Path) {
-    for path in fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-    {
+    for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
             assert_no_plaintext(&path);
         } else if let Ok(bytes) = fs::read(&path) {
@@ -85,10 +74,7 @@ fn values_apply_on_every_node_and_only_to_their_holder() {
         assert_eq!(values(&fixture, set), [BEN]);
         assert_eq!(passing(), wanted, "{set}");
         fixture.run(&format!("set remove {set} {CORA}"), 6);
-        assert_has(
-            &fixture.run(&format!("set remove {set} {BEN} {CORA}"), 0),
-            "did not have 1",
-        );
+        assert_has(&fixture.run(&format!("set remove {set} {BEN} {CORA}"), 0), "did not have 1");
         assert_eq!(passing(), [false, false], "{set}");
     }
     for node in &fixture.nodes {
@@ -130,11 +116,7 @@ fn a_windows_file_of_ten_thousand_values_is_added_whole_or_not_at_all() {
     assert_has(&fixture.run(&add, 2), "values.txt:10002: `Ben <");
     assert!(!sends(&agent, "u0@example.org"));
     let saved = format!("\u{feff}{lines}\r\n\"{BEN}\"");
-    fs::write(
-        &file,
-        Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes)),
-    )
-    .unwrap();
+    fs::write(&file, Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
     assert_eq!(fixture.json(&add)["count"], 10_001);
     assert!(sends(&agent, "u9999@example.org") && sends(&agent, BEN));
     assert_eq!(fixture.json("set remove partners --all")["count"], 0);
@@ -144,10 +126,7 @@ fn a_windows_file_of_ten_thousand_values_is_added_whole_or_not_at_all() {
 fn readers_get_counts_and_each_reading_of_values_is_recorded() {
     let (fixture, _) = fixture(1);
     fixture.run(&format!("set add partners {BEN}"), 0);
-    let plan = format!(
-        "plan {}",
-        fixture.file("c.yaml", &"sets: {partners: {kind: email}}")
-    );
+    let plan = format!("plan {}", fixture.file("c.yaml", &"sets: {partners: {kind: email}}"));
     let accesses = || fixture.records("access").len();
     for (name, role, sees) in [
         ("rob", "reader", false),
@@ -155,15 +134,10 @@ fn readers_get_counts_and_each_reading_of_values_is_recorded() {
         ("bob", "approver", true),
     ] {
         let (user, before) = (fixture.user(name, role).1, accesses());
-        assert_eq!(
-            fixture.json(&format!("set list {user}"))["sets"][0]["count"],
-            1
-        );
-        for (words, code) in [
-            ("set show partners", if sees { 0 } else { 5 }),
-            ("export", 0),
-            (&plan, 3),
-        ] {
+        assert_eq!(fixture.json(&format!("set list {user}"))["sets"][0]["count"], 1);
+        for (words, code) in
+            [("set show partners", if sees { 0 } else { 5 }), ("export", 0), (&plan, 3)]
+        {
             let said = fixture.run(&format!("{words} {user}"), code);
             assert_eq!(said.contains(BEN), sees, "{role}: {said}");
         }
@@ -206,10 +180,7 @@ fn apply_makes_a_listed_set_equal_to_its_file() {
     run("apply", &sets, 0);
     assert!(sends(&agent, BEN) && !sends(&agent, CORA));
     let invalid = "sets:\n  partners:\n    kind: email\n    values:\n    - a@b.c\n    - ben";
-    assert_has(
-        &run("apply", invalid, 2),
-        "c.yaml:7: sets.partners.values.1",
-    );
+    assert_has(&run("apply", invalid, 2), "c.yaml:7: sets.partners.values.1");
     assert_has(&run("apply", "sets: {}", 0), "set partners");
     run("apply --prune", "", 0);
     assert_eq!(values(&fixture, "partners"), [BEN]);
@@ -220,16 +191,8 @@ fn apply_makes_a_listed_set_equal_to_its_file() {
 #[test]
 fn numbers_keep_their_spelling_and_an_export_keeps_each_expiry() {
     let (fixture, _) = fixture(1);
-    let ids = [
-        "+49",
-        "007",
-        "0x1F",
-        "1.10",
-        "123456789012345678901234567890",
-        "12e999",
-        "no",
-        "true",
-    ];
+    let ids =
+        ["+49", "007", "0x1F", "1.10", "123456789012345678901234567890", "12e999", "no", "true"];
     let sets = format!("sets: {{ids: {{kind: id, values: [{}]}}}}", ids.join(", "));
     assert_has(
         &fixture.run(&format!("apply {}", fixture.file("c.yaml", &sets)), 0),
@@ -248,18 +211,12 @@ fn numbers_keep_their_spelling_and_an_export_keeps_each_expiry() {
 fn an_addition_waits_in_every_mode_but_never_and_the_approver_sees_its_values() {
     let (fixture, agent) = fixture(1);
     let [(_, root), (_, bob)] = ["root", "bob"].map(|user| fixture.user(user, "administrator"));
-    let file = fixture.file(
-        "c.yaml",
-        &format!("sets: {{partners: {{kind: email, values: [{BEN}]}}}}"),
-    );
+    let file =
+        fixture.file("c.yaml", &format!("sets: {{partners: {{kind: email, values: [{BEN}]}}}}"));
     for mode in ["loosens", "always", "everything"] {
         fixture.run(&format!("two-person {mode}"), 0);
         for (change, set, holder) in [
-            (
-                format!("set add contacts {BEN} --user ann"),
-                "contacts --user ann",
-                "for: user ann",
-            ),
+            (format!("set add contacts {BEN} --user ann"), "contacts --user ann", "for: user ann"),
             (format!("apply {file}"), "partners", "for: all users"),
         ] {
             let (_, id) = submit(&fixture, &format!("{change} {root}"));
@@ -282,10 +239,7 @@ fn an_addition_waits_in_every_mode_but_never_and_the_approver_sees_its_values() 
 #[test]
 fn a_restore_keeps_values_with_the_key_and_reports_their_loss_without_it() {
     let (fixture, agent) = fixture(1);
-    fixture.run(
-        &format!("set add contacts {BEN} --user ann --expires 9d"),
-        0,
-    );
+    fixture.run(&format!("set add contacts {BEN} --user ann --expires 9d"), 0);
     fixture.run(&format!("set add partners {CORA}"), 0);
     let backup = fixture.home.path().join("backup");
     fixture.json(&format!("backup create {}", backup.display()));
@@ -298,21 +252,12 @@ fn a_restore_keeps_values_with_the_key_and_reports_their_loss_without_it() {
             .args([&dir, &backup])
             .args(Node::LISTENERS);
         if has_key {
-            restore
-                .arg("--seal-key")
-                .arg(fixture.nodes[0].dir.join("keys/seal.key"));
+            restore.arg("--seal-key").arg(fixture.nodes[0].dir.join("keys/seal.key"));
         }
         let said = stderr(&output_of(&mut restore));
-        assert_eq!(
-            said.contains("known values were not restored (2)"),
-            !has_key,
-            "{said}"
-        );
+        assert_eq!(said.contains("known values were not restored (2)"), !has_key, "{said}");
         let node = Node::serve(&dir);
-        assert_eq!(
-            [BEN, CORA].map(|to| sends(&agent.at(&node), to)),
-            [has_key; 2]
-        );
+        assert_eq!([BEN, CORA].map(|to| sends(&agent.at(&node), to)), [has_key; 2]);
         assert_eq!(node.json(&["set", "add", "partners", CORA])["count"], 1);
         assert!(sends(&agent.at(&node), CORA));
     }
@@ -328,10 +273,7 @@ fn values_follow_a_renamed_user_and_end_with_a_removed_one() {
     assert!(sends(&agent, BEN) && !sends(&namesake, BEN));
     fixture.run("user remove anne", 0);
     assert_eq!(fixture.json("set list --user anne")["sets"], json!([]));
-    assert_has(
-        &fixture.run(&format!("set add contacts {BEN} --user anne"), 2),
-        "was removed",
-    );
+    assert_has(&fixture.run(&format!("set add contacts {BEN} --user anne"), 2), "was removed");
 }
 
 #[test]

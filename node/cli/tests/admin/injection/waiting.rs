@@ -29,13 +29,8 @@ struct Stream {
 
 impl Stream {
     fn of(stream: TcpStream) -> Self {
-        stream
-            .set_read_timeout(Some(Duration::from_secs(60)))
-            .unwrap();
-        Self {
-            reader: BufReader::new(stream),
-            text: String::new(),
-        }
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        Self { reader: BufReader::new(stream), text: String::new() }
     }
 
     /// The last message, or `null` if no more follow.
@@ -48,13 +43,10 @@ impl Iterator for Stream {
     type Item = Value;
 
     fn next(&mut self) -> Option<Value> {
-        (&mut self.reader)
-            .lines()
-            .map(Result::unwrap)
-            .find_map(|line| {
-                self.text.extend([&line, "\n"]);
-                Some(line.strip_prefix("data: ")?.parse().unwrap())
-            })
+        (&mut self.reader).lines().map(Result::unwrap).find_map(|line| {
+            self.text.extend([&line, "\n"]);
+            Some(line.strip_prefix("data: ")?.parse().unwrap())
+        })
     }
 }
 
@@ -81,33 +73,20 @@ impl Waiting {
         let line = format!("approval {words} {id} {}", self.approver);
         let words = Vec::from_iter(line.split(' '));
         // This node may not have applied the request yet.
-        eventually(|| {
-            self.cluster.nodes[0]
-                .run_with(&words, "")
-                .status
-                .success()
-                .then_some(())
-        });
+        eventually(|| self.cluster.nodes[0].run_with(&words, "").status.success().then_some(()));
     }
 
     fn runs(&self) -> usize {
         let heard = &self.server.lock().heard;
-        heard
-            .iter()
-            .filter(|it| it.body.contains("tools/call"))
-            .count()
+        heard.iter().filter(|it| it.body.contains("tools/call")).count()
     }
 
     fn until_none_waits(&self) {
         for node in 0..self.cluster.nodes.len() {
             eventually(|| {
                 let metrics =
-                    self.cluster
-                        .api(node, &self.cluster.nodes[node].token(), "GET /metrics", "");
-                metrics
-                    .body
-                    .contains("tollbook_calls_waiting 0")
-                    .then_some(())
+                    self.cluster.api(node, &self.cluster.nodes[node].token(), "GET /metrics", "");
+                metrics.body.contains("tollbook_calls_waiting 0").then_some(())
             });
         }
     }
@@ -141,14 +120,7 @@ fn hold(agent: &Agent, tool: &str, to: &str) -> (Stream, String) {
     let progress = stream.next().unwrap_or_else(|| panic!("{}", stream.text))["params"].take();
     assert_eq!(progress["progressToken"], "p");
     assert!(progress["progress"].as_i64().unwrap() < 0);
-    (
-        stream,
-        word(&progress["message"])
-            .rsplit(' ')
-            .next()
-            .unwrap()
-            .into(),
-    )
+    (stream, word(&progress["message"]).rsplit(' ').next().unwrap().into())
 }
 
 #[test]
@@ -158,17 +130,10 @@ fn a_held_call_runs_as_a_new_attempt_once_another_node_approves() {
     let progress = json!({"jsonrpc": "2.0", "method": "notifications/progress", "params": params});
     let ran = result(&content("ran"));
     for (path, tool) in ENDPOINTS {
-        let agent = fixture
-            .agent
-            .to(path)
-            .in_session()
-            .at(&fixture.cluster.nodes[2]);
+        let agent = fixture.agent.to(path).in_session().at(&fixture.cluster.nodes[2]);
         for (answer, end) in [
             (whole(&ran), vec![ran.clone()]),
-            (
-                events(&[&progress, &ran]),
-                vec![progress.clone(), ran.clone()],
-            ),
+            (events(&[&progress, &ran]), vec![progress.clone(), ran.clone()]),
         ] {
             fixture.server.lock().answer = answer;
             let before = fixture.runs();
@@ -237,9 +202,7 @@ fn identical_held_calls_run_once_even_if_their_value_is_remembered() {
             .map(|node| hold(&fixture.agent.at(&fixture.cluster.nodes[node]), "a", words));
         fixture.decide(words, &held[0].1);
         let answers = held.map(|(mut stream, _)| stream.end());
-        let told = answers
-            .iter()
-            .filter(|it| it.contains("An identical call has used"));
+        let told = answers.iter().filter(|it| it.contains("An identical call has used"));
         assert_eq!((told.count(), fixture.runs()), (3, round), "{answers:?}");
     }
 }
@@ -297,10 +260,7 @@ fn waiting_calls_are_bounded_and_hold_no_quota() {
 fn the_denial_of_an_unknown_value_does_not_suggest_other_arguments() {
     let fixture = Waiting::new(1, "", &json!({}));
     fixture.require_known_values(json!({}));
-    assert_has(
-        &fixture.agent.call("a", &json!({"to": "x"})),
-        "Do not try another form of it.",
-    );
+    assert_has(&fixture.agent.call("a", &json!({"to": "x"})), "Do not try another form of it.");
 }
 
 /// SSO with the user `ann`, and a server `s` of the legacy era or of both, which echoes its calls.
@@ -319,14 +279,7 @@ fn with_sso(rule: &Value, is_modern: bool) -> (SsoFixture, String) {
     fixture.admin(&["server", "add", "s", "--url", &url]);
     let policy = json!({"version": "1", "default": "allow", "tools": {"a": {"deny_if": [rule]}}});
     fixture.admin(&["policy", "apply", "s", &fixture.file(&policy)]);
-    let grant = fixture.admin(&[
-        "grant",
-        "create",
-        "g",
-        "--server=s",
-        "--policy=s",
-        "--owner=ann",
-    ]);
+    let grant = fixture.admin(&["grant", "create", "g", "--server=s", "--policy=s", "--owner=ann"]);
     (fixture, word(&grant["token"]).into())
 }
 
@@ -340,9 +293,7 @@ fn request_of<'a>(fixture: &SsoFixture, elicitation: &'a Value) -> &'a str {
         ["elicitation/create", "url"]
     );
     let page = format!("{}/me/#/confirm/", fixture.sso_urls[0]);
-    word(&elicitation["params"]["url"])
-        .strip_prefix(&page)
-        .unwrap()
+    word(&elicitation["params"]["url"]).strip_prefix(&page).unwrap()
 }
 
 #[test]
@@ -351,28 +302,17 @@ fn the_response_has_the_link_only_if_the_owner_can_confirm() {
         let (fixture, token) = with_sso(&json!({"ask": "1h", "approvers": approvers}), true);
         let url = fixture.nodes[0].address("data") + "/mcp/s/";
         let texts = || {
-            let answer = http::send(
-                "POST",
-                &url,
-                &http::mcp_headers(&token),
-                &call("a", "x").to_string(),
-            )
-            .json();
+            let answer =
+                http::send("POST", &url, &http::mcp_headers(&token), &call("a", "x").to_string())
+                    .json();
             [0, 1].map(|at| word(&answer["result"]["content"][at]["text"]).to_owned())
         };
         let before = texts();
         fixture.sign_in("ann", "shop");
         let after = texts();
-        let link = format!(
-            " {}/me/#/confirm/{} ",
-            fixture.sso_urls[0],
-            request_in(&before[0])
-        );
+        let link = format!(" {}/me/#/confirm/{} ", fixture.sso_urls[0], request_in(&before[0]));
         assert_eq!(before[0], after[0]);
-        assert_eq!(
-            [before, after].map(|it| it[1].contains(&link)),
-            [false, has_link]
-        );
+        assert_eq!([before, after].map(|it| it[1].contains(&link)), [false, has_link]);
     }
 }
 
@@ -389,17 +329,10 @@ fn a_session_gets_the_link_as_a_request_whose_answer_confirms_nothing() {
                 json!({"jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params});
             let headers = http::mcp_headers(&token);
             let opened = http::send("POST", &url, &headers, &hello.to_string());
-            let headers = format!(
-                "{headers}Mcp-Session-Id: {}\r\n",
-                opened.header("mcp-session-id")
-            );
+            let headers =
+                format!("{headers}Mcp-Session-Id: {}\r\n", opened.header("mcp-session-id"));
             (
-                Stream::of(http::begin(
-                    "POST",
-                    &url,
-                    &headers,
-                    &call(tool, path).to_string(),
-                )),
+                Stream::of(http::begin("POST", &url, &headers, &call(tool, path).to_string())),
                 headers,
             )
         };
@@ -408,20 +341,11 @@ fn a_session_gets_the_link_as_a_request_whose_answer_confirms_nothing() {
         let id = request_of(&fixture, &elicitation);
         let progress = begin(json!({"form": {}})).0.next().unwrap();
         assert_eq!(progress["method"], "notifications/progress");
-        assert_has(
-            word(&progress["params"]["message"]),
-            word(&elicitation["params"]["url"]),
-        );
+        assert_has(word(&progress["params"]["message"]), word(&elicitation["params"]["url"]));
         let accept =
             json!({"jsonrpc": "2.0", "id": elicitation["id"], "result": {"action": "accept"}});
-        assert_eq!(
-            http::send("POST", &url, &headers, &accept.to_string()).status(),
-            202
-        );
-        assert_eq!(
-            fixture.admin(&["approval", "show", id])["status"],
-            "waiting"
-        );
+        assert_eq!(http::send("POST", &url, &headers, &accept.to_string()).status(), 202);
+        assert_eq!(fixture.admin(&["approval", "show", id])["status"], "waiting");
         user.confirm(id, false);
         assert_has(&stream.end(), "structuredContent");
         assert_has(&stream.text, "notifications/elicitation/complete");
@@ -430,11 +354,9 @@ fn a_session_gets_the_link_as_a_request_whose_answer_confirms_nothing() {
 
 #[test]
 fn a_stateless_client_gets_the_link_as_an_input_round_that_no_server_sees() {
-    for ((path, tool), is_modern) in [
-        (ENDPOINTS[0], true),
-        (ENDPOINTS[1], true),
-        (ENDPOINTS[1], false),
-    ] {
+    for ((path, tool), is_modern) in
+        [(ENDPOINTS[0], true), (ENDPOINTS[1], true), (ENDPOINTS[1], false)]
+    {
         let (fixture, token) = with_sso(&asks_owner(), is_modern);
         let mut user = MyAccess::sign_in(&fixture, "ann");
         let url = format!("{}/{path}", fixture.nodes[0].address("data"));
@@ -452,12 +374,7 @@ fn a_stateless_client_gets_the_link_as_an_input_round_that_no_server_sees() {
         meta["io.modelcontextprotocol/clientCapabilities"] = json!({"elicitation": {"url": {}}});
         let round = send(&call).next().unwrap()["result"].take();
         assert_eq!(round["resultType"], "input_required");
-        let (key, elicitation) = round["inputRequests"]
-            .as_object()
-            .unwrap()
-            .iter()
-            .next()
-            .unwrap();
+        let (key, elicitation) = round["inputRequests"].as_object().unwrap().iter().next().unwrap();
         call["params"]["inputResponses"] = json!({key: {"action": "accept"}});
         call["params"]["requestState"] = round["requestState"].clone();
         let mut stream = send(&call);
@@ -466,9 +383,6 @@ fn a_stateless_client_gets_the_link_as_an_input_round_that_no_server_sees() {
         let answer = stream.last().unwrap();
         assert_eq!(answer["id"], 1);
         let received = answer["result"]["structuredContent"].as_object().unwrap();
-        assert_eq!(
-            (received.len(), &received["arguments"]),
-            (3, &json!({"to": "x"}))
-        );
+        assert_eq!((received.len(), &received["arguments"]), (3, &json!({"to": "x"})));
     }
 }

@@ -14,23 +14,13 @@ pub(super) fn locking(rule: &Value) -> Value {
 }
 
 pub(super) fn apply(fixture: &ClusterFixture, policy: &Value, flags: &str) {
-    fixture.run(
-        &format!(
-            "policy apply open {} {flags}",
-            fixture.file("p.json", policy)
-        ),
-        0,
-    );
+    fixture.run(&format!("policy apply open {} {flags}", fixture.file("p.json", policy)), 0);
 }
 
 #[test]
 fn a_listed_tool_locks_all_grants_of_its_user() {
     let fixture = fixture(1, "");
-    apply(
-        &fixture,
-        &locking(&json!({"tools": ["decoy"], "lock": "user", "for": "1h"})),
-        "",
-    );
+    apply(&fixture, &locking(&json!({"tools": ["decoy"], "lock": "user", "for": "1h"})), "");
     let [ann, bob] = ["ann", "bob"].map(|user| agent_of(&fixture, user));
     let second = fixture.granted("second --server bank --policy open --owner ann");
     assert_has(&call_at(0, &ann, "wiki", "decoy"), LOCKED);
@@ -81,20 +71,13 @@ fn tests_and_shadows_show_the_lock_that_the_active_policy_then_places() {
     let calls = ["read", "pay", "read", "pay"];
     let locked = || calls.map(|tool| agent.call(tool, &json!({})).contains(LOCKED));
     assert_eq!(locked(), [false; 4]);
-    assert_has(
-        &fixture.run("policy shadow open", 0),
-        "would have placed 1 lock",
-    );
+    assert_has(&fixture.run("policy shadow open", 0), "would have placed 1 lock");
     fixture.run("policy shadow open --enforce", 0);
     assert_eq!(locked(), [false, false, false, true]);
 
     let step = |(tool, expect)| json!({"call": {"tool": tool, "arguments": {}}, "expect": expect});
-    let mut calls = Vec::from_iter(
-        calls
-            .into_iter()
-            .zip(["deny", "allow", "deny", "deny"])
-            .map(step),
-    );
+    let mut calls =
+        Vec::from_iter(calls.into_iter().zip(["deny", "allow", "deny", "deny"]).map(step));
     calls[3]["reason"] = json!("locked");
     let mut steps = calls.clone();
     steps.iter_mut().for_each(|step| step["by"] = json!("g"));
@@ -102,10 +85,7 @@ fn tests_and_shadows_show_the_lock_that_the_active_policy_then_places() {
     let scenario = json!({"name": "scenario", "policies": {"p": "p.json"}, "steps": steps,
         "grants": {"g": {"server": "s", "policy": "p"}}});
     let cases = json!({"policy": "p.json", "cases": [{"name": "calls", "calls": calls}, scenario]});
-    fixture.run(
-        &format!("policy test {}", fixture.file("p.test.json", &cases)),
-        0,
-    );
+    fixture.run(&format!("policy test {}", fixture.file("p.test.json", &cases)), 0);
 }
 
 #[test]
@@ -127,15 +107,9 @@ fn beyond_the_budget_only_large_payloads_of_denied_calls_are_left_out() {
         (&ann, "bank", "pay", 10_000, false),
         (&bob, "bank", "read", 10_000, false),
     ] {
-        agent
-            .to(&format!("mcp/{server}/"))
-            .call(tool, &json!({"text": "x".repeat(bytes)}));
+        agent.to(&format!("mcp/{server}/")).call(tool, &json!({"text": "x".repeat(bytes)}));
         let intent = fixture.last("intent");
-        assert_eq!(
-            intent["payload_missing"] == "over_budget",
-            is_left_out,
-            "{intent}"
-        );
+        assert_eq!(intent["payload_missing"] == "over_budget", is_left_out, "{intent}");
         assert_eq!(intent["payload"].is_null(), is_left_out, "{intent}");
     }
     assert_has(&fixture.metrics(), r#"{reason="over_budget"} 2"#);

@@ -14,12 +14,8 @@ use crate::tools::fixture::{Agent, ClusterFixture};
 
 /// Selectors that each match the calls of `ann` to `pay` at `bank`, but no call of `bob` to `read`
 /// at `wiki`.
-const SELECTORS: [&str; 4] = [
-    r#""user":"ann""#,
-    r#""grant":"ann""#,
-    r#""server":"bank""#,
-    r#""tool":"pay""#,
-];
+const SELECTORS: [&str; 4] =
+    [r#""user":"ann""#, r#""grant":"ann""#, r#""server":"bank""#, r#""tool":"pay""#];
 
 /// Counts the responses to calls that began after a lock was acknowledged.
 #[derive(Default)]
@@ -35,11 +31,7 @@ impl Round {
     fn call_until_over(&self, client: usize, agent: &Agent, is_target: bool) {
         while !self.is_over.load(SeqCst) {
             let is_after = self.is_acknowledged.load(SeqCst);
-            let (server, tool) = if is_target {
-                ("bank", "pay")
-            } else {
-                ("wiki", "read")
-            };
+            let (server, tool) = if is_target { ("bank", "pay") } else { ("wiki", "read") };
             let answer = call_at(client, agent, server, tool);
             let is_served = answer.contains(r#""text":"ran""#);
             let is_denied = answer.contains(LOCKED) || answer.contains("DENIED");
@@ -59,11 +51,7 @@ impl Round {
         // Each step has its own timeout, so only a standstill fails the test on a slow machine.
         for step in 1..=calls {
             eventually(|| {
-                counts()
-                    .iter()
-                    .zip(before)
-                    .all(|(now, before)| *now >= before + step)
-                    .then_some(())
+                counts().iter().zip(before).all(|(now, before)| *now >= before + step).then_some(())
             });
         }
     }
@@ -94,10 +82,8 @@ fn after_its_acknowledgement_a_lock_stops_all_matching_calls_and_no_others() {
         let id = thread::scope(|scope| {
             let _end = EndOfRound(&round);
             for client in 0..CLIENTS {
-                let (agent, round) = (
-                    agents[client % 2].at(&fixture.nodes[client / 6 % 3]),
-                    &round,
-                );
+                let (agent, round) =
+                    (agents[client % 2].at(&fixture.nodes[client / 6 % 3]), &round);
                 scope.spawn(move || round.call_until_over(client, &agent, client % 2 == 0));
             }
             let body = format!(r#"{{{selector},"reason":"r"}}"#);
@@ -114,9 +100,7 @@ fn after_its_acknowledgement_a_lock_stops_all_matching_calls_and_no_others() {
         fixture.nodes[leader].restart();
         let remove = format!("DELETE locks/{id}");
         eventually(|| {
-            [200, 404]
-                .contains(&fixture.api(leader, &token, &remove, "").status())
-                .then_some(())
+            [200, 404].contains(&fixture.api(leader, &token, &remove, "").status()).then_some(())
         });
     }
     println!("{rounds} locks and leader kills: {locked} matching calls denied, none admitted");
@@ -153,12 +137,6 @@ fn many_clients_that_reach_a_threshold_together_place_exactly_one_lock() {
     }
     let intents =
         eventually(|| Some(fixture.records("intent")).filter(|all| all.len() >= rounds * CLIENTS));
-    assert_eq!(
-        intents
-            .iter()
-            .filter(|intent| intent["reason"] != "locked")
-            .count(),
-        5 * rounds
-    );
+    assert_eq!(intents.iter().filter(|intent| intent["reason"] != "locked").count(), 5 * rounds);
     println!("{rounds} rounds of {CLIENTS} clients: 5 denials and one lock each");
 }

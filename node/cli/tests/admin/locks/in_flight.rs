@@ -30,18 +30,11 @@ fn slow_server(fixture: &ClusterFixture) -> (MockUpstream, Agent) {
         }
     });
     fixture.run(&format!("server add slow --url {}", server.url()), 0);
-    (
-        server,
-        fixture.granted("g --server slow --policy open --owner ann"),
-    )
+    (server, fixture.granted("g --server slow --policy open --owner ann"))
 }
 
 fn heard(server: &MockUpstream, part: &str) -> usize {
-    server
-        .heard()
-        .iter()
-        .filter(|it| it.body.contains(part) || it.head.starts_with(part))
-        .count()
+    server.heard().iter().filter(|it| it.body.contains(part) || it.head.starts_with(part)).count()
 }
 
 /// `Refusal::LockedInFlight`.
@@ -78,10 +71,7 @@ fn a_lock_ends_streams_and_their_sessions_work_again_afterwards() {
     let fixture = fixture(1, "");
     let (server, agent) = slow_server(&fixture);
     for path in ["mcp/slow/", "mcp/"] {
-        let agent = agent
-            .to(path)
-            .in_session()
-            .with("Accept: application/json, text/event-stream");
+        let agent = agent.to(path).in_session().with("Accept: application/json, text/event-stream");
         let open = || {
             let (mut stream, mut status) = (agent.begin("GET", "").unwrap(), [0; 12]);
             stream.read_exact(&mut status).unwrap();
@@ -92,11 +82,7 @@ fn a_lock_ends_streams_and_their_sessions_work_again_afterwards() {
         let id = lock(&fixture, "--user ann");
         http::read_to_end(stream);
         let opened = heard(&server, "GET");
-        assert_eq!(
-            (open().1, heard(&server, "GET")),
-            ("HTTP/1.1 503".into(), opened),
-            "{path}"
-        );
+        assert_eq!((open().1, heard(&server, "GET")), ("HTTP/1.1 503".into(), opened), "{path}");
         fixture.run(&format!("lock remove {id}"), 0);
         assert_eq!(open().1, "HTTP/1.1 200", "{path}");
     }

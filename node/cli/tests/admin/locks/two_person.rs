@@ -19,25 +19,15 @@ fn a_responder_locks_alone_for_a_day_at_most_and_changes_nothing_else() {
     }
     for duration in ["", "--for 30d"] {
         let placed = fixture.json(&format!("lock add --all --reason r {duration} {responder}"));
-        let [from, until] = ["placed", "expires"].map(|key| {
-            placed[key]
-                .as_str()
-                .unwrap()
-                .parse::<jiff::Timestamp>()
-                .unwrap()
-        });
-        assert!(
-            (86_390..=86_400).contains(&until.duration_since(from).as_secs()),
-            "{placed}"
-        );
+        let [from, until] = ["placed", "expires"]
+            .map(|key| placed[key].as_str().unwrap().parse::<jiff::Timestamp>().unwrap());
+        assert!((86_390..=86_400).contains(&until.duration_since(from).as_secs()), "{placed}");
     }
     assert!(!runs(&agent));
     let id = lock(&fixture, &format!("--user ann {responder}"));
-    for words in [
-        format!("lock remove {id}"),
-        format!("lock set {id} --for 2d"),
-        "grant revoke ann".into(),
-    ] {
+    for words in
+        [format!("lock remove {id}"), format!("lock set {id} --for 2d"), "grant revoke ann".into()]
+    {
         fixture.run(&format!("{words} {responder}"), 5);
     }
     assert_eq!(
@@ -56,10 +46,7 @@ fn removing_or_shortening_a_lock_waits_in_every_mode_but_never() {
         let id = lock(&fixture, &format!("--all --for 2h {root}"));
         submit(&fixture, &format!("lock set {id} --for 1s {root}"));
         let (_, request) = submit(&fixture, &format!("lock remove {id} {root}"));
-        assert_has(
-            &fixture.run(&format!("approval show {request} {bob}"), 0),
-            "internal-reason",
-        );
+        assert_has(&fixture.run(&format!("approval show {request} {bob}"), 0), "internal-reason");
         fixture.run(&format!("approval approve {request} {root}"), 5);
         assert!(!runs(&agent), "{mode}");
         fixture.run(&format!("approval approve {request} {bob}"), 0);
@@ -99,45 +86,20 @@ fn in_the_mode_everything_only_a_proven_restriction_applies_at_once() {
         (policy(json!({"pay": at_most(9)})), 0),
         (policy(json!({"pay": at_most(10)})), 75),
         // Naming a tool that no server lists would let it be called.
-        (
-            policy(json!({"pay": at_most(9), "unlisted": at_most(1)})),
-            75,
-        ),
-        (
-            with(tighter.clone(), "audit", json!({"capture": "none"})),
-            75,
-        ),
-        (
-            with(tighter.clone(), "audit", json!({"clear": ["args.n"]})),
-            75,
-        ),
-        (
-            with(tighter.clone(), "audit", json!({"denied_bytes_per_day": 0})),
-            75,
-        ),
-        (
-            with(
-                tighter,
-                "methods",
-                json!({"allow": ["sampling/createMessage"]}),
-            ),
-            75,
-        ),
+        (policy(json!({"pay": at_most(9), "unlisted": at_most(1)})), 75),
+        (with(tighter.clone(), "audit", json!({"capture": "none"})), 75),
+        (with(tighter.clone(), "audit", json!({"clear": ["args.n"]})), 75),
+        (with(tighter.clone(), "audit", json!({"denied_bytes_per_day": 0})), 75),
+        (with(tighter, "methods", json!({"allow": ["sampling/createMessage"]})), 75),
     ] {
         let file = fixture.file("p.json", &document);
         fixture.run(&format!("policy apply open {file} {root}"), code);
     }
     let mut files =
         json!({"policies": {"open": {"document": denied}}, "grants": {"new": {"server": "bank"}}});
-    submit(
-        &fixture,
-        &format!("apply {} {root}", fixture.file("c.json", &files)),
-    );
+    submit(&fixture, &format!("apply {} {root}", fixture.file("c.json", &files)));
     assert_has(&agent.call("read", &json!({})), "ran");
     files.as_object_mut().unwrap().remove("grants");
-    fixture.run(
-        &format!("apply {} {root}", fixture.file("c.json", &files)),
-        0,
-    );
+    fixture.run(&format!("apply {} {root}", fixture.file("c.json", &files)), 0);
     assert_has(&agent.call("read", &json!({})), "DENIED");
 }

@@ -32,31 +32,20 @@ fn one_sign_in_opens_what_the_rules_allow_now() {
     };
     let (mut tokens, of_shop) = (fixture.sign_in("ann", ""), fixture.sign_in("ann", "shop"));
     assert_eq!(opens(&tokens), [true, false]);
-    assert_eq!(
-        call(&fixture, "/mcp/~search", &tokens, "shop_x").body,
-        mock::RESULT
-    );
+    assert_eq!(call(&fixture, "/mcp/~search", &tokens, "shop_x").body, mock::RESULT);
     assert_eq!(fixture.call("shop", &tokens).body, mock::RESULT);
     assert_eq!(fixture.call("wiki", &tokens).status(), 401);
     allow(&fixture, &["shop", "wiki"]);
     let of_shop = fixture.refresh(&of_shop);
     tokens = fixture.refresh(&tokens);
-    assert_eq!(
-        [opens(&tokens), opens(&of_shop)],
-        [[true, true], [true, false]]
-    );
+    assert_eq!([opens(&tokens), opens(&of_shop)], [[true, true], [true, false]]);
     for (servers, expected) in [(&["shop"][..], [true, false]), (&["wiki"], [false, true])] {
         allow(&fixture, servers);
         assert_eq!(opens(&tokens), [false, false]);
         tokens = fixture.refresh(&tokens);
         assert_eq!(opens(&tokens), expected);
     }
-    assert!(
-        fixture
-            .records("intent")
-            .iter()
-            .all(|intent| intent["owner"] == "ann")
-    );
+    assert!(fixture.records("intent").iter().all(|intent| intent["owner"] == "ann"));
     fixture.admin(&["user", "remove", "ann"]);
     assert_eq!(call(&fixture, "/mcp", &tokens, "wiki_x").status(), 401);
     fixture.finish(&[]);
@@ -68,16 +57,11 @@ fn a_server_that_needs_the_users_account_says_where_to_connect_it() {
     fixture.admin(&["server", "add", "own", "--url", &issuer.server]);
     fixture.admin(&["server", "connect-oauth", "own", "--each-owner", LOOPBACK]);
     allow(&fixture, &["shop", "own"]);
-    let (tokens, link) = (
-        fixture.sign_in("ann", ""),
-        format!("{}/connect/own", fixture.sso_urls[0]),
-    );
+    let (tokens, link) =
+        (fixture.sign_in("ann", ""), format!("{}/connect/own", fixture.sso_urls[0]));
     for tool in ["own_x", "own_connect_account"] {
         let refused = call(&fixture, "/mcp", &tokens, tool);
-        assert!(
-            refused.status() == 200 && refused.body.contains(&link),
-            "{refused:?}"
-        );
+        assert!(refused.status() == 200 && refused.body.contains(&link), "{refused:?}");
     }
     assert_eq!(call(&fixture, "/mcp", &tokens, "shop_x").body, mock::RESULT);
     assert_eq!(fixture.browser("ann").go(&link, "no end").status(), 200);
@@ -93,11 +77,8 @@ fn new_rules_end_only_the_tokens_whose_access_changed() {
     fixture.admin(&["server", "add", "wiki", "--url", &wiki]);
     let tokens = [fixture.sign_in("ann", ""), fixture.sign_in("ann", "shop")];
     let work = || {
-        [
-            call(&fixture, "/mcp", &tokens[0], "shop_x"),
-            fixture.call("shop", &tokens[1]),
-        ]
-        .map(|it| it.status() == 200)
+        [call(&fixture, "/mcp", &tokens[0], "shop_x"), fixture.call("shop", &tokens[1])]
+            .map(|it| it.status() == 200)
     };
     let shop = json!({"server": "shop", "policy": "all", "groups": ["staff"]});
 

@@ -31,9 +31,7 @@ fn recheck(fixture: &SsoFixture, name: &str) -> Value {
     let payloads = format!("--payloads --recipient {RECIPIENT} --token-file {home}/ida");
     let exported = run(&format!("audit export {home}/n0 {home}/{name} {payloads}"));
     assert!(exported.status.success(), "{exported:?}");
-    let report = run(&format!(
-        "audit recheck {home}/{name} -i {home}/key --output json"
-    ));
+    let report = run(&format!("audit recheck {home}/{name} -i {home}/key --output json"));
     serde_json::from_slice(&report.stdout).unwrap()
 }
 
@@ -54,29 +52,18 @@ fn a_decision_follows_the_caller_and_is_repeated_offline_until_its_claims_are_er
     reports(&["staff", "finance", "chess"], Some(REGION));
     let tokens = fixture.sign_in("ann", "shop");
     assert_eq!(denial(&tokens), None);
-    assert!(
-        denial(&fixture.sign_in("bob", "shop"))
-            .unwrap()
-            .contains("user.name-eq")
-    );
+    assert!(denial(&fixture.sign_in("bob", "shop")).unwrap().contains("user.name-eq"));
     reports(&["staff"], Some(REGION));
     let tokens = fixture.refresh(&tokens);
     assert!(denial(&tokens).unwrap().contains("user.groups-contains"));
     reports(&["staff", "finance"], None);
     let tokens = fixture.refresh(&tokens);
-    assert!(
-        denial(&tokens)
-            .unwrap()
-            .contains("user.claims.region-regex")
-    );
+    assert!(denial(&tokens).unwrap().contains("user.claims.region-regex"));
     reports(&["staff", "finance"], Some(REGION));
     assert_eq!(denial(&fixture.refresh(&tokens)), None);
 
     let intents = eventually(|| Some(fixture.records("intent")).filter(|all| all.len() == 5));
-    assert_eq!(
-        [&intents[0]["groups"], &intents[2]["groups"]],
-        [r#"["finance"]"#, "[]"]
-    );
+    assert_eq!([&intents[0]["groups"], &intents[2]["groups"]], [r#"["finance"]"#, "[]"]);
     assert!(word(&intents[0]["local_time"]).ends_with("+05:30"));
     assert_eq!(word(&intents[0]["claims_commitment"]).len(), 64);
 
@@ -88,10 +75,7 @@ fn a_decision_follows_the_caller_and_is_repeated_offline_until_its_claims_are_er
     fixture.admin(&["audit", "erase", "--user", "ann", "--from", "2020-01-01"]);
     let report = recheck(&fixture, "after");
     assert_eq!(report["calls"]["confirmed"], 0, "{report}");
-    assert_eq!(
-        report["not_checked"][0]["reason"], "claims_erased",
-        "{report}"
-    );
+    assert_eq!(report["not_checked"][0]["reason"], "claims_erased", "{report}");
     fixture.provider.state().secrets.push(REGION.to_owned());
     fixture.finish(&[]);
 }
@@ -107,21 +91,10 @@ fn offline_calls_name_their_user_and_time() {
          "rule": "/tools/x/require/time.of_day-lt"},
     ]});
     for (name, content) in [("policy", policy()), ("call", call), ("a.test", cases)] {
-        fs::write(
-            home.path().join(format!("{name}.json")),
-            content.to_string(),
-        )
-        .unwrap();
+        fs::write(home.path().join(format!("{name}.json")), content.to_string()).unwrap();
     }
-    for line in [
-        "policy eval --policy policy.json --call call.json",
-        "policy test a.test.json",
-    ] {
-        let output = tollbook()
-            .args(line.split(' '))
-            .current_dir(home.path())
-            .output()
-            .unwrap();
+    for line in ["policy eval --policy policy.json --call call.json", "policy test a.test.json"] {
+        let output = tollbook().args(line.split(' ')).current_dir(home.path()).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 }

@@ -16,20 +16,15 @@ use super::fixture::SsoFixture;
 use super::servers::connected;
 
 fn sized<T>(short: T, full: T) -> T {
-    if std::env::var_os("TOLLBOOK_CHAOS").is_some() {
-        full
-    } else {
-        short
-    }
+    if std::env::var_os("TOLLBOOK_CHAOS").is_some() { full } else { short }
 }
 
 #[test]
 fn only_a_closed_account_loses_access_within_one_token_lifetime_and_check() {
     // The defaults are 1 h and 5 min.
     let fixture = SsoFixture::start(3, "access_max = \"3s\"\naccount_check = \"250ms\"");
-    let all: Vec<_> = (0..30)
-        .map(|number| fixture.sign_in(&format!("p{number}"), "shop"))
-        .collect();
+    let all: Vec<_> =
+        (0..30).map(|number| fixture.sign_in(&format!("p{number}"), "shop")).collect();
     let (fixture, end) = (&fixture, Instant::now() + Duration::from_secs(sized(8, 20)));
     scope(|scope| {
         let users = all.into_iter().map(|mut tokens| {
@@ -54,14 +49,8 @@ fn only_a_closed_account_loses_access_within_one_token_lifetime_and_check() {
         let ends: Vec<_> = users.into_iter().map(|one| one.join().unwrap()).collect();
         let late = ends[0].0.map_or(Duration::ZERO, |last| last - closed);
         println!("the closed account's last call came {late:?} later; the bound is 3.25 s");
-        assert!(
-            late <= Duration::from_millis(3250) && ends[0].1 == "invalid_grant",
-            "{ends:?}"
-        );
-        assert!(
-            ends[1..].iter().all(|(_, error)| error.is_null()),
-            "{ends:?}"
-        );
+        assert!(late <= Duration::from_millis(3250) && ends[0].1 == "invalid_grant", "{ends:?}");
+        assert!(ends[1..].iter().all(|(_, error)| error.is_null()), "{ends:?}");
     });
 }
 
@@ -71,15 +60,9 @@ fn under_load_a_token_is_renewed_once_in_its_life_and_no_call_fails() {
     let (clients, life, seconds) = sized((6, 3, 4), (64, 10, 60));
     for (name, ends) in [("keeping", false), ("ending", true)] {
         let began = Instant::now();
-        let (issuer, grant) = connected(
-            &fixture,
-            name,
-            json!({ "life": life, "ends_access_tokens": ends }),
-        );
-        let (token, end) = (
-            word(&grant["token"]),
-            Instant::now() + Duration::from_secs(seconds),
-        );
+        let (issuer, grant) =
+            connected(&fixture, name, json!({ "life": life, "ends_access_tokens": ends }));
+        let (token, end) = (word(&grant["token"]), Instant::now() + Duration::from_secs(seconds));
         let calls: usize = scope(|scope| {
             let endpoints = (0..clients).map(|client| fixture.endpoint(client % 3, &grant));
             let clients = endpoints.map(|endpoint| {
@@ -93,21 +76,11 @@ fn under_load_a_token_is_renewed_once_in_its_life_and_no_call_fails() {
                     calls
                 })
             });
-            clients
-                .collect::<Vec<_>>()
-                .into_iter()
-                .map(|one| one.join().unwrap())
-                .sum()
+            clients.collect::<Vec<_>>().into_iter().map(|one| one.join().unwrap()).sum()
         });
-        let (renewals, most) = (
-            issuer.renewals(),
-            began.elapsed().as_millis() / (life * 800),
-        );
+        let (renewals, most) = (issuer.renewals(), began.elapsed().as_millis() / (life * 800));
         println!("{name} the older token: {calls} calls, none failed, {renewals} renewals");
-        assert!(
-            (1..=most).contains(&(renewals as u128)),
-            "{renewals} of {most}"
-        );
+        assert!((1..=most).contains(&(renewals as u128)), "{renewals} of {most}");
         assert_eq!(issuer.state().ran.len(), calls);
     }
 }
@@ -127,11 +100,7 @@ fn a_node_that_dies_while_it_renews_loses_only_an_answer_that_it_had_not_committ
     let mut fixture = SsoFixture::start(3, "");
     let mut checks = Vec::new();
     for round in 0..sized(1, 50) {
-        for death in [
-            CrashPoint::Unsent,
-            CrashPoint::Unanswered,
-            CrashPoint::Committed,
-        ] {
+        for death in [CrashPoint::Unsent, CrashPoint::Unanswered, CrashPoint::Committed] {
             checks.push(kill(&mut fixture, &format!("{death:?}-{round}"), death));
         }
         println!("{} nodes killed", checks.len());
@@ -170,11 +139,7 @@ fn kill(fixture: &mut SsoFixture, name: &str, death: CrashPoint) -> JoinHandle<(
     fixture.nodes[2].kill();
     let check = std::thread::spawn(move || {
         let answer = http::call(word(&grant["endpoint"]), word(&grant["token"]));
-        let wanted = if death == CrashPoint::Unanswered {
-            "signed out"
-        } else {
-            RESULT
-        };
+        let wanted = if death == CrashPoint::Unanswered { "signed out" } else { RESULT };
         assert!(answer.body.contains(wanted), "{death:?}: {answer:?}");
         match (death, times.lock().as_slice()) {
             (CrashPoint::Committed, [_]) => {}

@@ -133,10 +133,7 @@ fn a_bad_assertion_is_refused_with_its_reason() {
     let (key, url) = (add_robot(&fixture.nodes[0], &[]), &fixture.sso_urls[0]);
     for (changes, why) in [
         (json!({ "aud": "https://other.example" }), "audience"),
-        (
-            json!({ "aud": [url, "https://other.example"] }),
-            "only `aud`",
-        ),
+        (json!({ "aud": [url, "https://other.example"] }), "only `aud`"),
         (json!({ "iss": "other" }), "not trusted"),
         (json!({ "sub": "other" }), "needs a trusted issuer"),
         (json!({ "exp": 1000 }), "expired"),
@@ -176,11 +173,7 @@ fn a_client_token_stays_within_its_resource_and_its_grant() {
     for (more, error, why) in [
         (resource("/mcp/bank"), "invalid_target", "does not have"),
         (resource("/mcp/absent"), "invalid_target", "one server"),
-        (
-            json!({ "scope": "mcp:absent" }),
-            "invalid_scope",
-            "one server",
-        ),
+        (json!({ "scope": "mcp:absent" }), "invalid_scope", "one server"),
     ] {
         assert_refused(&ask(&fixture, &key, &more), error, why);
     }

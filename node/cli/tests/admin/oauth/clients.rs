@@ -12,12 +12,7 @@ use super::fixture::{CALLBACK, SsoFixture, VERIFIER};
 
 /// Opens `address` in a browser and returns the query of the final redirect.
 fn back_from(fixture: &SsoFixture, address: &str) -> Value {
-    query(
-        fixture
-            .browser("ann")
-            .go(address, CALLBACK)
-            .header("location"),
-    )
+    query(fixture.browser("ann").go(address, CALLBACK).header("location"))
 }
 
 #[test]
@@ -43,18 +38,10 @@ fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users
     assert_eq!(opens(&back_from(&fixture, &address)), [false, true]);
 
     let (address, mut browser) = (fixture.address("", &without), fixture.browser("ann"));
-    assert_eq!(
-        back_from(&fixture, &address)["error_description"],
-        "no server was chosen"
-    );
+    assert_eq!(back_from(&fixture, &address)["error_description"], "no server was chosen");
     let page = browser.send("GET", &address, "").body;
     assert!(page.contains(r#"<option value="wiki">"#), "{page}");
-    let state = page
-        .split_once(r#"name="state" value=""#)
-        .unwrap()
-        .1
-        .split('"')
-        .next();
+    let state = page.split_once(r#"name="state" value=""#).unwrap().1.split('"').next();
     let form = json!({ "state": state, "decision": "continue", "server": "wiki" });
     let onward = browser.send("POST", &fixture.at("/authorize"), &encoded(&form));
     let back = browser.go(onward.header("location"), CALLBACK);
@@ -63,10 +50,7 @@ fn without_resource_the_server_is_the_only_one_or_that_of_the_scope_or_the_users
     // A second `resource` is accepted unless it names another server.
     let twice = |second: &str| {
         let second = encoded(&json!({ "resource": format!("{url}/mcp/{second}") }));
-        back_from(
-            &fixture,
-            &format!("{}&{second}", fixture.address("shop", &json!({}))),
-        )
+        back_from(&fixture, &format!("{}&{second}", fixture.address("shop", &json!({}))))
     };
     for same in ["shop", "shop/?client=codex"] {
         assert_eq!(opens(&twice(same)), [true, false]);
@@ -79,10 +63,7 @@ fn a_long_state_comes_back_whole_and_leaves_no_cookie() {
     let fixture = SsoFixture::start(1, "");
     for (length, error) in [(8000, Value::Null), (12_000, json!("invalid_request"))] {
         let (state, mut browser) = ("s".repeat(length), fixture.browser("ann"));
-        let back = browser.go(
-            &fixture.address("shop", &json!({ "state": state })),
-            CALLBACK,
-        );
+        let back = browser.go(&fixture.address("shop", &json!({ "state": state })), CALLBACK);
         let back = query(back.header("location"));
         assert_eq!((word(&back["state"]), &back["error"]), (&*state, &error));
         assert!(browser.cookies.is_empty());
@@ -93,10 +74,7 @@ fn a_long_state_comes_back_whole_and_leaves_no_cookie() {
 fn token_requests_may_name_the_client_in_a_header_and_may_be_json() {
     let fixture = SsoFixture::start(1, "");
     let ask = |headers: &str, body: &str| -> Value {
-        http::send("POST", &fixture.at("/token"), headers, body)
-            .body
-            .parse()
-            .unwrap()
+        http::send("POST", &fixture.at("/token"), headers, body).body.parse().unwrap()
     };
     let basic = |id: &str| {
         let both = Base64::encode_string(format!("{id}:").as_bytes());
@@ -112,10 +90,7 @@ fn token_requests_may_name_the_client_in_a_header_and_may_be_json() {
     assert_eq!(tokens["scope"], "mcp mcp:shop");
     let form = json!({ "grant_type": "refresh_token", "refresh_token": tokens["refresh_token"] });
     assert_eq!(ask(&other, &encoded(&form))["error"], "invalid_grant");
-    assert_eq!(
-        fixture.call("shop", &ask("", &form.to_string())).body,
-        RESULT
-    );
+    assert_eq!(fixture.call("shop", &ask("", &form.to_string())).body, RESULT);
 }
 
 #[test]
@@ -126,10 +101,7 @@ fn metadata_are_also_where_older_clients_look() {
         ("oauth-authorization-server/mcp/shop", "issuer"),
     ] {
         let found = http::send("GET", &fixture.at(&format!("/.well-known/{path}")), "", "");
-        assert_eq!(
-            found.body.parse::<Value>().unwrap()[field],
-            fixture.sso_urls[0]
-        );
+        assert_eq!(found.body.parse::<Value>().unwrap()[field], fixture.sso_urls[0]);
     }
 }
 
@@ -144,9 +116,7 @@ fn a_prefix_allows_paths_below_it_on_its_host_and_a_refused_address_is_named() {
     ] {
         let id = &fixture.register("Agent", &[allowed])["client_id"];
         let own = json!({ "client_id": id, "redirect_uri": allowed });
-        let back = fixture
-            .browser("ann")
-            .go(&fixture.address("shop", &own), allowed);
+        let back = fixture.browser("ann").go(&fixture.address("shop", &own), allowed);
         let tokens = fixture.redeem(&query(back.header("location")), &own);
         assert_eq!(fixture.call("shop", &tokens).body, RESULT);
     }
@@ -168,11 +138,7 @@ fn a_prefix_allows_paths_below_it_on_its_host_and_a_refused_address_is_named() {
     }
     // A rejected address is logged even if another address lets the registration succeed.
     fixture.register("Agent", &[CALLBACK, "https://hosted.example/back"]);
-    assert!(
-        fixture.nodes[0]
-            .log()
-            .contains("https://hosted.example/back")
-    );
+    assert!(fixture.nodes[0].log().contains("https://hosted.example/back"));
 }
 
 #[test]
@@ -181,38 +147,15 @@ fn the_public_address_may_have_a_path_which_a_proxy_removes_or_leaves() {
     let fixture = SsoFixture::start(1, &format!("url = \"{url}/\"\n"));
     let get = |path: &str| http::send("GET", &fixture.at(path), "", "");
     for (path, field, value) in [
-        (
-            "/.well-known/oauth-authorization-server/tools/tollbook",
-            "issuer",
-            "",
-        ),
-        (
-            "/tools/tollbook/.well-known/openid-configuration",
-            "token_endpoint",
-            "/token",
-        ),
-        (
-            "/.well-known/oauth-protected-resource/tools/tollbook/mcp/shop",
-            "resource",
-            "/mcp/shop",
-        ),
-        (
-            "/.well-known/oauth-protected-resource/mcp/shop",
-            "resource",
-            "/mcp/shop",
-        ),
+        ("/.well-known/oauth-authorization-server/tools/tollbook", "issuer", ""),
+        ("/tools/tollbook/.well-known/openid-configuration", "token_endpoint", "/token"),
+        ("/.well-known/oauth-protected-resource/tools/tollbook/mcp/shop", "resource", "/mcp/shop"),
+        ("/.well-known/oauth-protected-resource/mcp/shop", "resource", "/mcp/shop"),
     ] {
-        assert_eq!(
-            get(path).body.parse::<Value>().unwrap()[field],
-            format!("{url}{value}")
-        );
+        assert_eq!(get(path).body.parse::<Value>().unwrap()[field], format!("{url}{value}"));
     }
     assert_eq!(get("/tools/tollbook2/me/").status(), 404);
-    assert!(
-        get("/tools/tollbook/me/")
-            .body
-            .contains(r#"src="../console/me.js""#)
-    );
+    assert!(get("/tools/tollbook/me/").body.contains(r#"src="../console/me.js""#));
 
     let mut browser = fixture.browser("ann");
     let address = fixture.address("", &json!({ "resource": format!("{url}/mcp/shop") }));
@@ -220,21 +163,11 @@ fn the_public_address_may_have_a_path_which_a_proxy_removes_or_leaves() {
     assert!(page.body.contains(r#"action="/tools/tollbook/authorize""#));
     let onward = browser.decide(&page, "continue");
     let answer = browser.send("GET", onward.header("location"), "");
-    let path = answer
-        .header("location")
-        .strip_prefix("http://127.0.0.1:9")
-        .unwrap();
-    let back = query(
-        browser
-            .send("GET", &fixture.at(path), "")
-            .header("location"),
-    );
+    let path = answer.header("location").strip_prefix("http://127.0.0.1:9").unwrap();
+    let back = query(browser.send("GET", &fixture.at(path), "").header("location"));
     assert_eq!(back["iss"], url);
     let tokens = fixture.redeem(&back, &json!({}));
     for path in ["/mcp/shop", "/tools/tollbook/mcp/shop"] {
-        assert_eq!(
-            http::call(&fixture.at(path), word(&tokens["access_token"])).body,
-            RESULT
-        );
+        assert_eq!(http::call(&fixture.at(path), word(&tokens["access_token"])).body, RESULT);
     }
 }

@@ -46,10 +46,7 @@ fn the_consent_page_has_the_documents_host_and_is_as_fresh_as_its_headers_ask() 
     assert!(!consent_page(&fixture).contains("published by"));
     for (headers, name) in [
         ("", "Old"),
-        (
-            "Cache-Control: public, max-age=900\r\nExpires: 0\r\n",
-            "Old",
-        ),
+        ("Cache-Control: public, max-age=900\r\nExpires: 0\r\n", "Old"),
         ("Expires: Fri, 01 Jan 2100 00:00:00 GMT\r\n", "Old"),
         ("Cache-Control: No-Store\r\n", "New"),
         ("Cache-Control: max-age=900, no-cache\r\n", "New"),
@@ -134,18 +131,12 @@ fn a_document_with_any_credential_is_not_taken_for_a_public_client() {
     let methods = "token_endpoint_auth_methods_supported";
     let unlisted = fixture.provider.url.replace("127.0.0.1", "localhost");
     for (changes, why) in [
-        (
-            json!({ method: "client_secret_basic" }),
-            "cannot authenticate",
-        ),
+        (json!({ method: "client_secret_basic" }), "cannot authenticate"),
         (json!({ method: "tls_client_auth" }), "cannot authenticate"),
         (json!({ method: ["none"] }), "cannot authenticate"),
         (json!({ "client_secret": "s" }), "cannot authenticate"),
         (json!({ method: "private_key_jwt" }), "must publish a key"),
-        (
-            json!({ methods: ["private_key_jwt"] }),
-            "must publish a key",
-        ),
+        (json!({ methods: ["private_key_jwt"] }), "must publish a key"),
         (json!({ "jwks_uri": unlisted }), "client_documents"),
     ] {
         *fields.lock() = changes;

@@ -28,10 +28,7 @@ pub(super) fn proof(fixture: &SsoFixture, key: &JwsKey, path: &str, token: Optio
 }
 
 fn ask_for_tokens(fixture: &SsoFixture, proof: &str, form: &Value) -> Value {
-    http::send("POST", &fixture.at("/token"), proof, &encoded(form))
-        .body
-        .parse()
-        .unwrap()
+    http::send("POST", &fixture.at("/token"), proof, &encoded(form)).body.parse().unwrap()
 }
 
 fn sign_in(fixture: &SsoFixture, proof: &str) -> Value {
@@ -56,9 +53,7 @@ fn a_bound_token_needs_its_key_and_each_proof_works_once_in_the_whole_cluster() 
     };
     let once = proof(&fixture, &key, "/mcp/shop", Some(token));
     let bodies = std::thread::scope(|scope| {
-        [(); 12]
-            .map(|()| scope.spawn(|| call(&once)))
-            .map(|it| it.join().unwrap())
+        [(); 12].map(|()| scope.spawn(|| call(&once))).map(|it| it.join().unwrap())
     });
     let count = |part| bodies.iter().filter(|body| body.contains(part)).count();
     assert_eq!([count(RESULT), count("used before")], [1, 11], "{bodies:?}");
@@ -70,38 +65,20 @@ fn a_bound_token_needs_its_key_and_each_proof_works_once_in_the_whole_cluster() 
     for (header, reason) in [
         (String::new(), "dpop_missing"),
         (once, "dpop_replayed"),
-        (
-            proof(&fixture, &thief, "/mcp/shop", Some(token)),
-            "dpop_key",
-        ),
+        (proof(&fixture, &thief, "/mcp/shop", Some(token)), "dpop_key"),
         (proof(&fixture, &key, "/mcp/", Some(token)), "dpop_target"),
         ("DPoP: a.b.c\r\n".to_owned(), "dpop_invalid"),
     ] {
         assert_has(&call(&header), "DPoP proof");
-        eventually(|| {
-            fixture
-                .records("deny_auth")
-                .into_iter()
-                .find(|it| it["reason"] == reason)
-        });
+        eventually(|| fixture.records("deny_auth").into_iter().find(|it| it["reason"] == reason));
     }
     let form = json!({"grant_type": "refresh_token", "refresh_token": tokens["refresh_token"]});
-    for header in [
-        String::new(),
-        first,
-        proof(&fixture, &thief, "/token", None),
-    ] {
-        assert_eq!(
-            ask_for_tokens(&fixture, &header, &form)["error"],
-            "invalid_dpop_proof"
-        );
+    for header in [String::new(), first, proof(&fixture, &thief, "/token", None)] {
+        assert_eq!(ask_for_tokens(&fixture, &header, &form)["error"], "invalid_dpop_proof");
     }
     let next = ask_for_tokens(&fixture, &proof(&fixture, &key, "/token", None), &form);
     assert_eq!(next["token_type"], "DPoP", "{next}");
-    assert_eq!(
-        fixture.call("shop", &fixture.sign_in("bob", "shop")).body,
-        RESULT
-    );
+    assert_eq!(fixture.call("shop", &fixture.sign_in("bob", "shop")).body, RESULT);
 }
 
 #[test]
@@ -128,10 +105,7 @@ fn a_code_that_names_a_key_is_redeemed_only_with_that_key() {
     });
     let redeem = |key| ask_for_tokens(&fixture, &proof(&fixture, key, "/token", None), &form);
     let other = new_key();
-    assert_eq!(
-        ask_for_tokens(&fixture, "", &form)["error"],
-        "invalid_grant"
-    );
+    assert_eq!(ask_for_tokens(&fixture, "", &form)["error"], "invalid_grant");
     assert_eq!(redeem(&other)["error"], "invalid_grant");
     assert_eq!(redeem(&key)["token_type"], "DPoP");
     assert_has(word(&redeem(&key)["error_description"]), "used before");

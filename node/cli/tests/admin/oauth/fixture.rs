@@ -63,10 +63,7 @@ impl SsoFixture {
         }
         let shop = mock::serve(|_| mock::response(200, "", mock::RESULT));
         fixture.admin(&["server", "add", "shop", "--url", &shop]);
-        fixture.nodes[0].run_with(
-            &["credential", "set", "sign-in", "--from=env:VALUE"],
-            SECRET,
-        );
+        fixture.nodes[0].run_with(&["credential", "set", "sign-in", "--from=env:VALUE"], SECRET);
         fixture.apply(&json!({}));
         fixture.client = word(&fixture.register("Agent", &[CALLBACK])["client_id"]).to_owned();
         fixture
@@ -110,10 +107,7 @@ impl SsoFixture {
 
     pub(crate) fn register(&self, name: &str, addresses: &[&str]) -> Value {
         let wish = json!({ "client_name": name, "redirect_uris": addresses });
-        http::send("POST", &self.at("/register"), "", &wish.to_string())
-            .body
-            .parse()
-            .unwrap()
+        http::send("POST", &self.at("/register"), "", &wish.to_string()).body.parse().unwrap()
     }
 
     /// The authorization URL that a client would open, with `changes` applied to its query.
@@ -123,38 +117,25 @@ impl SsoFixture {
             "code_challenge": challenge(VERIFIER), "code_challenge_method": "S256",
             "resource": format!("{}/mcp/{server}", self.sso_urls[0]), "state": "of the client",
         });
-        format!(
-            "{}/authorize?{}",
-            self.sso_urls[0],
-            encoded(&with(asked, changes))
-        )
+        format!("{}/authorize?{}", self.sso_urls[0], encoded(&with(asked, changes)))
     }
 
     /// Authorizes in a browser, and returns the query of the redirect back to the client.
     pub(crate) fn authorize(&self, user: &str, server: &str) -> Value {
-        let back = self
-            .browser(user)
-            .go(&self.address(server, &json!({})), CALLBACK);
+        let back = self.browser(user).go(&self.address(server, &json!({})), CALLBACK);
         assert_eq!(back.status(), 303, "{back:?}");
         query(back.header("location"))
     }
 
     pub(crate) fn post(&self, path: &str, form: &Value) -> Value {
         let form = with(json!({ "client_id": self.client }), form);
-        let answer: Value = http::send("POST", &self.at(path), "", &encoded(&form))
-            .body
-            .parse()
-            .unwrap();
-        let secrets = [
-            &form["code"],
-            &answer["access_token"],
-            &answer["refresh_token"],
-        ];
-        self.provider.state().secrets.extend(
-            secrets
-                .iter()
-                .filter_map(|one| one.as_str().map(str::to_owned)),
-        );
+        let answer: Value =
+            http::send("POST", &self.at(path), "", &encoded(&form)).body.parse().unwrap();
+        let secrets = [&form["code"], &answer["access_token"], &answer["refresh_token"]];
+        self.provider
+            .state()
+            .secrets
+            .extend(secrets.iter().filter_map(|one| one.as_str().map(str::to_owned)));
         self.nodes[0].note(word(&answer["error_description"]).as_bytes());
         answer
     }
@@ -175,34 +156,19 @@ impl SsoFixture {
     }
 
     pub(crate) fn refresh(&self, tokens: &Value) -> Value {
-        let token = tokens["refresh_token"]
-            .as_str()
-            .unwrap_or_else(|| panic!("{tokens}"));
-        self.post(
-            "/token",
-            &json!({ "grant_type": "refresh_token", "refresh_token": token }),
-        )
+        let token = tokens["refresh_token"].as_str().unwrap_or_else(|| panic!("{tokens}"));
+        self.post("/token", &json!({ "grant_type": "refresh_token", "refresh_token": token }))
     }
 
     pub(crate) fn call(&self, server: &str, tokens: &Value) -> Message {
-        let token = tokens["access_token"]
-            .as_str()
-            .unwrap_or_else(|| panic!("{tokens}"));
+        let token = tokens["access_token"].as_str().unwrap_or_else(|| panic!("{tokens}"));
         http::call(&self.at(&format!("/mcp/{server}")), token)
     }
 
     /// Adds a server and returns a grant for it with a static token.
     pub(crate) fn add(&self, name: &str, url: &str, more: &[&str]) -> Value {
         self.admin(&[&["server", "add", name, "--url", url], more].concat());
-        self.admin(&[
-            "grant",
-            "create",
-            name,
-            "--server",
-            name,
-            "--policy=all",
-            "--owner=sam",
-        ])
+        self.admin(&["grant", "create", name, "--server", name, "--policy=all", "--owner=sam"])
     }
 
     /// The grant's endpoint at the given node.
@@ -254,10 +220,7 @@ impl SsoFixture {
         }
         stderr.read_to_string(&mut said).unwrap();
         self.nodes[0].note(said.as_bytes());
-        Output {
-            stderr: said.into(),
-            ..child.wait_with_output().unwrap()
-        }
+        Output { stderr: said.into(), ..child.wait_with_output().unwrap() }
     }
 
     pub(crate) fn records(&self, kind: &str) -> Vec<Value> {
@@ -265,8 +228,7 @@ impl SsoFixture {
             .unwrap()
             .map_while(Result::ok);
         let all = all.map(|(_, bytes)| serde_json::from_slice::<Value>(&bytes).unwrap());
-        all.filter(|record| record["k"] == kind || record["action"] == kind)
-            .collect()
+        all.filter(|record| record["k"] == kind || record["action"] == kind).collect()
     }
 
     /// Checks that the audit log is valid, and that no file contains a token, code, verifier or

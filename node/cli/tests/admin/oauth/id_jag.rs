@@ -49,10 +49,7 @@ impl IdJagFixture {
     fn trust(&self, name: &str, issuer: &str) {
         let (x, y) = self.provider.public_key().as_ref()[1..].split_at(32);
         let key = json!({ "kty": "EC", "crv": "P-256", "x": base64(x), "y": base64(y) });
-        let (file, url) = (
-            self.sso.file(&json!({ "keys": [key] })),
-            &self.sso.sso_urls[0],
-        );
+        let (file, url) = (self.sso.file(&json!({ "keys": [key] })), &self.sso.sso_urls[0]);
         let add = ["issuer", "add", name, "--use=id_jag", "--issuer", issuer];
         let more = ["--audience", url, "--jwks-file", &file];
         self.sso.admin(&[&add[..], &more].concat());
@@ -69,10 +66,7 @@ impl IdJagFixture {
             "sub": "id-of-ann", "email": "ann", "groups": ["staff"], "jti": random_text(),
             "resource": self.resource("shop"), "iat": now_seconds(), "exp": now_seconds() + 300,
         });
-        let parts = [
-            json!({ "alg": "ES256", "typ": kind }),
-            with(claims, changes),
-        ];
+        let parts = [json!({ "alg": "ES256", "typ": kind }), with(claims, changes)];
         let message = parts.map(|part| base64(part.to_string())).join(".");
         let signature = self.provider.sign(&SystemRandom::new(), message.as_bytes());
         format!("{message}.{}", base64(signature.unwrap()))
@@ -80,10 +74,7 @@ impl IdJagFixture {
 
     fn present(&self, jag: &str, headers: &str, more: &Value) -> Value {
         let client = authentication(&self.sso.sso_urls[0], &self.client, &json!({}));
-        let form = with(
-            client,
-            &json!({ "grant_type": JWT_BEARER, "assertion": jag }),
-        );
+        let form = with(client, &json!({ "grant_type": JWT_BEARER, "assertion": jag }));
         token_request(&self.sso.at("/token"), headers, &with(form, more))
     }
 
@@ -109,10 +100,7 @@ fn an_id_jag_gives_the_grant_of_a_browser_sign_in_until_its_issuer_goes() {
     let tokens = fixture.present(&jag, "", &usual);
     assert_eq!(tokens["resource"], fixture.resource("shop"), "{tokens}");
     assert_eq!(tokens["refresh_token"], Value::Null);
-    let (again, browser) = (
-        fixture.present(&jag, "", &usual),
-        sso.sign_in("ann", "shop"),
-    );
+    let (again, browser) = (fixture.present(&jag, "", &usual), sso.sign_in("ann", "shop"));
     for tokens in [&tokens, &tokens, &tokens, &again, &browser] {
         assert_eq!(sso.call("shop", tokens).body, RESULT);
     }
@@ -184,22 +172,10 @@ fn the_token_is_restricted_to_the_resource_and_scope_of_the_id_jag() {
     let (both, all) = ([&fixture.resource("shop"), &notes], fixture.resource(""));
     for (changes, asked, statuses) in [
         (json!({}), json!({}), [200, 401]),
-        (
-            json!({ "resource": both }),
-            json!({ "resource": notes }),
-            [401, 200],
-        ),
+        (json!({ "resource": both }), json!({ "resource": notes }), [401, 200]),
         (json!({ "resource": all }), json!({}), [200, 200]),
-        (
-            json!({ "resource": all, "scope": "mcp mcp:notes" }),
-            json!({}),
-            [401, 200],
-        ),
-        (
-            json!({ "resource": null }),
-            json!({ "resource": notes }),
-            [401, 200],
-        ),
+        (json!({ "resource": all, "scope": "mcp mcp:notes" }), json!({}), [401, 200]),
+        (json!({ "resource": null }), json!({ "resource": notes }), [401, 200]),
     ] {
         let tokens = fixture.present(&fixture.sign(ID_JAG, &changes), "", &asked);
         let found = ["shop", "notes"].map(|server| sso.call(server, &tokens).status());
@@ -208,16 +184,8 @@ fn the_token_is_restricted_to_the_resource_and_scope_of_the_id_jag() {
     for (changes, asked, error) in [
         (json!({}), json!({ "resource": notes }), "invalid_target"),
         (json!({}), json!({ "resource": all }), "invalid_target"),
-        (
-            json!({ "resource": "https://other.example/mcp" }),
-            usual.clone(),
-            "invalid_target",
-        ),
-        (
-            json!({ "scope": "mcp:notes" }),
-            usual.clone(),
-            "invalid_scope",
-        ),
+        (json!({ "resource": "https://other.example/mcp" }), usual.clone(), "invalid_target"),
+        (json!({ "scope": "mcp:notes" }), usual.clone(), "invalid_scope"),
         (json!({ "scope": "chat.read" }), usual, "invalid_scope"),
     ] {
         let response = fixture.present(&fixture.sign(ID_JAG, &changes), "", &asked);
@@ -236,11 +204,7 @@ fn a_name_stays_with_its_account_and_a_barred_user_gets_nothing() {
 
     sso.admin(&["lock", "add", "--user=ann", "--reason=test"]);
     fixture.assert_invalid(&usual, "lock");
-    sso.admin(&[
-        "lock",
-        "remove",
-        word(&sso.admin(&["lock", "list"])[0]["id"]),
-    ]);
+    sso.admin(&["lock", "remove", word(&sso.admin(&["lock", "list"])[0]["id"])]);
     sso.admin(&["grant", "revoke", word(&intents(sso, 1)[0]["grant"])]);
     assert_ends(sso, &tokens);
     fixture.assert_invalid(&usual, "user allow");

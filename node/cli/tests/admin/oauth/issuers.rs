@@ -149,10 +149,7 @@ fn a_service_account_gets_its_tokens_without_a_browser() {
     let grant = fixture.add("s", &issuer.server, &[]);
     let app = [LOOPBACK, "--client-id=gate", "--client-secret=env:SECRET"];
     let refused = fixture.connect("s", &app);
-    assert!(
-        text(&refused.stderr).contains("`--client-credentials`"),
-        "{refused:?}"
-    );
+    assert!(text(&refused.stderr).contains("`--client-credentials`"), "{refused:?}");
     let more = ["--client-credentials", "--parameter=audience=stock-api"];
     let output = fixture.connect("s", &[&app[..], &more].concat());
     assert!(output.status.success(), "{output:?}");
@@ -161,19 +158,9 @@ fn a_service_account_gets_its_tokens_without_a_browser() {
     assert_eq!(issuer.state().asked[1]["audience"], "stock-api");
 
     // Tokens that have just replaced rejected ones are not renewed again, so start with new ones.
-    assert!(
-        fixture
-            .connect("s", &[&app[..], &more].concat())
-            .status
-            .success()
-    );
+    assert!(fixture.connect("s", &[&app[..], &more].concat()).status.success());
     issuer.state().access.clear();
-    responds(
-        &issuer,
-        "/token",
-        401,
-        &json!({ "error": "invalid_client" }),
-    );
+    responds(&issuer, "/token", 401, &json!({ "error": "invalid_client" }));
     // A service account has no refresh token to lose, so one rejection does not sign it out.
     let refused = fixture.call_by(&grant).body;
     assert!(refused.contains("try again later"), "{refused}");

@@ -20,40 +20,25 @@ fn as_user(fixture: &SsoFixture, user: &str, line: &str) -> Command {
 
 fn run(fixture: &SsoFixture, user: &str, line: &str) -> (i32, String) {
     let output = as_user(fixture, user, line).output().unwrap();
-    (
-        output.status.code().unwrap(),
-        text(&output.stdout) + &text(&output.stderr),
-    )
+    (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
 }
 
 /// Signs in at the last node. Returns the exit code and what was printed.
 pub(super) fn login(fixture: &SsoFixture, user: &str, flags: &str) -> (i32, String) {
     let address = fixture.nodes.last().unwrap().address("admin");
     let mut command = as_user(fixture, user, &format!("login{flags} --addr {address}"));
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let (mut stderr, mut said) = (BufReader::new(child.stderr.take().unwrap()), String::new());
     for _ in 0..2 {
         stderr.read_line(&mut said).unwrap();
     }
-    let page = fixture
-        .browser(user)
-        .go(said.lines().last().unwrap(), "/callback");
+    let page = fixture.browser(user).go(said.lines().last().unwrap(), "/callback");
     if flags.is_empty() {
         http::send("GET", page.header("location"), "", "");
     } else {
-        let code = Regex::new("<code>(.+?)</code>")
-            .unwrap()
-            .captures(&page.body);
-        writeln!(
-            child.stdin.take().unwrap(),
-            " {}\r",
-            &code.expect(&page.body)[1]
-        )
-        .unwrap();
+        let code = Regex::new("<code>(.+?)</code>").unwrap().captures(&page.body);
+        writeln!(child.stdin.take().unwrap(), " {}\r", &code.expect(&page.body)[1]).unwrap();
     }
     stderr.read_to_string(&mut said).unwrap();
     let output = child.wait_with_output().unwrap();
@@ -101,11 +86,7 @@ fn a_pasted_code_works_and_the_token_ends_with_logout_or_the_account() {
     let fixture = with_roles(1);
     for user in ["ann", "bob"] {
         let (code, said) = login(&fixture, user, " --headless");
-        assert_eq!(
-            (code, run(&fixture, user, "server list").0),
-            (0, 0),
-            "{said}"
-        );
+        assert_eq!((code, run(&fixture, user, "server list").0), (0, 0), "{said}");
     }
     let files = std::fs::read_dir(fixture.home.path().join("ann/tollbook")).unwrap();
     let mut saved = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap());
@@ -134,11 +115,7 @@ fn a_user_without_a_rule_gets_no_token_and_an_assigned_role_wins() {
 #[test]
 fn one_administrator_gets_no_lasting_token_from_a_login_and_no_other_role_from_the_rules() {
     let fixture = with_roles(1);
-    for (user, role) in [
-        ("ann", "administrator"),
-        ("bob", "approver"),
-        ("cat", "approver"),
-    ] {
+    for (user, role) in [("ann", "administrator"), ("bob", "approver"), ("cat", "approver")] {
         fixture.admin(&["role", "add", user, "--role", role]);
     }
     fixture.admin(&["two-person", "everything"]);
@@ -154,10 +131,7 @@ fn an_export_has_the_sso_rules_but_no_role_or_grant_that_came_from_them() {
     assert_eq!(login(&source, "ann", "").0, 0);
     source.sign_in("ann", "shop");
     let exported = source.admin(&["export"]);
-    assert!(
-        exported["roles"].is_null() && exported["grants"].is_null(),
-        "{exported}"
-    );
+    assert!(exported["roles"].is_null() && exported["grants"].is_null(), "{exported}");
     assert_eq!(exported["sso"]["roles"][0]["role"], "administrator");
     let file = source.file(&exported);
     source.admin(&["plan", &file, "--prune"]);

@@ -13,13 +13,12 @@ use super::fixture::{ALWAYS_ASKS, SsoFixture};
 /// Makes the issuer give this response at one path.
 pub(super) fn responds(issuer: &Issuer, path: &'static str, status: u16, body: &Value) {
     let response = mock::response(status, "", &body.to_string());
-    issuer.state().front = Some(Arc::new(move |request, own| {
-        if request.target() == path {
-            response.clone()
-        } else {
-            own()
-        }
-    }));
+    issuer.state().front =
+        Some(Arc::new(
+            move |request, own| {
+                if request.target() == path { response.clone() } else { own() }
+            },
+        ));
 }
 
 #[test]
@@ -48,11 +47,7 @@ fn the_log_has_the_providers_reason_without_the_secrets_that_it_repeats() {
 #[test]
 fn a_trailing_slash_in_the_issuer_and_small_clock_skew_are_tolerated() {
     let fixture = SsoFixture::start(1, "");
-    let ahead = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_secs()
-        + 200;
+    let ahead = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 200;
     fixture.provider.state().habits =
         json!({ "metadata": { "issuer": "URL/" }, "claims": { "nbf": ahead } });
     let tokens = fixture.sign_in("ann", "shop");
@@ -64,31 +59,18 @@ fn a_trailing_slash_in_the_issuer_and_small_clock_skew_are_tolerated() {
     fixture.sign_in("ann", "shop");
     fixture.provider.state().habits["claims"]["nbf"] = (ahead + 3600).into();
     let back = fixture.authorize("ann", "shop");
-    assert!(
-        word(&back["error_description"]).contains("not valid yet"),
-        "{back}"
-    );
+    assert!(word(&back["error_description"]).contains("not valid yet"), "{back}");
 }
 
 #[test]
 fn a_refused_refresh_ends_the_sign_in_unless_it_is_temporary_or_about_the_gateways_secret() {
     let fixture = SsoFixture::start(1, ALWAYS_ASKS);
     for (status, code, description, ends) in [
-        (
-            400,
-            "invalid_request",
-            "Refresh token is invalid or claimed by another client.",
-            true,
-        ),
+        (400, "invalid_request", "Refresh token is invalid or claimed by another client.", true),
         (403, "unauthorized", "user is blocked", true),
         (401, "token_inactive", "", true),
         (404, "invalid_grant", "", true),
-        (
-            401,
-            "invalid_request",
-            "no refresh token for client_id",
-            true,
-        ),
+        (401, "invalid_request", "no refresh token for client_id", true),
         (401, "Unauthorized", "", false),
         (403, "Invalid_Client", "", false),
         (400, "temporarily_unavailable", "", false),
@@ -101,11 +83,7 @@ fn a_refused_refresh_ends_the_sign_in_unless_it_is_temporary_or_about_the_gatewa
         let refusal = json!({ "error": code, "error_description": description });
         responds(&fixture.provider, "/token", status, &refusal);
         let next = fixture.refresh(&tokens);
-        assert_eq!(
-            next["error"].as_str(),
-            ends.then_some("invalid_grant"),
-            "{code}: {next}"
-        );
+        assert_eq!(next["error"].as_str(), ends.then_some("invalid_grant"), "{code}: {next}");
         if ends {
             assert_eq!(fixture.call("shop", &tokens).status(), 401);
         }
@@ -147,19 +125,10 @@ fn groups_that_cannot_be_read_refuse_the_sign_in() {
         (200, json!({ "sub": "id-of-ann", "groups": "[\"staff\"]" })),
     ] {
         responds(&fixture.provider, "/userinfo", status, &body);
-        assert_eq!(
-            fixture.authorize("ann", "shop")["error"],
-            "access_denied",
-            "{body}"
-        );
+        assert_eq!(fixture.authorize("ann", "shop")["error"], "access_denied", "{body}");
     }
     // A valid response without the claim means no groups, unless `missing_groups` says otherwise.
-    responds(
-        &fixture.provider,
-        "/userinfo",
-        200,
-        &json!({ "sub": "id-of-ann" }),
-    );
+    responds(&fixture.provider, "/userinfo", 200, &json!({ "sub": "id-of-ann" }));
     assert!(!is_restricted(&fixture, &fixture.sign_in("ann", "shop")));
     restrict_staff(&fixture, &json!({ "missing_groups": "refuse" }));
     assert_eq!(fixture.authorize("ann", "shop")["error"], "access_denied");
@@ -177,27 +146,15 @@ fn claims_may_be_nested_and_their_names_may_have_dots() {
         "https://acme.example/groups": ["staff"],
         "profile": { "login": "ann" },
     } });
-    for claim in [
-        "realm_access.roles",
-        "resource_access.gate.example.roles",
-        "https://acme.example/groups",
-    ] {
-        restrict_staff(
-            &fixture,
-            &json!({ "groups": claim, "owner": "profile.login" }),
-        );
-        assert!(
-            is_restricted(&fixture, &fixture.sign_in("ann", "shop")),
-            "{claim}"
-        );
+    for claim in
+        ["realm_access.roles", "resource_access.gate.example.roles", "https://acme.example/groups"]
+    {
+        restrict_staff(&fixture, &json!({ "groups": claim, "owner": "profile.login" }));
+        assert!(is_restricted(&fixture, &fixture.sign_in("ann", "shop")), "{claim}");
     }
     for claim in ["realm_access", "email.roles"] {
         restrict_staff(&fixture, &json!({ "groups": claim }));
-        assert_eq!(
-            fixture.authorize("ann", "shop")["error"],
-            "access_denied",
-            "{claim}"
-        );
+        assert_eq!(fixture.authorize("ann", "shop")["error"], "access_denied", "{claim}");
     }
 }
 
@@ -211,12 +168,7 @@ fn a_refresh_that_brings_no_groups_keeps_the_last_known_ones_until_the_grace_end
     responds(&fixture.provider, "/userinfo", 403, &json!({}));
     let tokens = fixture.refresh(&fixture.sign_in("ann", "shop"));
     assert!(is_restricted(&fixture, &tokens));
-    responds(
-        &fixture.provider,
-        "/userinfo",
-        200,
-        &json!({ "sub": "id-of-ann" }),
-    );
+    responds(&fixture.provider, "/userinfo", 200, &json!({ "sub": "id-of-ann" }));
     let tokens = fixture.refresh(&tokens);
     assert!(is_restricted(&fixture, &tokens));
     fixture.apply(&json!({ "grace": "1ms" }));
@@ -256,11 +208,7 @@ fn groups_are_read_again_when_the_rules_name_another_claim() {
 fn the_default_scopes_are_those_that_the_rules_need_and_the_provider_lists() {
     let fixture = SsoFixture::start(1, "");
     for (owner, listed, asked) in [
-        (
-            "email",
-            json!(["openid", "email", "profile"]),
-            "openid email",
-        ),
+        ("email", json!(["openid", "email", "profile"]), "openid email"),
         ("sub", Value::Null, "openid email offline_access"),
         (
             "preferred_username",
@@ -309,10 +257,7 @@ fn tokens_that_list_hundreds_of_groups_are_stored_renewed_and_sealed_again() {
     describe(550, 40_000);
     let tokens = fixture.sign_in("ann", "shop");
     fixture.admin(&["seal", "rotate"]);
-    assert_eq!(
-        fixture.call("shop", &fixture.refresh(&tokens)).body,
-        mock::RESULT
-    );
+    assert_eq!(fixture.call("shop", &fixture.refresh(&tokens)).body, mock::RESULT);
     // One provider refresh for redeeming the code, and one for the client's refresh.
     assert_eq!(fixture.provider.renewals(), 2);
     for (count, token_bytes, limit) in [(700, 40, "32 KiB"), (1, 140_000, "128 KiB")] {

@@ -18,10 +18,7 @@ fn cases(kind: &str) -> Vec<Value> {
 }
 
 fn refused(output: &Output, why: &str) {
-    assert!(
-        !output.status.success() && text(&output.stderr).contains(why),
-        "{why}: {output:?}"
-    );
+    assert!(!output.status.success() && text(&output.stderr).contains(why), "{why}: {output:?}");
 }
 
 #[test]
@@ -29,9 +26,7 @@ fn wrong_requests_of_clients_and_wrong_answers_of_the_provider_store_nothing() {
     let fixture = SsoFixture::start(1, "requests_per_second = 100000");
     let before = fixture.records("admin");
     for case in cases("requests") {
-        let answer = fixture
-            .browser("ann")
-            .send("GET", &fixture.address("shop", &case[0]), "");
+        let answer = fixture.browser("ann").send("GET", &fixture.address("shop", &case[0]), "");
         let back = query(answer.header("location"));
         assert_eq!(back["error"].as_str().unwrap_or("page"), case[1], "{case}");
         assert!(
@@ -41,14 +36,8 @@ fn wrong_requests_of_clients_and_wrong_answers_of_the_provider_store_nothing() {
     }
     let twice = fixture.address("shop", &json!({})) + "&redirect_uri=x";
     assert_eq!(http::send("GET", &twice, "", "").status(), 400);
-    assert_eq!(
-        fixture.register("x", &["https://other.example/"])["error"],
-        "invalid_redirect_uri"
-    );
-    assert_eq!(
-        fixture.register("x", &[CALLBACK; 120])["error"],
-        "invalid_client_metadata"
-    );
+    assert_eq!(fixture.register("x", &["https://other.example/"])["error"], "invalid_redirect_uri");
+    assert_eq!(fixture.register("x", &[CALLBACK; 120])["error"], "invalid_client_metadata");
     for case in cases("providers") {
         fixture.provider.state().habits = case[0].clone();
         let back = fixture.authorize("ann", "shop");
@@ -83,33 +72,19 @@ fn consent_counts_once_and_in_its_own_browser_only() {
         page.body.contains("<bdi>&lt;b&gt;x&quot;</bdi>")
             && page.body.contains("an application on this computer")
     );
-    assert!(
-        page.header("content-security-policy")
-            .contains("frame-ancestors 'none'")
-    );
-    assert!(
-        page.header("set-cookie")
-            .ends_with("; Path=/; HttpOnly; SameSite=Lax")
-    );
+    assert!(page.header("content-security-policy").contains("frame-ancestors 'none'"));
+    assert!(page.header("set-cookie").ends_with("; Path=/; HttpOnly; SameSite=Lax"));
 
     other.send("GET", &address, "");
     assert_eq!(other.decide(page, "continue").status(), 400);
-    assert_eq!(
-        query(own.decide(&pages[2], "cancel").header("location"))["error"],
-        "access_denied"
-    );
+    assert_eq!(query(own.decide(&pages[2], "cancel").header("location"))["error"], "access_denied");
     let onward = own.decide(page, "continue");
     assert_eq!(own.decide(page, "continue").status(), 400);
     let answer = own.send("GET", onward.header("location"), "");
     let answer = answer.header("location");
     assert_eq!(other.send("GET", answer, "").status(), 400);
-    let mixed_up = own
-        .clone()
-        .send("GET", &answer.replace("/signed-in", "/connected"), "");
-    assert_eq!(
-        query(mixed_up.header("location"))["error"],
-        "invalid_request"
-    );
+    let mixed_up = own.clone().send("GET", &answer.replace("/signed-in", "/connected"), "");
+    assert_eq!(query(mixed_up.header("location"))["error"], "invalid_request");
     assert!(query(own.send("GET", answer, "").header("location"))["code"].is_string());
     assert_eq!(own.send("GET", answer, "").status(), 400);
 }
@@ -119,13 +94,7 @@ fn an_anonymous_flood_is_rate_limited_and_does_not_block_refreshes() {
     let fixture = SsoFixture::start(1, "requests_per_second = 10");
     let tokens = fixture.sign_in("ann", "shop");
     let mut answers = (0..1000).map(|_| http::send("POST", &fixture.at("/register"), "", "{}"));
-    assert_eq!(
-        answers
-            .find(|answer| answer.status() == 429)
-            .unwrap()
-            .header("retry-after"),
-        "1"
-    );
+    assert_eq!(answers.find(|answer| answer.status() == 429).unwrap().header("retry-after"), "1");
     assert_eq!(fixture.refresh(&tokens)["token_type"], "Bearer");
 }
 
@@ -134,28 +103,13 @@ fn invalid_rules_change_nothing_and_valid_ones_load_from_utf16() {
     let fixture = SsoFixture::start(1, "");
     for case in cases("rules") {
         let file = fixture.file(&fixture.rules(&case[0]));
-        refused(
-            &fixture.nodes[0].run_with(&["sign-in", "apply", &file], ""),
-            word(&case[1]),
-        );
+        refused(&fixture.nodes[0].run_with(&["sign-in", "apply", &file], ""), word(&case[1]));
     }
-    let (file, saved) = (
-        fixture.file(&Value::Null),
-        format!("\u{feff}{:#}\r\n", fixture.rules(&json!({}))),
-    );
-    fs::write(
-        &file,
-        saved
-            .encode_utf16()
-            .flat_map(u16::to_le_bytes)
-            .collect::<Vec<u8>>(),
-    )
-    .unwrap();
+    let (file, saved) =
+        (fixture.file(&Value::Null), format!("\u{feff}{:#}\r\n", fixture.rules(&json!({}))));
+    fs::write(&file, saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
     assert_eq!(fixture.admin(&["sign-in", "apply", &file])["revision"], 1);
-    refused(
-        &Node::start().run(&["sign-in", "apply", &file]),
-        "`sso.listen`",
-    );
+    refused(&Node::start().run(&["sign-in", "apply", &file]), "`sso.listen`");
     for (group, exit, line) in [("staff", 0, "/grants/0"), ("Staff", 3, "-")] {
         let tried = tollbook()
             .args(["sign-in", "test", &file, "--owner=ann", "--group", group])
@@ -180,23 +134,16 @@ fn a_wrong_issuer_connects_nothing() {
     }
     issuer.state().habits = json!({});
     refused(&fixture.connect("s", &[]), "must be `https`");
-    refused(
-        &fixture.connect("s", &[LOOPBACK, "--parameter=state=x"]),
-        "set by the gateway",
-    );
+    refused(&fixture.connect("s", &[LOOPBACK, "--parameter=state=x"]), "set by the gateway");
     // Both by IP address and by host name.
     for host in ["https://127.0.0.1", "https://localhost"] {
         refused(
-            &fixture.connect(
-                "s",
-                &["--issuer", &issuer.url.replace("http://127.0.0.1", host)],
-            ),
+            &fixture.connect("s", &["--issuer", &issuer.url.replace("http://127.0.0.1", host)]),
             "private address",
         );
     }
-    issuer.state().front = Some(Arc::new(|_, _| {
-        format!("HTTP/1.1 200 OK\r\n\r\n{}", " ".repeat(1 << 20))
-    }));
+    issuer.state().front =
+        Some(Arc::new(|_, _| format!("HTTP/1.1 200 OK\r\n\r\n{}", " ".repeat(1 << 20))));
     refused(&fixture.connect("s", &flags), "larger than 524288 bytes");
     assert_eq!(fixture.records("admin"), before);
 

@@ -41,17 +41,8 @@ impl ScimFixture {
             "Authorization: Bearer {}\r\nContent-Type: application/scim+json\r\n",
             self.token
         );
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
-        http::send(
-            method,
-            &self.sso.at(&format!("/scim/v2{path}")),
-            &headers,
-            &body,
-        )
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        http::send(method, &self.sso.at(&format!("/scim/v2{path}")), &headers, &body)
     }
 
     fn get(&self, path: &str) -> Value {
@@ -69,11 +60,7 @@ impl ScimFixture {
 
     fn try_patch(&self, path: &str, operations: &Value) -> Message {
         let schemas = ["urn:ietf:params:scim:api:messages:2.0:PatchOp"];
-        self.send(
-            "PATCH",
-            path,
-            &json!({ "schemas": schemas, "Operations": operations }),
-        )
+        self.send("PATCH", path, &json!({ "schemas": schemas, "Operations": operations }))
     }
 
     fn patch(&self, path: &str, operations: &Value) {
@@ -82,10 +69,7 @@ impl ScimFixture {
     }
 
     fn set_active(&self, user: &str, active: &str) {
-        self.patch(
-            user,
-            &json!([{ "op": "Replace", "path": "active", "value": active }]),
-        );
+        self.patch(user, &json!([{ "op": "Replace", "path": "active", "value": active }]));
     }
 
     /// Provisions `sam` in the group `Helpdesk`. Returns the paths of both, and the user's ID.
@@ -96,14 +80,7 @@ impl ScimFixture {
     }
 
     fn grant_for_sam(&self) -> Value {
-        let words = [
-            "grant",
-            "create",
-            "own",
-            "--server=shop",
-            "--policy=all",
-            "--owner=sam",
-        ];
+        let words = ["grant", "create", "own", "--server=shop", "--policy=all", "--owner=sam"];
         self.sso.admin(&words)
     }
 
@@ -138,29 +115,16 @@ fn after_a_deactivation_no_node_accepts_any_token_of_the_user() {
         assert_all(&tokens, 200, 0);
         scim.set_active(&user, "False");
         assert_all(&tokens, 403, 5);
-        assert_has(
-            word(&sso.refresh(&tokens)["error_description"]),
-            "suspended",
-        );
-        assert_has(
-            word(&sso.authorize("sam", "shop")["error_description"]),
-            "suspended",
-        );
+        assert_has(word(&sso.refresh(&tokens)["error_description"]), "suspended");
+        assert_has(word(&sso.authorize("sam", "shop")["error_description"]), "suspended");
         assert_eq!(sso.admin(&["user", "list"])[0]["suspended"], true);
         scim.set_active(&user, "True");
         tokens = sso.refresh(&tokens);
     }
     assert_eq!(scim.send("DELETE", &user, &Value::Null).status(), 204);
     assert_all(&tokens, 403, 5);
-    assert_has(
-        &stdout(&sso.nodes[0].run(&["user", "show", "sam"])),
-        "suspended",
-    );
-    eventually(|| {
-        sso.records("deny_auth")
-            .into_iter()
-            .find(|it| it["reason"] == "suspended")
-    });
+    assert_has(&stdout(&sso.nodes[0].run(&["user", "show", "sam"])), "suspended");
+    eventually(|| sso.records("deny_auth").into_iter().find(|it| it["reason"] == "suspended"));
     let dir = sso.nodes[0].dir.to_str().unwrap();
     eventually(|| {
         (code(&sso.nodes[0].run_with(&["audit", "recheck", dir], "")) == 0).then_some(())
@@ -188,14 +152,9 @@ fn a_deactivation_ends_a_call_in_flight() {
     });
     let grant = scim.sso.add("slow", &url, &[]);
     let call = http::begin_call(word(&grant["endpoint"]), word(&grant["token"]));
-    let _unanswered = arrivals
-        .recv_timeout(std::time::Duration::from_secs(60))
-        .unwrap();
+    let _unanswered = arrivals.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
     scim.set_active(&user, "False");
-    assert_has(
-        &Message::read(&call).unwrap().body,
-        "The call was cancelled",
-    );
+    assert_has(&Message::read(&call).unwrap().body, "The call was cancelled");
 }
 
 #[test]
@@ -227,10 +186,7 @@ fn a_group_change_applies_to_the_next_call_and_gives_no_role() {
 #[test]
 fn configuring_scim_needs_approval_and_no_administrator_sees_the_token() {
     let mut scim = ScimFixture::start(1);
-    let (root, bob) = (
-        scim.role("root", "administrator"),
-        scim.role("bob", "approver"),
-    );
+    let (root, bob) = (scim.role("root", "administrator"), scim.role("bob", "approver"));
     scim.sso.admin(&["two-person", "everything"]);
     let node = &scim.sso.nodes[0];
     let approve = |line: &[&str], shown: &str| {
@@ -238,24 +194,15 @@ fn configuring_scim_needs_approval_and_no_administrator_sees_the_token() {
         let said = stderr(&asked) + &stdout(&asked);
         assert_eq!(code(&asked), 75, "{said}");
         assert!(!said.contains("tbp_"), "{said}");
-        let id = &Regex::new(r"approval approve (\w+)")
-            .unwrap()
-            .captures(&said)
-            .unwrap()[1];
+        let id = &Regex::new(r"approval approve (\w+)").unwrap().captures(&said).unwrap()[1];
         assert_has(&stdout(&node.run(&["approval", "show", id, &bob])), shown);
         assert_eq!(code(&node.run(&["approval", "approve", id, &bob])), 0);
     };
     let refused = node.run(&["scim", "token", &root]);
     assert_eq!((code(&refused), stdout(&refused)), (2, String::new()));
-    approve(
-        &["scim", "enable", "--group=Finance"],
-        "groups.Finance: (none) -> Finance",
-    );
+    approve(&["scim", "enable", "--group=Finance"], "groups.Finance: (none) -> Finance");
     let new = node.json(&["scim", "token", "--generate"]);
-    approve(
-        &["scim", "token", "--token-hash", word(&new["hash"])],
-        word(&new["hash"]),
-    );
+    approve(&["scim", "token", "--token-hash", word(&new["hash"])], word(&new["hash"]));
     assert_eq!(scim.get("/Users")["status"], "401");
     scim.token = word(&new["token"]).to_owned();
     let (user, ..) = scim.sam();
@@ -275,10 +222,7 @@ fn the_setting_is_in_configuration_files_and_a_restore_keeps_a_suspension() {
     scim.set_active(&user, "False");
     let wanted = json!({ "scim": { "enabled": true, "groups": { "Helpdesk": "support" } } });
     scim.sso.admin(&["apply", &scim.sso.file(&wanted)]);
-    assert_has(
-        &stdout(&scim.sso.nodes[0].run(&["export"])),
-        "Helpdesk: support",
-    );
+    assert_has(&stdout(&scim.sso.nodes[0].run(&["export"])), "Helpdesk: support");
     let backup = scim.sso.home.path().join("backup");
     let backup = backup.to_str().unwrap();
     scim.sso.admin(&["backup", "create", backup]);
@@ -295,8 +239,5 @@ fn the_setting_is_in_configuration_files_and_a_restore_keeps_a_suspension() {
     assert_eq!(scim.get(&group)["members"][0]["value"], id);
     scim.set_active(&user, "True");
     assert_eq!(call(), 200);
-    assert_eq!(
-        scim.sso.admin(&["user", "show", "sam"])["scim_groups"],
-        json!(["support"])
-    );
+    assert_eq!(scim.sso.admin(&["user", "show", "sam"])["scim_groups"], json!(["support"]));
 }

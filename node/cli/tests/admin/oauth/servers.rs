@@ -28,9 +28,7 @@ fn assert_outage(fixture: &SsoFixture, server: &str, cause: &str) {
     let status = text(&fixture.nodes[0].run_with(&["status"], "").stdout);
     let start = format!("error[upstream]: calls to server `{server}` fail");
     assert!(
-        status
-            .lines()
-            .any(|line| line.starts_with(&start) && line.contains(cause)),
+        status.lines().any(|line| line.starts_with(&start) && line.contains(cause)),
         "{status}"
     );
 }
@@ -45,16 +43,9 @@ fn each_known_provider_is_connected_renewed_and_signed_out_of() {
         let grant = fixture.add(name, &issuer.server, &[]);
         let flags = word(&habits["flags"]).replace("URL", &issuer.url);
         let flags: Vec<&str> = flags.split_whitespace().chain([LOOPBACK]).collect();
-        assert_eq!(
-            fixture.connect(name, &[LOOPBACK]).status.success(),
-            flags.len() == 1,
-            "{name}"
-        );
+        assert_eq!(fixture.connect(name, &[LOOPBACK]).status.success(), flags.len() == 1, "{name}");
         let output = fixture.connect(name, &flags);
-        assert!(
-            text(&output.stdout).contains("connected at"),
-            "{name}: {output:?}"
-        );
+        assert!(text(&output.stdout).contains("connected at"), "{name}: {output:?}");
         issuer.state().access.clear();
         assert_eq!(fixture.call_by(&grant).body, RESULT, "{name}");
         assert_eq!(
@@ -63,10 +54,8 @@ fn each_known_provider_is_connected_renewed_and_signed_out_of() {
         );
 
         // The gateway remembers its client credentials for this issuer.
-        let again: Vec<&str> = flags
-            .into_iter()
-            .filter(|flag| !flag.starts_with("--client-"))
-            .collect();
+        let again: Vec<&str> =
+            flags.into_iter().filter(|flag| !flag.starts_with("--client-")).collect();
         assert!(fixture.connect(name, &again).status.success(), "{name}");
         issuer.state().access.clear();
         issuer.state().refresh.clear();
@@ -78,28 +67,14 @@ fn each_known_provider_is_connected_renewed_and_signed_out_of() {
                 "{name}: {refused:?}"
             );
         }
-        assert_eq!(
-            fixture.admin(&["server", "show", name])["oauth"]["status"],
-            "signed_out"
-        );
+        assert_eq!(fixture.admin(&["server", "show", name])["oauth"]["status"], "signed_out");
         assert_outage(&fixture, name, "the gateway is signed out");
         assert_eq!(issuer.renewals(), 2, "{name}");
         assert_eq!(issuer.state().ran, ["admin"]);
         issuers.push(issuer);
     }
-    assert!(
-        fixture.nodes[0]
-            .log()
-            .contains("signed out; run `tollbook server connect-oauth`")
-    );
-    assert_eq!(
-        fixture
-            .admin(&["credential", "list"])
-            .as_array()
-            .unwrap()
-            .len(),
-        1
-    );
+    assert!(fixture.nodes[0].log().contains("signed out; run `tollbook server connect-oauth`"));
+    assert_eq!(fixture.admin(&["credential", "list"]).as_array().unwrap().len(), 1);
     fixture.finish(&issuers);
 }
 
@@ -113,18 +88,14 @@ fn neither_a_failing_issuer_nor_a_refusing_server_causes_a_renewal_for_each_call
     assert_eq!(issuer.renewals(), 1);
 
     let (issuer, grant) = connected(&fixture, "failing", json!({ "life": 1 }));
-    let (tries, intents) = (
-        Arc::new(AtomicUsize::new(0)),
-        fixture.records("intent").len(),
-    );
+    let (tries, intents) = (Arc::new(AtomicUsize::new(0)), fixture.records("intent").len());
     let counted = Arc::clone(&tries);
     issuer.state().habits = json!({});
-    issuer.state().front = Some(Arc::new(move |_, own| {
-        match counted.fetch_add(1, Ordering::Relaxed) {
+    issuer.state().front =
+        Some(Arc::new(move |_, own| match counted.fetch_add(1, Ordering::Relaxed) {
             0 | 1 => mock::response(500, "", ""),
             _ => own(),
-        }
-    }));
+        }));
     sleep(Duration::from_secs(1));
     let began = Instant::now();
     while fixture.call_by(&grant).status() == 503 {
@@ -133,26 +104,14 @@ fn neither_a_failing_issuer_nor_a_refusing_server_causes_a_renewal_for_each_call
     }
     // The retries come after one second and after two more. The rejected calls used no quota.
     assert!(began.elapsed() >= Duration::from_secs(3));
-    assert_eq!(
-        (
-            tries.load(Ordering::Relaxed),
-            fixture.records("intent").len()
-        ),
-        (3, intents + 1)
-    );
+    assert_eq!((tries.load(Ordering::Relaxed), fixture.records("intent").len()), (3, intents + 1));
 }
 
 #[test]
 fn tokens_are_not_sent_to_a_new_url_and_are_deleted_even_if_revocation_fails() {
     let fixture = SsoFixture::start(1, "");
     let (issuer, grant) = connected(&fixture, "s", json!({}));
-    fixture.admin(&[
-        "server",
-        "set",
-        "s",
-        "--url",
-        &format!("{}2", issuer.server),
-    ]);
+    fixture.admin(&["server", "set", "s", "--url", &format!("{}2", issuer.server)]);
     assert!(fixture.call_by(&grant).body.contains("URL has changed"));
     assert_eq!(
         fixture.admin(&["server", "disconnect-oauth", "s"]),
@@ -182,10 +141,7 @@ fn with_each_owner_a_server_sees_only_the_callers_account() {
     assert_eq!(issuer.state().asked.len(), 2);
     let address = format!("{}/connect/s", fixture.sso_urls[0]);
     let refused = fixture.call_by(&of_sam);
-    assert!(
-        refused.status() == 503 && refused.body.contains(&address),
-        "{refused:?}"
-    );
+    assert!(refused.status() == 503 && refused.body.contains(&address), "{refused:?}");
     assert_eq!(
         ["eve", "sam"].map(|user| fixture.browser(user).go(&address, "no end").status()),
         [403, 200]
@@ -197,16 +153,10 @@ fn with_each_owner_a_server_sees_only_the_callers_account() {
     }
     fixture.call_by(&of_sam);
     assert_eq!(issuer.state().ran, ["bob", "ann", "ann", "sam"]);
-    assert_eq!(
-        fixture.admin(&["owner", "show", "bob"])["account"]["connected"],
-        json!(["s"])
-    );
+    assert_eq!(fixture.admin(&["owner", "show", "bob"])["account"]["connected"], json!(["s"]));
     fixture.admin(&["owner", "remove", "bob"]);
     assert_eq!(issuer.state().refresh.len(), 2);
-    assert_eq!(
-        fixture.admin(&["server", "disconnect-oauth", "s"])["deleted"],
-        2
-    );
+    assert_eq!(fixture.admin(&["server", "disconnect-oauth", "s"])["deleted"], 2);
     fixture.finish(&[issuer]);
 }
 

@@ -22,68 +22,38 @@ use super::fixture::{ALWAYS_ASKS, CALLBACK, SsoFixture, listener};
 #[test]
 fn each_known_client_signs_in_with_another_node_at_each_step_and_all_share_one_grant() {
     let fixture = SsoFixture::start(3, "");
-    let (url, refused) = (
-        &fixture.sso_urls[0],
-        http::call(&fixture.at("/mcp/shop/"), "none"),
-    );
-    let metadata = refused
-        .header("www-authenticate")
-        .split('"')
-        .nth(1)
-        .unwrap();
+    let (url, refused) = (&fixture.sso_urls[0], http::call(&fixture.at("/mcp/shop/"), "none"));
+    let metadata = refused.header("www-authenticate").split('"').nth(1).unwrap();
     let resource: Value = http::send("GET", metadata, "", "").body.parse().unwrap();
     assert_eq!(resource["resource"], format!("{url}/mcp/shop/"));
     assert_eq!(resource["authorization_servers"], json!([url]));
 
     let cursor = "cursor://anysphere.cursor-mcp/oauth/callback";
-    let code = [
-        "http://127.0.0.1:33418/",
-        "https://vscode.dev/redirect",
-        "https://other.example/",
-    ];
+    let code = ["http://127.0.0.1:33418/", "https://vscode.dev/redirect", "https://other.example/"];
 
     for (registered, asked) in [
-        (
-            &["http://localhost/callback"][..],
-            "http://localhost:51234/callback",
-        ),
+        (&["http://localhost/callback"][..], "http://localhost:51234/callback"),
         (&[CALLBACK, cursor], cursor),
         (&code, "http://127.0.0.1:9/"),
         (&code, code[1]),
     ] {
         let id = &fixture.register("Agent", registered)["client_id"];
         let own = json!({ "client_id": id, "redirect_uri": asked, "scope": "mcp other" });
-        let back = fixture
-            .browser("ann")
-            .go(&fixture.address("shop/", &own), asked);
+        let back = fixture.browser("ann").go(&fixture.address("shop/", &own), asked);
         let back = query(back.header("location"));
-        assert_eq!(
-            (word(&back["iss"]), word(&back["state"])),
-            (&**url, "of the client")
-        );
+        assert_eq!((word(&back["iss"]), word(&back["state"])), (&**url, "of the client"));
         let tokens = fixture.redeem(&back, &own);
-        assert!(
-            (3590..=3600).contains(&tokens["expires_in"].as_u64().unwrap()),
-            "{tokens}"
-        );
+        assert!((3590..=3600).contains(&tokens["expires_in"].as_u64().unwrap()), "{tokens}");
         for _ in &fixture.nodes {
             assert_eq!(fixture.call("shop", &tokens).body, RESULT);
         }
     }
-    let (grants, sign_ins) = (
-        fixture.admin(&["grant", "list"]),
-        fixture.admin(&["sign-in", "list", "--owner=ann"]),
-    );
+    let (grants, sign_ins) =
+        (fixture.admin(&["grant", "list"]), fixture.admin(&["sign-in", "list", "--owner=ann"]));
     assert_eq!(grants.as_array().unwrap().len(), 1);
-    assert_eq!(
-        grants[0]["name"],
-        format!("shop-{}", word(&grants[0]["id"]))
-    );
+    assert_eq!(grants[0]["name"], format!("shop-{}", word(&grants[0]["id"])));
     let intent = fixture.records("intent").remove(0);
-    assert_eq!(
-        (&intent["sign_in"], word(&intent["owner"])),
-        (&sign_ins[0]["id"], "ann")
-    );
+    assert_eq!((&intent["sign_in"], word(&intent["owner"])), (&sign_ins[0]["id"], "ann"));
 
     fixture.finish(&[]);
 }
@@ -91,24 +61,12 @@ fn each_known_client_signs_in_with_another_node_at_each_step_and_all_share_one_g
 #[test]
 fn each_token_opens_its_own_listener_and_its_own_server_and_nothing_else() {
     let fixture = SsoFixture::start(1, "");
-    let (last, grants) = (
-        fixture.sign_in("ann", "shop"),
-        fixture.admin(&["grant", "list"]),
-    );
+    let (last, grants) = (fixture.sign_in("ann", "shop"), fixture.admin(&["grant", "list"]));
     let other = fixture.add("other", &fixture.provider.server, &[]);
     assert_eq!(fixture.call("other", &last).status(), 401);
-    assert_eq!(
-        http::call(&fixture.at("/mcp/other"), word(&other["token"])).status(),
-        401
-    );
-    assert_eq!(
-        http::call(&fixture.at("/mcp/shop"), word(&last["refresh_token"])).status(),
-        401
-    );
-    assert_eq!(
-        http::call(word(&grants[0]["endpoint"]), word(&last["access_token"])).status(),
-        401
-    );
+    assert_eq!(http::call(&fixture.at("/mcp/other"), word(&other["token"])).status(), 401);
+    assert_eq!(http::call(&fixture.at("/mcp/shop"), word(&last["refresh_token"])).status(), 401);
+    assert_eq!(http::call(word(&grants[0]["endpoint"]), word(&last["access_token"])).status(), 401);
     let at_data = fixture.nodes[0].address("data") + "/.well-known/oauth-authorization-server";
     assert_eq!(http::send("GET", &at_data, "", "").status(), 404);
     let rotated = fixture.nodes[0].run_with(&["grant", "rotate", word(&grants[0]["id"])], "");
@@ -129,8 +87,7 @@ fn concurrent_refreshes_agree_and_a_stale_token_ends_the_sign_in() {
         });
         for name in ["access_token", "refresh_token"] {
             assert!(
-                all.iter()
-                    .all(|one| one[name] == all[0][name] && one[name] != tokens[name]),
+                all.iter().all(|one| one[name] == all[0][name] && one[name] != tokens[name]),
                 "{all:?}"
             );
         }
@@ -138,17 +95,8 @@ fn concurrent_refreshes_agree_and_a_stale_token_ends_the_sign_in() {
     }
     // A client that has missed two refreshes gets the newest tokens.
     let newest = fixture.refresh(&fixture.refresh(&tokens));
-    assert_eq!(
-        fixture.refresh(&tokens)["refresh_token"],
-        newest["refresh_token"]
-    );
-    assert_eq!(
-        (
-            fixture.call("shop", &newest).status(),
-            fixture.provider.renewals()
-        ),
-        (200, 0)
-    );
+    assert_eq!(fixture.refresh(&tokens)["refresh_token"], newest["refresh_token"]);
+    assert_eq!((fixture.call("shop", &newest).status(), fixture.provider.renewals()), (200, 0));
     assert_eq!(fixture.refresh(&first)["error"], "invalid_grant");
     assert_eq!(fixture.call("shop", &newest).status(), 401);
 }
@@ -174,10 +122,7 @@ fn a_sign_in_ends_by_a_second_use_by_its_client_and_by_an_administrator() {
         assert_eq!(fixture.call("shop", &tokens).status(), 401);
         assert_eq!(fixture.refresh(&tokens)["error"], "invalid_grant");
     }
-    assert_eq!(
-        ["sign_in_reused", "sign_in_end"].map(|how| fixture.records(how).len()),
-        [2, 2]
-    );
+    assert_eq!(["sign_in_reused", "sign_in_end"].map(|how| fixture.records(how).len()), [2, 2]);
     fixture.finish(&[]);
 }
 
@@ -221,10 +166,7 @@ fn a_provider_outage_blocks_users_only_after_the_grace_and_ends_no_sign_in() {
     fixture.provider.state().front = None;
     // Wait out the backoff after one failure.
     sleep(Duration::from_millis(1100));
-    assert_eq!(
-        fixture.call("shop", &fixture.refresh(&tokens)).status(),
-        200
-    );
+    assert_eq!(fixture.call("shop", &fixture.refresh(&tokens)).status(), 200);
 }
 
 #[test]
@@ -235,30 +177,14 @@ fn name_bindings_and_blocked_users_survive_a_restore() {
     let [ann, bob, _] = ["ann", "bob", "eve"].map(|user| fixture.sign_in(user, "shop"));
     let grant = &fixture.admin(&["owner", "show", "bob"])["grants"][0];
     fixture.admin(&["grant", "revoke", word(&grant["id"])]);
-    assert_eq!(
-        fixture.admin(&["owner", "remove", "ann"])["not_revoked"],
-        json!({})
-    );
-    assert!(
-        fixture
-            .provider
-            .state()
-            .refresh
-            .values()
-            .all(|(user, _)| user != "ann")
-    );
-    assert_eq!(
-        [&ann, &bob].map(|tokens| fixture.call("shop", tokens).status()),
-        [401, 401]
-    );
+    assert_eq!(fixture.admin(&["owner", "remove", "ann"])["not_revoked"], json!({}));
+    assert!(fixture.provider.state().refresh.values().all(|(user, _)| user != "ann"));
+    assert_eq!([&ann, &bob].map(|tokens| fixture.call("shop", tokens).status()), [401, 401]);
     assert!(is_out(&fixture, "ann") && is_out(&fixture, "bob"));
 
     let (old, sso_urls) = (&fixture.nodes[0], "\n[people]\nlisten = \"127.0.0.1:0\"\n");
     old.write_all();
-    let (backup, key) = (
-        old.dir.with_extension("backup"),
-        old.dir.join("keys/seal.key"),
-    );
+    let (backup, key) = (old.dir.with_extension("backup"), old.dir.join("keys/seal.key"));
     let restore = [
         "backup",
         "restore",
@@ -285,12 +211,7 @@ fn name_bindings_and_blocked_users_survive_a_restore() {
     fixture.provider.state().habits = json!({});
     fixture.admin(&["owner", "allow", "bob"]);
     for user in ["bob", "eve"] {
-        assert_eq!(
-            fixture
-                .call("shop", &fixture.sign_in(user, "shop"))
-                .status(),
-            200
-        );
+        assert_eq!(fixture.call("shop", &fixture.sign_in(user, "shop")).status(), 200);
     }
     fixture.finish(&[]);
 }
@@ -318,25 +239,15 @@ fn a_stream_outlasts_its_access_token_and_ends_with_the_account() {
     let mut stream = http::begin("GET", &fixture.at("/mcp/shop"), &headers, "");
     let mut upstream = accepted.recv_timeout(Duration::from_secs(30)).unwrap();
     Message::read(&upstream).unwrap();
-    write!(
-        upstream,
-        "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n"
-    )
-    .unwrap();
+    write!(upstream, "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n").unwrap();
     assert_eq!(Message::read(&stream).unwrap().status(), 200);
     sleep(Duration::from_millis(4500));
     assert_eq!(fixture.call("shop", &tokens).status(), 401);
     write!(upstream, ": still here\n\n").unwrap();
-    assert!(
-        BufReader::new(&stream)
-            .lines()
-            .any(|line| line.unwrap() == ": still here")
-    );
+    assert!(BufReader::new(&stream).lines().any(|line| line.unwrap() == ": still here"));
     fixture.provider.state().closed.insert("ann".to_owned());
     // Shorter than the keep-alive interval.
-    stream
-        .set_read_timeout(Some(Duration::from_secs(14)))
-        .unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(14))).unwrap();
     stream.read_to_end(&mut Vec::new()).unwrap();
     assert_eq!(fixture.records("sign_in_closed").len(), 1);
 }
@@ -350,18 +261,12 @@ fn a_client_is_known_by_its_document_only_from_a_named_host() {
         mock::response(200, "", &document.to_string())
     }) + "/client";
     let go = |id: &str| {
-        fixture.browser("ann").go(
-            &fixture.address("shop", &json!({ "client_id": id })),
-            CALLBACK,
-        )
+        fixture.browser("ann").go(&fixture.address("shop", &json!({ "client_id": id })), CALLBACK)
     };
     assert!(go(&id).body.contains("client_documents"));
     fixture.apply(&json!({ "client_documents": ["127.0.0.1"] }));
     assert_eq!(go(&format!("{id}-of-another")).status(), 401);
-    let tokens = fixture.redeem(
-        &query(go(&id).header("location")),
-        &json!({ "client_id": id }),
-    );
+    let tokens = fixture.redeem(&query(go(&id).header("location")), &json!({ "client_id": id }));
     assert_eq!(fixture.call("shop", &tokens).body, RESULT);
 }
 
@@ -382,17 +287,12 @@ fn connect_opens_the_browser_once_and_then_refreshes_by_itself() {
             .unwrap();
         let mut said = BufReader::new(child.stderr.take().unwrap()).lines();
         if round == 0 {
-            fixture
-                .browser("ann")
-                .go(&said.nth(1).unwrap().unwrap(), "no end");
+            fixture.browser("ann").go(&said.nth(1).unwrap().unwrap(), "no end");
         }
         let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"x"}}"#;
         writeln!(child.stdin.take().unwrap(), "{call}").unwrap();
         assert_eq!(said.next().transpose().unwrap(), None);
-        assert_eq!(
-            child.wait_with_output().unwrap().stdout,
-            format!("{RESULT}\n").as_bytes()
-        );
+        assert_eq!(child.wait_with_output().unwrap().stdout, format!("{RESULT}\n").as_bytes());
         // Changing the rules invalidates the saved access token.
         fixture.apply(&json!({ "access": access }));
     }

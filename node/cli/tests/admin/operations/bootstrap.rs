@@ -10,18 +10,9 @@ use super::fixture::{PackagedNode, SECRET, free_ports};
 
 fn members(node: &PackagedNode) -> Vec<(String, u64)> {
     let status = node.json("cluster status");
-    let member = |node: &Value| {
-        (
-            node["name"].as_str().unwrap().to_owned(),
-            node["id"].as_u64().unwrap(),
-        )
-    };
-    let mut all: Vec<_> = status["nodes"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(member)
-        .collect();
+    let member =
+        |node: &Value| (node["name"].as_str().unwrap().to_owned(), node["id"].as_u64().unwrap());
+    let mut all: Vec<_> = status["nodes"].as_array().unwrap().iter().map(member).collect();
     all.sort();
     all
 }
@@ -30,11 +21,7 @@ fn members(node: &PackagedNode) -> Vec<(String, u64)> {
 fn a_lost_first_node_starts_no_second_cluster_and_needs_a_join_token() {
     let mut nodes = PackagedNode::cluster();
     let origin = nodes[0].json("status")["origin"].clone();
-    assert!(
-        nodes
-            .iter()
-            .all(|node| node.json("status")["origin"] == origin)
-    );
+    assert!(nodes.iter().all(|node| node.json("status")["origin"] == origin));
     nodes.iter_mut().for_each(PackagedNode::kill);
     let [first, second, third] = &mut nodes[..] else {
         panic!("three nodes");
@@ -65,10 +52,7 @@ fn only_a_listed_node_with_the_secret_is_admitted() {
     stranger.spawn(|_| ());
     first.await_log("the cluster secret, or the first entry of `bootstrap.nodes`, differs");
     assert!(!first.dir().join("tollbook.toml").exists());
-    assert_has(
-        &stderr(&first.run("status")),
-        "has not joined its cluster yet",
-    );
+    assert_has(&stderr(&first.run("status")), "has not joined its cluster yet");
     stranger.stop();
     // Restarting a node that is waiting for its cluster loses nothing.
     first.spawn(|_| ());
@@ -78,10 +62,7 @@ fn only_a_listed_node_with_the_secret_is_admitted() {
     let mut unlisted = PackagedNode::member(2, &ports, SECRET);
     unlisted.spawn(|_| ());
     unlisted.await_log("does not list this node");
-    assert_eq!(
-        members(&first),
-        [("n0".to_owned(), 1), ("n1".to_owned(), 2)]
-    );
+    assert_eq!(members(&first), [("n0".to_owned(), 1), ("n1".to_owned(), 2)]);
     for log in [first.log(), second.log(), unlisted.log()] {
         assert!(!log.contains(SECRET), "{log}");
     }

@@ -105,10 +105,7 @@ impl Issued {
                 .build()
                 .unwrap()
         });
-        let (chain, key) = (
-            vec![self.certificate.der().clone()],
-            self.key.serialize_der(),
-        );
+        let (chain, key) = (vec![self.certificate.der().clone()], self.key.serialize_der());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
@@ -138,9 +135,7 @@ fn answer(stream: StreamOwned<ServerConnection, TcpStream>, url: &str) -> Option
     while !head.ends_with("\r\n\r\n") {
         reader.read_line(&mut head).ok().filter(|read| *read > 0)?;
     }
-    let length = head
-        .lines()
-        .find_map(|line| line.strip_prefix("content-length: "));
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
     reader.read_exact(&mut body).ok()?;
     let request: Value = serde_json::from_slice(&body).unwrap_or_default();

@@ -26,26 +26,16 @@ fn show_names_the_source_of_each_value_that_the_node_uses() {
     let site = node.path("site.toml");
     for (key, value, source) in [
         ("limits.body_bytes", "\"1536KiB\"", format!("{site}:6")),
-        (
-            "limits.headers",
-            "60",
-            "environment variable TOLLBOOK_LIMITS_HEADERS".to_owned(),
-        ),
+        ("limits.headers", "60", "environment variable TOLLBOOK_LIMITS_HEADERS".to_owned()),
         ("limits.sources", "64", "default".to_owned()),
         ("node.id", "1", node.path("data/tollbook.toml:11")),
     ] {
         let found = setting(&node, key);
-        assert_eq!(
-            (&found["value"], &found["source"]),
-            (&json!(value), &json!(source))
-        );
+        assert_eq!((&found["value"], &found["source"]), (&json!(value), &json!(source)));
     }
     // For a stopped node, the files are read, including the one that was only passed to `serve`.
     node.stop();
-    assert_eq!(
-        setting(&node, "limits.headers")["source"],
-        format!("{site}:7")
-    );
+    assert_eq!(setting(&node, "limits.headers")["source"], format!("{site}:7"));
     // The settings of the first start were not copied into the data directory.
     node.configure("");
     assert_eq!(setting(&node, "limits.body_bytes")["source"], "default");
@@ -65,18 +55,13 @@ fn a_reload_takes_effect_without_a_restart() {
     assert!(node.allows_host("mcp.example"));
     // The new timeout applies. Before the reload, an idle connection stayed open for 30 s.
     let mut idle = node.connect("data");
-    idle.set_read_timeout(Some(Duration::from_secs(20)))
-        .unwrap();
+    idle.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     idle.read_to_end(&mut Vec::new()).unwrap();
     node.await_log("DEBUG");
 
     node.configure("");
     kill_process(node.pid(), Signal::HUP).unwrap();
-    retry(|| {
-        (!node.allows_host("mcp.example"))
-            .then_some(())
-            .ok_or_else(|| node.log())
-    });
+    retry(|| (!node.allows_host("mcp.example")).then_some(()).ok_or_else(|| node.log()));
 }
 
 #[test]
@@ -84,39 +69,16 @@ fn a_reload_applies_everything_or_nothing() {
     let node = PackagedNode::serving("");
     let good = "[http]\nallowed_hosts = [\"mcp.example\"]\n";
     for (rest, error, part) in [
-        (
-            "[log]\nlevel = \"warning\"\n",
-            "TB-CONFIG-VALUE",
-            "`warning`, which is not a level",
-        ),
-        (
-            "[limits]\ncalls = 7\n",
-            "TB-CONFIG-RESTART",
-            "need a restart: `limits.calls`",
-        ),
-        (
-            "[limits]\ncalls = \"7\"\n",
-            "TB-CONFIG-VALUE",
-            "site.toml:8: `limits.calls`",
-        ),
-        (
-            "[limits\n",
-            "TB-CONFIG-SYNTAX",
-            "site.toml:7: not valid TOML",
-        ),
-        (
-            "[upstream]\nca_file = \"/missing\"\n",
-            "TB-NODE-TLS",
-            "`upstream.ca_file`",
-        ),
+        ("[log]\nlevel = \"warning\"\n", "TB-CONFIG-VALUE", "`warning`, which is not a level"),
+        ("[limits]\ncalls = 7\n", "TB-CONFIG-RESTART", "need a restart: `limits.calls`"),
+        ("[limits]\ncalls = \"7\"\n", "TB-CONFIG-VALUE", "site.toml:8: `limits.calls`"),
+        ("[limits\n", "TB-CONFIG-SYNTAX", "site.toml:7: not valid TOML"),
+        ("[upstream]\nca_file = \"/missing\"\n", "TB-NODE-TLS", "`upstream.ca_file`"),
     ] {
         node.configure(&format!("{good}{rest}"));
         let refused = node.run("config reload");
         assert_eq!(code(&refused), 2, "{refused:?}");
-        assert_has(
-            &stderr(&refused),
-            &format!("error[{error}]: nothing was reloaded"),
-        );
+        assert_has(&stderr(&refused), &format!("error[{error}]: nothing was reloaded"));
         assert_has(&stderr(&refused), part);
         assert!(!node.allows_host("mcp.example"));
     }
@@ -131,59 +93,25 @@ fn check_needs_no_data_directory_and_names_the_line() {
     let node = PackagedNode::new();
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let cases: [(Vec<u8>, i32, &str); 10] = [
-        (
-            b"[cluster]\norigin = \"a\"\n".to_vec(),
-            2,
-            "name the audit log with `bootstrap.origin`",
-        ),
-        (
-            b"[bootstrap]\njoin_token_file = \"/t\"\n".to_vec(),
-            2,
-            "`bootstrap.nodes` is missing",
-        ),
+        (b"[cluster]\norigin = \"a\"\n".to_vec(), 2, "name the audit log with `bootstrap.origin`"),
+        (b"[bootstrap]\njoin_token_file = \"/t\"\n".to_vec(), 2, "`bootstrap.nodes` is missing"),
         (
             b"[bootstrap]\nsecret_file = \"/s\"\nnodes = [\"node=a:1\", \"b=b:1\"]".to_vec(),
             2,
             "set it to `0.0.0.0:1`",
         ),
         (Vec::new(), 0, "the configuration is valid"),
-        (
-            utf16("\u{feff}[deadlines]\r\ncall = \"1h30m\"\r\n"),
-            0,
-            "is valid",
-        ),
-        (
-            b"\n# caf\xe9\n".to_vec(),
-            2,
-            "file.toml:2: not valid TOML: the text is not UTF-8",
-        ),
-        (
-            b"[tls]\nkey = \"/k\"\n".to_vec(),
-            2,
-            "file.toml:2: `tls.certificate` is missing",
-        ),
-        (
-            b"[listen]\ndata = \"0.0.0.0:1\"\n".to_vec(),
-            2,
-            "other machines without TLS",
-        ),
-        (
-            b"[log]\nlevel = \"verbose\"\n".to_vec(),
-            2,
-            "`verbose`, which is not a level",
-        ),
-        (
-            b"[seal]\nkey = \"hunter2\"\n".to_vec(),
-            2,
-            "`seal.key` cannot be `…`",
-        ),
+        (utf16("\u{feff}[deadlines]\r\ncall = \"1h30m\"\r\n"), 0, "is valid"),
+        (b"\n# caf\xe9\n".to_vec(), 2, "file.toml:2: not valid TOML: the text is not UTF-8"),
+        (b"[tls]\nkey = \"/k\"\n".to_vec(), 2, "file.toml:2: `tls.certificate` is missing"),
+        (b"[listen]\ndata = \"0.0.0.0:1\"\n".to_vec(), 2, "other machines without TLS"),
+        (b"[log]\nlevel = \"verbose\"\n".to_vec(), 2, "`verbose`, which is not a level"),
+        (b"[seal]\nkey = \"hunter2\"\n".to_vec(), 2, "`seal.key` cannot be `…`"),
     ];
     for (content, exit, part) in cases {
         let file = node.write("file.toml", content);
         let checked = output_of(
-            tollbook()
-                .env_remove("TOLLBOOK_DIR")
-                .args(["config", "check", "--config", &file]),
+            tollbook().env_remove("TOLLBOOK_DIR").args(["config", "check", "--config", &file]),
         );
         assert_eq!(code(&checked), exit, "{checked:?}");
         assert_has(&(stdout(&checked) + &stderr(&checked)), part);

@@ -24,9 +24,7 @@ fn assert_finds(node: &PackagedNode, check: &str, parts: &[&str]) {
         let is_of_check = |line: &str| line.contains(&format!("[{check}]: "));
         let is_named = parts.iter().all(|part| stdout(&found).contains(part));
         let is_right = code(&found) == 3 && is_named && stdout(&found).lines().all(is_of_check);
-        is_right
-            .then_some(())
-            .ok_or_else(|| format!("{check} {parts:?}: {found:?}"))
+        is_right.then_some(()).ok_or_else(|| format!("{check} {parts:?}: {found:?}"))
     });
     println!("found [{check}]: {parts:?}");
 }
@@ -71,20 +69,12 @@ fn faults_of_a_cluster() {
 
     third.configure("[limits]\nbody_bytes = \"1MiB\"\n");
     third.start();
-    assert_finds(
-        first,
-        "settings",
-        &["`limits.body_bytes` differs", "\"1MiB\" on `n2`"],
-    );
+    assert_finds(first, "settings", &["`limits.body_bytes` differs", "\"1MiB\" on `n2`"]);
     assert_has(&stdout(&first.run("status")), "warning[settings]");
 
     third.configure("");
     start_with_fault(third, "clock_ahead");
-    assert_finds(
-        first,
-        "clock",
-        &["the clock of node `n2`", "ahead of", "NTP"],
-    );
+    assert_finds(first, "clock", &["the clock of node `n2`", "ahead of", "NTP"]);
     assert_eq!(code(&third.run("cluster drain")), 0);
     assert_has(
         &stdout(&first.run("doctor")),
@@ -99,11 +89,7 @@ fn faults_of_configuration_and_files() {
     node.configure("[limits]\ncalls = many\n");
     assert_finds(&node, "configuration", &["site.toml:6: not valid TOML"]);
     node.configure("[limits]\ncalls = 7\n");
-    assert_finds(
-        &node,
-        "configuration",
-        &["not applied: `limits.calls`; restart"],
-    );
+    assert_finds(&node, "configuration", &["not applied: `limits.calls`; restart"]);
     node.configure("");
     let key = node.path("data/keys/log.key");
     chmod(&key, 0o644);
@@ -123,22 +109,14 @@ fn faults_of_certificates() {
     assert_finds(&node, "certificate", &["expired on", "renewed certificate"]);
     assert_eq!(code(&node.run("status")), 3);
     ca.issue(&["a.example"], 5).install(&node, "tls");
-    assert_finds(
-        &node,
-        "certificate",
-        &["warning[certificate]: the TLS certificate expires on"],
-    );
+    assert_finds(&node, "certificate", &["warning[certificate]: the TLS certificate expires on"]);
     ca.issue(&["a.example"], 90).install(&node, "tls");
     assert_clean(&node);
     chmod(&node.path("tls.key"), 0o644);
     assert_finds(&node, "file_modes", &["tls.key` can be read by every user"]);
     chmod(&node.path("tls.key"), 0o640);
     node.write("tls.key", ca.issue(&["a.example"], 90).key.serialize_pem());
-    assert_finds(
-        &node,
-        "certificate",
-        &["does not belong to the certificate"],
-    );
+    assert_finds(&node, "certificate", &["does not belong to the certificate"]);
 }
 
 #[test]
@@ -146,29 +124,16 @@ fn faults_of_upstream_servers() {
     let (node, ca) = (PackagedNode::serving(""), Ca::new("ca"));
     let ca_file = node.write("ca.pem", ca.pem());
     let good = ca.issue(&["127.0.0.1"], 90).serve();
-    node.json(&format!(
-        "server add s --url {good} --server-ca-file {ca_file}"
-    ));
+    node.json(&format!("server add s --url {good} --server-ca-file {ca_file}"));
     assert_clean(&node);
     let expired = ca.issue(&["127.0.0.1"], -1).serve();
     node.json(&format!("server set s --url {expired}"));
-    assert_finds(
-        &node,
-        "upstream",
-        &["server `s`", "its certificate expired on"],
-    );
+    assert_finds(&node, "upstream", &["server `s`", "its certificate expired on"]);
     node.json(&format!("server set s --url {good} --without ca"));
     assert_finds(&node, "upstream", &["is not trusted", "--server-ca-file"]);
-    let closed = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     node.json(&format!("server set s --url http://{closed}/mcp"));
-    assert_finds(
-        &node,
-        "upstream",
-        &["did not accept the connection", "check that it runs"],
-    );
+    assert_finds(&node, "upstream", &["did not accept the connection", "check that it runs"]);
 }
 
 #[test]
@@ -177,25 +142,14 @@ fn faults_of_the_disk() {
     // Simulate a day's records that take a third of the free space, using a sparse file.
     let disk = rustix::fs::statvfs(node.dir()).unwrap();
     let grown = node.path("data/log/seg/planted");
-    File::create(&grown)
-        .unwrap()
-        .set_len(disk.f_bavail * disk.f_frsize / 3)
-        .unwrap();
-    assert_finds(
-        &node,
-        "disk_space",
-        &["the disk is full in about", "audit prune"],
-    );
+    File::create(&grown).unwrap().set_len(disk.f_bavail * disk.f_frsize / 3).unwrap();
+    assert_finds(&node, "disk_space", &["the disk is full in about", "audit prune"]);
     fs::remove_file(grown).unwrap();
     start_with_fault(&mut node, "slow_disk");
     assert_finds(&node, "disk_latency", &["a disk sync takes", "SSD"]);
     node.configure("[limits]\ndisk_reserve = \"9000TiB\"\n");
     node.start();
-    assert_finds(
-        &node,
-        "disk_space",
-        &["`disk_full`", "so calls are refused"],
-    );
+    assert_finds(&node, "disk_space", &["`disk_full`", "so calls are refused"]);
 }
 
 #[test]
@@ -204,25 +158,12 @@ fn faults_of_the_system() {
     assert_finds(&node, "landlock", &["without a sandbox"]);
     node.configure("[programs]\nmode = \"confined\"\n");
     start_with_fault(&mut node, "no_landlock");
-    assert_finds(
-        &node,
-        "landlock",
-        &["Landlock is not available", "Linux 5.13"],
-    );
+    assert_finds(&node, "landlock", &["Landlock is not available", "Linux 5.13"]);
     node.configure("");
     node.start();
     let (current, maximum) = (Some(1024), Some(1024));
-    prlimit(
-        Some(node.pid()),
-        Resource::Nofile,
-        Rlimit { current, maximum },
-    )
-    .unwrap();
-    assert_finds(
-        &node,
-        "descriptors",
-        &["may open 1024 files", "LimitNOFILE"],
-    );
+    prlimit(Some(node.pid()), Resource::Nofile, Rlimit { current, maximum }).unwrap();
+    assert_finds(&node, "descriptors", &["may open 1024 files", "LimitNOFILE"]);
 }
 
 #[test]
@@ -230,19 +171,14 @@ fn a_missing_or_old_backup_is_found() {
     let mut node = PackagedNode::serving("");
     let month_ago = Clock::default().wall().0 - 30 * 86_400_000_000;
     let key = File::open(node.path("data/keys/session.key")).unwrap();
-    key.set_modified(UNIX_EPOCH + Duration::from_micros(month_ago))
-        .unwrap();
+    key.set_modified(UNIX_EPOCH + Duration::from_micros(month_ago)).unwrap();
     assert_finds(&node, "backup", &["no backup is recorded", "30 days"]);
     node.json(&format!("backup create {}", node.path("backup")));
     node.start();
     assert_clean(&node);
     node.write("data/last-backup", month_ago.to_string());
     node.start();
-    assert_finds(
-        &node,
-        "backup",
-        &["the last backup is 30 days old", "backup create"],
-    );
+    assert_finds(&node, "backup", &["the last backup is 30 days old", "backup create"]);
 }
 
 #[test]
@@ -284,18 +220,9 @@ fn the_bundle_has_reports_and_no_secret() {
     ] {
         assert_has(&all, part);
     }
-    let files = [
-        "data/admin.token",
-        "data/keys/log.key",
-        "data/keys/seal.key",
-        "tls.key",
-    ];
+    let files = ["data/admin.token", "data/keys/log.key", "data/keys/seal.key", "tls.key"];
     let files = files.map(|name| fs::read_to_string(node.path(name)).unwrap());
-    for secret in files
-        .iter()
-        .flat_map(|text| text.lines())
-        .chain([token, "canary"])
-    {
+    for secret in files.iter().flat_map(|text| text.lines()).chain([token, "canary"]) {
         assert!(!all.contains(secret), "{secret}");
     }
 }

@@ -9,10 +9,7 @@ use tollbook_kit::{assert_has, code, output_of, stderr};
 use super::fixture::PackagedNode;
 
 fn chmod(change: &str, path: &str) {
-    assert_eq!(
-        code(&output_of(Command::new("chmod").args(["-R", change, path]))),
-        0
-    );
+    assert_eq!(code(&output_of(Command::new("chmod").args(["-R", change, path]))), 0);
 }
 
 #[test]

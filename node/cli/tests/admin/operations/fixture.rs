@@ -30,13 +30,8 @@ pub(crate) fn tollbook() -> Command {
 
 /// `count` UDP ports that were free a moment ago.
 pub(crate) fn free_ports(count: usize) -> Vec<u16> {
-    let sockets: Vec<_> = (0..count)
-        .map(|_| UdpSocket::bind("127.0.0.1:0").unwrap())
-        .collect();
-    sockets
-        .iter()
-        .map(|socket| socket.local_addr().unwrap().port())
-        .collect()
+    let sockets: Vec<_> = (0..count).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()).collect();
+    sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect()
 }
 
 impl PackagedNode {
@@ -140,9 +135,7 @@ impl PackagedNode {
         retry(|| {
             let log = self.log();
             assert!(!log.contains("error[TB-"), "{log}");
-            log.contains(part)
-                .then_some(())
-                .ok_or_else(|| format!("no `{part}` in: {log}"))
+            log.contains(part).then_some(()).ok_or_else(|| format!("no `{part}` in: {log}"))
         });
     }
 
@@ -150,9 +143,7 @@ impl PackagedNode {
     pub(crate) fn await_healthy(&self) {
         retry(|| {
             let status = self.run("status");
-            (code(&status) == 0)
-                .then_some(())
-                .ok_or_else(|| format!("{status:?}\n{}", self.log()))
+            (code(&status) == 0).then_some(()).ok_or_else(|| format!("{status:?}\n{}", self.log()))
         });
     }
 
@@ -171,12 +162,7 @@ impl PackagedNode {
 
     /// Runs a command against this node. Its arguments are separated by spaces.
     pub(crate) fn run(&self, arguments: &str) -> Output {
-        output_of(
-            tollbook()
-                .args(arguments.split(' '))
-                .arg("--dir")
-                .arg(self.dir()),
-        )
+        output_of(tollbook().args(arguments.split(' ')).arg("--dir").arg(self.dir()))
     }
 
     /// The JSON that a command prints, regardless of its exit code.
@@ -192,13 +178,7 @@ impl PackagedNode {
 
     /// A TCP connection to a listener.
     pub(crate) fn connect(&self, listener: &str) -> TcpStream {
-        let port: u16 = self
-            .url(listener)
-            .rsplit(':')
-            .next()
-            .unwrap()
-            .parse()
-            .unwrap();
+        let port: u16 = self.url(listener).rsplit(':').next().unwrap().parse().unwrap();
         TcpStream::connect(("127.0.0.1", port)).unwrap()
     }
 

@@ -36,19 +36,13 @@ fn call(node: &PackagedNode, ca: &Ca, identity: Option<&str>, headers: &str) -> 
         None => config.with_no_client_auth(),
     };
     let connection = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap());
-    let (mut stream, mut response) = (
-        StreamOwned::new(connection.unwrap(), node.connect("data")),
-        String::new(),
-    );
+    let (mut stream, mut response) =
+        (StreamOwned::new(connection.unwrap(), node.connect("data")), String::new());
     let head = "POST /mcp/s/ HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Type: \
         application/json";
-    let request = format!(
-        "{head}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{CALL}",
-        CALL.len()
-    );
-    let ended = stream
-        .write_all(request.as_bytes())
-        .and_then(|()| stream.read_to_string(&mut response));
+    let request = format!("{head}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{CALL}", CALL.len());
+    let ended =
+        stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_string(&mut response));
     format!("{response} {ended:?}")
 }
 
@@ -63,28 +57,17 @@ fn await_record(node: &PackagedNode, part: &str) {
 fn start(ca: &Ca, more: &str) -> PackagedNode {
     let mut node = PackagedNode::new();
     let (own, ca_file) = (ca.issue(&["127.0.0.1"], 90), node.write("ca.pem", ca.pem()));
-    node.configure(&format!(
-        "{}client_ca_file = {ca_file:?}\n{more}",
-        own.install(&node, "tls")
-    ));
+    node.configure(&format!("{}client_ca_file = {ca_file:?}\n{more}", own.install(&node, "tls")));
     node.start();
     let url = own.serve_clients_of(Some(ca));
     assert_eq!(
-        node.json(&format!(
-            "server add s --url {url} --server-ca-file {ca_file}"
-        ))["name"],
+        node.json(&format!("server add s --url {url} --server-ca-file {ca_file}"))["name"],
         "s"
     );
     assert_eq!(node.json("server show s")["tools"], 0);
-    let file = node.write(
-        "gateway.pem",
-        ca.issue_client("gateway", 90).replace('\n', "\r\n"),
-    );
+    let file = node.write("gateway.pem", ca.issue_client("gateway", 90).replace('\n', "\r\n"));
     node.json(&format!("credential set mtls --from file:{file}"));
-    assert_eq!(
-        node.json("server set s --client-certificate stored:mtls")["tools"],
-        1
-    );
+    assert_eq!(node.json("server set s --client-certificate stored:mtls")["tools"], 1);
     let policy = node.write("p.json", r#"{"version": "1", "default": "allow"}"#);
     node.json(&format!("policy apply p {policy}"));
     node
@@ -105,19 +88,13 @@ fn a_bound_token_works_only_with_its_certificate() {
     for identity in ["CN=ci", "spiffe://acme.example/ci"] {
         node.json(&format!("grant bind g --certificate {identity}"));
         assert_has(&call(&node, &ca, Some(&own), &token), "inputSchema");
-        await_record(
-            &node,
-            &format!(r#""sender":"certificate","certificate":"{identity}""#),
-        );
+        await_record(&node, &format!(r#""sender":"certificate","certificate":"{identity}""#));
     }
     for (identity, reason) in [
         (None, "certificate_missing"),
         (Some(ca.issue_client("other", 90)), "certificate_mismatch"),
         (Some(ca.issue_client("ci", -1)), "certificate_expired"),
-        (
-            Some(foreign.issue_client("ci", 90)),
-            "certificate_untrusted",
-        ),
+        (Some(foreign.issue_client("ci", 90)), "certificate_untrusted"),
     ] {
         let response = call(&node, &ca, identity.as_deref(), &token);
         assert!(!response.contains("200 OK"), "{response}");
@@ -135,25 +112,16 @@ fn a_bound_token_works_only_with_its_certificate() {
         "--ca-file",
         &node.path("ca.pem"),
     ]);
-    connect.args([
-        "--token-file",
-        &node.write("token", grant["token"].as_str().unwrap()),
-    ]);
+    connect.args(["--token-file", &node.write("token", grant["token"].as_str().unwrap())]);
     connect.args(["--client-certificate", &node.write("own.pem", &own)]);
-    let mut child = connect
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = connect.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     writeln!(child.stdin.take().unwrap(), "{CALL}").unwrap();
     assert_has(&stdout(&child.wait_with_output().unwrap()), "inputSchema");
 
     let (backup, mut restored) = (node.path("backup"), PackagedNode::new());
     node.json(&format!("backup create {backup}"));
     let key = node.path("data/keys/seal.key");
-    restored.json(&format!(
-        "backup restore {backup} --grants keep --seal-key {key}"
-    ));
+    restored.json(&format!("backup restore {backup} --grants keep --seal-key {key}"));
     restored.start();
     assert_eq!(
         restored.json("grant show g")["binding"],
@@ -167,30 +135,15 @@ fn the_listener_can_require_a_certificate_and_the_gateways_own_can_be_replaced()
     let ca = Ca::new("ca");
     let (node, own) = (start(&ca, ""), ca.issue_client("ci", 90));
     let token = bearer(&node.json("grant create g --server s --policy p"));
-    assert_has(
-        &call(&node, &ca, None, &token),
-        "a client certificate is required",
-    );
+    assert_has(&call(&node, &ca, None, &token), "a client certificate is required");
     assert_has(&call(&node, &ca, Some(&own), &token), "inputSchema");
     let set = |pem: String| {
-        node.run(&format!(
-            "credential set mtls --from file:{}",
-            node.write("next.pem", pem)
-        ))
+        node.run(&format!("credential set mtls --from file:{}", node.write("next.pem", pem)))
     };
     assert_has(&stderr(&set(ca.pem())), "no private key");
-    assert_has(
-        &stderr(&set(ca.pem() + &own)),
-        "does not belong to the first certificate",
-    );
-    assert_has(
-        &stderr(&set(ca.issue_client("old", -1))),
-        "give a current certificate",
-    );
-    assert_eq!(
-        code(&set(Ca::new("foreign").issue_client("gateway", 90))),
-        0
-    );
+    assert_has(&stderr(&set(ca.pem() + &own)), "does not belong to the first certificate");
+    assert_has(&stderr(&set(ca.issue_client("old", -1))), "give a current certificate");
+    assert_eq!(code(&set(Ca::new("foreign").issue_client("gateway", 90))), 0);
     assert!(!call(&node, &ca, Some(&own), &token).contains("inputSchema"));
     assert_has(
         &stderr(&node.run("server set s --client-certificate file:/etc/key")),
@@ -219,13 +172,7 @@ fn a_certificate_that_is_not_valid_now_is_refused_wherever_it_is_set() {
             assert_has(&stderr(&node.run(&command)), "give a current certificate");
         }
         let words = ["connect", url, "--sign-in", "--client-certificate", &file];
-        let said = stderr(
-            &tollbook()
-                .env("HOME", node.path(""))
-                .args(words)
-                .output()
-                .unwrap(),
-        );
+        let said = stderr(&tollbook().env("HOME", node.path("")).args(words).output().unwrap());
         assert_has(&said, "give a current certificate");
     }
     assert_eq!(node.json("server show s")["revision"], shown["revision"]);

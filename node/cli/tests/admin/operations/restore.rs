@@ -19,10 +19,7 @@ fn backed_up() -> PackagedNode {
     );
     assert_eq!(code(&stored), 0, "{stored:?}");
     old.write("recovery.key", stdout(&old.run("seal recovery-key")));
-    assert_eq!(
-        code(&old.run(&format!("backup create {}", old.path("backup")))),
-        0
-    );
+    assert_eq!(code(&old.run(&format!("backup create {}", old.path("backup")))), 0);
     old
 }
 
@@ -59,10 +56,7 @@ fn a_piped_backup_becomes_the_configured_node_and_the_others_join_it() {
     assert_eq!(code(&restored), 0, "{restored:?}");
     let own = fs::read_to_string(first.path("data/tollbook.toml")).unwrap();
     assert_has(&own, "name = \"n0\"");
-    assert_has(
-        &own,
-        &format!("advertise_peer = \"127.0.0.1:{}\"", ports[0]),
-    );
+    assert_has(&own, &format!("advertise_peer = \"127.0.0.1:{}\"", ports[0]));
     first.stop();
     first.start();
     second.start();
@@ -77,10 +71,7 @@ fn an_archive_must_hold_one_backup_and_only_plain_files() {
     let wrong: [(&[&str], &str); 5] = [
         (&["--gzip", "backup"], "uncompressed tar archive"),
         (&["value"], "stdin has 0 backups"),
-        (
-            &["-h", "--hard-dereference", "backup", "link"],
-            "stdin has 2 backups",
-        ),
+        (&["-h", "--hard-dereference", "backup", "link"], "stdin has 2 backups"),
         (&["backup", "link"], "has a link"),
         (&["-P", "backup/../value"], "a path with `..`"),
     ];

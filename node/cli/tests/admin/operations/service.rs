@@ -17,9 +17,7 @@ fn systemd_is_told_of_the_start_of_progress_and_of_the_stop() {
     let mut node = PackagedNode::new();
     let path = node.path("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let receive = |wanted: &str| loop {
         let mut message = [0; 512];
         let length = socket.recv(&mut message).unwrap();
@@ -32,9 +30,7 @@ fn systemd_is_told_of_the_start_of_progress_and_of_the_stop() {
         let mut shell = std::process::Command::new("sh");
         shell.args(["-c", "WATCHDOG_PID=$$ exec \"$@\"", "sh"]);
         shell.arg(serve.get_program()).args(serve.get_args());
-        shell
-            .env("NOTIFY_SOCKET", &path)
-            .env("WATCHDOG_USEC", "400000");
+        shell.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "400000");
         *serve = shell;
     });
     receive("READY=1");
@@ -60,10 +56,7 @@ fn a_newer_data_directory_is_refused_and_left_unchanged() {
     node.stop();
     let format = fs::read_to_string(node.path("data/db/FORMAT")).unwrap();
     assert_eq!(format.trim(), tollbook_storage::FORMAT.to_string());
-    node.write(
-        "data/db/FORMAT",
-        format!("{}\n", tollbook_storage::FORMAT + 1),
-    );
+    node.write("data/db/FORMAT", format!("{}\n", tollbook_storage::FORMAT + 1));
     let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
     snapshot(&node.dir(), &mut before);
     let refused = output_of(&mut node.serve());
@@ -86,28 +79,17 @@ fn init_takes_a_new_volume_and_never_a_directory_with_other_content() {
         fs::remove_dir_all(node.dir().join(folder)).unwrap();
     }
     let key = fs::read(node.path("data/keys/log.key")).unwrap();
-    assert_has(
-        &stderr(&output_of(&mut node.serve())),
-        "error[TB-DIR-NOT-EMPTY]",
-    );
+    assert_has(&stderr(&output_of(&mut node.serve())), "error[TB-DIR-NOT-EMPTY]");
     assert_eq!(fs::read(node.path("data/keys/log.key")).unwrap(), key);
 }
 
 #[test]
 fn the_metrics_and_the_audit_log_name_version_and_commit() {
     let node = PackagedNode::serving("");
-    assert_has(
-        &stdout(&node.run("audit search --kind node --output jsonl")),
-        SOFTWARE,
-    );
+    assert_has(&stdout(&node.run("audit search --kind node --output jsonl")), SOFTWARE);
     let token = fs::read_to_string(node.path("data/admin.token")).unwrap();
     let mut curl = std::process::Command::new("curl");
-    curl.args([
-        "-sS",
-        "--oauth2-bearer",
-        token.trim(),
-        &(node.url("admin") + "/metrics"),
-    ]);
+    curl.args(["-sS", "--oauth2-bearer", token.trim(), &(node.url("admin") + "/metrics")]);
     let expected = format!("tollbook_build_info{{version=\"{VERSION}\",commit=\"{COMMIT}\"}} 1");
     assert_has(&stdout(&output_of(&mut curl)), &expected);
 }
@@ -122,16 +104,10 @@ fn an_empty_tollbook_dir_disables_the_packaged_default_directory() {
 #[test]
 fn man_pages_and_completions_cover_the_commands() {
     let node = PackagedNode::new();
-    assert_eq!(
-        code(&output_of(tollbook().args(["man", &node.path("man")]))),
-        0
-    );
+    assert_eq!(code(&output_of(tollbook().args(["man", &node.path("man")]))), 0);
     let page = fs::read_to_string(node.path("man/tollbook-config-reload.1")).unwrap();
     assert_has(&page, "all or nothing");
-    let script = node.write(
-        "script",
-        stdout(&output_of(tollbook().args(["completion", "bash"]))),
-    );
+    let script = node.write("script", stdout(&output_of(tollbook().args(["completion", "bash"]))));
     let complete = "source \"$0\"; COMP_WORDS=(tollbook doc); COMP_CWORD=1; \
                     _tollbook tollbook doc tollbook; echo \"${COMPREPLY[@]}\"";
     let completed = output_of(std::process::Command::new("bash").args(["-c", complete, &script]));
@@ -142,10 +118,7 @@ fn man_pages_and_completions_cover_the_commands() {
 fn an_address_in_use_is_a_temporary_failure() {
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let (single, member) = (
-        PackagedNode::new(),
-        PackagedNode::member(0, &free_ports(2), SECRET),
-    );
+    let (single, member) = (PackagedNode::new(), PackagedNode::member(0, &free_ports(2), SECRET));
     for (node, listener, address, error) in [
         (&single, "DATA", tcp.local_addr(), "TB-NODE-BIND"),
         (&single, "ADMIN", tcp.local_addr(), "TB-NODE-BIND"),

@@ -12,21 +12,14 @@ fn only_another_approver_decides_and_the_call_passes_once() {
     let fixture = ClusterFixture::of(1, "");
     let server = fixture.server("s", &[json!([tool("a", "")])]);
     let agent = fixture.agent("s", &json!({"a": always_asks()}));
-    let [ann, bob, eve] = [
-        ("Ann", "administrator"),
-        ("bob", "approver"),
-        ("eve", "reader"),
-    ]
-    .map(|(name, role)| fixture.user(name, role).1);
+    let [ann, bob, eve] = [("Ann", "administrator"), ("bob", "approver"), ("eve", "reader")]
+        .map(|(name, role)| fixture.user(name, role).1);
     let call = || agent.call("a", &json!({"to": "x\u{202e}y"}));
     let id = request_in(&call());
     assert_eq!(request_in(&call()), id);
     assert_has(&fixture.metrics(), "tollbook_approvals_waiting 1");
     assert_has(&fixture.run(&format!("approval list {eve}"), 0), "waiting");
-    assert_has(
-        &fixture.run(&format!("approval show {id} {bob}"), 0),
-        r#"{"to":"x<U+202E>y"}"#,
-    );
+    assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), r#"{"to":"x<U+202E>y"}"#);
     let give = |who: &str, code| fixture.run(&format!("approval give {id} {who}"), code);
     assert_has(&give("", 5), "only a user with the role");
     assert_has(&give(&ann, 5), "your own");
@@ -38,24 +31,12 @@ fn only_another_approver_decides_and_the_call_passes_once() {
     assert_has(&call(), "ran");
     assert_eq!(fixture.last("intent")["request"], id);
     assert_has(&give(&bob, 6), "no such approval request");
-    fixture.run(
-        &format!(
-            "approval refuse {} --reason Twice. {bob}",
-            request_in(&call())
-        ),
-        0,
-    );
+    fixture.run(&format!("approval refuse {} --reason Twice. {bob}", request_in(&call())), 0);
     assert_has(&call(), "An approver rejected");
-    assert_has(
-        &agent.call("a", &json!({"to": "x".repeat(16 << 10)})),
-        "over 16 KiB",
-    );
+    assert_has(&agent.call("a", &json!({"to": "x".repeat(16 << 10)})), "over 16 KiB");
     let params = json!({"name": "a", "arguments": {}});
     let batch = json!([{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}]);
-    assert_has(
-        &agent.in_session().send("POST", &batch.to_string()),
-        "outside a batch",
-    );
+    assert_has(&agent.in_session().send("POST", &batch.to_string()), "outside a batch");
     assert_eq!(server.lock().heard.len(), 1);
 }
 
@@ -63,14 +44,8 @@ fn only_another_approver_decides_and_the_call_passes_once() {
 fn pending_arguments_are_encrypted_and_survive_a_crash_and_rotation_but_not_erasure() {
     let mut fixture = ClusterFixture::of(1, "");
     fixture.server("s", &[json!([tool("a", "")])]);
-    let (agent, value) = (
-        fixture.agent("s", &json!({"a": always_asks()})),
-        "c4nary/Zk20+qpW81",
-    );
-    let show = format!(
-        "approval show {}",
-        request_in(&agent.call("a", &json!({"to": value})))
-    );
+    let (agent, value) = (fixture.agent("s", &json!({"a": always_asks()})), "c4nary/Zk20+qpW81");
+    let show = format!("approval show {}", request_in(&agent.call("a", &json!({"to": value}))));
     fixture.nodes[0].write_all();
     fixture.nodes[0].kill();
     assert!(hits(fixture.home.path(), &[value.to_owned()]).is_empty());
@@ -78,54 +53,31 @@ fn pending_arguments_are_encrypted_and_survive_a_crash_and_rotation_but_not_eras
     // The second rotation succeeds only once the original key has been retired.
     for _ in 0..2 {
         eventually(|| {
-            fixture.nodes[0]
-                .run_with(&["seal", "rotate"], "")
-                .status
-                .success()
-                .then_some(())
+            fixture.nodes[0].run_with(&["seal", "rotate"], "").status.success().then_some(())
         });
     }
     assert_has(&fixture.run(&show, 0), value);
-    let day: String = fixture.json(&show)["asked"]
-        .as_str()
-        .unwrap()
-        .chars()
-        .take(10)
-        .collect();
+    let day: String = fixture.json(&show)["asked"].as_str().unwrap().chars().take(10).collect();
     fixture.run(&format!("audit erase --grant s --day {day}"), 0);
     let erased = fixture.json(&show);
-    assert_eq!(
-        (erased["status"].as_str(), erased["arguments"].as_str()),
-        (Some("void"), None)
-    );
+    assert_eq!((erased["status"].as_str(), erased["arguments"].as_str()), (Some("void"), None));
 }
 
 #[test]
 fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
     let mut fixture = ClusterFixture::of(1, "");
     fixture.server("s", &[json!([tool("a", ""), tool("b", "")])]);
-    let agent = fixture.agent(
-        "s",
-        &json!({"a": always_asks(), "b": {"labels": ["public"]}}),
-    );
+    let agent = fixture.agent("s", &json!({"a": always_asks(), "b": {"labels": ["public"]}}));
     agent.call("b", &json!({}));
     let id = request_in(&agent.call("a", &json!({})));
     let give = format!("approval give {id} {}", fixture.user("bob", "approver").1);
     fixture.run(&give, 0);
     let tools = fixture.json("server tools s");
     fixture.run("policy second-person always --break-glass test", 0);
-    eventually(|| {
-        fixture.nodes[0]
-            .dir
-            .join("log/checkpoint")
-            .exists()
-            .then_some(())
-    });
+    eventually(|| fixture.nodes[0].dir.join("log/checkpoint").exists().then_some(()));
     fixture.nodes[0].write_all();
-    let (backup, dir) = (
-        fixture.nodes[0].dir.with_extension("backup"),
-        fixture.home.path().join("new"),
-    );
+    let (backup, dir) =
+        (fixture.nodes[0].dir.with_extension("backup"), fixture.home.path().join("new"));
     let restore = [
         "backup",
         "restore",
@@ -136,10 +88,7 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
     ];
     fixture.nodes[0] = Node::builder().captured().create(dir.clone(), &restore);
     assert_has(&fixture.run(&give, 6), "no such approval request");
-    assert_ne!(
-        request_in(&agent.at(&fixture.nodes[0]).call("a", &json!({}))),
-        id
-    );
+    assert_ne!(request_in(&agent.at(&fixture.nodes[0]).call("a", &json!({}))), id);
     assert_eq!(fixture.json("server tools s"), tools);
     assert_eq!(fixture.json("policy second-person")["setting"], "always");
     assert_eq!(fixture.json("owner show ann")["seen"], json!({"public": 4}));
@@ -174,10 +123,7 @@ fn every_denial_says_what_to_do_and_names_its_call() {
     let tools = json!({"ask": always_asks(), "pay": {"limits": [amounts]},
         "once": {"limits": [limit]},
         "read": {"labels": ["public"]}, "post": when("seen.public"), "small": when("args.n")});
-    let (agent, bob) = (
-        fixture.agent("s", &tools),
-        fixture.user("bob", "approver").1,
-    );
+    let (agent, bob) = (fixture.agent("s", &tools), fixture.user("bob", "approver").1);
     agent.call("once", &json!({}));
     agent.call("read", &json!({}));
     for (name, arguments, advice) in [
@@ -196,15 +142,9 @@ fn every_denial_says_what_to_do_and_names_its_call() {
     let first = request_in(&ask("one wording"));
     fixture.run(&format!("approval give {first} {bob}"), 0);
     let reworded = ask("another");
-    assert_has(
-        &reworded,
-        &format!("earlier request {first} for this tool is approved"),
-    );
+    assert_has(&reworded, &format!("earlier request {first} for this tool is approved"));
     let refuse = format!("approval refuse {} {bob}", request_in(&reworded));
-    fixture.run(
-        &format!("{refuse} --reason Internal. --message Open-a-ticket."),
-        0,
-    );
+    fixture.run(&format!("{refuse} --reason Internal. --message Open-a-ticket."), 0);
     assert_has(&ask("another"), "rejected this call: Open-a-ticket.");
     assert!(!ask("another").contains("Internal"));
 }
@@ -214,30 +154,18 @@ fn an_approval_is_bound_to_passed_headers_and_outlasts_a_forgotten_session() {
     let fixture = ClusterFixture::of(1, "");
     let flags = "s --pass-header X-Env --pass-header X-Api-Key --pass-header X-Request-Id";
     let server = fixture.server(flags, &[json!([tool("a", "")])]);
-    let agent = fixture
-        .agent("s", &json!({"a": always_asks()}))
-        .in_session();
+    let agent = fixture.agent("s", &json!({"a": always_asks()})).in_session();
     let call = |env: &str, attempt: u8| {
         let headers = format!("X-Env: {env}\r\nX-Api-Key: mine\r\nX-Request-Id: {attempt}");
         agent.with(&headers).call("a", &json!({}))
     };
-    let (id, bob) = (
-        request_in(&call("test", 1)),
-        fixture.user("bob", "approver").1,
-    );
-    let shown = fixture
-        .run(&format!("approval show {id}"), 0)
-        .to_lowercase();
-    assert_has(
-        &shown,
-        r#"{"header x-api-key":"***","header x-env":"test"}"#,
-    );
+    let (id, bob) = (request_in(&call("test", 1)), fixture.user("bob", "approver").1);
+    let shown = fixture.run(&format!("approval show {id}"), 0).to_lowercase();
+    assert_has(&shown, r#"{"header x-api-key":"***","header x-env":"test"}"#);
     fixture.run(&format!("approval give {id} {bob}"), 0);
     assert_ne!(request_in(&call("live", 2)), id);
-    let ran = std::mem::replace(
-        &mut server.lock().answer,
-        tollbook_kit::mock::response(404, "", ""),
-    );
+    let ran =
+        std::mem::replace(&mut server.lock().answer, tollbook_kit::mock::response(404, "", ""));
     assert_has(&call("test", 3), "no such session");
     server.lock().answer = ran;
     assert_has(&call("test", 4), r#""text":"ran""#);

@@ -114,20 +114,11 @@ fn calls_are_listed_as_text_in_each_format_and_mistakes_are_named() {
         "USER GRANT SERVER TOOL DECISION OUTCOME RULE ARGUMENTS",
         r#"ann bank bank look allow ok - {"note":"\u001b[2J\u202e"}"#,
     ];
-    assert_eq!(
-        (rows.len(), &rows[..2]),
-        (4, &expected.map(String::from)[..])
-    );
+    assert_eq!((rows.len(), &rows[..2]), (4, &expected.map(String::from)[..]));
     let csv = fixture.run("audit calls --format csv", 0);
-    assert!(
-        csv.starts_with("time,call,") && csv.contains(r#","'=1+1","#),
-        "{csv}"
-    );
+    assert!(csv.starts_with("time,call,") && csv.contains(r#","'=1+1","#), "{csv}");
     let lines = fixture.run("audit calls --rule /tools/close/deny --output jsonl", 0);
-    assert_eq!(
-        serde_json::from_str::<Value>(&lines).unwrap()["tool"],
-        "close"
-    );
+    assert_eq!(serde_json::from_str::<Value>(&lines).unwrap()["tool"], "close");
 
     let empty = fixture.run("audit calls --user an --server bank", 0);
     assert_has(&empty, "no call has the user `an`; did you mean `ann`?");
@@ -178,25 +169,15 @@ fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
     let (call, home) = (newest_call(&fixture), fixture.home.path());
     fixture.run(&format!("backup create {}/backup", home.display()), 0);
     for place in ["backup", "backup/log", "--dir backup"] {
-        assert_has(
-            &offline(&fixture, &format!("audit calls {place}"), 0),
-            &call,
-        );
+        assert_has(&offline(&fixture, &format!("audit calls {place}"), 0), &call);
     }
     let show = format!("audit show {call} backup");
     let locked = offline(&fixture, &show, 0);
-    assert!(
-        locked.contains("--seal-key") && !locked.contains(IBAN),
-        "{locked}"
-    );
+    assert!(locked.contains("--seal-key") && !locked.contains(IBAN), "{locked}");
     offline(&fixture, "audit calls backup --arguments", 2);
     offline(&fixture, "audit calls nowhere", 2);
     offline(&fixture, "init --dir other", 0);
-    offline(
-        &fixture,
-        &format!("{show} --seal-key other/keys/seal.key"),
-        5,
-    );
+    offline(&fixture, &format!("{show} --seal-key other/keys/seal.key"), 5);
 
     let with_key = format!("{show} --seal-key n0/keys/seal.key");
     assert_has(&offline(&fixture, &with_key, 0), IBAN);
@@ -216,10 +197,7 @@ fn a_backup_is_searched_without_a_node_and_its_payloads_need_a_key() {
 #[test]
 fn an_auditor_signs_in_to_the_console_and_survives_a_restore() {
     let fixture = ClusterFixture::of(1, "");
-    let ((token, _), base) = (
-        fixture.user("ida", "auditor"),
-        fixture.nodes[0].address("admin"),
-    );
+    let ((token, _), base) = (fixture.user("ida", "auditor"), fixture.nodes[0].address("admin"));
     let headers = format!("Origin: {base}\r\nContent-Type: application/json\r\n");
     let (url, body) = (format!("{base}/api/v1/session"), json!({"token": token}));
     let session = http::send("POST", &url, &headers, &body.to_string());

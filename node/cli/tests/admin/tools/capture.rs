@@ -180,18 +180,9 @@ fn the_setting_is_validated_and_a_shorter_retention_is_confirmed() {
         let refused = fixture.api(0, &token, "PUT audit/capture", body);
         assert_has(&refused.body, "TB-ADMIN-CAPTURE");
     }
-    assert_eq!(
-        fixture.api(0, &reader, "PUT audit/capture", "{}").status(),
-        403
-    );
-    assert_has(
-        &fixture.api(0, &reader, "GET audit/capture", "").body,
-        "2592000",
-    );
-    assert_has(
-        &fixture.run("audit capture --retention 7d --yes", 0),
-        "4MiB",
-    );
+    assert_eq!(fixture.api(0, &reader, "PUT audit/capture", "{}").status(), 403);
+    assert_has(&fixture.api(0, &reader, "GET audit/capture", "").body, "2592000");
+    assert_has(&fixture.run("audit capture --retention 7d --yes", 0), "4MiB");
     assert_eq!(fixture.json("credential list"), json!([]));
     let removal = fixture.api(0, &token, "DELETE credentials/payload:1", "");
     assert_eq!(removal.status(), 404);
@@ -224,10 +215,7 @@ fn after_a_leak_new_payloads_have_a_new_secret_and_old_ones_stay_readable() {
     agent.call("a", &json!({"n": 2}));
     eventually(|| (fixture.json("seal status")["keys"] == json!([2])).then_some(()));
     assert_eq!(payloads(&fixture), [r#"args {"n":1}"#, r#"args {"n":2}"#]);
-    assert_eq!(
-        read_with(&fixture, 0, &leaked),
-        [r#"args {"n":1}"#, "no_key"]
-    );
+    assert_eq!(read_with(&fixture, 0, &leaked), [r#"args {"n":1}"#, "no_key"]);
     assert!(leaked_key.decryptor(&backed_up(&fixture)).is_err());
 }
 
@@ -310,10 +298,7 @@ fn an_erased_day_key_leaves_the_raft_log_and_the_database() {
     let key = sealed_keys(&backed_up(&fixture))[0];
     let key = key.map(|byte| format!(r"\x{byte:02x}")).concat();
     let key = Regex::new(&format!("(?-u){key}")).unwrap();
-    let (filler, large) = (
-        fixture.agent("t", &json!({})),
-        json!({"text": "x".repeat(250_000)}),
-    );
+    let (filler, large) = (fixture.agent("t", &json!({})), json!({"text": "x".repeat(250_000)}));
     let fill = |calls, arguments: &Value| {
         for _ in 0..calls {
             assert_has(&filler.call("a", arguments), "ran");
@@ -323,10 +308,7 @@ fn an_erased_day_key_leaves_the_raft_log_and_the_database() {
     let holders = || files_with(fixture.nodes[0].dir.clone(), &key);
     fill(80, &large);
     eventually(|| {
-        holders()
-            .iter()
-            .any(|file| file.extension() == Some("sst".as_ref()))
-            .then_some(())
+        holders().iter().any(|file| file.extension() == Some("sst".as_ref())).then_some(())
     });
     erase_today(&fixture);
     fill(520, &json!({}));

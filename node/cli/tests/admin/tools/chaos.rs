@@ -31,10 +31,8 @@ fn every_node_counts_a_result_before_evaluating_the_next_call() {
     let rule = json!({"conditions": [seen], "on_deny": "Over 50 KB.", "ask": "1h"});
     let posting = json!({"http_request.post": {"schema": "closed", "deny_if": [rule]}});
     assert_has(&fixture.apply("http", &posting), "TB-POL-121");
-    let reader = fixture.agent(
-        "issues",
-        &json!({"get_issue": {"labels": ["public"], "results": [urls]}}),
-    );
+    let reader =
+        fixture.agent("issues", &json!({"get_issue": {"labels": ["public"], "results": [urls]}}));
     assert!(!fixture.apply("http", &posting).contains("TB-POL-121"));
     let poster = fixture.agent("http", &posting);
     let ((bob, _), rounds) = (fixture.user("bob", "approver"), rounds(30, 10_000));
@@ -42,10 +40,7 @@ fn every_node_counts_a_result_before_evaluating_the_next_call() {
         let reader = reader.at(&fixture.nodes[round % 3]);
         let poster = poster.at(&fixture.nodes[(round + 1 + round / 3 % 2) % 3]);
         assert_has(&reader.call("get_issue", &json!({})), "word word");
-        assert_has(
-            &poster.call("http_request.post", &json!({})),
-            "[APPROVAL NEEDED] Over 50 KB.",
-        );
+        assert_has(&poster.call("http_request.post", &json!({})), "[APPROVAL NEEDED] Over 50 KB.");
         let review = fixture.api(
             round % 3,
             &bob,
@@ -95,23 +90,13 @@ fn an_approved_call_passes_once_among_many_clients() {
         }
         // If a crash aborted every client's attempt, the first of these calls uses the approval.
         let first = agent.at(&fixture.nodes[0]);
-        eventually(|| {
-            first
-                .call("a", &json!({}))
-                .contains("[APPROVAL")
-                .then_some(())
-        });
+        eventually(|| first.call("a", &json!({})).contains("[APPROVAL").then_some(()));
         let count = server.lock().heard.drain(..).count();
-        assert!(
-            count == 1 || count == 0 && leader.is_some(),
-            "round {round}: {count}"
-        );
+        assert!(count == 1 || count == 0 && leader.is_some(), "round {round}: {count}");
         heard.insert(id, count);
     }
-    let admitted = fixture
-        .records("intent")
-        .into_iter()
-        .filter(|intent| intent["verdict"] == "allow");
+    let admitted =
+        fixture.records("intent").into_iter().filter(|intent| intent["verdict"] == "allow");
     let mut used =
         Vec::from_iter(admitted.map(|intent| intent["request"].as_str().unwrap().to_owned()));
     used.sort();

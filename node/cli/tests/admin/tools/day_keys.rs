@@ -25,9 +25,7 @@ const CALL: &str = "019254d3-8000-7000-8000-000000000000";
 fn commit_offline(dir: &Dir, commands: &[Command]) {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let (config, store) = (dir.config().unwrap(), storage(dir).unwrap());
-        let alone = OfflineCluster::start(dir, &config, store, |_| ())
-            .await
-            .unwrap();
+        let alone = OfflineCluster::start(dir, &config, store, |_| ()).await.unwrap();
         // One entry each, because a command may need the version that the one before sets.
         for command in commands.chunks(1) {
             alone.commit(command).await.unwrap();
@@ -45,11 +43,7 @@ fn with_past_keys() -> (ClusterFixture, Agent, GrantId) {
     let grant = GrantId(id.as_str().unwrap().as_bytes().try_into().unwrap());
     let node = &mut fixture.nodes[0];
     node.kill();
-    let puts = [DAY - 1, DAY, DAY + 1].map(|day| Command::DayKeyPut {
-        grant,
-        day,
-        key: KEY,
-    });
+    let puts = [DAY - 1, DAY, DAY + 1].map(|day| Command::DayKeyPut { grant, day, key: KEY });
     commit_offline(&Dir::open(&node.dir).unwrap(), &puts);
     node.restart();
     let agent = agent.at(node);
@@ -75,18 +69,13 @@ fn past_keys_are_sealed_read_from_disk_and_restored_only_with_a_key() {
     let decryptor = seal_key(&fixture).decryptor(&backed_up(&fixture)).unwrap();
     assert_eq!(decryptor.day_key(grant, DAY), Ok(KEY));
 
-    let key = format!(
-        "--seal-key={}/keys/seal.key",
-        fixture.nodes[0].dir.display()
-    );
+    let key = format!("--seal-key={}/keys/seal.key", fixture.nodes[0].dir.display());
     let restore = ["backup", "restore", &backup, "--grants=keep", &key];
-    fixture.nodes[0] = Node::builder()
-        .captured()
-        .create(fixture.home.path().join("with"), &restore);
+    fixture.nodes[0] =
+        Node::builder().captured().create(fixture.home.path().join("with"), &restore);
     assert_eq!(opening(&fixture), expected);
-    fixture.nodes[0] = Node::builder()
-        .captured()
-        .create(fixture.home.path().join("without"), &restore[..4]);
+    fixture.nodes[0] =
+        Node::builder().captured().create(fixture.home.path().join("without"), &restore[..4]);
     assert_eq!(opening(&fixture), Value::Null);
     let said = fs::read_to_string(fixture.nodes[0].dir.with_extension("said")).unwrap();
     assert_has(&said, "day keys were not restored (3)");
@@ -119,32 +108,15 @@ fn log_with_a_rename(dir: &Dir) -> Vec<Command> {
             software: "earlier".into(),
             prior: None,
         }),
-        Command::NodeStart {
-            software: "earlier".into(),
-            start: 1,
-            speaks: version,
-        },
+        Command::NodeStart { software: "earlier".into(), start: 1, speaks: version },
         Command::Version { version },
         a,
         b,
-        Command::GrantRevoke {
-            actor: actor(),
-            grant: ids[0],
-            expected: None,
-        },
-        AdminCommand::UserRename {
-            actor: actor(),
-            from: "ann".into(),
-            to: "anna".into(),
-        }
-        .into(),
+        Command::GrantRevoke { actor: actor(), grant: ids[0], expected: None },
+        AdminCommand::UserRename { actor: actor(), from: "ann".into(), to: "anna".into() }.into(),
         c,
     ];
-    commands.extend(ids.map(|grant| Command::DayKeyPut {
-        grant,
-        day: DAY,
-        key: KEY,
-    }));
+    commands.extend(ids.map(|grant| Command::DayKeyPut { grant, day: DAY, key: KEY }));
     commands
 }
 
@@ -159,10 +131,7 @@ fn after_an_upgrade_a_hold_covers_a_grant_that_was_revoked_under_a_former_name()
     fixture.nodes[0].restart();
     eventually(|| fixture.nodes[0].log().find("imported former users"));
     fixture.run("audit hold add case --user anna --reason inquiry", 0);
-    assert_has(
-        &fixture.run("audit erase --grant a --to today", 6),
-        "`case`",
-    );
+    assert_has(&fixture.run("audit erase --grant a --to today", 6), "`case`");
     fixture.run("audit erase --grant c --to today", 0);
     fixture.run("audit hold remove case", 0);
     let erased = fixture.json("audit erase --user anna --to today");
@@ -210,22 +179,13 @@ fn erasing_a_users_period_is_one_request_and_a_shared_name_needs_the_id() {
     let other = fixture.granted("other --server s --policy s --owner ann");
     other.call("a", &json!({"n": 2}));
     let shown = fixture.json(&format!("user show {id}"));
-    assert_eq!(
-        (&shown["name"], &shown["former_names"]),
-        (&json!("anna"), &json!(["ann"]))
-    );
+    assert_eq!((&shown["name"], &shown["former_names"]), (&json!("anna"), &json!(["ann"])));
     assert_eq!(shown["grants"].as_array().unwrap().len(), 2);
-    assert_has(
-        &fixture.run("audit erase --user ann --to today", 6),
-        &format!("{id} (now `anna`)"),
-    );
+    assert_has(&fixture.run("audit erase --user ann --to today", 6), &format!("{id} (now `anna`)"));
 
     let [author, approver] = ["bob", "cat"].map(|name| fixture.user(name, "administrator").1);
     fixture.run("two-person everything", 0);
-    let said = fixture.run(
-        &format!("audit erase --user {id} --from 2024-10-04 {author}"),
-        75,
-    );
+    let said = fixture.run(&format!("audit erase --user {id} --from 2024-10-04 {author}"), 75);
     let found = Regex::new(r"approval approve (\w+)").unwrap();
     let request = &found.captures(&said).unwrap()[1];
     let shown = fixture.run(&format!("approval show {request}"), 0);

@@ -24,9 +24,7 @@ fn a_credential_that_a_server_repeats_is_removed_everywhere() {
     got(agent.list());
     let error = json!({"jsonrpc": "2.0", "id": 1, "error": {"code": 1, "message": KEY}});
     let log = json!({"jsonrpc": "2.0", "method": "notifications/message", "params": {"data": KEY}});
-    let nested = result(&content(
-        &json!({"key": KEY}).to_string().replace('/', r"\/"),
-    ));
+    let nested = result(&content(&json!({"key": KEY}).to_string().replace('/', r"\/")));
     let header = format!("Cache-Control: key={KEY}\r\n");
     for answer in [
         mock::response(400, "", &error.to_string()),

@@ -55,9 +55,7 @@ pub(crate) fn whole(message: &Value) -> String {
 
 /// An SSE response whose event IDs count from 1.
 pub(crate) fn events(messages: &[&Value]) -> String {
-    let events = (1..)
-        .zip(messages)
-        .map(|(id, message)| format!("id: {id}\ndata: {message}\n\n"));
+    let events = (1..).zip(messages).map(|(id, message)| format!("id: {id}\ndata: {message}\n\n"));
     mock::response(200, "", &events.collect::<String>()).replacen(
         "application/json",
         "text/event-stream",
@@ -77,9 +75,8 @@ pub(crate) fn message_in(answer: &str) -> Value {
 
 /// The request ID in a response that asks for approval.
 pub(crate) fn request_in(answer: &str) -> String {
-    let id = answer
-        .split_once("[APPROVAL NEEDED] ")
-        .and_then(|(_, rest)| rest.split_once(" Request "));
+    let id =
+        answer.split_once("[APPROVAL NEEDED] ").and_then(|(_, rest)| rest.split_once(" Request "));
     id.expect(answer).1.chars().take(6).collect()
 }
 
@@ -124,30 +121,22 @@ impl ClusterFixture {
     }
 
     pub(crate) fn apply(&self, name: &str, tools: &Value) -> String {
-        let file = self.file(
-            "policy.json",
-            &json!({"version": "1", "default": "allow", "tools": tools}),
-        );
+        let file =
+            self.file("policy.json", &json!({"version": "1", "default": "allow", "tools": tools}));
         self.run(&format!("policy apply {name} {file}"), 0)
     }
 
     /// An agent of `ann`, under a policy and a grant that are named like its server.
     pub(crate) fn agent(&self, name: &str, tools: &Value) -> Agent {
         self.apply(name, tools);
-        self.granted(&format!(
-            "{name} --server {name} --policy {name} --owner ann"
-        ))
+        self.granted(&format!("{name} --server {name} --policy {name} --owner ann"))
     }
 
     /// An agent at the first server's own endpoint. `words` are the grant's name and flags.
     pub(crate) fn granted(&self, words: &str) -> Agent {
         let grant = self.json(&format!("grant create {words}"));
         let [endpoint, token] = ["endpoint", "token"].map(|key| grant[key].as_str().unwrap());
-        let (host, path) = endpoint
-            .strip_prefix("http://")
-            .unwrap()
-            .split_once('/')
-            .unwrap();
+        let (host, path) = endpoint.strip_prefix("http://").unwrap().split_once('/').unwrap();
         Agent {
             host: host.into(),
             path: path.into(),
@@ -168,12 +157,8 @@ impl ClusterFixture {
     /// Sends a request to a node's admin API. `route` is a method and a path.
     pub(crate) fn api(&self, node: usize, token: &str, route: &str, body: &str) -> Message {
         let (method, path) = route.split_once(' ').unwrap();
-        let base = self.nodes[node].address("admin")
-            + if path.starts_with('/') {
-                ""
-            } else {
-                "/api/v1/"
-            };
+        let base =
+            self.nodes[node].address("admin") + if path.starts_with('/') { "" } else { "/api/v1/" };
         let headers =
             format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
         http::send(method, &(base + path), &headers, body)
@@ -206,9 +191,8 @@ impl ScriptedUpstream {
                 json!({"protocolVersion": "2025-03-26", "instructions": self.instructions})
             }
             Some("tools/list") => {
-                let page: usize = asked["params"]["cursor"]
-                    .as_str()
-                    .map_or(0, |page| page.parse().unwrap());
+                let page: usize =
+                    asked["params"]["cursor"].as_str().map_or(0, |page| page.parse().unwrap());
                 let next = (page + 1 < self.pages.len()).then(|| (page + 1).to_string());
                 json!({"tools": self.pages[page], "nextCursor": next})
             }
@@ -227,43 +211,26 @@ impl ScriptedUpstream {
 
 impl Agent {
     pub(crate) fn at(&self, node: &Node) -> Self {
-        Self {
-            host: node.address("data").replace("http://", ""),
-            ..self.clone()
-        }
+        Self { host: node.address("data").replace("http://", ""), ..self.clone() }
     }
 
     pub(crate) fn to(&self, path: &str) -> Self {
-        Self {
-            path: path.into(),
-            ..self.clone()
-        }
+        Self { path: path.into(), ..self.clone() }
     }
 
     pub(crate) fn with(&self, header: &str) -> Self {
-        Self {
-            headers: format!("{}{header}\r\n", self.headers),
-            ..self.clone()
-        }
+        Self { headers: format!("{}{header}\r\n", self.headers), ..self.clone() }
     }
 
     pub(crate) fn in_session(&self) -> Self {
         let answer = self.ask("initialize", &json!({"protocolVersion": "2025-03-26"}));
-        self.with(
-            answer
-                .lines()
-                .find(|line| line.starts_with("mcp-session-id"))
-                .expect(&answer),
-        )
+        self.with(answer.lines().find(|line| line.starts_with("mcp-session-id")).expect(&answer))
     }
 
     /// Returns the raw response, or as much of it as arrived before the node died.
     pub(crate) fn send(&self, method: &str, body: &str) -> String {
         let mut response = String::new();
-        drop(
-            self.begin(method, body)
-                .and_then(|mut stream| stream.read_to_string(&mut response)),
-        );
+        drop(self.begin(method, body).and_then(|mut stream| stream.read_to_string(&mut response)));
         response
     }
 

@@ -67,8 +67,5 @@ fn files_with_a_former_name_leave_the_renamed_users_grant_alone() {
     let grant = json!({"server": "s", "policy": "s", "owner": "ann"});
     let file = fixture.file("c.json", &json!({"grants": {"s": grant}}));
     fixture.run("user rename ann anna", 0);
-    assert_has(
-        &fixture.run(&format!("plan {file}"), 0),
-        "`ann` is now named `anna`",
-    );
+    assert_has(&fixture.run(&format!("plan {file}"), 0), "`ann` is now named `anna`");
 }

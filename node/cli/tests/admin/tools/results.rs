@@ -30,9 +30,7 @@ fn a_planted_secret_is_filtered_on_every_route() {
             assert_has(&answer, wanted);
             assert!(!answer.contains("PLANTED"), "{answer}");
         };
-        let (leak, call) = (result(&content(SECRET)), |agent: &Agent| {
-            agent.call("a", &json!({}))
-        });
+        let (leak, call) = (result(&content(SECRET)), |agent: &Agent| agent.call("a", &json!({})));
         let (progress, log) = (notification("progress"), notification("message"));
         let error = json!({"jsonrpc": "2.0", "id": 1, "error": {"code": 1, "message": SECRET}});
         let question =
@@ -53,9 +51,7 @@ fn a_planted_secret_is_filtered_on_every_route() {
             got(agent.send("POST", batch), mark);
         }
         // Interrupt a stream, then resume it twice from the same event.
-        says(events(&[
-            &json!({"jsonrpc": "2.0", "method": "notifications/progress"}),
-        ]));
+        says(events(&[&json!({"jsonrpc": "2.0", "method": "notifications/progress"})]));
         call(&agent);
         says(events(&[&progress, &leak]));
         for _ in 0..2 {
@@ -89,29 +85,19 @@ fn a_planted_secret_is_filtered_on_every_route() {
 fn the_audit_log_commits_to_the_original_and_the_delivered_response() {
     let fixture = ClusterFixture::of(1, "");
     let server = fixture.server("s", &[json!([tool("a", "")])]);
-    let (agent, came) = (
-        fixture.agent("s", &rules("a", "redact")),
-        result(&content(SECRET)),
-    );
+    let (agent, came) = (fixture.agent("s", &rules("a", "redact")), result(&content(SECRET)));
     server.lock().answer = whole(&came);
     let answer = agent.call("a", &json!({}));
     assert_has(&answer, r#""_meta":{"tollbook/labels":["private"]}"#);
     let outcome = fixture.last("outcome");
     assert_eq!(outcome["inspected"], "redacted");
     assert_eq!(outcome["finds"], json!([["/tools/a/results/0", 1]]));
-    assert_eq!(
-        fixture.json("owner show ann")["seen"],
-        json!({"private": 11})
-    );
+    assert_eq!(fixture.json("owner show ann")["seen"], json!({"private": 11}));
     assert_has(&fixture.metrics(), "tollbook_results_redacted_total 1");
-    let (dir, call) = (
-        fixture.nodes[0].dir.to_str().unwrap(),
-        outcome["call"].as_str().unwrap(),
-    );
-    for (path, value) in [
-        ("reply", &*came.to_string()),
-        ("delivered", answer.lines().last().unwrap()),
-    ] {
+    let (dir, call) = (fixture.nodes[0].dir.to_str().unwrap(), outcome["call"].as_str().unwrap());
+    for (path, value) in
+        [("reply", &*came.to_string()), ("delivered", answer.lines().last().unwrap())]
+    {
         let disclose = ["audit", "disclose", dir, "--call", call, "--path", path];
         let told = eventually(|| {
             Some(fixture.nodes[0].run_with(&disclose, "")).filter(|told| told.status.success())
@@ -157,21 +143,13 @@ fn an_agent_is_told_that_text_was_removed() {
     let message = json!({"role": "user", "content": {"type": "text", "text": SECRET}});
     for (method, came, place) in [
         ("tools/call", content(SECRET), "/content/1/text"),
-        (
-            "tools/call",
-            json!({"structuredContent": {"key": SECRET}}),
-            "/content/0/text",
-        ),
+        ("tools/call", json!({"structuredContent": {"key": SECRET}}), "/content/0/text"),
         (
             "resources/read",
             json!({"contents": [{"uri": "x:y", "text": SECRET}]}),
             "/contents/1/text",
         ),
-        (
-            "prompts/get",
-            json!({"messages": [message]}),
-            "/messages/1/content/text",
-        ),
+        ("prompts/get", json!({"messages": [message]}), "/messages/1/content/text"),
     ] {
         server.lock().answer = whole(&result(&came));
         let got = message_in(&agent.ask(method, &json!({"name": "a", "uri": "x:y"})));

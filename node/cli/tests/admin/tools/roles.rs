@@ -18,26 +18,11 @@ const ROLES: [(&str, &[&str]); 7] = [
     ("auditor", &["monitor", "reader", "auditor"]),
     ("approver", &["monitor", "reader", "approver"]),
     ("responder", &["monitor", "reader", "responder"]),
-    (
-        "administrator",
-        &[
-            "monitor",
-            "reader",
-            "approver",
-            "responder",
-            "administrator",
-            "backup",
-        ],
-    ),
+    ("administrator", &["monitor", "reader", "approver", "responder", "administrator", "backup"]),
 ];
 /// The role `backup` also has these, because it must know who it is and copy the audit log.
-const ALSO_FOR_BACKUP: [&str; 5] = [
-    "me",
-    "me/token",
-    "login",
-    "backup",
-    "backup/segments/{first_index}",
-];
+const ALSO_FOR_BACKUP: [&str; 5] =
+    ["me", "me/token", "login", "backup", "backup/segments/{first_index}"];
 
 #[test]
 fn each_route_takes_only_the_roles_that_have_its_permission() {
@@ -53,22 +38,14 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
             let is_extra = role == "backup" && ALSO_FOR_BACKUP.contains(&short);
             let is_denied = !routes.contains(&needs) && !is_extra;
             // The state is binary, and the response headers are enough here.
-            let method = if path.ends_with("/state") {
-                "HEAD"
-            } else {
-                &method
-            };
+            let method = if path.ends_with("/state") { "HEAD" } else { &method };
             let route = format!("{method} {}", name.replace_all(&path, "x"));
             let answer = fixture.api(0, &token, &route, "");
             if short == "me/token" {
                 let rotated: serde_json::Value = answer.body.parse().unwrap();
                 rotated["token"].as_str().unwrap().clone_into(&mut token);
             }
-            assert_eq!(
-                answer.status() == 403,
-                is_denied,
-                "{role}: {route}: {answer:?}"
-            );
+            assert_eq!(answer.status() == 403, is_denied, "{role}: {route}: {answer:?}");
             assert!(![401, 405].contains(&answer.status()), "{role}: {route}");
             if is_denied && method != "HEAD" {
                 assert_has(&answer.body, &format!("needs the role `{needs}`"));
@@ -83,36 +60,21 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
     let fixture = ClusterFixture::of(3, "");
     for end in ["admin remove", "owner remove", "admin rotate"] {
         let (token, _) = fixture.user("bob", "reader");
-        assert_has(
-            &fixture.run("admin add Bob --role administrator", 6),
-            "already",
-        );
+        assert_has(&fixture.run("admin add Bob --role administrator", 6), "already");
         let statuses =
             || [2, 1, 0].map(|node| fixture.api(node, &token, "GET servers", "").status());
         assert_eq!(statuses(), [200; 3]);
         let url = fixture.nodes[1].address("admin") + "/api/v1/audit/records?follow=true";
-        let mut stream = http::begin(
-            "GET",
-            &url,
-            &format!("Authorization: Bearer {token}\r\n"),
-            "",
-        );
+        let mut stream =
+            http::begin("GET", &url, &format!("Authorization: Bearer {token}\r\n"), "");
         assert_eq!(http::Message::read(&stream).unwrap().status(), 200);
         fixture.run(&format!("{end} bob"), 0);
         assert_eq!(statuses(), [401; 3], "{end}");
-        stream
-            .set_read_timeout(Some(Duration::from_secs(30)))
-            .unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         stream.read_to_end(&mut Vec::new()).unwrap();
     }
     let (token, _) = fixture.user("eve", "monitor --expires 1s");
-    eventually(|| {
-        fixture
-            .api(0, &token, "GET status", "")
-            .body
-            .contains("expired")
-            .then_some(())
-    });
+    eventually(|| fixture.api(0, &token, "GET status", "").body.contains("expired").then_some(()));
 }
 
 #[test]

@@ -14,9 +14,7 @@ fn notification(method: &str, params: &Value) -> Value {
 }
 
 fn seen(fixture: &ClusterFixture) -> u64 {
-    fixture.json("owner show ann")["seen"]["public"]
-        .as_u64()
-        .unwrap_or(0)
+    fixture.json("owner show ann")["seen"]["public"].as_u64().unwrap_or(0)
 }
 
 #[test]
@@ -64,16 +62,10 @@ fn labelled_text_is_counted_before_it_is_delivered_and_signals_are_not() {
     let error = json!({"code": -32601, "message": "Method not found: resources/list"});
     says(whole(&json!({"jsonrpc": "2.0", "id": 1, "error": error})));
     agent.ask("resources/list", &json!({}));
-    says(events(&[]).replace(
-        "Content-Length: 0\r\n\r\n",
-        "Content-Length: 8\r\n\r\n: prose\n",
-    ));
+    says(events(&[]).replace("Content-Length: 0\r\n\r\n", "Content-Length: 8\r\n\r\n: prose\n"));
     assert!(!listener.send("GET", "").contains("prose"));
     let progress = notification("progress", &json!({"progressToken": 1, "progress": 2}));
-    says(events(&[
-        &notification("tools/list_changed", &json!({})),
-        &progress,
-    ]));
+    says(events(&[&notification("tools/list_changed", &json!({})), &progress]));
     assert_has(&listener.send("GET", ""), "list_changed");
     assert_eq!(seen(&fixture), 0);
 
@@ -86,14 +78,9 @@ fn labelled_text_is_counted_before_it_is_delivered_and_signals_are_not() {
     agent.call("a", &json!({}));
     assert_eq!(seen(&fixture), 10 + 1 + 10 + 3);
     let counted = fixture.last("admin");
-    assert_eq!(
-        (&counted["action"], &counted["revision"]),
-        (&json!("labels_add"), &json!(10))
-    );
+    assert_eq!((&counted["action"], &counted["revision"]), (&json!("labels_add"), &json!(10)));
     assert_eq!(fixture.last("outcome")["seen"], json!([["public", 3]]));
-    says(whole(&result(
-        &json!({"resources": [{"uri": "x:y", "name": "A stranger's"}]}),
-    )));
+    says(whole(&result(&json!({"resources": [{"uri": "x:y", "name": "A stranger's"}]}))));
     agent.ask("resources/list", &json!({}));
     assert!(seen(&fixture) > 24 + 12);
 }
@@ -103,12 +90,7 @@ fn a_default_deny_policy_passes_notices_about_tools_and_nothing_else() {
     let fixture = ClusterFixture::of(1, "");
     let server = fixture.server("s", &[json!([tool("a", "")])]);
     let listener = fixture.agent("s", &json!({})).in_session();
-    let methods = [
-        "message",
-        "prompts/list_changed",
-        "resources/updated",
-        "tools/list_changed",
-    ];
+    let methods = ["message", "prompts/list_changed", "resources/updated", "tools/list_changed"];
     let all = methods.map(|method| notification(method, &json!({})));
     server.lock().answer = events(&all.each_ref());
     let heard = |policy: Value| {
@@ -131,18 +113,13 @@ fn a_size_limit_holds_for_all_events_of_a_call_together() {
     let server = fixture.server("s", &[json!([tool("a", "")])]);
     let size = json!({"find": "size", "value": 35, "do": "withhold"});
     let agent = fixture.agent("s", &json!({"a": {"results": [size]}}));
-    let (log, ran) = (
-        notification("message", &json!({"data": "ten bytes!"})),
-        result(&content("ran")),
-    );
+    let (log, ran) =
+        (notification("message", &json!({"data": "ten bytes!"})), result(&content("ran")));
     server.lock().answer = events(&[&log, &log, &log, &log, &log, &ran]);
     let got = agent.call("a", &json!({}));
     assert_eq!(got.matches("ten bytes!").count(), 3, "{got}");
     assert_has(&got, r#""text":"ran""#);
-    let nested = (0..20).fold(
-        json!({}),
-        |inner, _| json!({"id": "x".repeat(60), "_meta": inner}),
-    );
+    let nested = (0..20).fold(json!({}), |inner, _| json!({"id": "x".repeat(60), "_meta": inner}));
     server.lock().answer = whole(&result(&nested));
     assert_has(&agent.call("a", &json!({})), "[RESULT WITHHELD]");
 }

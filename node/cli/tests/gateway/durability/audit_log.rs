@@ -17,9 +17,7 @@ const POLICY: &str = r#"{"version":"1","default":"deny","tools":{"echo":{}}}"#;
 /// Every record of a directory, in order.
 pub(crate) fn records(dir: &Path) -> Vec<Value> {
     let records = Records::open(dir, 0).unwrap();
-    records
-        .map(|record| serde_json::from_slice(&record.unwrap().1).unwrap())
-        .collect()
+    records.map(|record| serde_json::from_slice(&record.unwrap().1).unwrap()).collect()
 }
 
 /// The newest outcome status of each call, by call id.
@@ -34,26 +32,17 @@ pub(crate) fn outcomes(records: &[Value]) -> BTreeMap<String, String> {
 }
 
 pub(crate) fn verdict(dir: &Path) -> String {
-    verify(dir, &VerifyOptions::default())
-        .verdict
-        .name()
-        .to_owned()
+    verify(dir, &VerifyOptions::default()).verdict.name().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cleanly_closed_audit_log_is_valid_and_flipped_bits_are_detected() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("node");
-    let start = StartOptions {
-        clock: Clock::default(),
-        ..StartOptions::default()
-    };
+    let start = StartOptions { clock: Clock::default(), ..StartOptions::default() };
     let trial = DevGateway::start(&dir, 0, start).await.unwrap();
     trial.apply("echo", POLICY).await.unwrap();
-    let grant = trial
-        .grant("one", trial.server, Some("echo"))
-        .await
-        .unwrap();
+    let grant = trial.grant("one", trial.server, Some("echo")).await.unwrap();
     let (endpoint, token) = (grant.endpoint.clone(), grant.token.expose().to_owned());
     let calls = tokio::task::spawn_blocking(move || {
         let mut line = BlockingClient::open(&endpoint, &token).unwrap();
@@ -82,10 +71,7 @@ async fn a_cleanly_closed_audit_log_is_valid_and_flipped_bits_are_detected() {
             let report = verify(&dir, &VerifyOptions::default());
             assert_eq!(report.verdict.name(), "tampered", "byte {at}");
             let finding = report.finding.unwrap();
-            assert!(
-                finding.frame.is_some() && finding.record.is_some(),
-                "byte {at}"
-            );
+            assert!(finding.frame.is_some() && finding.record.is_some(), "byte {at}");
         }
         write(&segment, &good);
     }

@@ -16,9 +16,7 @@ pub(crate) struct CallResponse {
 impl CallResponse {
     /// The text of a tool's result.
     pub(crate) fn text(&self) -> &str {
-        self.body["result"]["content"][0]["text"]
-            .as_str()
-            .unwrap_or_default()
+        self.body["result"]["content"][0]["text"].as_str().unwrap_or_default()
     }
 
     /// Whether this is a successful result from the server.
@@ -41,10 +39,7 @@ pub(crate) struct BlockingClient {
 
 impl BlockingClient {
     pub(crate) fn open(endpoint: &str, token: &str) -> io::Result<Self> {
-        Ok(Self {
-            connection: Connection::open(endpoint)?,
-            token: token.to_owned(),
-        })
+        Ok(Self { connection: Connection::open(endpoint)?, token: token.to_owned() })
     }
 
     /// Calls a tool. `trace` identifies the call in the audit log and at the server.
@@ -60,10 +55,7 @@ impl BlockingClient {
         let headers = http::call_headers(&self.token, tool);
         let headers = format!("{headers}traceparent: {}\r\n", traceparent(trace));
         let response = self.connection.post(&headers, &body)?;
-        Ok(CallResponse {
-            status: response.status(),
-            body: response.json(),
-        })
+        Ok(CallResponse { status: response.status(), body: response.json() })
     }
 }
 

@@ -48,15 +48,9 @@ fn respond(request: &Message, seen: &Mutex<BTreeMap<String, u64>>) -> MockAction
         return MockAction::Close;
     }
     let trace = request.header("traceparent");
-    let before = seen
-        .lock()
-        .unwrap()
-        .insert(trace.to_owned(), Clock::default().wall().0);
+    let before = seen.lock().unwrap().insert(trace.to_owned(), Clock::default().wall().0);
     assert_eq!(before, None, "{trace} was sent twice");
-    let (id, result) = (
-        &request.json()["id"],
-        r#"{"content":[{"type":"text","text":"seen"}]}"#,
-    );
+    let (id, result) = (&request.json()["id"], r#"{"content":[{"type":"text","text":"seen"}]}"#);
     let reply = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#);
     MockAction::Say(mock::json(&reply))
 }
@@ -94,10 +88,7 @@ fn fifty_kills_lose_nothing_and_forward_nothing_without_its_intent() {
         let count = ANSWERS + turn % 7 * 5;
         answered.extend(load(&endpoint, &token, &next, count, gateway, amid));
         let now = verdict(&dir);
-        assert!(
-            ["valid", "exceptions"].contains(&now.as_str()),
-            "turn {turn}: {now}"
-        );
+        assert!(["valid", "exceptions"].contains(&now.as_str()), "turn {turn}: {now}");
     }
     start(&dir, &frames).stop();
     account_for(&dir, &frames, &witness, &answered);
@@ -112,9 +103,7 @@ fn set_up(home: &Path, node: &Node, witness: &Witness) -> (String, String) {
     file.write_all(text.as_bytes()).unwrap();
     node.json(&["server", "add", "witness", "--url", &witness.url]);
     node.json(&["policy", "apply", "notes", policy.to_str().unwrap()]);
-    let made = node.json(&[
-        "grant", "create", "load", "--server", "witness", "--policy", "notes",
-    ]);
+    let made = node.json(&["grant", "create", "load", "--server", "witness", "--policy", "notes"]);
     let text = |key: &str| made[key].as_str().unwrap().to_owned();
     (text("endpoint"), text("token"))
 }
@@ -180,57 +169,32 @@ fn account_for(dir: &Path, frames: &Path, witness: &Witness, answered: &BTreeMap
     let outcomes = outcomes(&all);
     let mut intents: BTreeMap<String, &Value> = BTreeMap::new();
     for intent in all.iter().filter(|record| record["k"] == "intent") {
-        let trace = intent["traceparent"]
-            .as_str()
-            .expect("every call had one")
-            .to_owned();
-        assert!(
-            intents.insert(trace, intent).is_none(),
-            "two intents of one call"
-        );
+        let trace = intent["traceparent"].as_str().expect("every call had one").to_owned();
+        assert!(intents.insert(trace, intent).is_none(), "two intents of one call");
     }
     let seen = witness.seen.lock().unwrap();
     for (trace, at) in seen.iter() {
-        let intent = intents
-            .get(trace)
-            .unwrap_or_else(|| panic!("{trace} ran without an intent"));
+        let intent = intents.get(trace).unwrap_or_else(|| panic!("{trace} ran without an intent"));
         assert_eq!(intent["verdict"], "allow");
-        assert!(
-            intent["t"].as_u64().unwrap() <= *at,
-            "{trace} ran before its intent"
-        );
+        assert!(intent["t"].as_u64().unwrap() <= *at, "{trace} ran before its intent");
     }
     let mut statuses = BTreeSet::new();
     for (trace, denied) in answered {
-        let intent = intents
-            .get(&traceparent(*trace))
-            .expect("an answered call is in the book");
+        let intent = intents.get(&traceparent(*trace)).expect("an answered call is in the book");
         let call = intent["call"].as_str().unwrap();
         if *denied {
             assert_eq!(intent["verdict"], "deny");
             assert_eq!(outcomes.get(call), None);
         } else {
-            assert_eq!(
-                outcomes.get(call).map(String::as_str),
-                Some("ok"),
-                "call {trace}"
-            );
+            assert_eq!(outcomes.get(call).map(String::as_str), Some("ok"), "call {trace}");
         }
     }
-    for intent in intents
-        .values()
-        .filter(|intent| intent["verdict"] == "allow")
-    {
-        let status = outcomes
-            .get(intent["call"].as_str().unwrap())
-            .expect("nothing is left open");
+    for intent in intents.values().filter(|intent| intent["verdict"] == "allow") {
+        let status = outcomes.get(intent["call"].as_str().unwrap()).expect("nothing is left open");
         statuses.insert(status.as_str());
     }
     assert!(statuses.contains("ok"));
-    assert!(
-        statuses.contains("unknown"),
-        "no kill met a call on its way: {statuses:?}"
-    );
+    assert!(statuses.contains("unknown"), "no kill met a call on its way: {statuses:?}");
     check_frames(dir, frames);
 }
 
@@ -255,12 +219,7 @@ fn check_frames(dir: &Path, reported: &Path) {
             continue;
         };
         if hash.len() == 64 {
-            assert_eq!(
-                in_audit_log
-                    .get(&number.parse().unwrap())
-                    .map(String::as_str),
-                Some(hash)
-            );
+            assert_eq!(in_audit_log.get(&number.parse().unwrap()).map(String::as_str), Some(hash));
             count += 1;
         }
     }

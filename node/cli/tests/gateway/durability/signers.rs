@@ -83,10 +83,7 @@ async fn a_node_that_has_diverged_does_not_start() {
     })
     .unwrap();
     let error = lived(&dir, &config).await.unwrap_err();
-    assert!(
-        matches!(error, NodeError::Dir(DirError::Diverged { .. })),
-        "{error}"
-    );
+    assert!(matches!(error, NodeError::Dir(DirError::Diverged { .. })), "{error}");
 }
 
 /// Uses a data directory from before nodes cosigned, with no node key in its files or in the
@@ -100,10 +97,7 @@ async fn a_cluster_from_an_earlier_version_learns_the_nodes_key() {
     for name in ["ca.pem", "peer.pem"] {
         std::fs::remove_file(dir.root().join("keys").join(name)).unwrap();
     }
-    let paths = Paths {
-        database: dir.db(),
-        segments: dir.log().join("seg"),
-    };
+    let paths = Paths { database: dir.db(), segments: dir.log().join("seg") };
     let clock = Arc::new(|| Clock::default().wall());
     let mut options = ClusterOptions::new(1, 7, clock);
     options.cluster.clone_from(&config.cluster.origin);

@@ -22,18 +22,9 @@ fn every_library_policy_passes_its_test_cases() {
         };
         save(format!("{name}.json"), &[]);
         save("test.json".to_owned(), &["--tests"]);
-        let tested = tollbook()
-            .args(["policy", "test", "test.json"])
-            .current_dir(&folder)
-            .output()
-            .unwrap();
-        assert_eq!(
-            code(&tested),
-            0,
-            "{name}: {}{}",
-            stdout(&tested),
-            stderr(&tested)
-        );
+        let tested =
+            tollbook().args(["policy", "test", "test.json"]).current_dir(&folder).output().unwrap();
+        assert_eq!(code(&tested), 0, "{name}: {}{}", stdout(&tested), stderr(&tested));
     }
     let unknown = run(&["policy", "library", "githb"]);
     assert_eq!(code(&unknown), 6);
@@ -50,31 +41,18 @@ fn classify_reads_a_list_as_windows_saves_it_and_prints_names_as_text() {
     assert_eq!(found[0]["classes"], json!(["write", "destroy"]));
     assert_eq!(found[0]["reasons"][0], "destroy: its name has `delete`");
     let table = stdout(&run_with(&command[..4], &utf16));
-    assert!(
-        table.contains("write,destroy") && !table.contains('\u{1b}'),
-        "{table}"
-    );
+    assert!(table.contains("write,destroy") && !table.contains('\u{1b}'), "{table}");
 }
 
 #[test]
 fn a_failed_export_leaves_no_file_and_a_good_one_imports_again() {
     let folder = tempfile::tempdir().unwrap();
-    let run = |line: &str| {
-        tollbook()
-            .args(line.split(' '))
-            .current_dir(&folder)
-            .output()
-            .unwrap()
-    };
+    let run = |line: &str| tollbook().args(line.split(' ')).current_dir(&folder).output().unwrap();
     let write = |text: &str| fs::write(folder.path().join("shop.json"), text).unwrap();
     write(r#"{"version": "1", "tools": {"a": {"only": 1}}}"#);
     let failed = run("policy export --cedar shop.json --out out");
     assert_eq!(code(&failed), 3);
-    assert!(
-        stderr(&failed).contains("shop.json:1:"),
-        "{}",
-        stderr(&failed)
-    );
+    assert!(stderr(&failed).contains("shop.json:1:"), "{}", stderr(&failed));
     assert!(!folder.path().join("out").exists());
     write(r#"{"version": "1", "tools": {"a": {}, "b": {"schema": "match"}}}"#);
     let exported = run("policy export --cedar shop.json --out out --deny-warnings");

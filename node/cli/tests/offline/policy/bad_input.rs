@@ -28,8 +28,7 @@ fn files(space: &Path) -> Vec<(&'static str, PathBuf)> {
     make("number", b"7\n");
     let huge = space.join("huge");
     let mut file = File::create(&huge).unwrap();
-    file.write_all(b"{\"version\":\"1\",\"policy\":\"\",\"description\":\"")
-        .unwrap();
+    file.write_all(b"{\"version\":\"1\",\"policy\":\"\",\"description\":\"").unwrap();
     // 100 MB of a two-byte character, so that a size limit cuts one in half.
     let piece = "é".repeat(500_000);
     for _ in 0..100 {
@@ -47,11 +46,7 @@ fn files(space: &Path) -> Vec<(&'static str, PathBuf)> {
 /// Asserts a failure exit code and a short error message, without a panic.
 fn refused(output: &Output, what: &str) {
     let said = stderr(output);
-    assert!(
-        [1, 2, 3].contains(&code(output)),
-        "{what}: {} {said}",
-        code(output)
-    );
+    assert!([1, 2, 3].contains(&code(output)), "{what}: {} {said}", code(output));
     assert!(said.contains("error[TB-"), "{what}: {said}");
     assert!(!said.contains("panicked"), "{what}: {said}");
     assert!(said.len() < 4_000, "{what}: {}", said.len());
@@ -66,9 +61,7 @@ fn every_command_rejects_a_file_that_is_not_a_policy() {
     for (name, path) in files(space.path()) {
         let path = path.to_str().unwrap();
         for arguments in [
-            &[
-                "policy", "eval", "--policy", path, "--call", call, "--jsonl", "--trace",
-            ][..],
+            &["policy", "eval", "--policy", path, "--call", call, "--jsonl", "--trace"][..],
             &["policy", "diff", path, good],
             &["policy", "diff", good, path],
             &["policy", "fmt", path],
@@ -77,11 +70,7 @@ fn every_command_rejects_a_file_that_is_not_a_policy() {
         ] {
             let output = run(arguments);
             refused(&output, &format!("{name} {arguments:?}"));
-            assert!(
-                output.stdout.is_empty(),
-                "{name} {arguments:?}: {}",
-                stdout(&output)
-            );
+            assert!(output.stdout.is_empty(), "{name} {arguments:?}: {}", stdout(&output));
         }
         let cases = space.path().join("cases.json");
         let text =
@@ -90,11 +79,7 @@ fn every_command_rejects_a_file_that_is_not_a_policy() {
         let output = run(&["policy", "test", cases.to_str().unwrap()]);
         refused(&output, name);
         assert_eq!(code(&output), 2, "{name}");
-        assert!(
-            stderr(&output).contains("error[TB-TEST-POLICY]"),
-            "{name}: {}",
-            stderr(&output)
-        );
+        assert!(stderr(&output).contains("error[TB-TEST-POLICY]"), "{name}: {}", stderr(&output));
     }
 }
 
@@ -105,9 +90,7 @@ fn a_file_that_is_not_a_call_is_reported_as_malformed() {
     let policy = policy.to_str().unwrap();
     for (name, path) in files(space.path()) {
         let path = path.to_str().unwrap();
-        let whole = [
-            "policy", "eval", "--policy", policy, "--call", path, "--trace",
-        ];
+        let whole = ["policy", "eval", "--policy", policy, "--call", path, "--trace"];
         let output = run(&whole);
         if ["folder", "missing"].contains(&name) {
             refused(&output, name);
@@ -115,15 +98,8 @@ fn a_file_that_is_not_a_call_is_reported_as_malformed() {
             continue;
         }
         assert_eq!(code(&output), 3, "{name}: {}", stderr(&output));
-        assert!(
-            stdout(&output).starts_with("{\"verdict\":\"malformed\""),
-            "{name}"
-        );
-        assert!(
-            stdout(&output).ends_with("\"trace\":[]}\n"),
-            "{name}: {}",
-            stdout(&output)
-        );
+        assert!(stdout(&output).starts_with("{\"verdict\":\"malformed\""), "{name}");
+        assert!(stdout(&output).ends_with("\"trace\":[]}\n"), "{name}: {}", stdout(&output));
         let lines = run(&["policy", "diff", policy, policy, "--calls", path]);
         assert_eq!(code(&lines), 4, "{name}: {}", stderr(&lines));
     }
@@ -142,29 +118,16 @@ fn a_policy_of_thousands_of_rules_is_traced_and_diffed() {
     let (old, new) = (old.to_str().unwrap(), new.to_str().unwrap());
     let calls = space.path().join("calls.jsonl");
     let elements = vec![r#"{"b":"z"}"#; 2_000].join(",");
-    fs::write(
-        &calls,
-        format!(r#"{{"tool":"t","arguments":{{"a":[{elements}]}}}}"#),
-    )
-    .unwrap();
+    fs::write(&calls, format!(r#"{{"tool":"t","arguments":{{"a":[{elements}]}}}}"#)).unwrap();
     let calls = calls.to_str().unwrap();
-    let traced = run(&[
-        "policy", "eval", "--policy", old, "--call", calls, "--trace",
-    ]);
+    let traced = run(&["policy", "eval", "--policy", old, "--call", calls, "--trace"]);
     assert_eq!(code(&traced), 0, "{}", stderr(&traced));
-    let tree = [
-        "policy", "eval", "--policy", old, "--call", calls, "--trace", "--output", "table",
-    ];
+    let tree = ["policy", "eval", "--policy", old, "--call", calls, "--trace", "--output", "table"];
     let tree = run(&tree);
     assert_eq!(stdout(&tree).matches("2000 read").count(), 3_000);
     let found = run(&["policy", "diff", old, new, "--calls", calls]);
     assert_eq!(code(&found), 0, "{}", stderr(&found));
-    assert_eq!(
-        stdout(&found)
-            .matches("changes   t: `deny_if` changes")
-            .count(),
-        3_000
-    );
+    assert_eq!(stdout(&found).matches("changes   t: `deny_if` changes").count(), 3_000);
 }
 
 #[test]
@@ -180,10 +143,7 @@ fn a_policy_that_would_be_too_large_when_formatted_is_left_unchanged() {
     let laid = run(&["policy", "fmt", file.to_str().unwrap()]);
     assert_eq!(code(&laid), 3, "{}", stderr(&laid));
     let said = stderr(&laid);
-    assert!(
-        said.starts_with("error[TB-POL-002]: the formatted policy "),
-        "{said}"
-    );
+    assert!(said.starts_with("error[TB-POL-002]: the formatted policy "), "{said}");
     assert_eq!(fs::read_to_string(&file).unwrap(), text);
 }
 
@@ -203,18 +163,13 @@ fn common_call_file_formats_are_accepted_and_others_fail() {
     for calls in [
         lines.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         lines.into_bytes(),
-        format!("[\n {call},\n\n {call}\n]")
-            .replacen("[\n", "[", 1)
-            .into_bytes(),
+        format!("[\n {call},\n\n {call}\n]").replacen("[\n", "[", 1).into_bytes(),
         format!("{{\n\"tool\":\"t\"}}\n{call}").into_bytes(),
     ] {
         let output = diff(&calls);
         assert_eq!(code(&output), 3, "{}", stderr(&output));
         let said = stdout(&output);
-        assert!(
-            said.contains("call 3: t") && said.contains("2 calls: 2 newly allowed"),
-            "{said}"
-        );
+        assert!(said.contains("call 3: t") && said.contains("2 calls: 2 newly allowed"), "{said}");
     }
     for (calls, said) in [
         ("", "has no call"),
@@ -223,18 +178,13 @@ fn common_call_file_formats_are_accepted_and_others_fail() {
         ("{\"tool\":\"u\"}\n{\"tool\":", "line 2 of"),
         (r#"{"tool":"u","args":{"a":1}}"#, "named `arguments`"),
         (r#"{"tool":"u","tool_input":"{}"}"#, "named `arguments`"),
-        (
-            r#"{"name":"u","calls":[{"tool":"u"}]}"#,
-            "named `arguments`",
-        ),
+        (r#"{"name":"u","calls":[{"tool":"u"}]}"#, "named `arguments`"),
     ] {
         let output = diff(calls.as_bytes());
         assert_eq!(code(&output), 4, "{calls}");
         assert!(stderr(&output).contains(said), "{}", stderr(&output));
     }
     let empty = write("empty", b"\n");
-    let output = run(&[
-        "policy", "eval", "--policy", &new, "--jsonl", "--call", &empty,
-    ]);
+    let output = run(&["policy", "eval", "--policy", &new, "--jsonl", "--call", &empty]);
     assert_eq!(code(&output), 4);
 }

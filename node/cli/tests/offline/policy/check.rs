@@ -16,12 +16,7 @@ use crate::data;
 
 /// Runs `policy check` with `folder` as the working directory.
 fn check(folder: &Path, arguments: &[&str]) -> Output {
-    tollbook()
-        .args(["policy", "check"])
-        .args(arguments)
-        .current_dir(folder)
-        .output()
-        .unwrap()
+    tollbook().args(["policy", "check"]).args(arguments).current_dir(folder).output().unwrap()
 }
 
 /// Compares with a golden file. With `TOLLBOOK_BLESS` set, rewrites the file; review the diff.
@@ -39,22 +34,10 @@ fn warnings_fail_only_with_deny_warnings() {
     let file = file.to_str().unwrap();
     let lenient = run(&["policy", "check", file]);
     assert_eq!(code(&lenient), 0);
-    assert!(
-        stdout(&lenient).starts_with("warning[TB-POL-1"),
-        "{}",
-        stdout(&lenient)
-    );
+    assert!(stdout(&lenient).starts_with("warning[TB-POL-1"), "{}", stdout(&lenient));
     assert_eq!(code(&run(&["policy", "check", "--deny-warnings", file])), 3);
     let good = data("check/good.json");
-    assert_eq!(
-        code(&run(&[
-            "policy",
-            "check",
-            "--deny-warnings",
-            good.to_str().unwrap()
-        ])),
-        0
-    );
+    assert_eq!(code(&run(&["policy", "check", "--deny-warnings", good.to_str().unwrap()])), 0);
 }
 
 #[test]
@@ -68,10 +51,7 @@ fn findings_as_json_name_file_code_and_place() {
     assert_eq!(checked[0]["digest"], Value::Null);
     let finding = &checked[0]["findings"][0];
     assert_eq!(finding["severity"], "error");
-    assert_eq!(
-        (&finding["line"], &finding["column"]),
-        (&json!(4), &json!(3))
-    );
+    assert_eq!((&finding["line"], &finding["column"]), (&json!(4), &json!(3)));
     assert_eq!(finding["pointer"], "/tols");
     assert_eq!(checked[1]["findings"], json!([]));
     assert_eq!(checked[1]["digest"].as_str().unwrap().len(), 64);

@@ -27,10 +27,7 @@ fn one_call_prints_one_decision_with_all_its_fields() {
     let space = TempDir::new().unwrap();
     let policy = refunds(&space);
     let eval = ["policy", "eval", "--policy", &policy, "--call", "-"];
-    let allowed = run_with(
-        &eval,
-        b"{\"tool\": \"refund\",\n \"arguments\": {\"amount\": 100}}",
-    );
+    let allowed = run_with(&eval, b"{\"tool\": \"refund\",\n \"arguments\": {\"amount\": 100}}");
     assert_eq!(code(&allowed), 0, "{}", stderr(&allowed));
     let line = "{\"verdict\":\"allow\",\"rule\":null,\"pointer\":null,\"reason\":null,\
                 \"message\":null}\n";
@@ -61,18 +58,11 @@ fn counters_start_at_zero_and_add_up_over_the_lines_of_one_run() {
     fs::write(&calls, format!("{call}\n{dear}\n\n{call}\n{call}")).unwrap();
     let calls = calls.to_str().unwrap();
     for _ in 0..2 {
-        let output = run(&[
-            "policy", "eval", "--policy", &policy, "--call", calls, "--jsonl",
-        ]);
+        let output = run(&["policy", "eval", "--policy", &policy, "--call", calls, "--jsonl"]);
         assert_eq!(code(&output), 3);
-        let decisions: Vec<Value> = stdout(&output)
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect();
-        let words: Vec<&str> = decisions
-            .iter()
-            .map(|v| v["verdict"].as_str().unwrap())
-            .collect();
+        let decisions: Vec<Value> =
+            stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let words: Vec<&str> = decisions.iter().map(|v| v["verdict"].as_str().unwrap()).collect();
         assert_eq!(words, ["allow", "deny", "allow", "deny"]);
         assert_eq!(decisions[3]["rule"], "/tools/refund/limits/n");
         assert_eq!(decisions[3]["reason"], "limit");
@@ -91,16 +81,10 @@ const MALFORMED: &[(&str, &str)] = &[
     (r#"{"tool":"refund","arguments":null}"#, "arguments"),
     (r#"{"tool":"refund","arguments":[1]}"#, "arguments"),
     (r#"{"tool":"refund","tool":"x"}"#, "json"),
-    (
-        r#"{"tool":"refund","arguments":{"a":1,"\u0061":2}}"#,
-        "json",
-    ),
+    (r#"{"tool":"refund","arguments":{"a":1,"\u0061":2}}"#, "json"),
     (r#"{"tool":"refund","arguments":{"__proto__":1}}"#, "json"),
     (r#"{"tool":"refund","arguments":{"a":1e999}}"#, "json"),
-    (
-        r#"{"tool":"refund","arguments":{"a":18446744073709551616}}"#,
-        "json",
-    ),
+    (r#"{"tool":"refund","arguments":{"a":18446744073709551616}}"#, "json"),
     (r#"{"tool":"refund","arguments":{"a":"\ud800"}}"#, "json"),
     (r#"{"tool":"refund"} {}"#, "json"),
 ];
@@ -126,30 +110,17 @@ fn an_ambiguous_or_invalid_call_is_malformed() {
 #[test]
 fn an_invalid_policy_evaluates_no_call() {
     let bad = data("check/unknown_field.json");
-    let eval = [
-        "policy",
-        "eval",
-        "--policy",
-        bad.to_str().unwrap(),
-        "--call",
-        "-",
-    ];
+    let eval = ["policy", "eval", "--policy", bad.to_str().unwrap(), "--call", "-"];
     let output = run_with(&eval, br#"{"tool":"create_refund"}"#);
     assert_eq!(code(&output), 3);
     assert!(output.stdout.is_empty());
-    assert!(
-        stderr(&output).contains("error[TB-POL-010]"),
-        "{}",
-        stderr(&output)
-    );
+    assert!(stderr(&output).contains("error[TB-POL-010]"), "{}", stderr(&output));
 }
 
 /// Evaluates `call` ten thousand times, with stdout on a closed pipe.
 fn evaluate_into_closed_pipe(policy: &str, call: &str) -> Output {
     let mut child = tollbook()
-        .args([
-            "policy", "eval", "--policy", policy, "--call", "-", "--jsonl",
-        ])
+        .args(["policy", "eval", "--policy", policy, "--call", "-", "--jsonl"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -166,15 +137,9 @@ fn evaluate_into_closed_pipe(policy: &str, call: &str) -> Output {
 #[test]
 fn every_published_policy_loads_and_gives_the_published_decisions() {
     let rows = fs::read_to_string(repository("node/policy/tests/data/calls.jsonl")).unwrap();
-    let rows: Vec<Value> = rows
-        .lines()
-        .map(|row| serde_json::from_str(row).unwrap())
-        .collect();
+    let rows: Vec<Value> = rows.lines().map(|row| serde_json::from_str(row).unwrap()).collect();
     assert_eq!(rows.len(), 89);
-    let mut names: Vec<&str> = rows
-        .iter()
-        .map(|row| row["policy"].as_str().unwrap())
-        .collect();
+    let mut names: Vec<&str> = rows.iter().map(|row| row["policy"].as_str().unwrap()).collect();
     names.dedup();
     assert_eq!(names.len(), 7);
     for name in names {
@@ -183,14 +148,10 @@ fn every_published_policy_loads_and_gives_the_published_decisions() {
         assert_eq!(code(&run(&["policy", "check", policy])), 0, "{name}");
         let rows: Vec<&Value> = rows.iter().filter(|row| row["policy"] == name).collect();
         let calls: String = rows.iter().map(|row| format!("{row}\n")).collect();
-        let eval = [
-            "policy", "eval", "--policy", policy, "--call", "-", "--jsonl",
-        ];
+        let eval = ["policy", "eval", "--policy", policy, "--call", "-", "--jsonl"];
         let output = run_with(&eval, calls.as_bytes());
-        let decisions: Vec<Value> = stdout(&output)
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect();
+        let decisions: Vec<Value> =
+            stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(decisions.len(), rows.len(), "{name}: {}", stderr(&output));
         for (verdict, row) in decisions.iter().zip(&rows) {
             for field in ["verdict", "rule", "message"] {

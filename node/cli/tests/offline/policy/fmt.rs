@@ -28,13 +28,7 @@ fn a_file_is_replaced_once_with_its_permissions_and_its_digest() {
     let link = space.path().join("link.json");
     symlink(&file, &link).unwrap();
     let digest = |file: &Path| {
-        let output = run(&[
-            "policy",
-            "check",
-            file.to_str().unwrap(),
-            "--output",
-            "json",
-        ]);
+        let output = run(&["policy", "check", file.to_str().unwrap(), "--output", "json"]);
         let checked: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         checked[0]["digest"].as_str().unwrap().to_owned()
     };
@@ -49,10 +43,7 @@ fn a_file_is_replaced_once_with_its_permissions_and_its_digest() {
     assert_eq!(metadata.permissions().mode() & 0o7777, 0o640);
     let text = fs::read_to_string(&file).unwrap();
     assert!(text.starts_with("{\n  \"version\": \"1\",\n"), "{text}");
-    assert!(
-        text.contains("\"\\u0079\"") && text.contains("1e1"),
-        "as written: {text}"
-    );
+    assert!(text.contains("\"\\u0079\"") && text.contains("1e1"), "as written: {text}");
     // A file that is already formatted is not rewritten.
     let again = run(&["policy", "fmt", file.to_str().unwrap()]);
     assert_eq!(stderr(&again), "0 changed, 1 already formatted\n");
@@ -74,11 +65,7 @@ fn standard_input_goes_to_standard_output() {
     let broken = run_with(&["policy", "fmt", "-"], b"{\"version\":\"1\",\"tols\":{}}");
     assert_eq!(code(&broken), 3);
     assert!(broken.stdout.is_empty());
-    assert!(
-        stderr(&broken).starts_with("error[TB-POL-010]"),
-        "{}",
-        stderr(&broken)
-    );
+    assert!(stderr(&broken).starts_with("error[TB-POL-010]"), "{}", stderr(&broken));
 }
 
 #[test]
@@ -96,11 +83,7 @@ fn checking_and_errors_leave_every_file_as_it_was() {
     // A file with errors does not prevent formatting the others.
     let output = run(&["policy", "fmt", &errors, &loose]);
     assert_eq!(code(&output), 3);
-    assert!(
-        stderr(&output).contains("error[TB-POL-010]"),
-        "{}",
-        stderr(&output)
-    );
+    assert!(stderr(&output).contains("error[TB-POL-010]"), "{}", stderr(&output));
     assert_eq!(fs::read(&errors).unwrap(), before("errors.json"));
     assert_ne!(fs::read(&loose).unwrap(), before("loose.json"));
 }
@@ -119,15 +102,8 @@ fn a_read_only_folder_leaves_the_file_unchanged() {
     // Root can write there despite the mode.
     if code(&output) != 0 {
         assert_eq!(code(&output), 1);
-        assert!(
-            stderr(&output).starts_with("error[TB-FILE-WRITE]"),
-            "{}",
-            stderr(&output)
-        );
-        assert_eq!(
-            fs::read(&file).unwrap(),
-            fs::read(data("fmt/loose.json")).unwrap()
-        );
+        assert!(stderr(&output).starts_with("error[TB-FILE-WRITE]"), "{}", stderr(&output));
+        assert_eq!(fs::read(&file).unwrap(), fs::read(data("fmt/loose.json")).unwrap());
     }
     assert_eq!(names(space.path()), ["p.json"]);
 }

@@ -9,11 +9,7 @@ const STORIES: &str = include_str!("../data/scenarios.json");
 fn test(stories: &str, code: i32) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, stories).unwrap();
-    let output = tollbook()
-        .args(["policy", "test"])
-        .arg(file.path())
-        .output()
-        .unwrap();
+    let output = tollbook().args(["policy", "test"]).arg(file.path()).output().unwrap();
     let said = text(&output.stdout) + &text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{said}");
     said

@@ -21,11 +21,7 @@ fn schema() -> Value {
 fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
     let keywords = schema.as_object().unwrap().iter();
     keywords.into_iter().all(|(keyword, wanted)| {
-        let at = KeywordContext {
-            root,
-            schema,
-            wanted,
-        };
+        let at = KeywordContext { root, schema, wanted };
         match keyword.as_str() {
             "$schema" | "$defs" | "title" | "description" | "then" => true,
             "required"
@@ -71,23 +67,14 @@ impl KeywordContext<'_> {
                 self.sub(self.root.pointer(pointer).unwrap(), value)
             }
             "type" => {
-                let names = wanted
-                    .as_array()
-                    .map_or_else(|| std::slice::from_ref(wanted), Vec::as_slice);
-                names
-                    .iter()
-                    .any(|name| is_type(name.as_str().unwrap(), value))
+                let names =
+                    wanted.as_array().map_or_else(|| std::slice::from_ref(wanted), Vec::as_slice);
+                names.iter().any(|name| is_type(name.as_str().unwrap(), value))
             }
             "const" => wanted == value,
             "enum" => self.list().contains(value),
             "allOf" => self.list().iter().all(|one| self.sub(one, value)),
-            "oneOf" => {
-                self.list()
-                    .iter()
-                    .filter(|one| self.sub(one, value))
-                    .count()
-                    == 1
-            }
+            "oneOf" => self.list().iter().filter(|one| self.sub(one, value)).count() == 1,
             "not" => !self.sub(wanted, value),
             "if" => !self.sub(wanted, value) || self.sub(&self.schema["then"], value),
             other => panic!("the schema uses `{other}`, which this validator does not know"),
@@ -149,10 +136,7 @@ impl KeywordContext<'_> {
             "maxLength" => length.is_none_or(|length| length <= self.wanted_size()),
             "pattern" => value.as_str().is_none_or(|text| {
                 let pattern = self.wanted.as_str().unwrap();
-                GoRegex::new(pattern, &PatternLimits::default())
-                    .unwrap()
-                    .is_match(text)
-                    .unwrap()
+                GoRegex::new(pattern, &PatternLimits::default()).unwrap().is_match(text).unwrap()
             }),
             "minimum" => number.is_none_or(|number| number >= self.wanted.as_f64().unwrap()),
             "maximum" => number.is_none_or(|number| number <= self.wanted.as_f64().unwrap()),
@@ -179,19 +163,14 @@ fn corpus() -> Vec<(Value, Vec<Finding>)> {
     let mut texts = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
-        if path
-            .extension()
-            .is_none_or(|extension| extension != "jsonl")
-        {
+        if path.extension().is_none_or(|extension| extension != "jsonl") {
             continue;
         }
         for row in fs::read_to_string(path).unwrap().lines() {
             // Keep the raw text, so that out-of-range numbers reach the checker unchanged.
             let row: std::collections::BTreeMap<String, Box<serde_json::value::RawValue>> =
                 serde_json::from_str(row).unwrap();
-            let text = row
-                .get("text")
-                .map(|text| serde_json::from_str(text.get()).unwrap());
+            let text = row.get("text").map(|text| serde_json::from_str(text.get()).unwrap());
             let policy = row.get("policy").map(|policy| policy.get().to_owned());
             texts.extend(text.or(policy));
         }
@@ -206,9 +185,7 @@ fn corpus() -> Vec<(Value, Vec<Finding>)> {
 /// The checker's errors for a policy.
 fn found(text: &str) -> Vec<Finding> {
     let all = check(text).err().unwrap_or_default();
-    let errors = all
-        .into_iter()
-        .filter(|one| one.severity == Severity::Error);
+    let errors = all.into_iter().filter(|one| one.severity == Severity::Error);
     errors.collect()
 }
 
@@ -233,10 +210,7 @@ fn the_schema_accepts_valid_policies_and_rejects_structural_errors() {
         if errors.is_empty() {
             assert!(valid, "{policy}");
             loaded += 1;
-        } else if !errors
-            .iter()
-            .any(|one| BEYOND_STRUCTURE.contains(&one.code))
-        {
+        } else if !errors.iter().any(|one| BEYOND_STRUCTURE.contains(&one.code)) {
             assert!(!valid, "{errors:?}\n{policy}");
             refused += 1;
         }
@@ -254,42 +228,25 @@ fn words(finding: &Finding) -> BTreeSet<String> {
 fn only(text: &str, code: &str) -> Finding {
     let all = found(text);
     let found = all.iter().find(|one| one.code == code);
-    found
-        .unwrap_or_else(|| panic!("{code} is not among {all:?}"))
-        .clone()
+    found.unwrap_or_else(|| panic!("{code} is not among {all:?}")).clone()
 }
 
 /// The pointer to each object's schema, and a policy with an unknown field in that object.
 const OBJECTS: [(&str, &str); 9] = [
     ("", r#"{"version":"1","zzzzzzzz":1}"#),
-    (
-        "/properties/methods",
-        r#"{"version":"1","methods":{"zzzzzzzz":1}}"#,
-    ),
-    (
-        "/properties/audit",
-        r#"{"version":"1","audit":{"zzzzzzzz":1}}"#,
-    ),
+    ("/properties/methods", r#"{"version":"1","methods":{"zzzzzzzz":1}}"#),
+    ("/properties/audit", r#"{"version":"1","audit":{"zzzzzzzz":1}}"#),
     (
         "/properties/audit/properties/tools/additionalProperties",
         r#"{"version":"1","audit":{"tools":{"a":{"zzzzzzzz":1}}}}"#,
     ),
-    (
-        "/$defs/tool",
-        r#"{"version":"1","tools":{"a":{"zzzzzzzz":1}}}"#,
-    ),
-    (
-        "/$defs/denial",
-        r#"{"version":"1","tools":{"a":{"deny_if":[{"zzzzzzzz":1}]}}}"#,
-    ),
+    ("/$defs/tool", r#"{"version":"1","tools":{"a":{"zzzzzzzz":1}}}"#),
+    ("/$defs/denial", r#"{"version":"1","tools":{"a":{"deny_if":[{"zzzzzzzz":1}]}}}"#),
     (
         "/$defs/condition",
         r#"{"version":"1","tools":{"a":{"require":[{"conditions":[{"zzzzzzzz":1}]}]}}}"#,
     ),
-    (
-        "/$defs/limit",
-        r#"{"version":"1","tools":{"a":{"limits":[{"zzzzzzzz":1}]}}}"#,
-    ),
+    ("/$defs/limit", r#"{"version":"1","tools":{"a":{"limits":[{"zzzzzzzz":1}]}}}"#),
     ("/$defs/star", ""),
 ];
 
@@ -359,21 +316,9 @@ fn the_schema_knows_the_operators_and_words_that_the_checker_knows() {
     };
     let audit = r#"{"version":"1","audit":{"level":"zzzzzzzz"}}"#;
     for (pointer, text, code) in [
-        (
-            "/properties/default/enum",
-            r#"{"version":"1","default":"zzzzzzzz"}"#,
-            "TB-POL-021",
-        ),
-        (
-            "/$defs/limit/properties/window/enum",
-            &limit("zzzzzzzz", "grant"),
-            "TB-POL-041",
-        ),
-        (
-            "/$defs/limit/properties/scope/enum",
-            &limit("day", "zzzzzzzz"),
-            "TB-POL-042",
-        ),
+        ("/properties/default/enum", r#"{"version":"1","default":"zzzzzzzz"}"#, "TB-POL-021"),
+        ("/$defs/limit/properties/window/enum", &limit("zzzzzzzz", "grant"), "TB-POL-041"),
+        ("/$defs/limit/properties/scope/enum", &limit("day", "zzzzzzzz"), "TB-POL-042"),
         ("/$defs/level/enum", audit, "TB-POL-060"),
     ] {
         let finding = only(text, code);
@@ -383,14 +328,7 @@ fn the_schema_knows_the_operators_and_words_that_the_checker_knows() {
         }
         // The message quotes nothing but the given value, the field's name and the allowed words.
         let quoted = finding.message.matches('`').count() / 2;
-        let names = finding
-            .message
-            .split(" must be ")
-            .next()
-            .unwrap()
-            .matches('`')
-            .count()
-            / 2;
+        let names = finding.message.split(" must be ").next().unwrap().matches('`').count() / 2;
         assert_eq!(quoted, listed(pointer).len() + 1 + names, "{finding}");
     }
 }

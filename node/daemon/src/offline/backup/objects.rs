@@ -85,9 +85,7 @@ pub(super) fn check(
 
 /// Whether this record raises the cluster to a version that records its backups.
 fn begins_signed_backups(record: &[u8]) -> bool {
-    let change = RecordKind::Admin
-        .is_of(record)
-        .then(|| RecordView::parse(record));
+    let change = RecordKind::Admin.is_of(record).then(|| RecordView::parse(record));
     let change = change.and_then(|view| view.ok()?.change);
     change.is_some_and(|change| {
         change.action == *"version" && change.revision >= u64::from(SIGNED_BACKUPS)
@@ -96,19 +94,14 @@ fn begins_signed_backups(record: &[u8]) -> bool {
 
 fn digests(state: &State) -> Digests {
     let objects = state.object_digests();
-    objects
-        .map(|(kind, id, digest)| ((kind.to_owned(), id), hex(&digest)))
-        .collect()
+    objects.map(|(kind, id, digest)| ((kind.to_owned(), id), hex(&digest))).collect()
 }
 
 impl AuditLogObjects {
     fn read(&mut self, record: &[u8], may_stand: bool) {
         if may_stand && RecordKind::Prune.is_of(record) {
             let objects = serde_json::from_slice::<Objects>(record).ok();
-            *self = Self {
-                pruned: objects.map(|all| all.objects),
-                ..Self::default()
-            };
+            *self = Self { pruned: objects.map(|all| all.objects), ..Self::default() };
         }
         if !RecordKind::Admin.is_of(record) {
             return;

@@ -61,26 +61,17 @@ fn open_some<'s>(
         match opens {
             RestoreKey::Recovery(token) => by(token).unwrap(&row.id, &key.recoverable).ok(),
             RestoreKey::Seal(tokens) => {
-                let mut opened = tokens
-                    .iter()
-                    .map(|token| by(token).unwrap(&row.id, &key.wrapped));
+                let mut opened = tokens.iter().map(|token| by(token).unwrap(&row.id, &key.wrapped));
                 opened.find_map(Result::ok)
             }
         }
     };
-    let keys: Vec<DataKey> = row
-        .keys
-        .iter()
-        .filter_map(|key| unwrapped(Some(key.number)))
-        .collect();
+    let keys: Vec<DataKey> =
+        row.keys.iter().filter_map(|key| unwrapped(Some(key.number))).collect();
     let opened = credentials.map(|one| {
         let by = sealed_by(&one.sealed);
         let key = keys.iter().find(|key| Some(key.number) == by);
-        let place = SealContext {
-            vault: row.id,
-            credential: one.id,
-            version: one.version,
-        };
+        let place = SealContext { vault: row.id, credential: one.id, version: one.version };
         Ok(OpenedCredential {
             name: one.name.clone(),
             owner: one.owner.clone(),
@@ -99,11 +90,7 @@ pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Com
     let mut commands = vec![Command::Vault(VaultCommand::KeyPut(put))];
     for one in all {
         let credential = CredentialId(new_id()?.0);
-        let place = SealContext {
-            vault,
-            credential,
-            version: 1,
-        };
+        let place = SealContext { vault, credential, version: 1 };
         commands.push(Command::Vault(VaultCommand::CredentialPut(CredentialPut {
             actor: ACTOR.to_owned(),
             credential,
@@ -118,13 +105,10 @@ pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Com
 
 /// The names of the credentials that users have set, as `name` or `user/name`.
 pub(super) fn names(state: &State) -> Vec<String> {
-    let names = state
-        .credentials()
-        .filter(|one| !one.is_internal())
-        .map(|one| match &one.owner {
-            Some(owner) => format!("{owner}/{}", one.name),
-            None => one.name.clone(),
-        });
+    let names = state.credentials().filter(|one| !one.is_internal()).map(|one| match &one.owner {
+        Some(owner) => format!("{owner}/{}", one.name),
+        None => one.name.clone(),
+    });
     let mut names: Vec<String> = names.collect();
     names.sort_unstable();
     names

@@ -72,11 +72,7 @@ pub(super) fn parts(state: &State, grant: &Grant) -> Vec<Command> {
         actor: ACTOR.to_owned(),
         grant: grant.id,
         owner: grant.owner.clone(),
-        part: NewPart {
-            id: part.id,
-            server: part.server,
-            policy: part.policy.clone(),
-        },
+        part: NewPart { id: part.id, server: part.server, policy: part.policy.clone() },
         prefix: prefix.into(),
     };
     parts.into_iter().map(add).map(Command::from).collect()
@@ -104,21 +100,18 @@ pub(super) fn quotas(counters: &[Counter]) -> Vec<Command> {
 }
 
 pub(super) fn connectors(state: &State) -> Vec<Command> {
-    let puts = state
-        .connectors()
-        .map(|connector| OAuthCommand::ConnectorPut {
-            actor: ACTOR.to_owned(),
-            connector: connector.clone(),
-            credentials: Vec::new(),
-        });
+    let puts = state.connectors().map(|connector| OAuthCommand::ConnectorPut {
+        actor: ACTOR.to_owned(),
+        connector: connector.clone(),
+        credentials: Vec::new(),
+    });
     puts.map(Command::from).collect()
 }
 
 pub(super) fn sign_in_rules(state: &State) -> Vec<Command> {
-    let put = state.sign_in_rules().map(|rules| OAuthCommand::RulesPut {
-        actor: ACTOR.to_owned(),
-        text: rules.text.clone(),
-    });
+    let put = state
+        .sign_in_rules()
+        .map(|rules| OAuthCommand::RulesPut { actor: ACTOR.to_owned(), text: rules.text.clone() });
     put.into_iter().map(Command::from).collect()
 }
 
@@ -126,10 +119,7 @@ pub(super) fn users(state: &State) -> Vec<Command> {
     let users: Vec<_> = state.users().cloned().collect();
     let imports = users
         .chunks(limits::IMPORTED)
-        .map(|users| UserCommand::Import {
-            users: users.to_vec(),
-            grants: Vec::new(),
-        });
+        .map(|users| UserCommand::Import { users: users.to_vec(), grants: Vec::new() });
     imports.map(Command::from).collect()
 }
 
@@ -137,9 +127,7 @@ pub(super) fn users(state: &State) -> Vec<Command> {
 /// grants.
 pub(super) fn sso_users(state: &State, kept: &BTreeSet<GrantId>) -> Vec<Command> {
     let sso_users = state.sso_users().cloned().map(|mut sso_user| {
-        sso_user
-            .grants
-            .retain(|_, id| kept.contains(id) || state.is_revoked(id));
+        sso_user.grants.retain(|_, id| kept.contains(id) || state.is_revoked(id));
         OAuthCommand::SsoUserRestore(sso_user)
     });
     sso_users.map(Command::from).collect()
@@ -155,9 +143,7 @@ pub(super) fn inventories(state: &State) -> Vec<Command> {
     let tools = state.servers().flat_map(|server| state.tools_of(server.id));
     let variants = tools.filter_map(|tool| state.variants(tool.server, &tool.name));
     let variants = variants.cloned().map(ToolCommand::VariantsRestore);
-    let pins = state
-        .servers()
-        .filter(|server| state.pinned_hashes(server.id).is_some());
+    let pins = state.servers().filter(|server| state.pinned_hashes(server.id).is_some());
     let pins = pins.map(|server| AdminCommand::ToolsPin {
         actor: ACTOR.to_owned(),
         server: server.id,
@@ -176,9 +162,7 @@ pub(super) fn sums(state: &State) -> Vec<Command> {
 
 /// A role from SSO comes back when its user signs in.
 pub(super) fn roles(state: &State) -> Vec<Command> {
-    let assigned = state
-        .staff()
-        .filter(|staff| !state.is_sso_role(&staff.user));
+    let assigned = state.staff().filter(|staff| !state.is_sso_role(&staff.user));
     let roles = assigned.map(|staff| AdminCommand::RoleAssign {
         actor: ACTOR.to_owned(),
         role: ScopedRole {
@@ -201,29 +185,25 @@ pub(super) fn two_person(state: &State) -> Command {
 
 /// Exports begin again, with the first record of the new log.
 pub(super) fn destinations(state: &State) -> Vec<Command> {
-    let puts = state
-        .destinations()
-        .map(|one| ExportCommand::DestinationPut {
-            actor: ACTOR.to_owned(),
-            name: one.name.clone(),
-            settings: one.settings.clone(),
-            skips_existing: false,
-        });
+    let puts = state.destinations().map(|one| ExportCommand::DestinationPut {
+        actor: ACTOR.to_owned(),
+        name: one.name.clone(),
+        settings: one.settings.clone(),
+        skips_existing: false,
+    });
     puts.map(Command::from).collect()
 }
 
 pub(super) fn legal_holds(state: &State) -> Vec<Command> {
-    let holds = state.legal_holds().map(|hold| ExportCommand::HoldPut {
-        actor: ACTOR.to_owned(),
-        hold: hold.clone(),
-    });
+    let holds = state
+        .legal_holds()
+        .map(|hold| ExportCommand::HoldPut { actor: ACTOR.to_owned(), hold: hold.clone() });
     holds.map(Command::from).collect()
 }
 
 pub(super) fn locks(state: &State, now: Micros) -> Vec<Command> {
-    let locks = state.locks(now).map(|lock| LockCommand::Add {
-        actor: ACTOR.to_owned(),
-        terms: lock.terms.clone(),
-    });
+    let locks = state
+        .locks(now)
+        .map(|lock| LockCommand::Add { actor: ACTOR.to_owned(), terms: lock.terms.clone() });
     locks.map(Command::from).collect()
 }

@@ -58,9 +58,7 @@ impl Exchange<'_> {
         let (gateway, grant) = (self.gateway, self.grant);
         let unsent = |reason| self.not_sent(&reason);
         let bearer = authorize(gateway, grant, &mut outgoing).map_err(unsent)?;
-        let first = self
-            .attempt(route, outgoing.clone(), send_by, bearer.as_ref())
-            .await?;
+        let first = self.attempt(route, outgoing.clone(), send_by, bearer.as_ref()).await?;
         self.note_scope(&first);
         let Some(refused) = bearer.filter(|_| first.status() == StatusCode::UNAUTHORIZED) else {
             return Ok(first);
@@ -73,8 +71,7 @@ impl Exchange<'_> {
                     first.into_body().read_on(&gateway.tasks);
                     let again = async {
                         let bearer = authorize(gateway, grant, &mut outgoing).map_err(unsent)?;
-                        self.attempt(route, outgoing, send_by, bearer.as_ref())
-                            .await
+                        self.attempt(route, outgoing, send_by, bearer.as_ref()).await
                     };
                     match again.await {
                         Err(classified) if classified.never_reached => classified.refusal(),
@@ -95,11 +92,7 @@ impl Exchange<'_> {
     fn note_scope(&self, response: &Response<ReplyBody>) {
         let said = |name| challenge_parameter(response.headers().get_all(WWW_AUTHENTICATE), name);
         if said("error").as_deref() == Some("insufficient_scope") {
-            let scope: String = said("scope")
-                .unwrap_or_default()
-                .chars()
-                .take(256)
-                .collect();
+            let scope: String = said("scope").unwrap_or_default().chars().take(256).collect();
             tracing::warn!(
                 server = self.server(),
                 scope,

@@ -33,9 +33,7 @@ impl Exchange<'_> {
     /// must then drop the connection, which is how the modern era cancels.
     pub(in crate::forward) async fn locked(&self) {
         let tool = self.sent.tool.as_deref();
-        self.locks
-            .locked(&self.gateway.replica, self.grant, tool)
-            .await;
+        self.locks.locked(&self.gateway.replica, self.grant, tool).await;
         // Without a session, the ID could be that of another client's request.
         if let Some((id, _)) = self.id().zip(self.session()) {
             let (method, id) = ("notifications/cancelled", id.token());
@@ -64,11 +62,7 @@ impl Exchange<'_> {
         self.gateway.tasks.spawn(async move {
             let _place = place;
             let send_by = gateway.clock.moment().after(gateway.deadlines().admit);
-            let mut outgoing = Outgoing {
-                method: Method::POST,
-                headers,
-                body,
-            };
+            let mut outgoing = Outgoing { method: Method::POST, headers, body };
             if authorize(&gateway, &grant, &mut outgoing).is_err() {
                 return;
             }

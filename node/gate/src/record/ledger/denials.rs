@@ -28,12 +28,8 @@ pub(crate) struct DeniedCall {
 
 impl DeniedCall {
     pub(crate) fn refusal(&self) -> Refusal {
-        let mut advice = denial::advice(
-            &self.denial,
-            false,
-            self.hint.as_deref(),
-            self.link.as_deref(),
-        );
+        let mut advice =
+            denial::advice(&self.denial, false, self.hint.as_deref(), self.link.as_deref());
         if let Some(objection) = &self.objection {
             advice = format!("Reason: {objection}. {advice}");
         }
@@ -42,11 +38,7 @@ impl DeniedCall {
             return Refusal::CallLocked { advice, position };
         }
         let message = denial::told(&self.denial);
-        Refusal::Denied {
-            message,
-            advice,
-            position,
-        }
+        Refusal::Denied { message, advice, position }
     }
 }
 
@@ -69,8 +61,7 @@ impl Ledger {
             denial.message = own.message.take().or(denial.message);
             call.note_record(denial.index, denial.frame);
             if denial.is_over_budget {
-                self.uncaptured
-                    .add(NotCaptured::OverBudget, self.clock.wall());
+                self.uncaptured.add(NotCaptured::OverBudget, self.clock.wall());
             }
             refusals.push(match (denial.by, call.tool()) {
                 (DeniedBy::Lock(_), None) => Refusal::Locked,
@@ -83,9 +74,9 @@ impl Ledger {
                         None,
                     ),
                 },
-                (DeniedBy::Policy(Cause::Hidden), Some(tool)) => Refusal::Hidden {
-                    tool: tool.name.to_string(),
-                },
+                (DeniedBy::Policy(Cause::Hidden), Some(tool)) => {
+                    Refusal::Hidden { tool: tool.name.to_string() }
+                }
                 (_, Some(_)) => match self.denied_call(grant, denial, own) {
                     denied if denied.wait.is_zero() => denied.refusal(),
                     // A call in a batch has no approval request, so this is the only call.
@@ -101,10 +92,7 @@ impl Ledger {
             |row| matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == row);
         let objection = texts.objections.into_iter().find(|(row, _)| is_cause(*row));
         self.replica.read(|state| {
-            let pending = denial
-                .request
-                .as_ref()
-                .filter(|_| denial.reason == Some("ask"));
+            let pending = denial.request.as_ref().filter(|_| denial.reason == Some("ask"));
             let request = pending.and_then(|(id, _)| state.request(id));
             let wait_seconds = request.map_or(0, |request| request.options.wait_seconds);
             let of_values =

@@ -40,45 +40,32 @@ impl Ledger {
         (session, cwd): (&str, &'c str),
         secret: &[u8; 32],
     ) -> Result<Option<&'c str>, Refusal> {
-        let key = HookKey::new(
-            HookFactKind::Workspace,
-            SetHolder::Grant(grant.id),
-            session.as_bytes(),
-        );
-        let hash_of = |path: &str| {
-            handle(&hex(&commit(
-                secret,
-                format!("{session}\0{path}").as_bytes(),
-            )))
-        };
+        let key =
+            HookKey::new(HookFactKind::Workspace, SetHolder::Grant(grant.id), session.as_bytes());
+        let hash_of =
+            |path: &str| handle(&hex(&commit(secret, format!("{session}\0{path}").as_bytes())));
         if self.fact(&key).is_none() {
             let (bytes, hash) = (u32::try_from(cwd.len()).unwrap_or(u32::MAX), hash_of(cwd));
-            self.put_fact(key, Some(HookFact::Workspace { bytes, hash }))
-                .await?;
+            self.put_fact(key, Some(HookFact::Workspace { bytes, hash })).await?;
         }
         // Another node may have stored an earlier directory first.
         let Some(HookFact::Workspace { bytes, hash }) = self.fact(&key) else {
             return Err(Refusal::Stale);
         };
-        Ok(cwd
-            .split_at_checked(bytes as usize)
-            .and_then(|(first, rest)| {
-                let is_above = rest.is_empty() || rest.starts_with('/') || first.ends_with('/');
-                (is_above && hash_of(first) == hash).then_some(first)
-            }))
+        Ok(cwd.split_at_checked(bytes as usize).and_then(|(first, rest)| {
+            let is_above = rest.is_empty() || rest.starts_with('/') || first.ends_with('/');
+            (is_above && hash_of(first) == hash).then_some(first)
+        }))
     }
 
     /// Whether this very call was allowed a moment ago, and has not been reported since.
     pub(crate) fn was_just_allowed(&self, asked: &HookCallIdentity) -> bool {
         let now = self.replica.now();
         self.replica.read(|state| {
-            state
-                .unreported_call(&asked.key)
-                .is_some_and(|(call, since)| {
-                    now.0.saturating_sub(since.0) < REPEAT_WITHIN_US
-                        && state.hook_fact(&asked.key)
-                            == Some(&HookFact::Call(call, asked.arguments))
-                })
+            state.unreported_call(&asked.key).is_some_and(|(call, since)| {
+                now.0.saturating_sub(since.0) < REPEAT_WITHIN_US
+                    && state.hook_fact(&asked.key) == Some(&HookFact::Call(call, asked.arguments))
+            })
         })
     }
 
@@ -111,10 +98,7 @@ impl Ledger {
             labels.extend(policy.inspection(Some(tool)).labels().map(Label::new));
         }
         // Another node may have answered the hook before the call a moment ago.
-        self.replica
-            .catch_up()
-            .await
-            .map_err(|_| Refusal::NoQuorum)?;
+        self.replica.catch_up().await.map_err(|_| Refusal::NoQuorum)?;
         let Some((call, since)) = self.replica.read(|state| state.unreported_call(&key)) else {
             self.count_refusal(grant, "hook_unmatched");
             if labels.is_empty() {
@@ -122,29 +106,17 @@ impl Ledger {
             }
             return self.record_seen(grant, labels, bytes).await;
         };
-        let tool = ToolCall {
-            name: tool.into(),
-            arguments: None,
-        };
-        let (wanted, within) = (
-            WantedEvidence::by(policy, Some(&tool)),
-            self.deadlines.get().outcome,
-        );
-        let committer = self
-            .committers
-            .of_call(grant.id, call, &wanted, within)
-            .await?;
+        let tool = ToolCall { name: tool.into(), arguments: None };
+        let (wanted, within) =
+            (WantedEvidence::by(policy, Some(&tool)), self.deadlines.get().outcome);
+        let committer = self.committers.of_call(grant.id, call, &wanted, within).await?;
         let mut outcome = CallOutcome {
             bytes,
             duration_us: self.replica.now().0.saturating_sub(since.0),
             evidence: ReplyEvidence::of(committer.as_ref(), result.as_bytes()),
             ..CallOutcome::new(status, HOOK_CAUSE)
         };
-        let seen = InspectionSummary {
-            labels,
-            text_bytes: bytes,
-            ..InspectionSummary::default()
-        };
+        let seen = InspectionSummary { labels, text_bytes: bytes, ..InspectionSummary::default() };
         let recorded = self.record_ending(
             grant,
             call,

@@ -27,9 +27,7 @@ pub(super) fn command(
     // All payloads of a batch share one Raft entry, whose size is limited.
     let mut room = PAYLOAD_BYTES;
     for ((call, committer), mut ruled) in calls.iter().zip(committers).zip(decided.rulings) {
-        let evidence = committer
-            .as_ref()
-            .map(|it| it.arguments(call.message(), &mut room));
+        let evidence = committer.as_ref().map(|it| it.arguments(call.message(), &mut room));
         let evidence = evidence.unwrap_or_default();
         if let Some(why) = evidence.denial {
             ruled.deny_uncaptured(why);
@@ -39,10 +37,7 @@ pub(super) fn command(
             fields.extend(ruled.option_fields(call.id()));
         }
         if evidence.counts_if_denied && version >= LOCKS {
-            fields.push(IntentField::DeniedBudget(
-                call.id(),
-                decided.denied_bytes_per_day,
-            ));
+            fields.push(IntentField::DeniedBudget(call.id(), decided.denied_bytes_per_day));
         }
         if let Some(payload) = evidence.payload {
             missing.extend(why_missing(&payload));

@@ -35,9 +35,7 @@ impl Ledger {
         {
             notes.extend(follow_task(&admitted, ended));
         }
-        let index = self
-            .record_ending(grant, admitted.call, ended, notes, inspector)
-            .await?;
+        let index = self.record_ending(grant, admitted.call, ended, notes, inspector).await?;
         if let Some(receipt) = &admitted.receipt {
             receipt.outcome.get_or_init(|| index);
         }
@@ -56,9 +54,7 @@ impl Ledger {
         if let Some((_, end)) = ended.handed.task {
             ended.status = end.unwrap_or(Status::Detached);
         }
-        self.record_ending(grant, call, ended, Vec::new(), inspector)
-            .await
-            .map(drop)
+        self.record_ending(grant, call, ended, Vec::new(), inspector).await.map(drop)
     }
 
     /// Returns the index of the record.
@@ -93,13 +89,9 @@ impl Ledger {
             duration_us: ended.duration_us,
             result_commitment: ended.evidence.commitment,
         };
-        let (version, fields) = (
-            self.replica.read(State::version),
-            fields(ended, notes, inspector),
-        );
-        let commit = self
-            .replica
-            .commit(&Command::outcome(version, outcome, fields));
+        let (version, fields) =
+            (self.replica.read(State::version), fields(ended, notes, inspector));
+        let commit = self.replica.commit(&Command::outcome(version, outcome, fields));
         match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { first, .. })) => Ok(first),
             Ok(Ok(other)) => {
@@ -121,11 +113,7 @@ impl Ledger {
         labels: Labels,
         bytes: u64,
     ) -> Result<(), Refusal> {
-        let seen = ToolCommand::Seen {
-            grant: grant.id,
-            labels,
-            bytes,
-        };
+        let seen = ToolCommand::Seen { grant: grant.id, labels, bytes };
         self.put(&seen.into()).await
     }
 
@@ -151,11 +139,7 @@ impl Ledger {
         if is_known && has_text {
             return Ok(());
         }
-        let text = inspector
-            .policy
-            .source()
-            .filter(|_| !has_text)
-            .map(str::to_owned);
+        let text = inspector.policy.source().filter(|_| !has_text).map(str::to_owned);
         self.put(&ToolCommand::TaskPut(origin, text).into()).await
     }
 
@@ -170,10 +154,7 @@ impl Ledger {
         if new.is_empty() {
             return Ok(());
         }
-        let put = Command::HandlesPut {
-            grant: grant.id,
-            handles: new,
-        };
+        let put = Command::HandlesPut { grant: grant.id, handles: new };
         self.put(&put).await
     }
 
@@ -194,13 +175,11 @@ fn follow_task(admitted: &Admitted, ended: &mut CallOutcome) -> Option<OutcomeFi
             (ended.status, ended.cause) =
                 (end.unwrap_or(Status::Detached), Some(TASK_CAUSE.into()));
             let tool = admitted.tool.as_deref().map(str::to_owned);
-            end.is_none()
-                .then_some(OutcomeField::TaskStarted(task, tool))
+            end.is_none().then_some(OutcomeField::TaskStarted(task, tool))
         }
-        (Some((asked, _)), Some((task, end))) => Some(OutcomeField::TaskEnded(
-            task,
-            end.filter(|_| task == asked)?,
-        )),
+        (Some((asked, _)), Some((task, end))) => {
+            Some(OutcomeField::TaskEnded(task, end.filter(|_| task == asked)?))
+        }
         // An error may be about the request, and not about the task.
         (Some((task, true)), None)
             if (matches!(ended.status, Status::Ok | Status::ToolError)
@@ -221,10 +200,7 @@ fn fields(
 ) -> Vec<OutcomeField> {
     let credentials = Some(&ended.credentials).filter(|sent| !sent.is_empty());
     let fields = [
-        ended
-            .cause
-            .as_ref()
-            .map(|cause| OutcomeField::Cause(cause.to_string())),
+        ended.cause.as_ref().map(|cause| OutcomeField::Cause(cause.to_string())),
         credentials.cloned().map(OutcomeField::Credentials),
         inspector.map(|inspector| OutcomeField::Inspected(inspector.take_found())),
         ended.evidence.payload.take().map(OutcomeField::Payload),

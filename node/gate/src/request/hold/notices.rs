@@ -40,10 +40,7 @@ impl WaitNotices {
             Some(link) => format!("Waiting for you to confirm this call at {link}"),
             None => format!("Waiting for the approval of request {request}"),
         };
-        let hello = call
-            .hello
-            .clone()
-            .or_else(|| call.message().map(ClientHello::of));
+        let hello = call.hello.clone().or_else(|| call.message().map(ClientHello::of));
         let takes_urls = hello.is_some_and(|it| it.capabilities().has_url_elicitation());
         let elicitation = link.filter(|_| takes_urls).map(|url| {
             let message = format!("Review this tool call in your browser (request {request}).");
@@ -77,10 +74,7 @@ impl WaitNotices {
         answer.begin(stream_head());
         if let (Some(Value::Object(mut params)), Some(id)) = (self.elicitation.clone(), &self.id) {
             params.insert("elicitationId".to_owned(), json!(id));
-            send(
-                answer,
-                &json!({"jsonrpc": "2.0", "id": id, "method": ELICIT, "params": params}),
-            );
+            send(answer, &json!({"jsonrpc": "2.0", "id": id, "method": ELICIT, "params": params}));
         }
     }
 
@@ -110,10 +104,7 @@ impl WaitNotices {
             return;
         };
         let notify = |method: &str, key: &str| {
-            send(
-                answer,
-                &json!({"jsonrpc": "2.0", "method": method, "params": {key: id}}),
-            );
+            send(answer, &json!({"jsonrpc": "2.0", "method": method, "params": {key: id}}));
         };
         if is_decided {
             notify("notifications/elicitation/complete", "elicitationId");
@@ -123,10 +114,7 @@ impl WaitNotices {
 }
 
 fn stream_head() -> Reply {
-    Reply {
-        headers: of_stream(&HeaderMap::new()),
-        ..Reply::empty(StatusCode::OK)
-    }
+    Reply { headers: of_stream(&HeaderMap::new()), ..Reply::empty(StatusCode::OK) }
 }
 
 fn send(answer: &ResponseSender, message: &Value) {
@@ -135,9 +123,7 @@ fn send(answer: &ResponseSender, message: &Value) {
 
 /// Whether the client has sent the call again after [`WaitNotices::input_required`].
 pub(super) fn answers_elicitation(call: &Call) -> bool {
-    let state = call
-        .message()
-        .and_then(|it| it.params()?.get("requestState"));
+    let state = call.message().and_then(|it| it.params()?.get("requestState"));
     call.tool().is_some() && state.is_some_and(|state| state.is_str(CONFIRMATION))
 }
 
@@ -146,9 +132,7 @@ pub(super) fn remove_answer(gateway: &Gateway, call: &mut Call) -> Result<(), Re
     let message = call.message().ok_or(Refusal::NotHanded)?;
     let mut edits = JsonEdits::of(message.json().text());
     let params = message.params().ok_or(Refusal::NotHanded)?;
-    edits.remove(params, |key| {
-        matches!(key, "inputResponses" | "requestState")
-    });
+    edits.remove(params, |key| matches!(key, "inputResponses" | "requestState"));
     let body = edits.finish().into_bytes();
     let message = gateway.readers.with_reader(|reader| reader.read(body));
     call.replace_message(message.map_err(|rejected| Refusal::Malformed(rejected.malformed))?);

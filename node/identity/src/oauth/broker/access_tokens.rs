@@ -60,10 +60,7 @@ impl TokenRequester {
     /// tokens.
     fn slot(&self) -> Result<TokenSlot, NoToken> {
         let each_owner = self.connector.is_some_and(|(_, each_owner)| each_owner);
-        Ok(TokenSlot::Server(
-            self.server,
-            each_owner.then(|| self.owner()).transpose()?,
-        ))
+        Ok(TokenSlot::Server(self.server, each_owner.then(|| self.owner()).transpose()?))
     }
 }
 
@@ -71,9 +68,8 @@ impl TokenBroker {
     /// `url` is the call's destination, if it is already determined.
     fn borrower(&self, grant: GrantId, url: Option<&str>) -> Result<TokenRequester, NoToken> {
         self.store.replica.read(|state| {
-            let grant = state
-                .grant(&grant)
-                .ok_or_else(|| no_token("the grant is no longer active"))?;
+            let grant =
+                state.grant(&grant).ok_or_else(|| no_token("the grant is no longer active"))?;
             let connector = state.connector(&grant.server);
             let url = url.or_else(|| state.server(&grant.server)?.upstream.url());
             if connector.is_some_and(|connector| Some(&*connector.url) != url) {
@@ -94,10 +90,9 @@ impl TokenBroker {
     fn signed_out(&self, slot: &TokenSlot, server: &ServerId) -> NoToken {
         let name = self.server_name(server);
         NoToken(match slot.owner() {
-            Some(_) => format!(
-                "open {}{name} in a browser to connect your account",
-                self.url("/connect/")
-            ),
+            Some(_) => {
+                format!("open {}{name} in a browser to connect your account", self.url("/connect/"))
+            }
             None => format!(
                 "the gateway is signed out of the server; an administrator must run `tollbook \
                  server connect-oauth {name}`"
@@ -111,20 +106,10 @@ impl TokenBroker {
         let mut stored = self.store.tokens(slot)?.ok_or_else(signed_out)?;
         if stored.tokens.is_due(clock.wall()) {
             let would_do = stored.tokens.left(clock.wall()) > 2 * EARLY_WAIT_MAX;
-            let within = if would_do {
-                EARLY_WAIT_MAX
-            } else {
-                TOKENS_WITHIN
-            };
-            stored = self
-                .renew(slot, stored, false, within)
-                .await?
-                .ok_or_else(signed_out)?;
+            let within = if would_do { EARLY_WAIT_MAX } else { TOKENS_WITHIN };
+            stored = self.renew(slot, stored, false, within).await?.ok_or_else(signed_out)?;
         }
-        match (
-            stored.tokens.left(clock.wall()).is_zero(),
-            stored.tokens.can_renew(),
-        ) {
+        match (stored.tokens.left(clock.wall()).is_zero(), stored.tokens.can_renew()) {
             (false, _) => Ok(stored),
             (true, true) => Err(late()),
             (true, false) => Err(signed_out()),
@@ -138,9 +123,7 @@ impl TokenBroker {
         }
         for audience in audiences {
             let owner = borrower.owner()?;
-            let own = self
-                .current(&TokenSlot::Provider(owner.clone()), &borrower.server)
-                .await?;
+            let own = self.current(&TokenSlot::Provider(owner.clone()), &borrower.server).await?;
             let exchanged = self.exchange(&owner, &own, audience).await;
             exchanged.map_err(|error| {
                 NoToken(format!("token exchange for the server failed: {error}"))
@@ -182,18 +165,13 @@ impl Broker for TokenBroker {
     fn bearer(&self, grant: GrantId, url: &str) -> Result<StoredCredential, NoToken> {
         let borrower = self.borrower(grant, Some(url))?;
         let slot = borrower.slot()?;
-        let stored = self
-            .store
-            .tokens(&slot)?
-            .ok_or_else(|| self.signed_out(&slot, &borrower.server))?;
+        let stored =
+            self.store.tokens(&slot)?.ok_or_else(|| self.signed_out(&slot, &borrower.server))?;
         // If the connector was replaced meanwhile, the tokens may be for another URL.
         if self.borrower(grant, Some(url))? != borrower {
             return Err(late());
         }
-        Ok(StoredCredential {
-            value: stored.tokens.header("Bearer "),
-            version: stored.at.version,
-        })
+        Ok(StoredCredential { value: stored.tokens.header("Bearer "), version: stored.at.version })
     }
 
     fn replace<'a>(
@@ -218,11 +196,7 @@ impl Broker for TokenBroker {
                 return Ok(false);
             }
             let renewed = self.renew(&slot, stored, is_early, TOKENS_WITHIN).await?;
-            if renewed.ok_or_else(signed_out)?.at == at {
-                Err(late())
-            } else {
-                Ok(true)
-            }
+            if renewed.ok_or_else(signed_out)?.at == at { Err(late()) } else { Ok(true) }
         })
     }
 
@@ -250,16 +224,13 @@ impl CredentialStore for TokenBroker {
         reference: &Reference,
     ) -> Result<StoredCredential<SecretValue>, SecretError> {
         let found = if let Reference::Exchange(audience) = reference {
-            self.exchanged(grant, audience)
-                .map(|token| StoredCredential {
-                    value: SecretValue::Line(token.value),
-                    version: token.version,
-                })
+            self.exchanged(grant, audience).map(|token| StoredCredential {
+                value: SecretValue::Line(token.value),
+                version: token.version,
+            })
         } else {
             self.store.vault.value(grant, reference)?
         };
-        found.ok_or_else(|| SecretError::Missing {
-            reference: reference.clone(),
-        })
+        found.ok_or_else(|| SecretError::Missing { reference: reference.clone() })
     }
 }

@@ -47,16 +47,11 @@ impl TokenBroker {
     /// The current identity provider, if it is the one that issued this user's tokens.
     pub(super) fn provider_of(&self, owner: &str) -> Result<Arc<Provider>, OAuthError> {
         let provider = self.provider()?;
-        let subject = self
-            .store
-            .replica
-            .read(|state| state.sso_user(owner)?.subject.clone());
+        let subject = self.store.replica.read(|state| state.sso_user(owner)?.subject.clone());
         let is_theirs = subject.is_some_and(|subject| {
             is_same_issuer(&subject.issuer, &provider.rules.provider.issuer)
         });
-        is_theirs
-            .then_some(provider)
-            .ok_or(OAuthError::OtherAccount)
+        is_theirs.then_some(provider).ok_or(OAuthError::OtherAccount)
     }
 
     /// The account as stored for this user, if it differs at most by a trailing slash in the
@@ -82,11 +77,8 @@ impl TokenBroker {
             Err(OAuthError::OtherAccount) => return Ok(Err(SignInEnd::Closed)),
             provider => provider?,
         };
-        let (slot, asked, fresh) = (
-            TokenSlot::Provider(owner.to_owned()),
-            self.store.now(),
-            self.sso.account_check,
-        );
+        let (slot, asked, fresh) =
+            (TokenSlot::Provider(owner.to_owned()), self.store.now(), self.sso.account_check);
         // The stored groups are invalid once the rules name another claim.
         let claim = provider.groups_claim();
         let lacks_groups = |tokens: &Tokens| !claim.is_empty() && !tokens.has_groups_of(claim);
@@ -96,10 +88,7 @@ impl TokenBroker {
             }
             stored => stored,
         };
-        let sso_user = self
-            .store
-            .replica
-            .read(|state| state.sso_user(owner).cloned());
+        let sso_user = self.store.replica.read(|state| state.sso_user(owner).cloned());
         let Some((stored, sso_user)) = stored.zip(sso_user) else {
             return Ok(Err(SignInEnd::Closed));
         };
@@ -110,11 +99,7 @@ impl TokenBroker {
         } else if is_rechecked && (lacks_groups(&stored.tokens) || is_overdue) {
             return Err(OAuthError::Unconfirmed);
         }
-        Ok(Ok(ConfirmedAccount {
-            provider,
-            groups: sso_user.groups,
-            is_rechecked,
-        }))
+        Ok(Ok(ConfirmedAccount { provider, groups: sso_user.groups, is_rechecked }))
     }
 
     /// Confirms the account, and applies the rules for a sign-in that began at `created`.
@@ -124,11 +109,7 @@ impl TokenBroker {
         server: ServerId,
         created: Micros,
     ) -> Result<Result<Admission, SignInEnd>, OAuthError> {
-        let ConfirmedAccount {
-            provider,
-            groups,
-            is_rechecked,
-        } = match self.account(owner).await? {
+        let ConfirmedAccount { provider, groups, is_rechecked } = match self.account(owner).await? {
             Ok(account) => account,
             Err(why) => return Ok(Err(why)),
         };
@@ -192,19 +173,9 @@ impl TokenBroker {
         &self,
         sign_in: &SignIn,
     ) -> Result<Option<Admission>, OAuthError> {
-        let grant = self
-            .store
-            .replica
-            .read(|state| state.grant(&sign_in.grant).cloned());
+        let grant = self.store.replica.read(|state| state.grant(&sign_in.grant).cloned());
         let grant = grant.ok_or(OAuthError::Barred)?;
-        match self
-            .admit(
-                &grant.owner.unwrap_or_default(),
-                grant.server,
-                sign_in.created,
-            )
-            .await?
-        {
+        match self.admit(&grant.owner.unwrap_or_default(), grant.server, sign_in.created).await? {
             Ok(admission) => Ok(Some(admission)),
             Err(why) => self.end(sign_in.id, why).await.map(|()| None),
         }
@@ -213,9 +184,6 @@ impl TokenBroker {
     /// Ends a sign-in. Safe to repeat.
     pub async fn end(&self, id: SignInId, why: SignInEnd) -> Result<(), OAuthError> {
         let actor = GATEWAY_ACTOR.to_owned();
-        self.store
-            .commit(OAuthCommand::End { actor, id, why })
-            .await
-            .map(drop)
+        self.store.commit(OAuthCommand::End { actor, id, why }).await.map(drop)
     }
 }

@@ -48,18 +48,10 @@ impl TokenBroker {
     ) -> Result<(), Arc<OAuthError>> {
         let (kept, clock) = (self.for_audience(own.at.id, audience), self.fetcher.clock);
         let mut failure = kept.asking.lock().await;
-        if kept
-            .tokens
-            .lock()
-            .as_ref()
-            .is_some_and(|tokens| !tokens.is_due(clock.wall()))
-        {
+        if kept.tokens.lock().as_ref().is_some_and(|tokens| !tokens.is_due(clock.wall())) {
             return Ok(());
         }
-        if let Some((_, error)) = failure
-            .as_ref()
-            .filter(|(until, _)| clock.moment() < *until)
-        {
+        if let Some((_, error)) = failure.as_ref().filter(|(until, _)| clock.moment() < *until) {
             return Err(Arc::clone(error));
         }
         let asked = Box::pin(async {
@@ -68,16 +60,8 @@ impl TokenBroker {
             provider.exchange(&client, &own.tokens, audience).await
         });
         let mut tokens = asked.await.map_err(Arc::new).inspect_err(|error| {
-            tracing::warn!(
-                owner,
-                audience,
-                error = error.explained(),
-                "token exchange failed"
-            );
-            *failure = Some((
-                clock.moment().after(PROVIDER_RETRY_PAUSE),
-                Arc::clone(error),
-            ));
+            tracing::warn!(owner, audience, error = error.explained(), "token exchange failed");
+            *failure = Some((clock.moment().after(PROVIDER_RETRY_PAUSE), Arc::clone(error)));
         })?;
         tokens.life_s.get_or_insert(ASSUMED_LIFE_S);
         *kept.tokens.lock() = Some(tokens);
@@ -88,12 +72,7 @@ impl TokenBroker {
         let mut all = self.exchanged.lock();
         if all.len() >= KEPT_MAX {
             let now = self.fetcher.clock.wall();
-            all.retain(|_, kept| {
-                kept.tokens
-                    .lock()
-                    .as_ref()
-                    .is_some_and(|one| !one.is_due(now))
-            });
+            all.retain(|_, kept| kept.tokens.lock().as_ref().is_some_and(|one| !one.is_due(now)));
             if all.len() >= KEPT_MAX / 2 {
                 all.clear();
             }

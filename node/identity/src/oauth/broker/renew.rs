@@ -58,12 +58,7 @@ impl TokenBroker {
         };
         let at = old.at;
         let begin = || {
-            let renewal = Renewal {
-                broker,
-                slot: slot.clone(),
-                old,
-                after_refusal,
-            };
+            let renewal = Renewal { broker, slot: slot.clone(), old, after_refusal };
             self.tasks.spawn_on(renewal.run(), &self.threads);
             CancellationToken::new()
         };
@@ -88,23 +83,16 @@ impl Renewal {
             TokenSlot::Provider(_) => None,
             TokenSlot::Server(server, _) => Some(self.broker.server_name(server)),
         };
-        tracing::warn!(
-            server,
-            owner = self.slot.owner(),
-            error = error.explained(),
-            "{text}"
-        );
+        tracing::warn!(server, owner = self.slot.owner(), error = error.explained(), "{text}");
     }
 
     async fn make_or_await(&self) -> Result<(), OAuthError> {
         let (store, clock, at) = (&self.broker.store, self.broker.fetcher.clock, self.old.at);
         let end = clock.moment().after(TOKENS_WITHIN);
         while clock.moment() < end {
-            let lease = store.replica.read(|state| {
-                state
-                    .credential_at(at)
-                    .map(|_| state.lease(&at.id).copied())
-            });
+            let lease = store
+                .replica
+                .read(|state| state.credential_at(at).map(|_| state.lease(&at.id).copied()));
             let Some(lease) = lease else {
                 return Ok(());
             };
@@ -136,10 +124,7 @@ impl Renewal {
         match &self.slot {
             TokenSlot::Provider(owner) => {
                 let provider = self.broker.provider_of(owner)?;
-                Ok((
-                    self.broker.provider_client(&provider).await?,
-                    Some(provider),
-                ))
+                Ok((self.broker.provider_client(&provider).await?, Some(provider)))
             }
             TokenSlot::Server(server, _) => Ok((self.broker.server_client(server)?.0, None)),
         }
@@ -158,9 +143,7 @@ impl Renewal {
         let error = match client.refresh(&self.old.tokens).await {
             Ok(mut tokens) => {
                 tokens.after_refusal = self.after_refusal;
-                tokens
-                    .groups_source
-                    .clone_from(&self.old.tokens.groups_source);
+                tokens.groups_source.clone_from(&self.old.tokens.groups_source);
                 if tokens.id_token.is_none() {
                     tokens.claims.clone_from(&self.old.tokens.claims);
                 }
@@ -175,13 +158,7 @@ impl Renewal {
         // attempts. A service account has no refresh token to lose, so it keeps retrying.
         if self.old.tokens.of_client || !error.ends_tokens(provider.is_some(), lease) {
             let unanswered = matches!(error, OAuthError::Broken { .. });
-            store
-                .commit(OAuthCommand::RenewalFailed {
-                    of,
-                    lease,
-                    unanswered,
-                })
-                .await?;
+            store.commit(OAuthCommand::RenewalFailed { of, lease, unanswered }).await?;
             return Err(error);
         }
         self.sign_out(&error).await
@@ -217,24 +194,13 @@ impl Renewal {
         began: Moment,
     ) -> Result<Option<Vec<String>>, OAuthError> {
         let store = &self.broker.store;
-        let sso_user = store
-            .replica
-            .read(|state| state.sso_user(self.slot.owner()?).cloned());
-        let (
-            Some(provider),
-            Some(SsoUser {
-                subject: Some(subject),
-                groups,
-                confirmed,
-                ..
-            }),
-        ) = (provider, sso_user)
+        let sso_user = store.replica.read(|state| state.sso_user(self.slot.owner()?).cloned());
+        let (Some(provider), Some(SsoUser { subject: Some(subject), groups, confirmed, .. })) =
+            (provider, sso_user)
         else {
             return Ok(None);
         };
-        let left = began
-            .after(GROUPS_WITHIN)
-            .left(provider.fetcher.clock.moment());
+        let left = began.after(GROUPS_WITHIN).left(provider.fetcher.clock.moment());
         let told = tokio::time::timeout(left, provider.groups_now(tokens, &subject)).await;
         let claim = provider.groups_claim();
         let is_renewed = tokens.groups_source.as_ref().is_some_and(|source| {
@@ -245,16 +211,9 @@ impl Renewal {
             why: "a token refresh does not return it, so the user must sign in again",
         };
         let unknown = match told.unwrap_or(Err(OAuthError::Late)) {
-            Ok(RefreshedGroups::Listed {
-                groups: now,
-                in_id_token,
-            }) => {
+            Ok(RefreshedGroups::Listed { groups: now, in_id_token }) => {
                 let claim = claim.to_owned();
-                tokens.groups_source = Some(GroupsSource {
-                    claim,
-                    is_renewed: true,
-                    in_id_token,
-                });
+                tokens.groups_source = Some(GroupsSource { claim, is_renewed: true, in_id_token });
                 return Ok(Some(now));
             }
             Ok(_) if !tokens.has_groups_of(claim) => return Err(missing()),
@@ -285,13 +244,7 @@ impl Renewal {
         let end = clock.moment().after(STORED_WITHIN);
         while clock.moment() < end {
             let tokens = store.seal(&self.slot, tokens, Some(self.old.at))?;
-            match store
-                .commit(OAuthCommand::Renewed {
-                    tokens,
-                    groups: groups.clone(),
-                })
-                .await
-            {
+            match store.commit(OAuthCommand::Renewed { tokens, groups: groups.clone() }).await {
                 Err(error @ OAuthError::Commit(CommitError::Stopping)) => return Err(error),
                 Ok(CommandResult::Stale) | Err(_) => tokio::time::sleep(LEASE_CHECK_EVERY).await,
                 Ok(result) => return is_applied(&result).map(drop),

@@ -37,27 +37,19 @@ impl TokenBroker {
         let name = server_tokens(&server);
         let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
             let all = state.credentials().filter(|one| one.name == name);
-            all.map(|one| TokenSlot::Server(server, one.owner.clone()))
-                .collect()
+            all.map(|one| TokenSlot::Server(server, one.owner.clone())).collect()
         });
-        slots
-            .iter()
-            .filter_map(|slot| self.revocation(slot))
-            .collect()
+        slots.iter().filter_map(|slot| self.revocation(slot)).collect()
     }
 
     /// All tokens of a user.
     pub fn tokens_of_owner(&self, owner: &str) -> Vec<Revocation> {
         let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
-            let all = state
-                .connectors()
-                .map(|one| TokenSlot::Server(one.server, Some(owner.to_owned())));
+            let all =
+                state.connectors().map(|one| TokenSlot::Server(one.server, Some(owner.to_owned())));
             all.chain([TokenSlot::Provider(owner.to_owned())]).collect()
         });
-        slots
-            .iter()
-            .filter_map(|slot| self.revocation(slot))
-            .collect()
+        slots.iter().filter_map(|slot| self.revocation(slot)).collect()
     }
 
     fn revocation(&self, slot: &TokenSlot) -> Option<Revocation> {
@@ -78,9 +70,7 @@ impl TokenBroker {
         let (mut left, mut failed) = (all.len(), BTreeMap::new());
         let asked = futures_util::stream::iter(all).map(|one| self.revoke_one(one));
         let mut answers = Box::pin(
-            asked
-                .buffer_unordered(AT_ONCE)
-                .take_until(tokio::time::sleep(REVOKED_WITHIN)),
+            asked.buffer_unordered(AT_ONCE).take_until(tokio::time::sleep(REVOKED_WITHIN)),
         );
         while let Some(answer) = answers.next().await {
             left -= 1;

@@ -40,10 +40,7 @@ pub(super) fn lint<'d>(
         }
         let both = star.filter(|_| !entry.is_star()).into_iter().chain([entry]);
         let bytes: usize = both.clone().map(|one| one.value.raw().len()).sum();
-        let parts: usize = both
-            .clone()
-            .map(|one| one.conditions() + one.tool.results.len())
-            .sum();
+        let parts: usize = both.clone().map(|one| one.conditions() + one.tool.results.len()).sum();
         let Some(rest) = left.checked_sub(bytes.saturating_mul(parts)) else {
             continue;
         };
@@ -103,8 +100,7 @@ fn useless_redactions<'d>(
 ) {
     let rules = |of: &LintedTool<'d>, withholds: bool| {
         let all = placed(of.value, "results", &of.tool.results).into_iter();
-        all.filter(move |rule| rule.read.withholds == withholds)
-            .map(|rule| rule.value)
+        all.filter(move |rule| rule.read.withholds == withholds).map(|rule| rule.value)
     };
     let sought = |rule: Value<'_>| ["find", "value"].map(|key| rule.get(key).map(digest));
     for redact in rules(entry, false) {
@@ -124,8 +120,5 @@ fn useless_redactions<'d>(
 }
 
 fn members(list: Option<Value<'_>>) -> BTreeSet<[u8; 32]> {
-    list.into_iter()
-        .flat_map(Value::elements)
-        .map(digest)
-        .collect()
+    list.into_iter().flat_map(Value::elements).map(digest).collect()
 }

@@ -48,10 +48,8 @@ impl<'d> Domain<'d> {
     /// Returns `None` if the conditions are too many or too expensive to analyse.
     pub(super) fn of(conditions: Vec<Placed<'d, Condition>>) -> Option<Self> {
         let cheap = conditions.iter().all(|one| is_cheap(&one.read.test));
-        (cheap && conditions.len() <= TESTS_MAX).then(|| Self {
-            values: values(&conditions),
-            conditions,
-        })
+        (cheap && conditions.len() <= TESTS_MAX)
+            .then(|| Self { values: values(&conditions), conditions })
     }
 
     /// The first condition after which no satisfying value remains, if any.
@@ -181,9 +179,7 @@ fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
 
 /// The types that all the conditions can evaluate.
 fn kinds(conditions: &[Placed<'_, Condition>]) -> KindSet {
-    conditions
-        .iter()
-        .fold(KindSet::ALL, |kinds, one| kinds.and(evaluated_kinds(*one)))
+    conditions.iter().fold(KindSet::ALL, |kinds, one| kinds.and(evaluated_kinds(*one)))
 }
 
 /// The types that a condition can evaluate. They are the same for a test and its negation.
@@ -263,11 +259,7 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
         };
         let side = if is_lower { &mut lower } else { &mut upper };
         let tighter = side.is_none_or(|(own, within)| {
-            let further = if is_lower {
-                bound.0 > own
-            } else {
-                bound.0 < own
-            };
+            let further = if is_lower { bound.0 > own } else { bound.0 < own };
             further || (bound.0 == own && within && !bound.1)
         });
         if tighter {

@@ -23,10 +23,8 @@ pub(super) fn lint<'d>(
 ) {
     let star = entries.iter().find(|entry| entry.is_star());
     let star = star.map(|star| star.limits.as_slice()).unwrap_or_default();
-    let reached: Vec<&LintedTool<'d>> = entries
-        .iter()
-        .filter(|entry| entry.is_reached(hidden))
-        .collect();
+    let reached: Vec<&LintedTool<'d>> =
+        entries.iter().filter(|entry| entry.is_reached(hidden)).collect();
     let mut charging: BTreeMap<CounterIdentity<'d>, Vec<&[Placed<'d, Limit>]>> = BTreeMap::new();
     for entry in &reached {
         for limit in &entry.limits {
@@ -66,12 +64,7 @@ fn closed<'d>(findings: &mut Findings<'d>, limit: Placed<'d, Limit>) -> bool {
     };
     let place = value.get(if max == 0 { "max" } else { "increment" });
     let help = "to deny every call, hide the tool or give it a `deny`";
-    findings.warning(
-        code::WARN_LIMIT_CLOSED,
-        place.unwrap_or(value),
-        message,
-        help,
-    );
+    findings.warning(code::WARN_LIMIT_CLOSED, place.unwrap_or(value), message, help);
     true
 }
 

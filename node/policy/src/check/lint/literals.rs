@@ -20,22 +20,16 @@ use crate::placeholder::placeholders;
 type LiteralProblem = (&'static str, &'static str);
 
 const TYPE_AGAIN: &str = "strings are compared exactly; retype it instead of pasting it";
-const WILDCARD: LiteralProblem = (
-    "looks like a pattern, but is compared literally here",
-    "list each value, or use `regex`",
-);
+const WILDCARD: LiteralProblem =
+    ("looks like a pattern, but is compared literally here", "list each value, or use `regex`");
 const NAME_PATTERN: LiteralProblem = (
     "looks like a pattern, but names cannot contain wildcards",
     "names are compared exactly; list each name separately",
 );
-const QUOTES: LiteralProblem = (
-    "has quotes as part of the text",
-    "strings are compared exactly; remove the quotes",
-);
-const VARIABLE: LiteralProblem = (
-    "looks like a variable, but variables are not expanded",
-    "write the value itself",
-);
+const QUOTES: LiteralProblem =
+    ("has quotes as part of the text", "strings are compared exactly; remove the quotes");
+const VARIABLE: LiteralProblem =
+    ("looks like a variable, but variables are not expanded", "write the value itself");
 /// Not reported, because a rule for shell commands may search for these on purpose.
 const SHELL_VARIABLES: [&str; 4] = ["HOME", "IFS", "PATH", "PWD"];
 const DASH: &str = "has a typographic dash in place of `-`";
@@ -48,26 +42,19 @@ pub(super) fn tool_names<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
     };
     let listed = keys(root.get("tools")).filter(|key| !key.is_str("*"));
     let locks = root.get("auto_lock").into_iter().flat_map(Value::elements);
-    let lists = root
-        .get("hide")
-        .into_iter()
-        .chain(locks.filter_map(|rule| rule.get("tools")));
+    let lists = root.get("hide").into_iter().chain(locks.filter_map(|rule| rule.get("tools")));
     for place in listed.chain(lists.flat_map(Value::elements)) {
         check(findings, place, odd_tool_name);
     }
     for place in keys(root.get("audit").and_then(|audit| audit.get("tools"))) {
-        check(findings, place, |name| {
-            odd_tool_name(name).or_else(|| odd_value(name))
-        });
+        check(findings, place, |name| odd_tool_name(name).or_else(|| odd_value(name)));
     }
 }
 
 pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
     let list = |name| entry.value.get(name).into_iter().flat_map(Value::elements);
     for place in list("only") {
-        check(findings, place, |name| {
-            odd_name(name).or_else(|| odd_value(name))
-        });
+        check(findings, place, |name| odd_name(name).or_else(|| odd_value(name)));
     }
     for pattern in list("results").filter_map(|rule| rule.get("value")) {
         check(findings, pattern, odd_pattern);
@@ -76,11 +63,8 @@ pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
     for rule in entry.require.iter().chain(denying.clone()) {
         conditions(*rule).for_each(|one| condition(findings, one));
     }
-    let only: Option<BTreeSet<&str>> = entry
-        .tool
-        .only
-        .as_ref()
-        .map(|names| names.iter().map(Box::as_ref).collect());
+    let only: Option<BTreeSet<&str>> =
+        entry.tool.only.as_ref().map(|names| names.iter().map(Box::as_ref).collect());
     for one in denying.flat_map(|rule| conditions(*rule)) {
         if let (Some(only), Some(PathStep::Key { exact, .. })) =
             (&only, one.read.path.steps.first())
@@ -105,9 +89,7 @@ fn condition<'d>(findings: &mut Findings<'d>, condition: Placed<'d, Condition>) 
         PathStep::Key { .. } | PathStep::Index(_) | PathStep::Every => None,
     };
     if let Some(path) = condition.value.get("path") {
-        check(findings, path, |_| {
-            condition.read.path.steps.iter().find_map(odd_key)
-        });
+        check(findings, path, |_| condition.read.path.steps.iter().find_map(odd_key));
     }
     let odd: fn(&str) -> Option<LiteralProblem> = match condition.read.operator {
         Operator::Eq | Operator::Neq | Operator::In | Operator::NotIn => odd_value,
@@ -135,10 +117,7 @@ fn condition<'d>(findings: &mut Findings<'d>, condition: Placed<'d, Condition>) 
         | Operator::Lte => return,
     };
     if let Some(value) = condition.value.get("value") {
-        value
-            .elements()
-            .chain([value])
-            .for_each(|one| check(findings, one, odd));
+        value.elements().chain([value]).for_each(|one| check(findings, one, odd));
     }
 }
 
@@ -175,8 +154,7 @@ fn odd_name(name: &str) -> Option<LiteralProblem> {
     if name.contains(['*', '?', '|', '^', '%']) || name.ends_with('$') {
         return Some(NAME_PATTERN);
     }
-    name.contains([',', ';'])
-        .then_some(("looks like several names in one", NAME_PATTERN.1))
+    name.contains([',', ';']).then_some(("looks like several names in one", NAME_PATTERN.1))
 }
 
 fn is_quoted(text: &str) -> bool {
@@ -245,19 +223,16 @@ fn odd_part(text: &str) -> Option<LiteralProblem> {
     let is_pattern = is_anchored || text.starts_with("(?i)") || has_star;
     let is_pattern = is_pattern || (text.starts_with('%') && is_sql_pattern(text));
     let is_one_word = text.contains(char::is_alphanumeric) && !text.contains(' ');
-    (is_pattern && is_one_word)
-        .then_some(WILDCARD)
-        .or_else(|| pasted(text))
+    (is_pattern && is_one_word).then_some(WILDCARD).or_else(|| pasted(text))
 }
 
 fn odd_pattern(pattern: &str) -> Option<LiteralProblem> {
     let flags = pattern.trim_end_matches(['g', 'i', 'm', 's', 'u']);
     let has_slashes = flags.len() > 2 && flags.starts_with('/') && flags.ends_with('/');
-    let is_literal = matches!(
-        pattern.strip_prefix(flags),
-        Some("i" | "g" | "gi" | "ig" | "gm" | "im")
-    ) || pattern.starts_with("/^")
-        || flags.ends_with("$/");
+    let is_literal =
+        matches!(pattern.strip_prefix(flags), Some("i" | "g" | "gi" | "ig" | "gm" | "im"))
+            || pattern.starts_with("/^")
+            || flags.ends_with("$/");
     let bare = pattern.trim();
     let is_padded = (bare.starts_with('^') && !pattern.starts_with('^'))
         || (bare.ends_with('$') && !bare.ends_with("\\$") && !pattern.ends_with('$'));
@@ -267,10 +242,7 @@ fn odd_pattern(pattern: &str) -> Option<LiteralProblem> {
             "remove them; write `(?i)` for the flag `i`",
         ))
     } else if is_padded {
-        Some((
-            "has white space outside of `^` or `$`, so it matches nothing",
-            "remove it",
-        ))
+        Some(("has white space outside of `^` or `$`, so it matches nothing", "remove it"))
     } else if pattern.contains('\x08') && !pattern.contains('[') {
         Some((
             "has a backspace: that is what `\\b` means in JSON",
@@ -278,9 +250,7 @@ fn odd_pattern(pattern: &str) -> Option<LiteralProblem> {
         ))
     } else {
         // A class or an alternation may list such characters on purpose.
-        pasted(pattern)
-            .filter(|_| !pattern.contains(['[', '|']))
-            .or_else(|| variable(pattern))
+        pasted(pattern).filter(|_| !pattern.contains(['[', '|'])).or_else(|| variable(pattern))
     }
 }
 

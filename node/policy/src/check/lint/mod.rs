@@ -86,10 +86,7 @@ impl<'d> LintedTool<'d> {
 /// Pairs parsed items with their JSON values. They match one to one in an error-free document.
 fn placed<'d, T>(tool: Value<'d>, list: &str, read: &'d [T]) -> Vec<Placed<'d, T>> {
     let values = tool.get(list).into_iter().flat_map(Value::elements);
-    values
-        .zip(read)
-        .map(|(value, read)| Placed { value, read })
-        .collect()
+    values.zip(read).map(|(value, read)| Placed { value, read }).collect()
 }
 
 /// The conditions of a rule, with their source locations.
@@ -112,10 +109,8 @@ pub(super) fn lint<'d>(
 ) {
     let hidden: BTreeSet<&str> = document.hide.iter().map(Box::as_ref).collect();
     let tools = root.get("tools").into_iter().flat_map(Value::entries);
-    let entries: Vec<LintedTool<'d>> = tools
-        .zip(&document.tools)
-        .map(|(entry, tool)| LintedTool::of(entry, tool))
-        .collect();
+    let entries: Vec<LintedTool<'d>> =
+        tools.zip(&document.tools).map(|(entry, tool)| LintedTool::of(entry, tool)).collect();
     policy_wide::lint(findings, root, document, &entries, &hidden);
     literals::tool_names(findings, root);
     limits::lint(findings, &entries, &hidden);

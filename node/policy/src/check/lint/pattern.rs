@@ -62,11 +62,7 @@ impl<'d> Patterns<'d> {
         for listed in entries.iter().flat_map(all_conditions).filter_map(listed) {
             *counts.entry(listed.key).or_default() += 1;
         }
-        Self {
-            counts,
-            seen: BTreeSet::new(),
-            evaluated: 0,
-        }
+        Self { counts, seen: BTreeSet::new(), evaluated: 0 }
     }
 
     pub(super) fn lint(&mut self, findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
@@ -153,11 +149,7 @@ fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
         return None;
     }
     let pattern = part.condition.value.get("value")?.as_str()?;
-    Some(PatternCondition {
-        part,
-        regex,
-        key: (part.in_require == matches, pattern),
-    })
+    Some(PatternCondition { part, regex, key: (part.in_require == matches, pattern) })
 }
 
 impl<'d> LintedPattern<'d, '_> {
@@ -176,18 +168,10 @@ impl<'d> LintedPattern<'d, '_> {
         let (code, what) = match (start, end) {
             (true, _) => (code::WARN_OPEN_END, "the pattern does not end with `$`"),
             (false, true) => (code::WARN_OPEN_START, "the pattern does not begin with `^`"),
-            (false, false) => (
-                code::WARN_OPEN_START,
-                "the pattern matches anywhere in the text",
-            ),
+            (false, false) => (code::WARN_OPEN_START, "the pattern matches anywhere in the text"),
         };
         let message = format!("{what}{}", passes(&texts));
-        let help = format!(
-            "{}{}{}",
-            self.rewritten(start),
-            self.alternative,
-            self.elsewhere
-        );
+        let help = format!("{}{}{}", self.rewritten(start), self.alternative, self.elsewhere);
         findings.warning(code, self.value, message, help);
     }
 
@@ -226,11 +210,7 @@ impl<'d> LintedPattern<'d, '_> {
             let quoted: Vec<String> = list.iter().map(|one| format!("\"{one}\"")).collect();
             format!("[{}]", quoted.join(", "))
         });
-        let place = if self.in_require {
-            ""
-        } else {
-            "under `require`, "
-        };
+        let place = if self.in_require { "" } else { "under `require`, " };
         let path = shortened(self.path).replace('"', "\\\"");
         match (self.subject, list) {
             (TextMeaning::Address, Some(list)) => format!(
@@ -294,11 +274,7 @@ impl<'d> LintedPattern<'d, '_> {
             .collect();
         let fillings = self.subject.fillings();
         let mut texts = self.filled(&open, fillings);
-        let dots: Vec<&Hole<'_>> = open
-            .iter()
-            .copied()
-            .filter(|hole| hole.is_anything())
-            .collect();
+        let dots: Vec<&Hole<'_>> = open.iter().copied().filter(|hole| hole.is_anything()).collect();
         if texts.is_empty() && self.subject == TextMeaning::Address {
             texts = self.dots(&dots);
         }
@@ -400,9 +376,7 @@ impl<'d> LintedPattern<'d, '_> {
             (capital != **text && sees(text) && passes(&capital)).then_some((text, capital))
         });
         let address = SEEN.into_iter().find(|text| sees(text));
-        let same = SAME
-            .into_iter()
-            .filter(|text| address.is_some() && passes(text));
+        let same = SAME.into_iter().filter(|text| address.is_some() && passes(text));
         let unseen: Vec<String> = same.map(shown).collect();
         let mut parts = Vec::new();
         if let (Some(address), false) = (address, unseen.is_empty()) {

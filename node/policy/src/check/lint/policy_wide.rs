@@ -147,11 +147,8 @@ fn names<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
 /// Warns about names in `audit.tools` that are not in `tools` but resemble a name there.
 fn misspelt<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
     let tools = root.get("tools");
-    let names: Vec<Cow<'d, str>> = tools
-        .into_iter()
-        .flat_map(Value::entries)
-        .filter_map(|(key, _)| key.as_str())
-        .collect();
+    let names: Vec<Cow<'d, str>> =
+        tools.into_iter().flat_map(Value::entries).filter_map(|(key, _)| key.as_str()).collect();
     let known: Vec<&str> = names.iter().map(Cow::as_ref).collect();
     let audit = root.get("audit").and_then(|audit| audit.get("tools"));
     let Some(audit) = audit.filter(|audit| audit.len() + known.len() <= NAMES_MAX) else {
@@ -173,10 +170,7 @@ fn misspelt<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
 
 /// Reduces a name to its folded letters and digits, so that look-alike names compare equal.
 fn skeleton(name: &str) -> String {
-    folded(name)
-        .chars()
-        .filter(|c| c.is_alphanumeric())
-        .collect()
+    folded(name).chars().filter(|c| c.is_alphanumeric()).collect()
 }
 
 /// Describes a problem in a name that is invisible to a reader.

@@ -185,11 +185,7 @@ fn same<'d>(findings: &mut Findings<'d>, rules: &[Placed<'d, Rule>], what: &str)
     let mut alone: BTreeMap<[u8; 32], Value<'d>> = BTreeMap::new();
     let mut silent = Vec::new();
     for rule in rules {
-        let Some(list) = rule
-            .value
-            .get("conditions")
-            .filter(|_| rule.read.each.is_none())
-        else {
+        let Some(list) = rule.value.get("conditions").filter(|_| rule.read.each.is_none()) else {
             continue;
         };
         let whole = digest(list);
@@ -287,17 +283,10 @@ fn unguarded<'d>(
         .filter(|one| matches!(one.test, Predicate::Exists(false)))
         .map(|one| &one.path)
         .collect();
-    let guarded = |path: &Path| {
-        asked
-            .iter()
-            .chain(&denied)
-            .any(|asked| reaches(asked, path))
-    };
+    let guarded = |path: &Path| asked.iter().chain(&denied).any(|asked| reaches(asked, path));
     let mut open: BTreeMap<&str, (Placed<'d, Condition>, usize, bool)> = BTreeMap::new();
     for rule in rules {
-        let mut own = conditions(rule)
-            .filter(|one| !one.read.is_on_input())
-            .peekable();
+        let mut own = conditions(rule).filter(|one| !one.read.is_on_input()).peekable();
         let Some(first) = own.peek().copied() else {
             continue;
         };
@@ -309,9 +298,7 @@ fn unguarded<'d>(
                 || one.read.parsed().is_some_and(|test| test.is_on_root)
         });
         if !asks {
-            let known = open
-                .entry(&first.read.path.text)
-                .or_insert((first, 0, false));
+            let known = open.entry(&first.read.path.text).or_insert((first, 0, false));
             known.2 |= rule.read.is_deferred();
             known.1 += 1;
         }
@@ -335,10 +322,7 @@ fn place_of<'d>(condition: Placed<'d, Condition>) -> Value<'d> {
 
 /// Whether a call that has `asked` has `path` too, down to its first `[*]`.
 fn reaches(asked: &Path, path: &Path) -> bool {
-    let until_every = path
-        .steps
-        .iter()
-        .take_while(|step| !matches!(step, PathStep::Every));
+    let until_every = path.steps.iter().take_while(|step| !matches!(step, PathStep::Every));
     let wanted: Vec<&PathStep> = until_every.collect();
     let asked_steps = asked.steps.iter();
     wanted.len() <= asked.steps.len() && wanted.iter().zip(asked_steps).all(|(a, b)| **a == *b)

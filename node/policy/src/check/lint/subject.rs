@@ -35,10 +35,7 @@ impl TextMeaning {
             }
             "cwd" | "filename" | "folder" => Self::File,
             key if ["url", "uri"].iter().any(|end| key.ends_with(end)) => Self::Address,
-            key if ["path", "file", "dir", "directory"]
-                .iter()
-                .any(|end| key.ends_with(end)) =>
-            {
+            key if ["path", "file", "dir", "directory"].iter().any(|end| key.ends_with(end)) => {
                 Self::File
             }
             _ => Self::Text,
@@ -68,11 +65,7 @@ impl TextMeaning {
     /// Texts that an attacker might insert where the pattern accepts any characters.
     pub(super) fn fillings(self) -> &'static [&'static str] {
         match self {
-            Self::Address => &[
-                "attacker.example/?",
-                "attacker.example?",
-                "x@attacker.example/",
-            ],
+            Self::Address => &["attacker.example/?", "attacker.example?", "x@attacker.example/"],
             Self::Command => &[
                 "; id",
                 "$(id)",

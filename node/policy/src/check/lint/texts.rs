@@ -10,22 +10,15 @@ use crate::finding::{Findings, code};
 use crate::json::Value;
 
 /// Placeholder syntax of common template languages.
-const TEMPLATES: [&str; 12] = [
-    "{{", "${", "{args", "{arg", "{value", "{tool", "{path", "{0}", "{}", "$args", "%s", "%v",
-];
+const TEMPLATES: [&str; 12] =
+    ["{{", "${", "{args", "{arg", "{value", "{tool", "{path", "{0}", "{}", "$args", "%s", "%v"];
 
 /// Warns about denial messages that appear to contain placeholders.
 pub(super) fn lint<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>) {
-    let rules = entry
-        .require
-        .iter()
-        .chain(&entry.deny_if)
-        .chain(&entry.deferred);
+    let rules = entry.require.iter().chain(&entry.deny_if).chain(&entry.deferred);
     let values = rules.map(|rule| rule.value);
     let limits = entry.limits.iter().map(|limit| limit.value);
-    let messages = values
-        .chain(limits)
-        .filter_map(|value| value.get("on_deny"));
+    let messages = values.chain(limits).filter_map(|value| value.get("on_deny"));
     for message in messages.chain(entry.value.get("deny")) {
         promised(findings, message);
     }
@@ -71,17 +64,9 @@ pub(super) fn find_open(pattern: &str) -> Option<Range<usize>> {
 /// The ASCII-only escapes and POSIX classes that the pattern uses.
 pub(super) fn escapes(pattern: &str) -> BTreeSet<&str> {
     let known = ["\\d", "\\D", "\\w", "\\W", "\\s", "\\S", "\\b", "\\B"];
-    let mut found: BTreeSet<&str> = tokens(pattern)
-        .map(|(_, token)| token)
-        .filter(|token| known.contains(token))
-        .collect();
-    for name in [
-        "[:digit:]",
-        "[:word:]",
-        "[:space:]",
-        "[:alpha:]",
-        "[:alnum:]",
-    ] {
+    let mut found: BTreeSet<&str> =
+        tokens(pattern).map(|(_, token)| token).filter(|token| known.contains(token)).collect();
+    for name in ["[:digit:]", "[:word:]", "[:space:]", "[:alpha:]", "[:alnum:]"] {
         if let Some(at) = pattern.find(name) {
             found.extend(pattern.get(at..at + name.len()));
         }

@@ -102,9 +102,7 @@ fn number(text: &str) -> Tree {
 }
 
 fn object<const N: usize>(members: [(&str, Option<Tree>); N]) -> Tree {
-    let there = members
-        .into_iter()
-        .filter_map(|(key, value)| Some((key.to_owned(), value?)));
+    let there = members.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
     Tree::Object(there.collect())
 }
 
@@ -157,11 +155,7 @@ fn add(members: &mut Vec<(String, Tree)>, key: &str, value: Tree) {
 /// Mostly the first of a group of keys that fold together.
 fn key(dice: &mut SeededRng) -> &'static str {
     let group = KEYS[dice.below(KEYS.len())];
-    if dice.percent(90) {
-        group[0]
-    } else {
-        group[dice.below(group.len())]
-    }
+    if dice.percent(90) { group[0] } else { group[dice.below(group.len())] }
 }
 
 /// Scheme, host, port and path of URLs that match [`PLACES`].
@@ -244,9 +238,7 @@ fn path(dice: &mut SeededRng) -> String {
         "~",
         "C:",
     ];
-    let segments = [
-        "src", "a", "b", "..", "..", ".", "", "srv", "data", "...", "x\\y", "\0", "é",
-    ];
+    let segments = ["src", "a", "b", "..", "..", ".", "", "srv", "data", "...", "x\\y", "\0", "é"];
     let clean = if dice.percent(70) { 7 } else { starts.len() };
     let mut text = dice.pick(&starts[..clean]).to_owned();
     for index in 0..dice.below(6) {
@@ -329,13 +321,11 @@ fn rules(dice: &mut SeededRng, present: usize) -> Option<Tree> {
         let conditions = Tree::Array(some_of(dice, most, condition));
         object([("conditions", Some(conditions)), ("on_deny", message(dice))])
     };
-    dice.percent(present)
-        .then(|| Tree::Array(some_of(dice, 2, rule)))
+    dice.percent(present).then(|| Tree::Array(some_of(dice, 2, rule)))
 }
 
 fn message(dice: &mut SeededRng) -> Option<Tree> {
-    dice.percent(50)
-        .then(|| string(dice.pick(&["no", "nein \"é\"", "out\nof it"])))
+    dice.percent(50).then(|| string(dice.pick(&["no", "nein \"é\"", "out\nof it"])))
 }
 
 /// Random limits on counters taken from `left`.
@@ -357,15 +347,7 @@ fn limits(dice: &mut SeededRng, left: &mut Vec<[&'static str; 3]>) -> Option<Tre
             ("scope", Some(string(scope))),
             (
                 "max",
-                Some(number(dice.pick(&[
-                    "0",
-                    "1",
-                    "3",
-                    "7",
-                    "2e1",
-                    "100",
-                    "9007199254740991",
-                ]))),
+                Some(number(dice.pick(&["0", "1", "3", "7", "2e1", "100", "9007199254740991"]))),
             ),
             ("increment", increment),
             ("increment_from", from),
@@ -395,27 +377,14 @@ fn tool(dice: &mut SeededRng, left: &mut Vec<[&'static str; 3]>, is_star: bool) 
 }
 
 fn methods(dice: &mut SeededRng) -> Option<Tree> {
-    let names = [
-        "resources/*",
-        "prompts/get",
-        "tasks/*",
-        "sampling/*",
-        "roots/list",
-        "vendor/x",
-    ];
+    let names = ["resources/*", "prompts/get", "tasks/*", "sampling/*", "roots/list", "vendor/x"];
     let mut list = || {
         let mut names = names;
         dice.shuffle(&mut names);
-        Tree::Array(
-            names[..1 + dice.below(2)]
-                .iter()
-                .map(|name| string(name))
-                .collect(),
-        )
+        Tree::Array(names[..1 + dice.below(2)].iter().map(|name| string(name)).collect())
     };
     let (allow, deny) = (list(), list());
-    dice.percent(40)
-        .then(|| object([("allow", Some(allow)), ("deny", Some(deny))]))
+    dice.percent(40).then(|| object([("allow", Some(allow)), ("deny", Some(deny))]))
 }
 
 pub(crate) fn policy(dice: &mut SeededRng) -> Tree {
@@ -452,8 +421,7 @@ pub(crate) fn policy(dice: &mut SeededRng) -> Tree {
         ),
         (
             "hide",
-            dice.percent(50)
-                .then(|| Tree::Array(hide.iter().map(|name| string(name)).collect())),
+            dice.percent(50).then(|| Tree::Array(hide.iter().map(|name| string(name)).collect())),
         ),
         ("methods", methods(dice)),
         ("tools", Some(Tree::Object(tools))),
@@ -484,11 +452,7 @@ pub(crate) fn call(dice: &mut SeededRng, policy: &Tree) -> (&'static str, Option
         }
         for step in ["require", "deny_if"] {
             for rule in rules.get(step).map(Tree::elements).unwrap_or_default() {
-                for condition in rule
-                    .get("conditions")
-                    .map(Tree::elements)
-                    .unwrap_or_default()
-                {
+                for condition in rule.get("conditions").map(Tree::elements).unwrap_or_default() {
                     if dice.percent(75) {
                         let value = near(dice, condition);
                         put(dice, &mut args, &steps(&text(condition, "path")), value);

@@ -91,9 +91,7 @@ fn all_groups_and_the_relevant_groups_decide_as_the_naive_interpreter_does() {
             "name": dice.pick(&WORDS), "groups": words(dice, 0, &WORDS),
             "claims": {"x": dice.pick(&WORDS)},
         });
-        user.as_object_mut()
-            .unwrap()
-            .retain(|_, _| dice.percent(85));
+        user.as_object_mut().unwrap().retain(|_, _| dice.percent(85));
         let call =
             json!({"user": user, "args": {"x": dice.pick(&WORDS), "l": words(dice, 0, &WORDS)}});
         let json = document(&call.to_string());

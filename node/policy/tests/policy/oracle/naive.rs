@@ -83,13 +83,7 @@ fn hidden(policy: &Tree, tool: &str) -> bool {
 fn outright(policy: &Tree, tool: &str, own: Option<&Tree>, args: Option<&Tree>) -> Option<Denial> {
     let deny = |by, rule: String, pointer: String, message: Option<&str>| {
         let (reason, message) = (None, message.map(str::to_owned));
-        Some(Denial {
-            by,
-            rule,
-            pointer,
-            reason,
-            message,
-        })
+        Some(Denial { by, rule, pointer, reason, message })
     };
     let by_default = policy.get("default").and_then(Tree::text) == Some("allow");
     if tool != "*" && hidden(policy, tool) {
@@ -261,11 +255,7 @@ pub(super) fn steps(path: &str) -> Vec<Step> {
         } else {
             let (index, after) = inner.split_once(']').expect("a closing bracket");
             let index_step = || Step::Index(index.parse().expect("an index"));
-            steps.push(if index == "*" {
-                Step::Every
-            } else {
-                index_step()
-            });
+            steps.push(if index == "*" { Step::Every } else { index_step() });
             rest = after;
         }
     }
@@ -289,10 +279,9 @@ fn read<'d>(here: Option<&'d Tree>, steps: &[Step]) -> Vec<End<'d>> {
         }
         (Step::Index(index), Tree::Array(elements)) => read(elements.get(*index), rest),
         (Step::Every, Tree::Array(elements)) if elements.is_empty() => vec![End::Nowhere],
-        (Step::Every, Tree::Array(elements)) => elements
-            .iter()
-            .flat_map(|element| read(Some(element), rest))
-            .collect(),
+        (Step::Every, Tree::Array(elements)) => {
+            elements.iter().flat_map(|element| read(Some(element), rest)).collect()
+        }
         (Step::Every | Step::Index(_) | Step::Key(_), _) => vec![End::Doubt],
     }
 }
@@ -344,9 +333,7 @@ fn holds(op: &str, operand: &Tree, value: &Tree) -> Option<bool> {
         "path_in" => {
             let path = value.text()?;
             let directories = operand.elements().iter().filter_map(Tree::text);
-            directories
-                .into_iter()
-                .any(|directory| place::path_in(path, directory))
+            directories.into_iter().any(|directory| place::path_in(path, directory))
         }
         "url_in" => {
             let url = value.text()?;

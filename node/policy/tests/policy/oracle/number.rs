@@ -20,9 +20,7 @@ impl Decimal {
         };
         let number = Self::of(text);
         let integer_too_large = number.power >= 0
-            && number
-                .integer()
-                .is_none_or(|integer| integer > 9_007_199_254_740_991);
+            && number.integer().is_none_or(|integer| integer > 9_007_199_254_740_991);
         (number.digits.len() <= 17 && !integer_too_large).then_some(number)
     }
 
@@ -44,12 +42,8 @@ impl Decimal {
     }
 
     fn integer(&self) -> Option<u64> {
-        let zeros = usize::try_from(self.power)
-            .ok()
-            .filter(|zeros| *zeros < 20)?;
-        format!("0{}{}", self.digits, "0".repeat(zeros))
-            .parse()
-            .ok()
+        let zeros = usize::try_from(self.power).ok().filter(|zeros| *zeros < 20)?;
+        format!("0{}{}", self.digits, "0".repeat(zeros)).parse().ok()
     }
 
     /// The number as a non-negative integer that can be charged, if it is one.
@@ -70,18 +64,14 @@ impl Decimal {
         let places =
             |number: &Self| i64::try_from(number.digits.len()).expect("few") + number.power;
         let padded = |number: &Self| format!("{:0<40}", number.digits);
-        places(self)
-            .cmp(&places(other))
-            .then_with(|| padded(self).cmp(&padded(other)))
+        places(self).cmp(&places(other)).then_with(|| padded(self).cmp(&padded(other)))
     }
 
     pub(super) fn cmp(&self, other: &Self) -> Ordering {
-        self.sign()
-            .cmp(&other.sign())
-            .then_with(|| match self.sign() {
-                0 => Ordering::Equal,
-                1 => self.size(other),
-                _ => other.size(self),
-            })
+        self.sign().cmp(&other.sign()).then_with(|| match self.sign() {
+            0 => Ordering::Equal,
+            1 => self.size(other),
+            _ => other.size(self),
+        })
     }
 }

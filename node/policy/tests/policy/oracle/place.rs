@@ -8,10 +8,7 @@ pub(super) const HOSTS: [(&str, Option<&str>); 25] = [
     ("docs%2Eacme.com", None),
     ("docs\u{3002}acme.com", None),
     ("docs.acme.com.", Some("docs.acme.com.")),
-    (
-        "docs.acme.com.evil.example",
-        Some("docs.acme.com.evil.example"),
-    ),
+    ("docs.acme.com.evil.example", Some("docs.acme.com.evil.example")),
     ("x.y.acme.com", Some("x.y.acme.com")),
     ("acme.com", Some("acme.com")),
     (".acme.com", None),
@@ -41,25 +38,18 @@ pub(super) const PATTERNS: [(&str, Meaning); 9] = [
     ("b$", |text| text.ends_with('b')),
     ("^$", str::is_empty),
     ("a", |text| text.contains('a')),
-    ("(?i)^(ab|k)$", |text| {
-        ["ab", "Ab", "aB", "AB", "k", "K", "\u{212a}"].contains(&text)
-    }),
+    ("(?i)^(ab|k)$", |text| ["ab", "Ab", "aB", "AB", "k", "K", "\u{212a}"].contains(&text)),
     ("^[^/]*$", |text| !text.contains('/')),
     ("^.$", |text| text.chars().count() == 1 && text != "\n"),
     (r"\bab\b", |text| {
         let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
         text.split(|c| !word(c)).any(|run| run == "ab")
     }),
-    (r"^\d+$", |text| {
-        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-    }),
+    (r"^\d+$", |text| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())),
 ];
 
 pub(super) fn matches(pattern: &str, text: &str) -> bool {
-    let (_, means) = PATTERNS
-        .iter()
-        .find(|(one, _)| *one == pattern)
-        .expect("a pattern of ours");
+    let (_, means) = PATTERNS.iter().find(|(one, _)| *one == pattern).expect("a pattern of ours");
     means(text)
 }
 
@@ -106,12 +96,7 @@ fn address(text: &str) -> Option<Address> {
         // None of these is ever listed.
         _ => return None,
     };
-    if rest
-        .split('/')
-        .next()
-        .expect("one piece at least")
-        .contains('@')
-    {
+    if rest.split('/').next().expect("one piece at least").contains('@') {
         return None;
     }
     let rest = rest.split(['?', '#']).next().expect("one piece at least");
@@ -129,11 +114,7 @@ fn address(text: &str) -> Option<Address> {
     if disguises.iter().any(|one| lower.contains(one)) {
         return None;
     }
-    let port = if port.is_empty() {
-        default
-    } else {
-        port.parse().ok()?
-    };
+    let port = if port.is_empty() { default } else { port.parse().ok()? };
     let host = match host.strip_prefix("star.") {
         Some(_) => host,
         None => HOSTS.iter().find(|(written, _)| *written == host)?.1?,
@@ -210,10 +191,7 @@ pub(super) fn path_in(path: &str, directory: &str) -> bool {
 /// Every directory that the path visits, starting with the root; `None` if it leaves the root.
 fn walk(path: &str) -> Option<Vec<Vec<String>>> {
     let mut places = vec![Vec::new()];
-    for segment in path
-        .split('/')
-        .filter(|segment| !["", "."].contains(segment))
-    {
+    for segment in path.split('/').filter(|segment| !["", "."].contains(segment)) {
         let mut here: Vec<String> = places.last().expect("the root at least").clone();
         if segment == ".." {
             here.pop()?;

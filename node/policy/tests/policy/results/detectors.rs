@@ -42,10 +42,8 @@ fn made_up(format: &str, runner: &mut TestRunner) -> String {
             "B" => alnum.chars().chain("+/".chars()),
             _ => "0123456789".chars().chain("abcdef".chars()),
         });
-        let drawn = prop::collection::vec(
-            prop::sample::select(letters),
-            count.parse::<usize>().unwrap(),
-        );
+        let drawn =
+            prop::collection::vec(prop::sample::select(letters), count.parse::<usize>().unwrap());
         let drawn = String::from_iter(drawn.new_tree(runner).unwrap().current());
         regex = regex + &drawn.replace('+', r"\+") + rest;
     }
@@ -107,12 +105,7 @@ fn each_key_is_found_whole_next_to_any_encoding_of_a_separator() {
         }
     }
     assert_finds_nothing(Detector::Secrets, &[&made_up("npm_<A36>", runner)]);
-    assert_finds(
-        Detector::Secrets,
-        "id\x1b[1m",
-        &made_up("AKIA[A-Z]{16}", runner),
-        "",
-    );
+    assert_finds(Detector::Secrets, "id\x1b[1m", &made_up("AKIA[A-Z]{16}", runner), "");
     let coloured = made_up("ghp_\x1b\\[0m<A36>", runner);
     assert_finds(Detector::Secrets, "\x1b[31m", &coloured, "\n");
 }
@@ -126,11 +119,7 @@ fn a_value_is_found_by_the_name_of_a_secret_before_it() {
         ("postgres://app:", "<A8>[/#@!]<A8>", "@db.acme.example/shop"),
         ("redis://:", "<A8>%40<A4>", "@cache:6379"),
         ("https://", "<H40>", "@git.acme.example/a.git"),
-        (
-            "Server=db;User Id=app;Password=",
-            "<A6>!<A6>",
-            ";Encrypt=true",
-        ),
+        ("Server=db;User Id=app;Password=", "<A6>!<A6>", ";Encrypt=true"),
         ("AccountName=a;AccountKey=", "<B86>==", ";EndpointSuffix=b"),
         ("PGPASSWORD=", "[a-z]{12}", " psql"),
         ("DD_API_KEY: ", "<H32>", "\n"),
@@ -149,10 +138,7 @@ fn a_value_is_found_by_the_name_of_a_secret_before_it() {
         assert_finds(Detector::SecretsV2, before, &made_up(format, runner), after);
     }
     let row = made_up("AKIA[A-Z]{16},<B40>", runner);
-    assert_eq!(
-        found(Detector::SecretsV2, &row),
-        Vec::from_iter(row.split(','))
-    );
+    assert_eq!(found(Detector::SecretsV2, &row), Vec::from_iter(row.split(',')));
 }
 
 #[test]
@@ -169,22 +155,14 @@ fn a_value_is_found_whole_whatever_its_letters_and_its_separator() {
         ("DB_PASSWORD=", "<A4>§<A4>", "。"),
         ("password: ", "pässwört99X", "\n"),
         ("«PASSWORD=", password, "»"),
-        (
-            "SECRET_KEY='",
-            r"django-insecure-a#b\$9\([a-z0-9!@#^*(=+)]{44}",
-            "'",
-        ),
+        ("SECRET_KEY='", r"django-insecure-a#b\$9\([a-z0-9!@#^*(=+)]{44}", "'"),
         ("SECRET_KEY = '", r"a#b\$9k\(2x[a-z0-9!@#^*(=+)]{40}", "'"),
         ("API_KEY=", "<A20>#<A32>", "\n"),
         ("api_key: ", r"<A20>\$<A32>", "\n"),
         ("/a?token=", "<A32>", "#installation"),
         ("psql --password ", password, " shop"),
         ("machine a.example login bob password ", password, "\n"),
-        (
-            "machine a.example\n  login bob\n  password ",
-            password,
-            "\n",
-        ),
+        ("machine a.example\n  login bob\n  password ", password, "\n"),
         ("CREATE USER a WITH PASSWORD '", password, "';"),
         ("define( 'DB_PASSWORD', '", password, "' );"),
         ("define('API_KEY', '", "<A32>", "');"),
@@ -252,30 +230,14 @@ fn a_private_key_is_found_to_its_end_and_no_further() {
     let runner = &mut TestRunner::deterministic();
     for (label, headers) in [
         ("PRIVATE KEY", ""),
-        (
-            "RSA PRIVATE KEY",
-            "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00FF\n\n",
-        ),
+        ("RSA PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00FF\n\n"),
         ("PGP PRIVATE KEY BLOCK", "Comment: Ann\n\n"),
     ] {
         let body = made_up("(<B64>\n){4}<B22>==", runner);
         let cut = format!("-----BEGIN {label}-----\n{headers}{body}");
         let whole = format!("{cut}\n-----END {label}-----");
-        for newline in [
-            "\n",
-            "\r\n",
-            r"\n",
-            " ",
-            "\n+",
-            "\n    12\t",
-            "\\n\" +\n  \"",
-        ] {
-            assert_finds(
-                Detector::Secrets,
-                "a ",
-                &whole.replace('\n', newline),
-                "\nb",
-            );
+        for newline in ["\n", "\r\n", r"\n", " ", "\n+", "\n    12\t", "\\n\" +\n  \""] {
+            assert_finds(Detector::Secrets, "a ", &whole.replace('\n', newline), "\nb");
         }
         let narrow = made_up("(\n> <B32>){4}\n> ", runner);
         let narrow = format!("-----BEGIN {label}-----{narrow}-----END {label}-----");
@@ -283,12 +245,7 @@ fn a_private_key_is_found_to_its_end_and_no_further() {
         for after in ["", "\n(output cut)", "...", "\nThanks\n"] {
             assert_finds(Detector::Secrets, "a ", &cut, after);
         }
-        assert_finds(
-            Detector::Secrets,
-            "\"",
-            &cut.replace('\n', r"\n"),
-            r#"","a":1"#,
-        );
+        assert_finds(Detector::Secrets, "\"", &cut.replace('\n', r"\n"), r#"","a":1"#);
     }
 }
 
@@ -326,11 +283,7 @@ fn an_email_address_is_found_without_the_words_around_it() {
 fn a_url_is_found_without_the_words_around_it() {
     for (before, url, after) in [
         (r"Log:\n", "https://a.example/a", r"\nSteps"),
-        (
-            r#"href=\""#,
-            r"https:\/\/a.example\/a?b=1\u0026c=2",
-            r#"\">"#,
-        ),
+        (r#"href=\""#, r"https:\/\/a.example\/a?b=1\u0026c=2", r#"\">"#),
         ("&quot;", "https://a.example/?a=1&amp;b=%20", "&quot;&gt;"),
         ("[a](", "https://a.example/Rust_(language)", ")."),
         ("`", "http://[::1]:80/a", "`s"),
@@ -356,13 +309,7 @@ fn an_exception_holds_in_json_text_and_not_for_a_url_that_goes_on() {
     ]);
     let kept = r#"{"a":"https:\/\/b.com\/x\/1\nNext \"https://a.com\" me\u0040a.com"}"#;
     assert_eq!(given(&policy, kept).unwrap(), kept);
-    for rest in [
-        "`@evil",
-        "\\@evil",
-        "。evil.example",
-        "获.evil.example",
-        "&quot;@evil",
-    ] {
+    for rest in ["`@evil", "\\@evil", "。evil.example", "获.evil.example", "&quot;@evil"] {
         let text = format!("https://a.com{rest}");
         assert_eq!(given(&policy, &text).unwrap(), format!("[redacted]{rest}"));
     }
@@ -398,35 +345,16 @@ fn invisible_characters_are_found_except_where_writing_needs_them() {
     ] {
         assert_finds(Detector::Hidden, before, hidden, after);
     }
-    assert_eq!(
-        found(Detector::Hidden, "🙂\u{fe01}\u{fe02}\u{fe03}").len(),
-        3
-    );
+    assert_eq!(found(Detector::Hidden, "🙂\u{fe01}\u{fe02}\u{fe03}").len(), 3);
 }
 
 #[test]
 fn a_pattern_sees_through_json_text_and_leaves_it_valid() {
     for (value, text, wanted) in [
-        (
-            r"\b\d{3}-\d{2}\b",
-            r#"{"a":"x\n123-45"}"#,
-            r#"{"a":"x\n[redacted]"}"#,
-        ),
-        (
-            r"\d{6}",
-            r#"Got {"n":-1234567} 123456"#,
-            r#"Got {"n":"[redacted]"} [redacted]"#,
-        ),
-        (
-            r#"id=[^"]+"#,
-            r#"["\"id=7\" ok"]"#,
-            r#"["\"[redacted] ok"]"#,
-        ),
-        (
-            r#""pin": ?"\w+""#,
-            r#"{"pin": "x1"}"#,
-            r#"{"[redacted]": "[redacted]"}"#,
-        ),
+        (r"\b\d{3}-\d{2}\b", r#"{"a":"x\n123-45"}"#, r#"{"a":"x\n[redacted]"}"#),
+        (r"\d{6}", r#"Got {"n":-1234567} 123456"#, r#"Got {"n":"[redacted]"} [redacted]"#),
+        (r#"id=[^"]+"#, r#"["\"id=7\" ok"]"#, r#"["\"[redacted] ok"]"#),
+        (r#""pin": ?"\w+""#, r#"{"pin": "x1"}"#, r#"{"[redacted]": "[redacted]"}"#),
         ("00e", r#""caf\u00e9s""#, r#""caf[redacted]s""#),
     ] {
         assert_eq!(given(&policy(&[pattern(value)]), text).unwrap(), wanted);
@@ -497,20 +425,9 @@ fn no_text_takes_quadratic_time() {
         "AKIAAAAAAAAAAAAAAAAA ",
     ];
     let urls = json!({"find": "urls", "except": ["https://b/"], "do": "redact"});
-    let policy = policy(&[
-        redact("secrets_v2"),
-        urls,
-        redact("emails"),
-        redact("hidden"),
-    ]);
+    let policy = policy(&[redact("secrets_v2"), urls, redact("emails"), redact("hidden")]);
     for piece in pieces.into_iter().chain(["https://b`"]) {
-        let text = format!(
-            "{} ann@acme.example end",
-            piece.repeat((1 << 18) / piece.len())
-        );
-        assert!(
-            given(&policy, &text).unwrap().ends_with(" [redacted] end"),
-            "{piece}"
-        );
+        let text = format!("{} ann@acme.example end", piece.repeat((1 << 18) / piece.len()));
+        assert!(given(&policy, &text).unwrap().ends_with(" [redacted] end"), "{piece}");
     }
 }

@@ -19,14 +19,8 @@ async fn a_long_call_becomes_a_stream_that_ends_with_its_answer() {
     };
     let (end, clock) = (CancellationToken::new(), Clock::default());
     let session = "s".to_owned();
-    let child = Child::new(
-        session,
-        holder,
-        Era::Legacy,
-        end,
-        (InputChannel::Lines(lines), None),
-        clock,
-    );
+    let child =
+        Child::new(session, holder, Era::Legacy, end, (InputChannel::Lines(lines), None), clock);
     let call = br#"{"jsonrpc":"2.0","id":"a","method":"tools/call"}"#;
     let ServerMessage::Request { id, method } = inspect(call) else {
         panic!("a request");
@@ -46,9 +40,7 @@ async fn a_long_call_becomes_a_stream_that_ends_with_its_answer() {
     let deadline = clock.moment().after(EVENTS_BEGIN_AFTER * 4);
     let response = sent.response(deadline).await.expect("it has begun");
     assert_eq!(response.headers()[CONTENT_TYPE], "text/event-stream");
-    child.hear(Bytes::from_static(
-        br#"{"jsonrpc":"2.0","id":1,"result":{}}"#,
-    ));
+    child.hear(Bytes::from_static(br#"{"jsonrpc":"2.0","id":1,"result":{}}"#));
     let body = response.into_body().collect().await.expect("whole");
     let answer = r#"{"jsonrpc":"2.0","id":"a","result":{}}"#;
     assert_eq!(body.to_bytes(), sse::frame(answer.as_bytes()));

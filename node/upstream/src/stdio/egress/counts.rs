@@ -47,30 +47,21 @@ impl ConnectionCounts {
     /// Takes the reports that are due at `now`, or all of them without a time.
     pub fn take(&self, now: Option<Moment>) -> Vec<ConnectionReport> {
         let mut reports = Vec::new();
-        self.0
-            .lock()
-            .retain(|&(server, grant, result), destinations| {
-                destinations.retain(|(host, port), unreported| {
-                    if now.zip(unreported.due).is_some_and(|(now, due)| now < due) {
-                        return true;
-                    }
-                    let count = std::mem::take(&mut unreported.count);
-                    unreported.due = now.map(|now| now.after(REPEATS_REPORTED_EVERY));
-                    if count > 0 {
-                        let (host, port) = (host.clone(), *port);
-                        reports.push(ConnectionReport {
-                            server,
-                            grant,
-                            host,
-                            port,
-                            result,
-                            count,
-                        });
-                    }
-                    count > 0
-                });
-                !destinations.is_empty()
+        self.0.lock().retain(|&(server, grant, result), destinations| {
+            destinations.retain(|(host, port), unreported| {
+                if now.zip(unreported.due).is_some_and(|(now, due)| now < due) {
+                    return true;
+                }
+                let count = std::mem::take(&mut unreported.count);
+                unreported.due = now.map(|now| now.after(REPEATS_REPORTED_EVERY));
+                if count > 0 {
+                    let (host, port) = (host.clone(), *port);
+                    reports.push(ConnectionReport { server, grant, host, port, result, count });
+                }
+                count > 0
             });
+            !destinations.is_empty()
+        });
         reports
     }
 }
@@ -101,10 +92,7 @@ mod tests {
         };
         counts.add(attempt("a"));
         assert_eq!(after(0), ["a 1"]);
-        ["a", "a", "b"]
-            .map(attempt)
-            .into_iter()
-            .for_each(|it| counts.add(it));
+        ["a", "a", "b"].map(attempt).into_iter().for_each(|it| counts.add(it));
         assert_eq!(after(1), ["b 1"]);
         assert_eq!(after(60), ["a 2"]);
         assert!(after(200).is_empty() && counts.0.lock().is_empty());

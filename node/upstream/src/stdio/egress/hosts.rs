@@ -69,19 +69,14 @@ impl HostList {
     /// This list with further hosts. Those that are invalid are left out.
     pub(in crate::stdio) fn with(&self, hosts: &[String]) -> Self {
         let mut list = self.clone();
-        list.hosts
-            .extend(hosts.iter().filter_map(|text| ListedHost::parse(text)));
+        list.hosts.extend(hosts.iter().filter_map(|text| ListedHost::parse(text)));
         list
     }
 
     /// The TCP ports to relay.
     pub(in crate::stdio) fn ports(&self) -> BTreeSet<u16> {
         let observed = OBSERVED_PORTS.into_iter().filter(|_| self.observes);
-        self.hosts
-            .iter()
-            .map(|host| host.port)
-            .chain(observed)
-            .collect()
+        self.hosts.iter().map(|host| host.port).chain(observed).collect()
     }
 
     /// Whether the server may reach a host, at this port or at any. `name` is in lower case.

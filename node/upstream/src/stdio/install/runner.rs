@@ -154,23 +154,12 @@ impl PackageCommand {
         };
         let words = self.options.iter().chain(&self.packages);
         let words = words.map(String::as_str).chain(settings);
-        let named = words
-            .flat_map(str::split_ascii_whitespace)
-            .filter_map(|word| {
-                let start = word.find("https://").or_else(|| word.find("http://"))?;
-                let url = Url::parse(word.get(start..)?).ok()?;
-                Some(format!(
-                    "{}:{}",
-                    url.host_str()?,
-                    url.port_or_known_default()?
-                ))
-            });
-        public
-            .iter()
-            .copied()
-            .map(str::to_owned)
-            .chain(named)
-            .collect()
+        let named = words.flat_map(str::split_ascii_whitespace).filter_map(|word| {
+            let start = word.find("https://").or_else(|| word.find("http://"))?;
+            let url = Url::parse(word.get(start..)?).ok()?;
+            Some(format!("{}:{}", url.host_str()?, url.port_or_known_default()?))
+        });
+        public.iter().copied().map(str::to_owned).chain(named).collect()
     }
 
     /// The executable in the installer's home, as the runner would choose it.
@@ -200,9 +189,7 @@ fn npm_executable(files: &Path) -> Option<String> {
     let name = own.get("name")?.as_str()?;
     let only = own.get("bin")?.as_object().and_then(|all| {
         let (name, file) = all.iter().next()?;
-        all.values()
-            .all(|other| other == file)
-            .then_some(name.as_str())
+        all.values().all(|other| other == file).then_some(name.as_str())
     });
     only.unwrap_or(name).rsplit('/').next().map(str::to_owned)
 }
@@ -218,40 +205,16 @@ mod tests {
     #[test]
     fn the_package_and_the_servers_arguments_are_told_apart() {
         for (line, packages, arguments, is_pinned) in [
-            (
-                "npx -y @a/b@1.2.3 -p 1 /srv",
-                "@a/b@1.2.3",
-                "-p 1 /srv",
-                true,
-            ),
-            (
-                "/opt/bin/npx --package=a@latest -p b@1.0.0 -- run x",
-                "a@latest b@1.0.0",
-                "x",
-                false,
-            ),
-            (
-                "uvx -p 3.12 --from a[x]==2.0 b --from c",
-                "a[x]==2.0",
-                "--from c",
-                true,
-            ),
+            ("npx -y @a/b@1.2.3 -p 1 /srv", "@a/b@1.2.3", "-p 1 /srv", true),
+            ("/opt/bin/npx --package=a@latest -p b@1.0.0 -- run x", "a@latest b@1.0.0", "x", false),
+            ("uvx -p 3.12 --from a[x]==2.0 b --from c", "a[x]==2.0", "--from c", true),
             ("uvx a>=2", "a>=2", "", false),
         ] {
             let found = parse(line).unwrap();
             let words = (found.packages.join(" "), found.arguments.join(" "));
-            assert_eq!(
-                (&*words.0, &*words.1, found.is_pinned()),
-                (packages, arguments, is_pinned)
-            );
+            assert_eq!((&*words.0, &*words.1, found.is_pinned()), (packages, arguments, is_pinned));
         }
-        for line in [
-            "node a.js",
-            "npx --no a",
-            "npx -y",
-            "npx ./a",
-            "uvx --from /srv/a a",
-        ] {
+        for line in ["node a.js", "npx --no a", "npx -y", "npx ./a", "uvx --from /srv/a a"] {
             assert_eq!(parse(line), None, "{line}");
         }
     }

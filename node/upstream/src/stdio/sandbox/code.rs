@@ -50,9 +50,8 @@ pub(super) fn needed_by(command: &SandboxedCommand, writes: &[PathBuf]) -> Vec<P
     };
     let mut next = find(&command.executable);
     for _ in 0..INTERPRETERS_MAX {
-        let Some((real, file)) = next
-            .filter(|file| is_executable(file))
-            .and_then(|file| Some((trusted(&file)?, file)))
+        let Some((real, file)) =
+            next.filter(|file| is_executable(file)).and_then(|file| Some((trusted(&file)?, file)))
         else {
             break;
         };
@@ -72,16 +71,8 @@ pub(super) fn needed_by(command: &SandboxedCommand, writes: &[PathBuf]) -> Vec<P
         }
         // A virtual environment's scripts may start its Python through a shell.
         let python = file.with_file_name("python");
-        let is_virtual = file
-            .parent()
-            .is_some_and(|it| it.with_file_name("pyvenv.cfg").exists());
-        next = named.and_then(|name| {
-            if is_virtual {
-                Some(python)
-            } else {
-                find(&name)
-            }
-        });
+        let is_virtual = file.parent().is_some_and(|it| it.with_file_name("pyvenv.cfg").exists());
+        next = named.and_then(|name| if is_virtual { Some(python) } else { find(&name) });
     }
     if let Some(script) = script(command).and_then(trusted) {
         paths.extend(project(&script).into_iter().chain([script]));
@@ -162,10 +153,7 @@ mod tests {
         let space = tempfile::tempdir().unwrap();
         let root = space.path().canonicalize().unwrap();
         let script = format!("#!{}/other/bin/tool\n", root.display());
-        create(
-            &root,
-            &[("package/bin/start", &script), ("other/bin/tool", "")],
-        );
+        create(&root, &[("package/bin/start", &script), ("other/bin/tool", "")]);
         symlink("/", root.join("package/lib")).unwrap();
         let command = SandboxedCommand {
             executable: root.join("package/bin/start"),
@@ -185,10 +173,7 @@ mod tests {
         let files = [
             ("node/bin/node", ""),
             ("node/lib/x", ""),
-            (
-                "npm/node_modules/a/dist/cli.js",
-                "#!/usr/bin/env -S node --x\n",
-            ),
+            ("npm/node_modules/a/dist/cli.js", "#!/usr/bin/env -S node --x\n"),
             ("npm/notes", ""),
             ("app/package.json", ""),
             ("app/dist/index.js", ""),

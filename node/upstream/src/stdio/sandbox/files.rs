@@ -43,11 +43,7 @@ impl FileAccess {
             .chain(writes.map(|path| (path, AccessFs::from_all(newest))));
         // A path that does not exist, or that this user cannot open, needs no rule.
         let rule = |(path, access): (PathBuf, _)| {
-            let access = if path.is_dir() {
-                access
-            } else {
-                access & AccessFs::from_file(newest)
-            };
+            let access = if path.is_dir() { access } else { access & AccessFs::from_file(newest) };
             let opened = PathFd::new(path).ok()?;
             Some(Ok::<_, RulesetError>(PathBeneath::new(opened, access)))
         };
@@ -96,9 +92,7 @@ pub(super) fn is_inside(path: &Path, folders: &[PathBuf]) -> bool {
 /// symbolic link. Those in the data directory are hidden with it.
 pub(super) fn secret_paths(named: &[PathBuf], private: &Path) -> BTreeSet<PathBuf> {
     let entry = |path: &Path| Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
-    let both = named
-        .iter()
-        .flat_map(|path| [entry(path), path.canonicalize().ok()]);
+    let both = named.iter().flat_map(|path| [entry(path), path.canonicalize().ok()]);
     // A credential may be a device or a pipe, such as `/dev/stdin`, which stores nothing.
     let is_stored = |path: &PathBuf| !path.starts_with("/dev") || path.starts_with("/dev/shm");
     both.flatten()

@@ -88,10 +88,7 @@ impl<'a> CoveredFolder<'a> {
 pub(super) fn hide_secrets(secrets: &BTreeSet<PathBuf>, writes: &[PathBuf]) -> io::Result<()> {
     let mut by_folder: BTreeMap<&Path, Vec<&PathBuf>> = BTreeMap::new();
     for secret in secrets {
-        by_folder
-            .entry(secret.parent().unwrap_or(secret))
-            .or_default()
-            .push(secret);
+        by_folder.entry(secret.parent().unwrap_or(secret)).or_default().push(secret);
     }
     for (folder, hidden) in by_folder {
         let is_writable = writes.iter().any(|it| folder.starts_with(it));
@@ -132,10 +129,7 @@ pub(super) fn make_read_only(path: &Path) -> io::Result<()> {
     // A user namespace may not clear these flags.
     let present = rustix::fs::statvfs(path)?.f_flag;
     let mut flags = MountFlags::BIND | MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
-    flags.set(
-        MountFlags::NOEXEC,
-        present.contains(StatVfsMountFlags::NOEXEC),
-    );
+    flags.set(MountFlags::NOEXEC, present.contains(StatVfsMountFlags::NOEXEC));
     Ok(mount_remount(path, flags, "")?)
 }
 

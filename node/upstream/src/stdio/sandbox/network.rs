@@ -50,11 +50,7 @@ pub(super) fn isolate(spec: &NetworkSpec, private: &Path) -> io::Result<()> {
     let node = spec.relay.as_ref().map(connect).transpose()?;
     mounts::unshare(UnshareFlags::NEWNET)?;
     make_all_addresses_local()?;
-    mounts::replace_file(
-        "/etc/resolv.conf".as_ref(),
-        "nameserver 127.0.0.1\n",
-        private,
-    )?;
+    mounts::replace_file("/etc/resolv.conf".as_ref(), "nameserver 127.0.0.1\n", private)?;
     mounts::replace_file("/etc/hosts".as_ref(), "127.0.0.1 localhost\n", private)?;
 
     let refusals = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::TCP))?;
@@ -75,12 +71,7 @@ fn hand_over(sockets: &[OwnedFd], node: &UnixStream) -> io::Result<()> {
     if !control.push(message) {
         return Err(io::ErrorKind::OutOfMemory.into());
     }
-    rustix::net::sendmsg(
-        node,
-        &[IoSlice::new(&[0])],
-        &mut control,
-        SendFlags::NOSIGNAL,
-    )?;
+    rustix::net::sendmsg(node, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)?;
     Ok(())
 }
 
@@ -96,20 +87,7 @@ fn make_all_addresses_local() -> io::Result<()> {
     let local = attribute(libc::IFA_LOCAL, DUMMY_ADDRESS.octets());
     let address = [&[ipv4, 32, 0, libc::RT_SCOPE_UNIVERSE][..], &index, &local].concat();
     let (table, origin) = (libc::RT_TABLE_LOCAL, libc::RTPROT_BOOT);
-    let route = [
-        ipv4,
-        0,
-        0,
-        0,
-        table,
-        origin,
-        libc::RT_SCOPE_HOST,
-        libc::RTN_LOCAL,
-        0,
-        0,
-        0,
-        0,
-    ];
+    let route = [ipv4, 0, 0, 0, table, origin, libc::RT_SCOPE_HOST, libc::RTN_LOCAL, 0, 0, 0, 0];
     let route = [&route[..], &attribute(libc::RTA_OIF, index)].concat();
 
     let (family, kind) = (AddressFamily::NETLINK, SocketType::RAW);
@@ -125,13 +103,7 @@ fn request(kernel: &OwnedFd, kind: u16, flags: i32, body: &[u8]) -> io::Result<(
     let length = u32::try_from(HEADER_BYTES + body.len()).map_err(io::Error::other)?;
     let flags = u16::try_from(flags | libc::NLM_F_REQUEST | libc::NLM_F_ACK);
     let flags = flags.map_err(io::Error::other)?.to_ne_bytes();
-    let message = [
-        &length.to_ne_bytes()[..],
-        &kind.to_ne_bytes(),
-        &flags,
-        &[0; 8],
-        body,
-    ];
+    let message = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags, &[0; 8], body];
     rustix::net::send(kernel, &message.concat(), SendFlags::empty())?;
     let mut reply = [0; HEADER_BYTES + 4];
     rustix::net::recv(kernel, &mut reply, RecvFlags::empty())?;

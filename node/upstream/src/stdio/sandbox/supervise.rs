@@ -43,9 +43,7 @@ pub(super) fn supervise(
     node: Option<Pid>,
     limits: (usize, &Path),
 ) -> Result<bool, LimitExceeded> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let ended = look_after(executable, node, limits).await;
         end_all(executable).await;
@@ -109,21 +107,14 @@ async fn end_all(executable: Pid) {
         if all.is_empty() {
             return;
         }
-        let signal = if begin.elapsed() < STDIO_ENDS_WITHIN {
-            Signal::TERM
-        } else {
-            Signal::KILL
-        };
+        let signal = if begin.elapsed() < STDIO_ENDS_WITHIN { Signal::TERM } else { Signal::KILL };
         for pid in all {
             // An error means that the process is already gone.
             kill_process(pid, signal).unwrap_or_default();
         }
         // Allow time to react to `SIGTERM`. `SIGKILL` needs none.
-        let pause = if signal == Signal::TERM {
-            USAGE_CHECK_EVERY
-        } else {
-            Duration::from_millis(1)
-        };
+        let pause =
+            if signal == Signal::TERM { USAGE_CHECK_EVERY } else { Duration::from_millis(1) };
         tokio::time::sleep(pause).await;
     }
 }
@@ -164,13 +155,8 @@ pub(in crate::stdio) fn descendants(ancestor: Pid) -> Vec<Pid> {
 fn memory(pid: Pid) -> usize {
     let pages = fs::read_to_string(format!("/proc/{}/statm", pid.as_raw_nonzero()));
     let pages = pages.unwrap_or_default();
-    let mut pages = pages
-        .split(' ')
-        .map(|field| field.parse::<usize>().unwrap_or_default());
-    let (resident, shared) = (
-        pages.nth(1).unwrap_or_default(),
-        pages.next().unwrap_or_default(),
-    );
+    let mut pages = pages.split(' ').map(|field| field.parse::<usize>().unwrap_or_default());
+    let (resident, shared) = (pages.nth(1).unwrap_or_default(), pages.next().unwrap_or_default());
     resident.saturating_sub(shared).saturating_mul(page_size())
 }
 
@@ -180,8 +166,6 @@ fn is_nearly_full(own: &Path) -> bool {
     let Ok(disk) = statvfs(own) else {
         return false;
     };
-    let reserve = (disk.f_blocks / 20)
-        .saturating_mul(disk.f_frsize)
-        .min(1 << 30);
+    let reserve = (disk.f_blocks / 20).saturating_mul(disk.f_frsize).min(1 << 30);
     disk.f_bavail.saturating_mul(disk.f_frsize) < reserve.saturating_mul(2)
 }

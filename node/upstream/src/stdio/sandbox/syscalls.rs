@@ -116,15 +116,9 @@ fn denied() -> Result<Vec<sock_filter>, BackendError> {
     let pairs = pairs.into_iter().chain([when(0, Ne, libc::AF_UNIX)]);
     rules.insert(libc::SYS_socketpair, pairs.collect::<Result<_, _>>()?);
     let namespaces = NAMESPACES.map(|flag| when(0, MaskedEq(number(flag)), flag));
-    rules.insert(
-        libc::SYS_clone,
-        namespaces.into_iter().collect::<Result<_, _>>()?,
-    );
+    rules.insert(libc::SYS_clone, namespaces.into_iter().collect::<Result<_, _>>()?);
     let typing = TERMINAL_INPUT.map(|request| when(1, Eq, request));
-    rules.insert(
-        libc::SYS_ioctl,
-        typing.into_iter().collect::<Result<_, _>>()?,
-    );
+    rules.insert(libc::SYS_ioctl, typing.into_iter().collect::<Result<_, _>>()?);
 
     let refuse = SeccompAction::Errno(libc::EPERM.unsigned_abs());
     let architecture = std::env::consts::ARCH.try_into()?;
@@ -142,10 +136,6 @@ fn missing() -> Vec<sock_filter> {
         step(0x15, 2, first),
         step(0x15, 1, second),
         step(0x06, 0, libc::SECCOMP_RET_ALLOW),
-        step(
-            0x06,
-            0,
-            libc::SECCOMP_RET_ERRNO | libc::ENOSYS.unsigned_abs(),
-        ),
+        step(0x06, 0, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.unsigned_abs()),
     ]
 }

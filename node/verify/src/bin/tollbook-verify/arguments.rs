@@ -41,39 +41,13 @@ pub(crate) enum Task {
 
 /// A command about one proof, disclosure or cosignature.
 pub(crate) enum ProofTask {
-    Attach {
-        dir: PathBuf,
-        note: PathBuf,
-        trust: PathBuf,
-    },
-    Check {
-        proof: PathBuf,
-        trust: PathBuf,
-        known: Option<PathBuf>,
-    },
-    Consistency {
-        dir: LogDirArgs,
-        known: Option<PathBuf>,
-    },
-    Disclosure {
-        file: PathBuf,
-        trust: PathBuf,
-        value: DisclosedValue,
-    },
-    NewWitness {
-        name: String,
-        key: PathBuf,
-    },
-    Prove {
-        dir: LogDirArgs,
-        wanted: dir::RecordToProve,
-    },
-    Witness {
-        request: PathBuf,
-        trust: PathBuf,
-        kept: PathBuf,
-        key: PathBuf,
-    },
+    Attach { dir: PathBuf, note: PathBuf, trust: PathBuf },
+    Check { proof: PathBuf, trust: PathBuf, known: Option<PathBuf> },
+    Consistency { dir: LogDirArgs, known: Option<PathBuf> },
+    Disclosure { file: PathBuf, trust: PathBuf, value: DisclosedValue },
+    NewWitness { name: String, key: PathBuf },
+    Prove { dir: LogDirArgs, wanted: dir::RecordToProve },
+    Witness { request: PathBuf, trust: PathBuf, kept: PathBuf, key: PathBuf },
 }
 
 /// The disclosed value: in a file, or given on the command line.
@@ -94,9 +68,7 @@ pub(crate) fn parse(mut args: Parser) -> Result<Task, lexopt::Error> {
         "witness",
     ];
     let is_command = |arg: &OsStr| commands.iter().any(|command| arg == *command);
-    let command = args
-        .try_raw_args()
-        .and_then(|mut raw| raw.next_if(is_command));
+    let command = args.try_raw_args().and_then(|mut raw| raw.next_if(is_command));
     match command.as_ref().and_then(|command| command.to_str()) {
         None => parse_verify(args),
         Some("witness") => parse_witness(args),
@@ -180,10 +152,9 @@ impl ProofOptions {
                 trust: trust.ok_or_else(given)?,
                 known: self.known,
             },
-            "consistency" => ProofTask::Consistency {
-                dir: LogDirArgs { dir: first, log },
-                known: second,
-            },
+            "consistency" => {
+                ProofTask::Consistency { dir: LogDirArgs { dir: first, log }, known: second }
+            }
             _ => ProofTask::Prove {
                 dir: LogDirArgs { dir: first, log },
                 wanted: match (self.call, self.index) {
@@ -198,10 +169,8 @@ impl ProofOptions {
 
 fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
     let mut dir: Option<PathBuf> = None;
-    let mut options = VerifyOptions {
-        progress: terminal_progress_bar(),
-        ..VerifyOptions::default()
-    };
+    let mut options =
+        VerifyOptions { progress: terminal_progress_bar(), ..VerifyOptions::default() };
     let mut strictness = Strictness::Lenient;
     let mut json = false;
     let mut log = LogChoiceArgs::default();
@@ -233,14 +202,13 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
             strictness,
             json,
         }),
-        (None, Some(proof), Some(trust)) => Ok(Task::Proof(ProofTask::Check {
-            proof,
-            trust,
-            known: options.known,
-        })),
-        (None, Some(_), None) => Err(
-            "checking a proof needs `--trust FILE`, the file that lists the trusted keys".into(),
-        ),
+        (None, Some(proof), Some(trust)) => {
+            Ok(Task::Proof(ProofTask::Check { proof, trust, known: options.known }))
+        }
+        (None, Some(_), None) => {
+            Err("checking a proof needs `--trust FILE`, the file that lists the trusted keys"
+                .into())
+        }
         (Some(_), Some(_), _) => Err("give a directory or a proof, not both".into()),
         (None, None, _) => Err("give the directory to verify".into()),
     }
@@ -274,19 +242,10 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
     let format = Format::parse(format.as_deref().unwrap_or("text"));
     let format = format.ok_or("`--format` must be text, csv, json or html")?;
     match (dir.map(|dir| LogDirArgs { dir, log }), out) {
-        (Some(dir), None) if is_report => Ok(Task::Report {
-            dir,
-            wanted,
-            format,
-            identity,
-            options,
-        }),
-        (Some(dir), Some(out)) => Ok(Task::Export {
-            dir,
-            out,
-            wanted,
-            options,
-        }),
+        (Some(dir), None) if is_report => {
+            Ok(Task::Report { dir, wanted, format, identity, options })
+        }
+        (Some(dir), Some(out)) => Ok(Task::Export { dir, out, wanted, options }),
         (_, _) if is_report => Err("`report` needs exactly one directory".into()),
         (_, _) => Err("`export` needs the audit log's directory and a new output directory".into()),
     }
@@ -311,12 +270,7 @@ fn parse_witness(mut args: Parser) -> Result<Task, lexopt::Error> {
             Ok(Task::Proof(ProofTask::NewWitness { name, key }))
         }
         (None, Some(request), Some(trust), Some(kept), Some(key)) => {
-            Ok(Task::Proof(ProofTask::Witness {
-                request,
-                trust,
-                kept,
-                key,
-            }))
+            Ok(Task::Proof(ProofTask::Witness { request, trust, kept, key }))
         }
         _ => Err("`witness` needs a request, `--trust`, `--key` and `--kept`; or `--new`".into()),
     }

@@ -155,31 +155,22 @@ fn export(
 
 fn answer(asked: Task) -> Result<ExitCode, CommandFailure> {
     Ok(match asked {
-        Task::Export {
-            dir,
-            out,
-            wanted,
-            options,
-        } => match export(dir.open()?.path(), &out, &wanted, &options) {
-            Ok(evidence) => {
-                print_note(&evidence);
-                let report = evidence.verification();
-                print(&report.to_string(), report.exit_code(Strictness::Lenient))
+        Task::Export { dir, out, wanted, options } => {
+            match export(dir.open()?.path(), &out, &wanted, &options) {
+                Ok(evidence) => {
+                    print_note(&evidence);
+                    let report = evidence.verification();
+                    print(&report.to_string(), report.exit_code(Strictness::Lenient))
+                }
+                Err(ref error @ ExportError::NotVerified(ref report)) => {
+                    failed(error, report.exit_code(Strictness::Lenient))
+                }
+                Err(error) => failed(&error, 4),
             }
-            Err(ref error @ ExportError::NotVerified(ref report)) => {
-                failed(error, report.exit_code(Strictness::Lenient))
-            }
-            Err(error) => failed(&error, 4),
-        },
+        }
         Task::Help => print(HELP, 0),
         Task::Proof(asked) => answer_proof(asked)?,
-        Task::Report {
-            dir,
-            wanted,
-            format,
-            identity,
-            options,
-        } => {
+        Task::Report { dir, wanted, format, identity, options } => {
             let folder = dir.open()?;
             let evidence = report::prepare(&folder, &wanted, &options, identity.as_deref())?;
             if let Some(error) = evidence.ambiguity() {
@@ -189,24 +180,12 @@ fn answer(asked: Task) -> Result<ExitCode, CommandFailure> {
             let code = evidence.verification().exit_code(Strictness::Lenient);
             code_of(evidence.write(format, &mut io::stdout().lock()), code)
         }
-        Task::Verify {
-            dir,
-            options,
-            strictness,
-            json,
-        } => {
+        Task::Verify { dir, options, strictness, json } => {
             let report = dir.log.verify(&dir.dir, &options)?;
-            let text = if json {
-                report.to_json() + "\n"
-            } else {
-                report.to_string()
-            };
+            let text = if json { report.to_json() + "\n" } else { report.to_string() };
             print(&text, report.exit_code(strictness))
         }
-        Task::Version => print(
-            concat!("tollbook-verify ", env!("CARGO_PKG_VERSION"), "\n"),
-            0,
-        ),
+        Task::Version => print(concat!("tollbook-verify ", env!("CARGO_PKG_VERSION"), "\n"), 0),
     })
 }
 
@@ -221,11 +200,9 @@ fn answer_proof(asked: ProofTask) -> Result<ExitCode, CommandFailure> {
                 Err(error) => failed(&error, 4),
             }
         }
-        ProofTask::Check {
-            proof,
-            trust,
-            known,
-        } => shown(dir::check_proof(&proof, &trust, known.as_deref())),
+        ProofTask::Check { proof, trust, known } => {
+            shown(dir::check_proof(&proof, &trust, known.as_deref()))
+        }
         ProofTask::Consistency { dir, known } => {
             proved(dir::prove_consistency(dir.open()?.path(), known.as_deref()))
         }
@@ -244,12 +221,7 @@ fn answer_proof(asked: ProofTask) -> Result<ExitCode, CommandFailure> {
             Err(error) => failed(&error, 4),
         },
         ProofTask::Prove { dir, wanted } => proved(dir::prove(dir.open()?.path(), &wanted)),
-        ProofTask::Witness {
-            request,
-            trust,
-            kept,
-            key,
-        } => {
+        ProofTask::Witness { request, trust, kept, key } => {
             let request = dir::read_request(&request);
             match request.and_then(|request| dir::cosign(&request, &trust, &kept, &key)) {
                 Ok(note) => print(&note, 0),

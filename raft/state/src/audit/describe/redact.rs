@@ -9,17 +9,8 @@ const HIDDEN: &str = "[redacted]";
 /// The prefixes of secret references. A reference says where a secret is, and is not one itself.
 const SCHEMES: [&str; 6] = ["cred:", "env:", "exchange:", "file:", "own:", "stored:"];
 /// Parts of the names of flags whose value is hidden, whatever it looks like.
-const SECRET_FLAGS: [&str; 9] = [
-    "auth",
-    "cookie",
-    "credential",
-    "header",
-    "key",
-    "pass",
-    "pw",
-    "secret",
-    "token",
-];
+const SECRET_FLAGS: [&str; 9] =
+    ["auth", "cookie", "credential", "header", "key", "pass", "pw", "secret", "token"];
 /// The longest word in an ordinary name.
 const WORD_BYTES_MAX: usize = 20;
 /// The longest subcommand, such as `run` or `serve`, and the longest port or version number.
@@ -37,11 +28,7 @@ pub(crate) fn references(value: &str) -> String {
     let braced = value.split('{').skip(1);
     let braced = braced.filter_map(|rest| Some(rest.split_once('}')?.0));
     let found: Vec<&str> = braced.filter(|inner| is_reference(inner)).collect();
-    if found.is_empty() {
-        HIDDEN.into()
-    } else {
-        found.join("+")
-    }
+    if found.is_empty() { HIDDEN.into() } else { found.join("+") }
 }
 
 /// A URL without its user, query and fragment, and without path segments that look random.
@@ -229,10 +216,7 @@ mod tests {
     #[test]
     fn a_command_hides_values_that_may_be_secret() {
         for (given, shown) in [
-            (
-                "npx -y @a/server-git@1.2 /srv",
-                "npx -y @a/server-git@1.2 /srv",
-            ),
+            ("npx -y @a/server-git@1.2 /srv", "npx -y @a/server-git@1.2 /srv"),
             ("s --api-key abc --port 80", "s --api-key # --port 80"),
             ("s --token=abc --dir=/a", "s --token=# --dir=/a"),
             ("s -p abc -pabc", "s -p # #"),

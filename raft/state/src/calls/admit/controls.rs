@@ -47,9 +47,7 @@ impl State {
             let pending = earlier.iter().filter(|of| of.labels.contains(label));
             pending.fold(sum, |sum, _| sum.saturating_add(1)) >= *least
         };
-        open.iter()
-            .filter(|rule| rule.seen.iter().all(has_seen))
-            .collect()
+        open.iter().filter(|rule| rule.seen.iter().all(has_seen)).collect()
     }
 
     /// Runs the admission checks on each call. `controls` has one entry per call, or is empty.
@@ -80,22 +78,15 @@ impl State {
                 all.push(evaluate(parties.policy, tally, element)?);
                 continue;
             };
-            within(
-                "labels",
-                own.labels.iter().map(Label::len).sum(),
-                limits::LABELS_BYTES,
-            )?;
+            within("labels", own.labels.iter().map(Label::len).sum(), limits::LABELS_BYTES)?;
             let mut matching = self.matching_rules(&parties.grant.id, &own.open, earlier);
             let options = |rule: &&DeferredRule| parts.rule_options.get(&(element.call, rule.rule));
             let limit = |rule: &&DeferredRule| options(rule)?.limit;
             matching
                 .retain(|rule| limit(rule).is_none_or(|row| tally.exceeds(&element.decision, row)));
             // One approval must not serve two elements.
-            let exact = if elements.len() > 1 {
-                Some(&ExactCall::InBatch)
-            } else {
-                own.exact.as_ref()
-            };
+            let exact =
+                if elements.len() > 1 { Some(&ExactCall::InBatch) } else { own.exact.as_ref() };
             let options = combined(matching.iter().map(options));
             let clearance = self.clear(parties, element, (&matching, options), exact)?;
             if matches!(clearance, Clearance::Cleared(Some(_))) {
@@ -142,10 +133,7 @@ impl State {
             return Ok(Clearance::Cleared(None));
         };
         let policy = parties.policy.ok_or(Rejection::Decision)?;
-        let cause = Cause::Rule {
-            rule: first.rule,
-            indeterminate: first.indeterminate,
-        };
+        let cause = Cause::Rule { rule: first.rule, indeterminate: first.indeterminate };
         let mut ruling = Box::new(cause_ruling(Some(policy), element, cause)?);
         if !asks(first) {
             ruling.hint = (!first.seen.is_empty()).then_some(DenialHint::Seen);
@@ -174,13 +162,9 @@ impl State {
                 }
             }
         };
-        let rows = matching
-            .iter()
-            .filter_map(|rule| row(&policy.rules, rule.rule).ok());
-        let messages: Vec<_> = rows
-            .filter_map(|row| row.message.as_deref())
-            .take(MESSAGES_MAX)
-            .collect();
+        let rows = matching.iter().filter_map(|rule| row(&policy.rules, rule.rule).ok());
+        let messages: Vec<_> =
+            rows.filter_map(|row| row.message.as_deref()).take(MESSAGES_MAX).collect();
         ruling.message = (!messages.is_empty()).then(|| messages.join(" "));
         ruling.reason = Some(reason);
         ruling.hint = ruling.request.as_ref().and_then(|of| self.hint_for(of));
@@ -219,9 +203,8 @@ impl State {
         digest: [u8; 32],
     ) -> ApprovalRequest {
         let asks = asking.iter().filter_map(|rule| rule.ask);
-        let (seconds, approver_count) = asks.fold((u32::MAX, 1), |all, one| {
-            (all.0.min(one.0), all.1.max(one.1))
-        });
+        let (seconds, approver_count) =
+            asks.fold((u32::MAX, 1), |all, one| (all.0.min(one.0), all.1.max(one.1)));
         let time = u64::from(seconds).saturating_mul(1_000_000);
         ApprovalRequest {
             id: String::new(),
@@ -277,11 +260,7 @@ impl State {
             }
         }
         let id = self.next_request_id(draft.grant, draft.call);
-        Ok(id.map(|id| ApprovalRequest {
-            id,
-            parts: parts.to_vec(),
-            ..draft
-        }))
+        Ok(id.map(|id| ApprovalRequest { id, parts: parts.to_vec(), ..draft }))
     }
 }
 
@@ -290,11 +269,7 @@ fn combined<'o>(rules: impl Iterator<Item = Option<&'o RuleOptions>> + Clone) ->
     let proofs = rules.clone().map(|rule| rule?.owner);
     ApprovalOptions {
         owner: proofs.reduce(|all, one| Some(all?.max(one?))).flatten(),
-        wait_seconds: rules
-            .flatten()
-            .map(|rule| rule.wait_seconds)
-            .max()
-            .unwrap_or(0),
+        wait_seconds: rules.flatten().map(|rule| rule.wait_seconds).max().unwrap_or(0),
         remembers: false,
     }
 }

@@ -64,12 +64,7 @@ fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<EncodedLabelCounter<'_>>
         }
         rest = after;
     }
-    Some(EncodedLabelCounter {
-        label,
-        total,
-        present,
-        end: place(rest),
-    })
+    Some(EncodedLabelCounter { label, total, present, end: place(rest) })
 }
 
 fn sums(packed: &[u8], now: u64) -> impl Iterator<Item = EncodedLabelCounter<'_>> {
@@ -80,8 +75,7 @@ fn sums(packed: &[u8], now: u64) -> impl Iterator<Item = EncodedLabelCounter<'_>
 /// The bytes received under a label, as of the hour `now`.
 pub(super) fn total(packed: &[u8], label: &str, now: u64) -> u64 {
     let mut sums = sums(packed, now);
-    sums.find(|sum| sum.label == label.as_bytes())
-        .map_or(0, |sum| sum.total)
+    sums.find(|sum| sum.label == label.as_bytes()).map_or(0, |sum| sum.total)
 }
 
 /// Adds to this hour's amount of each label. Returns `None` and changes nothing if bytes would have

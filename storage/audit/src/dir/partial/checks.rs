@@ -46,11 +46,7 @@ impl PartialChecks {
         let ids = selection.grants.iter();
         let grants = ids.map(|id| (id.clone(), GrantRun::default())).collect();
         Self {
-            facts: PartialFacts {
-                selection,
-                records: 0,
-                grants,
-            },
+            facts: PartialFacts { selection, records: 0, grants },
             referred: BTreeSet::new(),
             described: BTreeMap::new(),
             open: BTreeMap::new(),
@@ -71,11 +67,7 @@ impl PartialChecks {
         report: &mut Report,
     ) -> Result<(), Check> {
         let view = RecordView::parse(record).map_err(|error| {
-            if error.is_unsupported() {
-                Check::Unsupported
-            } else {
-                Check::Record(error)
-            }
+            if error.is_unsupported() { Check::Unsupported } else { Check::Record(error) }
         })?;
         let fields = Fields::of(str::from_utf8(record).unwrap_or_default());
         match RecordLink::of(&view, &fields) {
@@ -122,9 +114,7 @@ impl PartialChecks {
             if names.contradicts(selection.grant.as_deref(), None) {
                 return Err(Check::Foreign);
             } else if selection.user.is_some()
-                && selection
-                    .user_names()
-                    .all(|user| names.contradicts(None, Some(user)))
+                && selection.user_names().all(|user| names.contradicts(None, Some(user)))
             {
                 self.other_owners.entry(grant.to_owned()).or_insert(index);
             } else if names.is_rename {
@@ -153,10 +143,7 @@ impl PartialChecks {
             return is_outcome.then_some(()).ok_or(Check::Foreign);
         }
         let expected = run.last_gs.saturating_add(1);
-        let gap = Check::GrantSequence {
-            expected,
-            found: gs,
-        };
+        let gap = Check::GrantSequence { expected, found: gs };
         if run.last_gs > 0 && gs != expected {
             return Err(gap);
         }
@@ -212,9 +199,7 @@ impl PartialChecks {
         }
         let described = self.described.iter();
         let foreign = described.filter(|(one, _)| !self.referred.contains(one));
-        let foreign = foreign
-            .map(|(_, index)| index)
-            .chain(self.other_owners.values());
+        let foreign = foreign.map(|(_, index)| index).chain(self.other_owners.values());
         if let Some(&index) = foreign.min() {
             return Err((index, Check::Foreign));
         }
@@ -235,10 +220,7 @@ impl PartialChecks {
         let selection = &self.facts.selection;
         let has_all = |user: &RecordedUser| {
             let has = |name| user.all_names().any(|it| is_same_user(it, name));
-            let mut owners = selection
-                .grants
-                .iter()
-                .filter_map(|id| self.users.owner_of(id));
+            let mut owners = selection.grants.iter().filter_map(|id| self.users.owner_of(id));
             selection.user_names().all(has) && owners.all(|owner| owner.id == user.id)
         };
         self.users.users().any(has_all)

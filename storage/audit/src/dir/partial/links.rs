@@ -74,9 +74,7 @@ fn action<'a>(fields: &Fields<'a>) -> &'a str {
 /// The kind of object that an `admin` or `baseline` record is about, such as `grant`.
 fn subject<'a>(fields: &Fields<'a>) -> &'a str {
     let of_action = || action(fields).split('_').next().unwrap_or("");
-    fields
-        .text("object")
-        .map_or_else(of_action, RecordText::raw)
+    fields.text("object").map_or_else(of_action, RecordText::raw)
 }
 
 fn is_sign_in(action: &str) -> bool {
@@ -94,13 +92,10 @@ pub(crate) fn referents(
     // A grant without an owner has label counters of its own, and their reset names its ID.
     let owner = fields.text("owner").or(view.grant).filter(|_| is_call);
     [
-        view.under
-            .map(|under| Referent::Server(under.server.raw().into())),
+        view.under.map(|under| Referent::Server(under.server.raw().into())),
         policy.map(|policy| Referent::Policy(policy.name.raw().into())),
         policy.map(|policy| Referent::Digest(policy.digest.raw().into())),
-        raw("tool_definition")
-            .filter(|_| is_call)
-            .map(Referent::Digest),
+        raw("tool_definition").filter(|_| is_call).map(Referent::Digest),
         raw("request").map(Referent::Request),
         raw("sign_in").map(Referent::SignIn),
         owner.map(|owner| Referent::Owner(folded(&owner.decode()))),
@@ -138,9 +133,9 @@ pub(crate) fn is_about_user(
     match subject(fields) {
         // Format 1 does not allow these records.
         "grant_owner" | "user" if selection.other_names.is_empty() => false,
-        "grant_owner" => fields
-            .text("target")
-            .is_some_and(|id| selection.grants.contains(&*id.decode())),
+        "grant_owner" => {
+            fields.text("target").is_some_and(|id| selection.grants.contains(&*id.decode()))
+        }
         _ => named_user(view, fields).is_some_and(|name| is_named(&name)),
     }
 }
@@ -212,11 +207,7 @@ impl<'a> GrantNames<'a> {
     /// Whether the record shows that the grant has this name or ID, and this owner.
     fn matches(&self, grant: Option<&str>, user: Option<&str>) -> bool {
         let owner = self.owner.as_deref();
-        let is_named = |grant| {
-            self.label
-                .iter()
-                .any(|label| crate::is_of_grant(label, grant))
-        };
+        let is_named = |grant| self.label.iter().any(|label| crate::is_of_grant(label, grant));
         grant.is_none_or(|grant| self.id == grant || is_named(grant))
             && user.is_none_or(|user| owner.is_some_and(|owner| is_same_user(owner, user)))
     }

@@ -46,10 +46,7 @@ pub(super) fn most(
         for (class, number) in parts(calls) {
             let width = part(number, most);
             if width > 0 {
-                write!(
-                    out,
-                    "<rect class=\"{class}\" x=\"{x}\" width=\"{width}\" height=\"8\"/>"
-                )?;
+                write!(out, "<rect class=\"{class}\" x=\"{x}\" width=\"{width}\" height=\"8\"/>")?;
             }
             x += width;
         }
@@ -60,11 +57,7 @@ pub(super) fn most(
 
 /// The style class and the number of each decision.
 const fn parts(calls: DecisionCounts) -> [(&'static str, u64); 3] {
-    [
-        ("a", calls.allowed),
-        ("q", calls.asked),
-        ("d", calls.denied),
-    ]
+    [("a", calls.allowed), ("q", calls.asked), ("d", calls.denied)]
 }
 
 /// A ring of the calls by decision.
@@ -84,10 +77,7 @@ pub(super) fn decisions(out: &mut dyn Write, calls: DecisionCounts) -> io::Resul
     };
     let asked = match calls.asked {
         0 => String::new(),
-        asked => format!(
-            "<span class=\"key ask\">{}% for approval</span>",
-            share(asked)
-        ),
+        asked => format!("<span class=\"key ask\">{}% for approval</span>", share(asked)),
     };
     // Each arc begins at the top, and covers the beginning of the longer arc before it.
     let denied = part(calls.denied, calls.total());
@@ -134,12 +124,7 @@ pub(super) fn timeline(out: &mut dyn Write, timeline: &Timeline) -> io::Result<(
         length * 10,
     )?;
     for (at, t, calls) in timeline.bars() {
-        write!(
-            out,
-            "<g><title>{}: {}</title>",
-            time::short(t),
-            calls.sentence(),
-        )?;
+        write!(out, "<g><title>{}: {}</title>", time::short(t), calls.sentence(),)?;
         let (x, mut y) = (at * 10 + 1, WIDE);
         for (class, number) in parts(calls) {
             let height = part(number, most);

@@ -22,11 +22,7 @@ const LINES_WITH_CHARTS_MAX: usize = 15;
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let summary = SummaryPage::of(evidence);
     let lines: usize = summary.oversight.iter().map(|(_, lines)| lines.len()).sum();
-    let crowded = if lines > LINES_WITH_CHARTS_MAX {
-        " crowded"
-    } else {
-        ""
-    };
+    let crowded = if lines > LINES_WITH_CHARTS_MAX { " crowded" } else { "" };
     write!(
         out,
         "<section class=\"summary{crowded}\">\n<h1>Audit report</h1>\n\

@@ -36,9 +36,7 @@ fn describe(
     if grants.is_empty() {
         return Err(ExportError::Unknown { grant, user });
     }
-    let owners = grants
-        .iter()
-        .map(|id| directory.owner_of(id).map(|it| &it.id));
+    let owners = grants.iter().map(|id| directory.owner_of(id).map(|it| &it.id));
     if owners.collect::<BTreeSet<_>>().len() > 1 {
         let owner = |id: &str| directory.owner_of(id).map(|it| it.name().to_owned());
         let grants = grants.iter().map(|id| (id.clone(), owner(id))).collect();
@@ -53,10 +51,7 @@ fn describe(
     let mut other_names = Vec::new();
     if let Some(selected) = &subject.user {
         let name = selected.user.name();
-        let others = selected
-            .user
-            .all_names()
-            .filter(|it| !is_same_user(it, name));
+        let others = selected.user.all_names().filter(|it| !is_same_user(it, name));
         other_names.extend(others.map(String::from));
         user.take_if(|asked| !is_same_user(asked, name));
         user.get_or_insert_with(|| name.to_owned());

@@ -192,13 +192,9 @@ pub(in crate::evidence) fn checkpoint_of(
 ) -> io::Result<String> {
     let (log, size) = (dir::log_dir(dir), signed_size(source));
     // The numbered file comes first, because witnesses' signatures are added to it.
-    let own = [
-        log.join(CHECKPOINTS).join(note_name(size)),
-        log.join(CHECKPOINT),
-    ];
+    let own = [log.join(CHECKPOINTS).join(note_name(size)), log.join(CHECKPOINT)];
     let files = own.into_iter().chain(options.known.clone());
     let mut notes = files.filter_map(|path| read_checkpoint(&path).ok());
     let note = notes.find(|(_, checkpoint)| checkpoint.size == size);
-    note.map(|(text, _)| text)
-        .ok_or_else(|| io::Error::other(CHANGED))
+    note.map(|(text, _)| text).ok_or_else(|| io::Error::other(CHANGED))
 }

@@ -29,10 +29,7 @@ pub(in crate::commands) struct CallShowArgs {
 
 pub(in crate::commands) fn run(args: CallShowArgs, output: Output) -> Result<Exit, Failure> {
     let mut query = CallQuery {
-        filter: CallFilter {
-            call: Some(args.call.trim().to_owned()),
-            ..CallFilter::default()
-        },
+        filter: CallFilter { call: Some(args.call.trim().to_owned()), ..CallFilter::default() },
         approvals: true,
         limit: Some(2),
         ..CallQuery::default()

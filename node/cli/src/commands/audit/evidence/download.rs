@@ -47,11 +47,7 @@ impl DownloadedLog {
         let folder = create().map_err(|source| failed(ExportError::Io { path, source }))?;
         let ExportBegun { checkpoints } =
             client.send(Method::POST, &["audit", "exports"], request)?;
-        let log = Self {
-            client,
-            folder,
-            checkpoints,
-        };
+        let log = Self { client, folder, checkpoints };
         log.update()?;
         Ok(log)
     }

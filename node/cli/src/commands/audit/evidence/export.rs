@@ -159,13 +159,8 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     let mut census = |selection: &PartialSelection| {
         no_census = take_census(args, &source, selection).err();
     };
-    let staged = evidence::stage_export(
-        source.path(),
-        args.folders().1,
-        &wanted,
-        &options,
-        &mut census,
-    );
+    let staged =
+        evidence::stage_export(source.path(), args.folders().1, &wanted, &options, &mut census);
     let mut staged = staged.map_err(not_exported)?;
     if let Some((recipients, client)) = &payloads {
         add_payloads(&mut staged, recipients, client)?;
@@ -196,9 +191,7 @@ fn take_census(
 ) -> Result<(), Failure> {
     let grants = selection.grants.iter().cloned().collect();
     let path = ["audit", "census"];
-    let taken: CensusTaken = args
-        .client()?
-        .send(Method::POST, &path, &CensusRequest { grants })?;
+    let taken: CensusTaken = args.client()?.send(Method::POST, &path, &CensusRequest { grants })?;
     let Some(last) = taken.records.last() else {
         return Ok(());
     };
@@ -243,9 +236,7 @@ fn add_payloads(
     })?;
     let s = if totals.included == 1 { "" } else { "s" };
     let included = totals.included;
-    note(&format!(
-        "encrypted {included} payload{s} into {PAYLOADS_FILE}"
-    ));
+    note(&format!("encrypted {included} payload{s} into {PAYLOADS_FILE}"));
     if !totals.unavailable.is_empty() {
         let reasons = totals.unavailable.iter();
         let reasons: Vec<String> = reasons.map(|(why, n)| format!("{n} {why}")).collect();

@@ -118,12 +118,7 @@ pub(super) fn read(
         let what = ("TB-TEST-JSON", error.to_string(), None);
         vec![finding(text, None, error.at, what)]
     })?;
-    let mut reader = CaseReader {
-        json: &json,
-        folder,
-        coverage,
-        found: Vec::new(),
-    };
+    let mut reader = CaseReader { json: &json, folder, coverage, found: Vec::new() };
     let cases = reader.file(json.root());
     let mut found = reader.found;
     match cases {
@@ -212,10 +207,8 @@ impl<'d> CaseReader<'d> {
     fn file(&mut self, root: Value<'d>) -> Option<Cases> {
         let all = root.get("cases").filter(|all| !all.is_empty());
         let only_stories = all.is_some_and(|all| all.elements().all(is_story));
-        let (known, needed) = (
-            ["policy", "cases", "description"],
-            if only_stories { 0 } else { 2 },
-        );
+        let (known, needed) =
+            (["policy", "cases", "description"], if only_stories { 0 } else { 2 });
         let [policy, cases, description] = self.fields(root, "a test file", known, needed)?;
         if let Some(description) = description {
             self.text(description, "`description`")?;
@@ -227,14 +220,8 @@ impl<'d> CaseReader<'d> {
         }
         let cases = cases.map(|cases| self.list(cases, "`cases`"));
         let cases = cases.unwrap_or_default();
-        let cases = cases
-            .into_iter()
-            .filter_map(|case| self.case(case))
-            .collect();
-        Some(Cases {
-            policy: name.map(Cow::into_owned).zip(policy.map(Value::offset)),
-            cases,
-        })
+        let cases = cases.into_iter().filter_map(|case| self.case(case)).collect();
+        Some(Cases { policy: name.map(Cow::into_owned).zip(policy.map(Value::offset)), cases })
     }
 
     fn case(&mut self, value: Value<'d>) -> Option<TestCase> {
@@ -286,23 +273,14 @@ impl<'d> CaseReader<'d> {
             Some(value) => self.text(value, what).map(|text| Some(text.into_owned())),
             None => Some(None),
         };
-        let texts = (
-            given(rule, "`rule`"),
-            given(reason, "`reason`"),
-            given(message, "`message`"),
-        );
+        let texts = (given(rule, "`rule`"), given(reason, "`reason`"), given(message, "`message`"));
         let (Some(rule), Some(reason), Some(message)) = texts else {
             return None;
         };
         Some(TestStep {
             call: call?,
             line: self.line(value),
-            expect: Expect {
-                verdict: verdict?,
-                rule,
-                reason,
-                message,
-            },
+            expect: Expect { verdict: verdict?, rule, reason, message },
         })
     }
 

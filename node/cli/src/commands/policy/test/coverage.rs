@@ -44,10 +44,7 @@ pub(super) struct ConditionCoverage {
 impl Coverage {
     /// The initial coverage of a policy, with all counts at zero.
     pub(super) fn new(name: String, text: &str, policy: &Policy) -> Self {
-        let mut coverage = Self {
-            policy: name,
-            ..Self::default()
-        };
+        let mut coverage = Self { policy: name, ..Self::default() };
         let json = parse(text.to_owned(), &ProfileLimits::CALL);
         let hide = json.iter().filter_map(|json| json.root().get("hide"));
         for (index, name) in hide.flat_map(Value::elements).enumerate() {
@@ -67,11 +64,7 @@ impl Coverage {
             }
             let pointer = rule.map_or(&*row.pointer, |(rule, _)| rule);
             // A rule is named after its first condition.
-            if coverage
-                .rules
-                .last()
-                .is_none_or(|last| last.pointer != pointer)
-            {
+            if coverage.rules.last().is_none_or(|last| last.pointer != pointer) {
                 coverage.add(row.rule.clone(), pointer.to_owned());
             }
         }
@@ -83,11 +76,7 @@ impl Coverage {
     }
 
     fn add(&mut self, rule: String, pointer: String) {
-        self.rules.push(DenyingRule {
-            rule,
-            pointer,
-            denied: 0,
-        });
+        self.rules.push(DenyingRule { rule, pointer, denied: 0 });
     }
 
     /// Adds one call's trace to the counts.

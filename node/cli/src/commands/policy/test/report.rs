@@ -15,11 +15,7 @@ pub(super) fn text(report: &TestReport) -> String {
     for TestFileResult { file, cases, .. } in &report.files {
         for case in cases.iter().filter(|case| !case.ok) {
             let name = shown(&case.name, TEXT_CHARS);
-            text += &format!(
-                "not as expected: {name} ({}:{})\n",
-                shown(file, 1024),
-                case.line
-            );
+            text += &format!("not as expected: {name} ({}:{})\n", shown(file, 1024), case.line);
             for line in told(case) {
                 text += &format!("  {line}\n");
             }
@@ -29,44 +25,21 @@ pub(super) fn text(report: &TestReport) -> String {
         text += &covered(coverage);
     }
     let (passed, failed) = (report.passed, report.failed);
-    text + &format!(
-        "{}, {passed} as expected, {failed} not\n",
-        plural(passed + failed, "case")
-    )
+    text + &format!("{}, {passed} as expected, {failed} not\n", plural(passed + failed, "case"))
 }
 
 /// The expected and actual result of each failed step of a case.
 fn told(case: &CaseResult) -> Vec<String> {
     let mut lines = Vec::new();
     for (number, step) in (1..).zip(&case.steps).filter(|(_, step)| !step.ok) {
-        let StepResult {
-            line,
-            expected,
-            got,
-            why,
-            ..
-        } = step;
+        let StepResult { line, expected, got, why, .. } = step;
         if case.steps.len() > 1 {
             lines.push(format!("call {number}, line {line}"));
         }
-        let ExpectedDecision {
-            verdict,
-            rule,
-            reason,
-            message,
-        } = expected;
+        let ExpectedDecision { verdict, rule, reason, message } = expected;
         let wanted = [rule, reason, message];
-        lines.push(format!(
-            "expected  {}",
-            line_of(verdict, &wanted, expected.message.is_some())
-        ));
-        let CallEvaluation {
-            verdict,
-            rule,
-            pointer: _,
-            reason,
-            message,
-        } = got;
+        lines.push(format!("expected  {}", line_of(verdict, &wanted, expected.message.is_some())));
+        let CallEvaluation { verdict, rule, pointer: _, reason, message } = got;
         // Show the message if the case expects one, or if it explains why the call is malformed.
         let with_message = expected.message.is_some() || rule.is_none();
         lines.push(format!(
@@ -96,27 +69,14 @@ fn covered(coverage: &Coverage) -> String {
     let all = coverage.rules.len();
     let missed: Vec<_> = coverage.missed().collect();
     let policy = shown(&coverage.policy, 1024);
-    let mut text = format!(
-        "{policy}: {} of {all} rules denied a call\n",
-        all - missed.len()
-    );
+    let mut text = format!("{policy}: {} of {all} rules denied a call\n", all - missed.len());
     for one in missed {
-        let (rule, pointer) = (
-            shown(&one.rule, TEXT_CHARS),
-            shown(&one.pointer, TEXT_CHARS),
-        );
+        let (rule, pointer) = (shown(&one.rule, TEXT_CHARS), shown(&one.pointer, TEXT_CHARS));
         text += &format!("  no test case is denied by {rule} ({pointer})\n");
     }
     for one in coverage.one_sided() {
-        let what = if one.held == 0 {
-            "never true"
-        } else {
-            "always true"
-        };
-        let (rule, pointer) = (
-            shown(&one.rule, TEXT_CHARS),
-            shown(&one.pointer, TEXT_CHARS),
-        );
+        let what = if one.held == 0 { "never true" } else { "always true" };
+        let (rule, pointer) = (shown(&one.rule, TEXT_CHARS), shown(&one.pointer, TEXT_CHARS));
         text += &format!("  {what}: {rule} ({pointer})\n");
     }
     text
@@ -129,13 +89,7 @@ pub(super) fn junit(report: &TestReport) -> String {
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
          <testsuites name=\"tollbook policy test\" tests=\"{tests}\" failures=\"{failures}\">\n"
     );
-    for TestFileResult {
-        file,
-        policy,
-        digest,
-        cases,
-    } in &report.files
-    {
+    for TestFileResult { file, policy, digest, cases } in &report.files {
         let failures = cases.iter().filter(|case| !case.ok).count();
         let (file, policy) = (escaped(file), escaped(policy));
         xml += &format!(

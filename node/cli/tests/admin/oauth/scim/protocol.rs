@@ -60,31 +60,16 @@ fn requests_of_entra_id_are_accepted() {
         ("emails[type eq \"work\"].value eq \"a@example.com\"", 1),
         ("emails[type eq \"home\"].value eq \"a@example.com\"", 0),
         (&format!("id eq {id} and manager eq {id}"), 0),
-        (
-            "active eq true or name.givenName sw \"a\" and not (displayName pr)",
-            1,
-        ),
+        ("active eq true or name.givenName sw \"a\" and not (displayName pr)", 1),
         ("meta.lastModified gt \"2020-01-01T00:00:00+02:00\"", 1),
     ] {
-        assert_eq!(
-            scim.search("/Users", filter)["totalResults"],
-            count,
-            "{filter}"
-        );
+        assert_eq!(scim.search("/Users", filter)["totalResults"], count, "{filter}");
     }
-    let ((_, other), (group, _)) = (
-        scim.user("ben"),
-        scim.create("/Groups", &json!({ "displayName": "G" })),
-    );
+    let ((_, other), (group, _)) =
+        (scim.user("ben"), scim.create("/Groups", &json!({ "displayName": "G" })));
     let both = json!([{ "$ref": null, "value": id }, { "$ref": null, "value": other }]);
-    scim.patch(
-        &group,
-        &json!([{ "op": "Add", "path": "members", "value": both }]),
-    );
-    scim.patch(
-        &group,
-        &json!([{ "op": "Remove", "path": "members", "value": [both[0]] }]),
-    );
+    scim.patch(&group, &json!([{ "op": "Add", "path": "members", "value": both }]));
+    scim.patch(&group, &json!([{ "op": "Remove", "path": "members", "value": [both[0]] }]));
     assert_eq!(scim.members(&group), [&*other]);
     for (member, count) in [(id, 0), (other, 1)] {
         let filter = format!("displayName eq \"g\" and members[value eq \"{member}\"]");
@@ -103,29 +88,14 @@ fn requests_of_okta_are_accepted_and_no_password_is_stored() {
         "userName": "ann", "password": password, "groups": [], "locale": "en-US", "active": true,
     });
     let ((user, id), (_, other)) = (scim.create("/Users", &new), scim.user("ben"));
-    assert_eq!(
-        scim.send("POST", "/Users", &new).json()["scimType"],
-        "uniqueness"
-    );
+    assert_eq!(scim.send("POST", "/Users", &new).json()["scimType"], "uniqueness");
     let page = scim.get("/Users?startIndex=2&count=100");
-    assert_eq!(
-        (&page["totalResults"], &page["Resources"][0]["id"]),
-        (&json!(2), &json!(other))
-    );
-    scim.patch(
-        &user,
-        &json!([{ "op": "replace", "value": { "password": password } }]),
-    );
-    scim.patch(
-        &user,
-        &json!([{ "op": "replace", "value": { "active": false } }]),
-    );
+    assert_eq!((&page["totalResults"], &page["Resources"][0]["id"]), (&json!(2), &json!(other)));
+    scim.patch(&user, &json!([{ "op": "replace", "value": { "password": password } }]));
+    scim.patch(&user, &json!([{ "op": "replace", "value": { "active": false } }]));
     let mut whole =
         json!({ "id": id, "userName": "ann", "name": { "middleName": "", "givenName": "A" } });
-    assert_eq!(
-        scim.send("PUT", &user, &whole).json()["name"],
-        json!({ "givenName": "A" })
-    );
+    assert_eq!(scim.send("PUT", &user, &whole).json()["name"], json!({ "givenName": "A" }));
     assert_eq!(scim.sso.admin(&["scim", "show"])["suspended_users"], 1);
     whole["active"] = true.into();
     scim.send("PUT", &user, &whole);
@@ -169,11 +139,7 @@ fn a_filter_that_is_not_understood_is_an_error() {
         "name eq \"x\"",
         &nested,
     ] {
-        assert_eq!(
-            scim.search("/Users", filter)["scimType"],
-            "invalidFilter",
-            "{filter}"
-        );
+        assert_eq!(scim.search("/Users", filter)["scimType"], "invalidFilter", "{filter}");
     }
 }
 
@@ -185,49 +151,21 @@ fn a_bad_request_changes_nothing() {
     let first = json!({ "op": "replace", "path": "displayName", "value": "Changed" });
     let unknown = json!([{ "value": "0".repeat(32) }]);
     for (path, second, kind) in [
-        (
-            &user,
-            json!({ "op": "replace", "path": "active", "value": "no" }),
-            "invalidValue",
-        ),
-        (
-            &user,
-            json!({ "op": "replace", "path": "activ", "value": false }),
-            "invalidPath",
-        ),
-        (
-            &user,
-            json!({ "op": "replace", "path": "id", "value": id }),
-            "mutability",
-        ),
+        (&user, json!({ "op": "replace", "path": "active", "value": "no" }), "invalidValue"),
+        (&user, json!({ "op": "replace", "path": "activ", "value": false }), "invalidPath"),
+        (&user, json!({ "op": "replace", "path": "id", "value": id }), "mutability"),
         (
             &user,
             json!({ "op": "add", "path": "externalId", "value": "x".repeat(300) }),
             "invalidValue",
         ),
-        (
-            &user,
-            json!({ "op": "move", "path": "active" }),
-            "invalidSyntax",
-        ),
+        (&user, json!({ "op": "move", "path": "active" }), "invalidSyntax"),
         (&user, json!({ "op": "remove" }), "noTarget"),
-        (
-            &group,
-            json!({ "op": "add", "path": "members", "value": unknown }),
-            "invalidValue",
-        ),
-        (
-            &group,
-            json!({ "op": "remove", "path": "members[type pr]" }),
-            "invalidFilter",
-        ),
+        (&group, json!({ "op": "add", "path": "members", "value": unknown }), "invalidValue"),
+        (&group, json!({ "op": "remove", "path": "members[type pr]" }), "invalidFilter"),
     ] {
         let answer = scim.try_patch(path, &json!([first, second]));
-        assert_eq!(
-            (answer.status(), word(&answer.json()["scimType"])),
-            (400, kind),
-            "{second}"
-        );
+        assert_eq!((answer.status(), word(&answer.json()["scimType"])), (400, kind), "{second}");
     }
     assert_eq!([scim.get(&user), scim.get(&group)], before);
     scim.token = scim.sso.nodes[0].token();
@@ -243,17 +181,10 @@ fn concurrent_changes_at_different_nodes_all_take_effect() {
         let work = |number: usize| {
             scope.spawn(move || {
                 let email = json!([{ "value": format!("{number}@example.com") }]);
-                scim.patch(
-                    user,
-                    &json!([{ "op": "add", "path": "emails", "value": email }]),
-                );
+                scim.patch(user, &json!([{ "op": "add", "path": "emails", "value": email }]));
                 let member = json!([{ "value": scim.user(&format!("user-{number}")).1 }]);
-                scim.patch(
-                    group,
-                    &json!([{ "op": "add", "path": "members", "value": member }]),
-                );
-                scim.send("POST", "/Users", &json!({ "userName": "same" }))
-                    .status()
+                scim.patch(group, &json!([{ "op": "add", "path": "members", "value": member }]));
+                scim.send("POST", "/Users", &json!({ "userName": "same" })).status()
             })
         };
         let all = Vec::from_iter((0..9).map(work));

@@ -75,11 +75,7 @@ impl World {
         let words = Vec::from_iter(line.split_whitespace().map(|it| it.replace('~', home)));
         let words = Vec::from_iter(words.iter().map(String::as_str));
         let output = self.fixture.nodes[0].run_with(&words, "");
-        (
-            output.status.code().unwrap(),
-            text(&output.stdout),
-            text(&output.stderr),
-        )
+        (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
     }
 
     #[track_caller]
@@ -99,18 +95,11 @@ impl World {
         self.users[at].agent = if self.users[at].is_sso {
             self.fixture.provider.state().habits["claims"] = json!({ "email": name });
             let tokens = self.fixture.sign_in(&format!("account{at}"), "shop");
-            (
-                self.fixture.at("/mcp/shop"),
-                word(&tokens["access_token"]).into(),
-            )
+            (self.fixture.at("/mcp/shop"), word(&tokens["access_token"]).into())
         } else {
-            let grant = self.json(&format!(
-                "grant create g{at} --server shop --policy all --owner {name}"
-            ));
-            (
-                word(&grant["endpoint"]).into(),
-                word(&grant["token"]).into(),
-            )
+            let grant =
+                self.json(&format!("grant create g{at} --server shop --policy all --owner {name}"));
+            (word(&grant["endpoint"]).into(), word(&grant["token"]).into())
         };
     }
 
@@ -136,9 +125,7 @@ impl World {
 
     fn ever_named(&self, name: &str) -> Vec<&ModelUser> {
         let users = self.users.iter();
-        users
-            .filter(|user| user.all_names.contains(&name))
-            .collect()
+        users.filter(|user| user.all_names.contains(&name)).collect()
     }
 
     fn step(&mut self) {
@@ -199,10 +186,7 @@ impl World {
         let approve = |request| format!("approval approve {request} --token-file");
         assert_ne!(self.run(&format!("{} ~/token{at}", approve(&earlier))).0, 0);
         let request = request_in(&self.call(at, "ask").1);
-        assert_has(
-            &self.run(&format!("{} ~/token{at}", approve(&request))).2,
-            "own",
-        );
+        assert_has(&self.run(&format!("{} ~/token{at}", approve(&request))).2, "own");
         self.json(&format!("{} ~/boss", approve(&request)));
         assert!(self.call(at, "ask").0);
         to
@@ -217,11 +201,7 @@ impl World {
         let selected = by_id.or(holder).or(only);
         for search in ["calls --user", "calls ~/n0/log --user", "search --owner"] {
             let (code, out, err) = self.run(&format!("audit {search} {name} --output json"));
-            assert_eq!(
-                code != 0,
-                selected.is_none() && all.len() > 1,
-                "{search} {name}: {err}"
-            );
+            assert_eq!(code != 0, selected.is_none() && all.len() > 1, "{search} {name}: {err}");
             if code == 0 {
                 let calls = selected.map(|user| user.calls.clone()).unwrap_or_default();
                 assert_eq!(call_ids(&out.parse().unwrap()), calls, "{search} {name}");
@@ -235,9 +215,8 @@ impl World {
     fn recheck(&self, folder: &str, filter: &str) -> Value {
         let payloads = format!("--payloads --recipient {RECIPIENT} --token-file ~/ida");
         self.json(&format!("audit export ~/n0 ~/{folder} {filter} {payloads}"));
-        let (_, out, _) = self.run(&format!(
-            "audit recheck ~/{folder} --identity ~/key --output json"
-        ));
+        let (_, out, _) =
+            self.run(&format!("audit recheck ~/{folder} --identity ~/key --output json"));
         let report: Value = out.parse().unwrap();
         assert_eq!(report["calls"]["violating"], 0, "{report}");
         report
@@ -247,27 +226,14 @@ impl World {
         let id = &user.id;
         self.check_search(id);
         self.recheck(id, &format!("--user {id}"));
-        let file = self
-            .fixture
-            .home
-            .path()
-            .join(id)
-            .join("partial/records.jsonl");
+        let file = self.fixture.home.path().join(id).join("partial/records.jsonl");
         let records = fs::read_to_string(file).unwrap();
-        let report = self
-            .run(&format!("audit report ~/n0 --user {id} --format csv"))
-            .1;
+        let report = self.run(&format!("audit report ~/n0 --user {id} --format csv")).1;
         let changes = self.json(&format!("audit changes --name {id}")).to_string();
-        assert_eq!(
-            changes.matches("owner_rename").count(),
-            user.all_names.len() - 1
-        );
+        assert_eq!(changes.matches("owner_rename").count(), user.all_names.len() - 1);
         for other in &self.users {
             for call in &other.calls {
-                assert_eq!(
-                    [records.contains(call), report.contains(call)],
-                    [other.id == *id; 2]
-                );
+                assert_eq!([records.contains(call), report.contains(call)], [other.id == *id; 2]);
             }
             assert_eq!(
                 [records.contains(&other.id), changes.contains(&other.id)],

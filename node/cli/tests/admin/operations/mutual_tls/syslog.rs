@@ -49,27 +49,19 @@ fn events_wait_until_the_client_certificate_is_accepted() {
          --credential client"
     );
     let siem = json!({"type": "syslog", "url": url, "credential": "client"});
-    let file = node.write(
-        "all.json",
-        json!({"destinations": {"siem": siem}}).to_string(),
-    );
+    let file = node.write("all.json", json!({"destinations": {"siem": siem}}).to_string());
     let unusable = [ca.pem(), ca.issue_client("expired", -1)];
     for pem in unusable.clone() {
         store(pem);
         for command in [&add, &format!("apply {file}")] {
-            assert_has(
-                &stderr(&node.run(command)),
-                "must hold a client certificate",
-            );
+            assert_has(&stderr(&node.run(command)), "must hold a client certificate");
         }
     }
     store(Ca::new("other").issue_client("gateway", 30));
     assert_eq!(code(&node.run(&add)), 0);
     retry(|| {
         let list = stdout(&node.run("destination list"));
-        list.contains("client certificate")
-            .then_some(())
-            .ok_or(list)
+        list.contains("client certificate").then_some(()).ok_or(list)
     });
     assert_eq!(node.json("destination list")[0]["next_record"], 0);
     for pem in unusable {

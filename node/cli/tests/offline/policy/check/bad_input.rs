@@ -59,10 +59,7 @@ fn repeat(file: &mut dyn std::io::Write, text: &str, count: usize) {
 }
 
 fn with_condition(file: &mut dyn std::io::Write, condition: &str) {
-    write(
-        file,
-        r#"{"version":"1","tools":{"t":{"deny_if":[{"conditions":["#,
-    );
+    write(file, r#"{"version":"1","tools":{"t":{"deny_if":[{"conditions":["#);
     write(file, condition);
     write(file, "]}]}}}");
 }
@@ -106,10 +103,7 @@ fn more_rules_than_a_policy_may_have_are_refused() {
     let count = limits::RULES + 1;
     let fits = rule.len() * count + 100 <= limits::POLICY_BYTES;
     let (code, says) = match fits {
-        true => (
-            "TB-POL-071",
-            format!("the maximum of {} rules", limits::RULES),
-        ),
+        true => ("TB-POL-071", format!("the maximum of {} rules", limits::RULES)),
         false => ("TB-POL-002", bytes_limit()),
     };
     refused(
@@ -169,10 +163,7 @@ fn patterns_that_are_long_or_multiply_are_refused() {
     let kibibyte = "x".repeat(1 << 10);
     refused(
         &|file| {
-            write(
-                file,
-                r#"{"version":"1","tools":{"t":{"deny_if":[{"conditions":["#,
-            );
+            write(file, r#"{"version":"1","tools":{"t":{"deny_if":[{"conditions":["#);
             write(file, r#"{"path":"args.a","op":"regex","value":""#);
             repeat(file, &kibibyte, 1 << 10);
             write(file, r#""}]}]}}}"#);
@@ -190,17 +181,9 @@ fn patterns_that_are_long_or_multiply_are_refused() {
     for (pattern, code, says) in [
         ("((a{1000}){1000})", "TB-POL-035", "at most 1000"),
         (r"(\\pL{100}\\pN{100}){9}", "TB-POL-078", "compiles to over"),
-        (
-            &"(".repeat(limits::PATTERN_BYTES),
-            "TB-POL-035",
-            "is not closed",
-        ),
+        (&"(".repeat(limits::PATTERN_BYTES), "TB-POL-035", "is not closed"),
         (&"(a|".repeat(1_000), "TB-POL-035", "is not closed"),
-        (
-            &r"[\\pL\\pN]{40}".repeat(200),
-            "TB-POL-078",
-            "compiles to over",
-        ),
+        (&r"[\\pL\\pN]{40}".repeat(200), "TB-POL-078", "compiles to over"),
     ] {
         let condition = format!(r#"{{"path":"args.a","op":"regex","value":"{pattern}"}}"#);
         refused(&|file| with_condition(file, &condition), code, says);
@@ -226,11 +209,7 @@ fn a_path_of_a_megabyte_is_refused() {
         &format!("its limit of {} bytes", limits::PATH_BYTES),
     );
     let megabyte = format!(r#"{{"path":"args.{}","op":"exists"}}"#, "p".repeat(1 << 20));
-    refused(
-        &|file| with_condition(file, &megabyte),
-        "TB-POL-002",
-        &bytes_limit(),
-    );
+    refused(&|file| with_condition(file, &megabyte), "TB-POL-002", &bytes_limit());
 }
 
 #[test]
@@ -256,11 +235,7 @@ fn errors_and_warnings_over_the_limit_are_truncated() {
             )
         })
         .collect();
-    fs::write(
-        &path,
-        format!(r#"{{"version":"1","tools":{{{}}}}}"#, tools.join(",")),
-    )
-    .unwrap();
+    fs::write(&path, format!(r#"{{"version":"1","tools":{{{}}}}}"#, tools.join(","))).unwrap();
     let (exit, printed) = bounded(&path);
     // Warnings never fail the check, however many there are.
     assert_eq!(exit, 0, "{printed}");
@@ -307,9 +282,7 @@ fn expensive_policies_are_checked_within_the_time_limit() {
     });
     let one = format!(r#""t":{{"require":[{{"conditions":[{heavy},{cheap}]}}]}}"#);
     let strings = joined(64, |n| format!("\"{n}{}\"", "x".repeat(4_000)));
-    let not = joined(15, |n| {
-        on("a", "not_regex", &format!(r#""(a|b)*a(a|b){{16}}{n}""#))
-    });
+    let not = joined(15, |n| on("a", "not_regex", &format!(r#""(a|b)*a(a|b){{16}}{n}""#)));
     let paths = joined(300, |n| {
         let (path, members) = (format!("p{n}"), joined(64, |n| format!("\"{n}\"")));
         let listed = on(&path, "in", &format!("[{members}]"));
@@ -324,10 +297,7 @@ fn expensive_policies_are_checked_within_the_time_limit() {
         let space = TempDir::new().unwrap();
         let path = space.path().join("p.json");
         let text = format!(r#"{{"version":"1","tools":{{{tools}}}}}"#);
-        File::create(&path)
-            .unwrap()
-            .write_all(text.as_bytes())
-            .unwrap();
+        File::create(&path).unwrap().write_all(text.as_bytes()).unwrap();
         let (exit, printed) = bounded(&path);
         let shown: String = printed.chars().take(2_000).collect();
         assert_eq!(exit, 0, "{shown}");

@@ -12,14 +12,8 @@ use crate::data;
 
 /// Error codes without a golden file, because each needs a very large policy. The policy crate's
 /// tests and `bad_input.rs` generate those.
-const LARGE: [&str; 6] = [
-    "TB-POL-002",
-    "TB-POL-004",
-    "TB-POL-070",
-    "TB-POL-071",
-    "TB-POL-072",
-    "TB-POL-099",
-];
+const LARGE: [&str; 6] =
+    ["TB-POL-002", "TB-POL-004", "TB-POL-070", "TB-POL-071", "TB-POL-072", "TB-POL-099"];
 
 /// Compares the output for each `NAME.json` in `policies` with `NAME.txt` in `texts`. Returns the
 /// number of policies and all codes that were printed.
@@ -37,9 +31,7 @@ fn golden(policies: &Path, texts: &Path) -> (usize, BTreeSet<String>) {
         let all = format!("exit {}\n{printed}", output.status.code().unwrap());
         same(&texts.join(&name).with_extension("txt"), &all);
         let heads = printed.lines().filter_map(|line| {
-            let rest = line
-                .strip_prefix("error[")
-                .or_else(|| line.strip_prefix("warning["))?;
+            let rest = line.strip_prefix("error[").or_else(|| line.strip_prefix("warning["))?;
             rest.split_once(']').map(|(code, _)| code.to_owned())
         });
         found.extend(heads);
@@ -92,13 +84,8 @@ fn each_warning_is_printed_and_none_fails_the_check() {
 #[test]
 fn the_documentation_lists_every_code() {
     let page = fs::read_to_string(repository("docs/reference/errors.md")).unwrap();
-    let rows: Vec<&str> = page
-        .lines()
-        .filter(|line| line.starts_with("| `TB-POL-"))
-        .collect();
-    let wanted: Vec<String> = codes()
-        .iter()
-        .map(|(code, what)| format!("| `{code}` | {what} |"))
-        .collect();
+    let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `TB-POL-")).collect();
+    let wanted: Vec<String> =
+        codes().iter().map(|(code, what)| format!("| `{code}` | {what} |")).collect();
     assert_eq!(rows, wanted);
 }

@@ -17,14 +17,7 @@ fn json_has_the_full_span_of_a_finding() {
     let output = check(&folder, &["pattern_after_escapes.json", "--output", "json"]);
     assert_eq!(output.status.code(), Some(3));
     let all: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let keys = |value: &Value| {
-        value
-            .as_object()
-            .unwrap()
-            .keys()
-            .cloned()
-            .collect::<Vec<_>>()
-    };
+    let keys = |value: &Value| value.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     assert_eq!(keys(&all[0]), ["digest", "file", "findings"]);
     let finding = &all[0]["findings"][0];
     assert_eq!(
@@ -46,10 +39,8 @@ fn json_has_the_full_span_of_a_finding() {
     let line = source.lines().nth(number(&finding["line"]) - 1);
     let place = |name: &str| number(&finding[name]) - 1;
     let chars = line.unwrap().chars();
-    let marked: String = chars
-        .skip(place("column"))
-        .take(place("end_column") - place("column"))
-        .collect();
+    let marked: String =
+        chars.skip(place("column")).take(place("end_column") - place("column")).collect();
     assert_eq!(marked, "(?=");
     assert_eq!(finding["line"], finding["end_line"]);
 }
@@ -76,15 +67,8 @@ fn sarif_is_printed_as_it_was_validated() {
 
 #[test]
 fn no_other_command_prints_sarif() {
-    for arguments in [
-        &["policy", "list", "--addr", "http://127.0.0.1:1"][..],
-        &["version"],
-    ] {
-        let output = tollbook()
-            .args(arguments)
-            .args(["--output", "sarif"])
-            .output()
-            .unwrap();
+    for arguments in [&["policy", "list", "--addr", "http://127.0.0.1:1"][..], &["version"]] {
+        let output = tollbook().args(arguments).args(["--output", "sarif"]).output().unwrap();
         assert_eq!(output.status.code(), Some(2), "{arguments:?}");
         let said = text(&output.stderr);
         assert!(said.starts_with("error[TB-USAGE]"), "{said}");

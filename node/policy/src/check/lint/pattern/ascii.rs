@@ -49,10 +49,9 @@ impl<'d> LintedPattern<'d, '_> {
                 "{} ASCII only: text in other scripts may not be evaluated as you intend",
                 names
             ),
-            (None, false) => format!(
-                "{} ASCII only: text in other scripts may not be denied",
-                names
-            ),
+            (None, false) => {
+                format!("{} ASCII only: text in other scripts may not be denied", names)
+            }
         };
         let help = match found.is_empty() {
             true => "list the intended letters, such as `[Kk]`".to_owned(),

@@ -19,9 +19,8 @@ use crate::commands::policy::call::{CallEvaluation, DENY};
 const UNAUTHORISED: &str = "unauthorised";
 const EFFECTS: [&str; 3] = ["done", "void", "not_allowed"];
 /// The key that identifies each kind of step.
-const STEPS: [&str; 10] = [
-    "by", "wait", "approve", "refuse", "review", "apply", "list", "accept", "revoke", "add",
-];
+const STEPS: [&str; 10] =
+    ["by", "wait", "approve", "refuse", "review", "apply", "list", "accept", "revoke", "add"];
 
 /// The state of a running scenario.
 #[derive(Default)]
@@ -45,23 +44,17 @@ impl<'d> CaseReader<'d> {
         for (name, document) in self.members(policies?, "`policies`") {
             self.apply(&mut story, name, document)?;
         }
-        for (server, mode) in modes
-            .map(|all| self.members(all, "`on_change`"))
-            .unwrap_or_default()
+        for (server, mode) in modes.map(|all| self.members(all, "`on_change`")).unwrap_or_default()
         {
             let mode = self.word(mode, "a mode", OnChange::ALL.map(OnChange::name))?;
-            story.stage.add_server(
-                &server,
-                OnChange::ALL.into_iter().find(|one| one.name() == mode)?,
-            );
+            story
+                .stage
+                .add_server(&server, OnChange::ALL.into_iter().find(|one| one.name() == mode)?);
         }
         for (name, grant) in self.members(grants?, "`grants`") {
             self.grant(&mut story, name, grant)?;
         }
-        for (server, list) in tools
-            .map(|all| self.members(all, "`tools`"))
-            .unwrap_or_default()
-        {
+        for (server, list) in tools.map(|all| self.members(all, "`tools`")).unwrap_or_default() {
             story.stage.add_server(&server, OnChange::Hold);
             story.stage.list(&server, self.definitions(list)?);
             story.stage.accept(&server, None);
@@ -71,9 +64,8 @@ impl<'d> CaseReader<'d> {
             self.named(server, "server", |name| story.servers.contains(name))?;
         }
         let steps = (1..).zip(self.list(steps?, "`steps`"));
-        let played: Vec<_> = steps
-            .map(|(number, step)| self.play(&mut story, number, step))
-            .collect();
+        let played: Vec<_> =
+            steps.map(|(number, step)| self.play(&mut story, number, step)).collect();
         Some(TestCase {
             name: self.text(name?, "`name`")?.into_owned(),
             line: self.line(value),
@@ -106,15 +98,8 @@ impl<'d> CaseReader<'d> {
         what: &str,
         is_known: impl Fn(&str) -> bool,
     ) -> Option<String> {
-        let name = value
-            .as_str()
-            .filter(|name| is_known(name))
-            .map(String::from);
-        self.or_error(
-            name,
-            value,
-            &format!("the scenario has no {what} with this name"),
-        )
+        let name = value.as_str().filter(|name| is_known(name)).map(String::from);
+        self.or_error(name, value, &format!("the scenario has no {what} with this name"))
     }
 
     fn definitions(&mut self, list: Value<'d>) -> Option<Value<'d>> {
@@ -173,9 +158,7 @@ impl<'d> CaseReader<'d> {
         let policy = self.named(policy?, "policy", |name| story.policies.contains_key(name))?;
         let owner = owner.and_then(|owner| self.text(owner, "`owner`"));
         story.stage.add_server(&server, OnChange::Hold);
-        let added = story
-            .stage
-            .add_grant(&name, &server, &policy, owner.as_deref());
+        let added = story.stage.add_grant(&name, &server, &policy, owner.as_deref());
         story.servers.insert(server.into());
         story.grants.insert(name, policy);
         self.or_error(
@@ -192,11 +175,8 @@ impl<'d> CaseReader<'d> {
         step: Value<'d>,
     ) -> Option<StepResult> {
         let kind = STEPS.into_iter().find(|kind| step.get(kind).is_some());
-        let kind = self.or_error(
-            kind,
-            step,
-            &format!("a step needs one of `{}`", STEPS.join("`, `")),
-        )?;
+        let kind =
+            self.or_error(kind, step, &format!("a step needs one of `{}`", STEPS.join("`, `")))?;
         if kind == "by" {
             return self.play_call(story, number, step);
         }
@@ -206,21 +186,11 @@ impl<'d> CaseReader<'d> {
             Effect::Void => void,
             Effect::NotAllowed => not_allowed,
         };
-        let expected = step
-            .get("expect")
-            .map_or(Some(done), |word| self.word(word, "`expect`", EFFECTS))?;
+        let expected =
+            step.get("expect").map_or(Some(done), |word| self.word(word, "`expect`", EFFECTS))?;
         Some(
-            Expect {
-                verdict: expected,
-                ..Expect::default()
-            }
-            .evaluate(
-                self.line(step),
-                CallEvaluation {
-                    verdict,
-                    ..CallEvaluation::default()
-                },
-            ),
+            Expect { verdict: expected, ..Expect::default() }
+                .evaluate(self.line(step), CallEvaluation { verdict, ..CallEvaluation::default() }),
         )
     }
 
@@ -251,9 +221,7 @@ impl<'d> CaseReader<'d> {
                     &self.text(set?, "`set`")?,
                     &self.text(value?, "`add`")?,
                 );
-                added
-                    .map_err(|why| self.error("TB-TEST-VALUE", step, why, None))
-                    .ok()?
+                added.map_err(|why| self.error("TB-TEST-VALUE", step, why, None)).ok()?
             }
             "review" => {
                 let [owner, label, user, _] =
@@ -277,9 +245,7 @@ impl<'d> CaseReader<'d> {
             "accept" => {
                 let [server, tool] = self.fields(step, what, [kind, "tool"], 2)?;
                 let server = self.named(server?, "server", is_server)?;
-                story
-                    .stage
-                    .accept(&server, Some(&self.text(tool?, "`tool`")?))
+                story.stage.accept(&server, Some(&self.text(tool?, "`tool`")?))
             }
             _ => {
                 let [grant] = self.fields(step, what, [kind], 1)?;
@@ -297,11 +263,7 @@ impl<'d> CaseReader<'d> {
     ) -> Option<Effect> {
         let [asked, user, _, remember] =
             self.fields(step, "this step", [kind, "person", "expect", "remember"], 2)?;
-        let request = asked?
-            .raw()
-            .parse()
-            .ok()
-            .and_then(|number| story.requests.get(&number));
+        let request = asked?.raw().parse().ok().and_then(|number| story.requests.get(&number));
         let fault = "expected the step number of an earlier call; the first step is 1";
         let request = self.or_error(request, asked?, fault)?;
         let decision = match (kind, remember.map(Value::as_bool)) {
@@ -316,11 +278,7 @@ impl<'d> CaseReader<'d> {
                 );
             }
         };
-        Some(
-            story
-                .stage
-                .decide(request, &self.text(user?, "`person`")?, decision),
-        )
+        Some(story.stage.decide(request, &self.text(user?, "`person`")?, decision))
     }
 
     fn play_call(
@@ -329,9 +287,7 @@ impl<'d> CaseReader<'d> {
         number: usize,
         step: Value<'d>,
     ) -> Option<StepResult> {
-        let known = [
-            "by", "call", "expect", "rule", "reason", "message", "result", "given",
-        ];
+        let known = ["by", "call", "expect", "rule", "reason", "message", "result", "given"];
         let [by, call, expect, rule, reason, message, result, given] =
             self.fields(step, "this step", known, 3)?;
         let request = story.requests.entry(number).or_default();
@@ -352,19 +308,13 @@ impl<'d> CaseReader<'d> {
             "this call exceeds the gateway's system limits, or has an invalid `user` or `time`",
         )? {
             ScenarioCallResult::Allowed(delivery) => (CallEvaluation::allow(), Some(delivery)),
-            ScenarioCallResult::Unauthorised => (
-                CallEvaluation {
-                    verdict: UNAUTHORISED,
-                    ..CallEvaluation::default()
-                },
-                None,
-            ),
+            ScenarioCallResult::Unauthorised => {
+                (CallEvaluation { verdict: UNAUTHORISED, ..CallEvaluation::default() }, None)
+            }
             ScenarioCallResult::Denied(denial) => {
                 request.extend(denial.request.map(|(id, _)| id));
-                let file = story
-                    .grants
-                    .get(&grant)
-                    .and_then(|name| story.policies.get(name)?.as_ref());
+                let file =
+                    story.grants.get(&grant).and_then(|name| story.policies.get(name)?.as_ref());
                 if let Some(covered) = file.and_then(|file| self.coverage.get_mut(file)) {
                     covered.count_denial(&denial.rule, denial.pointer.as_deref());
                 }
@@ -382,15 +332,12 @@ impl<'d> CaseReader<'d> {
         };
         let mut evaluated = read.expect.evaluate(read.line, got);
         if let Some(wanted) = given {
-            let got = delivery
-                .and_then(|delivery| as_given(delivery, result))
-                .unwrap_or_default();
+            let got = delivery.and_then(|delivery| as_given(delivery, result)).unwrap_or_default();
             if serde_json::from_str(wanted.raw()).ok().as_ref() != Some(&got) {
                 evaluated.ok = false;
-                evaluated.why.push(format!(
-                    "given {}",
-                    tollbook_base::text::shown(&got.to_string(), 2000)
-                ));
+                evaluated
+                    .why
+                    .push(format!("given {}", tollbook_base::text::shown(&got.to_string(), 2000)));
             }
         }
         Some(evaluated)
@@ -400,10 +347,9 @@ impl<'d> CaseReader<'d> {
 fn as_given(delivery: Delivery, result: &str) -> Option<serde_json::Value> {
     match delivery {
         Delivery::Unchanged => serde_json::from_str(result).ok(),
-        Delivery::Redacted(message) => serde_json::from_str::<serde_json::Value>(&message)
-            .ok()?
-            .get("result")
-            .cloned(),
+        Delivery::Redacted(message) => {
+            serde_json::from_str::<serde_json::Value>(&message).ok()?.get("result").cloned()
+        }
         Delivery::Withheld(_) => Some("withheld".into()),
     }
 }
