@@ -26,8 +26,8 @@ const TANGLED: &[&str] = &[
     "node/upstream/src/pool",
     "raft/consensus/src/quic",
     "storage/audit/src/dir",
-    "storage/audit/src/evidence",
     "storage/audit/src/read",
+    "storage/report/src",
 ];
 
 /// Folders that are grouped by subject. Subjects use each other, so their files are checked.

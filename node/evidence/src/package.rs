@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use tollbook_audit::commitment::commit;
-use tollbook_audit::evidence::{ExportError, PAYLOADS_FILE};
 use tollbook_audit::read::RecordView;
 use tollbook_audit::unhex;
+use tollbook_report::{ExportError, PAYLOADS_FILE};
 
 pub use self::keys::{Identities, Recipients, read_identities};
 pub use self::read::PayloadReader;

@@ -24,9 +24,9 @@ use std::thread::{self, Scope};
 use thiserror::Error;
 
 use tollbook_audit::dir::{self, LogFolder, VerifyOptions};
-use tollbook_audit::evidence::{RecheckSummary, SignedRecords};
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::{Report, Strictness};
+use tollbook_report::{RecheckSummary, SignedRecords};
 
 use self::checker::CallChecker;
 use self::quotas::ResumedCalls;

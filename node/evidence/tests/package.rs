@@ -13,7 +13,6 @@ use tempfile::TempDir;
 
 use tollbook_audit::commitment::commit;
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::evidence::{self, EvidenceQuery, PAYLOADS_FILE, SignedRecords};
 use tollbook_audit::layout::segment_name;
 use tollbook_audit::note::LogKey;
 use tollbook_audit::read::RecordView;
@@ -24,6 +23,7 @@ use tollbook_evidence::calls::PayloadLine;
 use tollbook_evidence::package::{
     PackageError, PayloadReader, PayloadTotals, Recipients, attach_payloads, opens, read_identities,
 };
+use tollbook_report::{EvidenceQuery, PAYLOADS_FILE, SignedRecords};
 
 const ORIGIN: &str = "test/tollbook/1";
 const OPENING: [u8; 32] = [9; 32];
@@ -126,7 +126,8 @@ impl Site {
     fn export(&self, keys: &[&str], lines: &[PayloadLine]) -> Result<PayloadTotals, PackageError> {
         let wanted = EvidenceQuery::new(Some("mine"), None, None).unwrap();
         let (node, out, options) = (self.path("node"), self.path("out"), VerifyOptions::default());
-        let mut staged = evidence::stage_export(&node, &out, &wanted, &options, &mut |_| ())?;
+        let mut staged =
+            tollbook_report::stage_export(&node, &out, &wanted, &options, &mut |_| ())?;
         let totals = attach_payloads(&mut staged, &Recipients::parse(keys)?, |sink| {
             assert_eq!(sink.filter().grants, ["mine"]);
             let mut texts = lines.iter().map(|line| serde_json::to_vec(line).unwrap());

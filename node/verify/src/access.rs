@@ -3,7 +3,7 @@
 use clap::Args;
 
 use tollbook_audit::Micros;
-use tollbook_audit::evidence::TimeInput;
+use tollbook_audit::time_input::TimeInput;
 use tollbook_evidence::history::{AccessRow, AccessTable, History};
 
 use crate::failure::{CommandFailure, Exit};

@@ -7,8 +7,8 @@ mod listing;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, DECISIONS, OUTCOMES, SearchEnd};
+use tollbook_report::EvidenceQuery;
 
 pub use self::files::{CallFiles, has_log, search_failure};
 pub use self::lines::{ProgressLine, incomplete_response, receive};

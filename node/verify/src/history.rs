@@ -7,8 +7,8 @@ use thiserror::Error;
 
 use tollbook_audit::Micros;
 use tollbook_audit::dir::{self, Records, RecordsError, VerifyOptions};
-use tollbook_audit::evidence::SignedRecords;
 use tollbook_evidence::history::History;
+use tollbook_report::SignedRecords;
 
 use crate::failure::{CommandFailure, Exit};
 

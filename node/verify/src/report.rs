@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use tollbook_audit::dir::VerifyOptions;
-use tollbook_audit::evidence::{self, Evidence, EvidenceQuery, RecheckSummary, StagedExport};
 use tollbook_evidence::recheck::{RecheckError, summary};
+use tollbook_report::{Evidence, EvidenceQuery, RecheckSummary, StagedExport};
 
 use crate::failure::{CommandFailure, Exit};
 use crate::folder::OpenedLog;
@@ -19,7 +19,7 @@ pub fn prepare(
     identity: Option<&Path>,
 ) -> Result<Evidence, CommandFailure> {
     let identities = identities(identity)?;
-    let mut evidence = evidence::report(log.path(), wanted, options);
+    let mut evidence = tollbook_report::report(log.path(), wanted, options);
     evidence.recheck = match summary(log.path(), evidence.verification(), identities.as_ref()) {
         Err(RecheckError::Payloads(error)) => {
             return Err(CommandFailure::of_log(Exit::Inconclusive, error));

@@ -5,7 +5,7 @@ mod boundary_hashes;
 mod check_proof;
 mod cleanup;
 mod durable;
-pub(crate) mod partial;
+pub mod partial;
 mod progress;
 mod prove;
 mod prune;
@@ -50,10 +50,10 @@ pub use archived::{ArchivedFrames, ArchivedRecords, ArchivedSegment, LogFolder};
 pub use check_proof::{CheckError, CheckedProof, check_disclosure, check_proof};
 pub use cleanup::{remove_lowest_tiles, thin_checkpoints};
 pub use durable::{sync_parents, sync_tree, sync_tree_and_files};
-pub(crate) use partial::PartialRecords;
+pub use partial::PartialRecords;
 pub use partial::is_partial;
 pub use progress::{CheckedBytes, terminal_progress_bar};
-pub(crate) use prove::read_checkpoint;
+pub use prove::read_checkpoint;
 pub use prove::{ProveError, RecordToProve, prove, prove_consistency, prove_consistency_from};
 pub use prune::{DeletedFiles, PruneError, TreeEdge, begins_at, edge, prune, time_at};
 pub use records::{Records, RecordsError, segments};
@@ -369,7 +369,7 @@ fn cut(segments: &mut Vec<u64>, until: u64, held: &[VerifiedCheckpoint]) -> Opti
 }
 
 /// The tree of the first `size` records, computed from the tiles.
-pub(crate) fn tree_before(dir: impl Into<LogFolder>, size: u64) -> io::Result<Tree> {
+pub fn tree_before(dir: impl Into<LogFolder>, size: u64) -> io::Result<Tree> {
     Tiles::of(dir).tree(0..size)
 }
 
@@ -408,7 +408,7 @@ fn tree_of_records(log: impl Into<LogFolder>, size: u64) -> io::Result<Tree> {
 }
 
 /// Opens a regular file. A symlink could lead out of the log, and a pipe might never end.
-pub(crate) fn open_file(path: &Path) -> io::Result<File> {
+pub fn open_file(path: &Path) -> io::Result<File> {
     if fs::symlink_metadata(path)?.is_file() {
         File::open(path)
     } else {
@@ -425,11 +425,7 @@ fn read_some(file: &mut File, space: &mut [u8]) -> io::Result<usize> {
     }
 }
 
-pub(crate) fn trust_path(
-    dir: &Path,
-    log: &Path,
-    options: &VerifyOptions,
-) -> (PathBuf, TrustOrigin) {
+pub fn trust_path(dir: &Path, log: &Path, options: &VerifyOptions) -> (PathBuf, TrustOrigin) {
     if let Some(path) = &options.trust {
         return (path.clone(), TrustOrigin::Given);
     }
@@ -451,7 +447,7 @@ fn names(folder: &Path, parse: fn(&str) -> Option<u64>) -> Result<Vec<u64>, Veri
     list(folder, parse).map_err(|error| unreadable(folder, &error))
 }
 
-pub(crate) fn list(folder: &Path, parse: fn(&str) -> Option<u64>) -> io::Result<Vec<u64>> {
+pub fn list(folder: &Path, parse: fn(&str) -> Option<u64>) -> io::Result<Vec<u64>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,

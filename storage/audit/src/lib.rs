@@ -1,7 +1,7 @@
 //! The audit log: records, frames, hash chain, Merkle tree, checkpoints and the verifier. It uses
 //! no cluster, socket, clock, database or policy, and treats everything that it reads as untrusted.
 //!
-//! `FORMAT.md` beside this crate is the normative page. Everything but `dir`, `evidence` and
+//! `FORMAT.md` beside this crate is the normative page. Everything but `dir`, `time_input` and
 //! `users` is `no_std`.
 
 #![no_std]
@@ -20,8 +20,6 @@ pub mod dir;
 pub mod disclosure;
 mod encode;
 pub mod escape;
-#[cfg(feature = "std")]
-pub mod evidence;
 pub mod examine;
 pub mod frame;
 pub mod head;
@@ -32,14 +30,16 @@ pub mod note;
 pub mod partial;
 pub mod payload;
 pub mod proof;
-mod quoting;
+pub mod quoting;
 pub mod read;
 pub mod record;
 pub mod report;
 pub mod segment_index;
 pub mod text_files;
 pub mod tile;
-mod time;
+pub mod time;
+#[cfg(feature = "std")]
+pub mod time_input;
 pub mod tree;
 pub mod trust;
 mod user_names;
@@ -55,7 +55,7 @@ pub use encode::fits;
 pub use frame::{Frame, FrameError, FrameView, next_frame};
 pub use head::{FrameOrigin, Head, SealedCheckpoint};
 pub use record::{Common, Micros, Record};
-pub use user_names::fold_letter;
+pub use user_names::{fold_letter, is_same_user};
 
 /// The actor of a `prune` record that only lets nodes delete their own copies of archived records.
 pub const ARCHIVE_ACTOR: &str = "tollbook archive";

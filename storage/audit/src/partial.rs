@@ -2,7 +2,7 @@
 //! module has the types that a verification reports. `FORMAT.md` has the format.
 
 #[cfg(feature = "std")]
-pub(crate) mod gaps;
+pub mod gaps;
 
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -58,15 +58,15 @@ impl PartialSelection {
         self.user.iter().chain(&self.other_names).map(String::as_str)
     }
 
-    pub(crate) fn is_early(&self, t: Micros) -> bool {
+    pub fn is_early(&self, t: Micros) -> bool {
         self.from.is_some_and(|from| t < from)
     }
 
-    pub(crate) fn is_late(&self, t: Micros) -> bool {
+    pub fn is_late(&self, t: Micros) -> bool {
         self.until.is_some_and(|until| t >= until)
     }
 
-    pub(crate) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         let mut json = ReportJson::default();
         // A verifier that knows only format 1 would take the other names for other users.
         json.integer("format", if self.other_names.is_empty() { 1 } else { 2 });

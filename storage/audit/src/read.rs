@@ -5,7 +5,7 @@
 
 mod cursor;
 #[cfg(feature = "std")]
-pub(crate) mod fields;
+pub mod fields;
 mod kind;
 mod newer;
 mod payload;
@@ -27,7 +27,7 @@ pub use kind::RecordKind;
 
 /// A string of a record, still escaped. The encoding is canonical, so equal texts are equal bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RecordText<'a>(pub(crate) &'a str);
+pub struct RecordText<'a>(pub &'a str);
 
 impl<'a> RecordText<'a> {
     /// The text as written in the record, without quotes.

@@ -119,6 +119,12 @@ impl VerifyFailure {
         self
     }
 
+    /// What is wrong, and where.
+    #[must_use]
+    pub fn finding(&self) -> &AuditLogFinding {
+        &self.0.1
+    }
+
     pub(crate) fn with(mut self, verdict: VerificationResult) -> Self {
         self.0.0 = verdict;
         self
@@ -317,7 +323,7 @@ impl Report {
         }
     }
 
-    pub(crate) fn stop(&mut self, stop: VerifyFailure) {
+    pub fn stop(&mut self, stop: VerifyFailure) {
         let (verdict, finding) = *stop.0;
         self.verdict = verdict;
         self.finding = Some(finding);

@@ -12,7 +12,7 @@ const EPOCH_DAYS: u64 = 719_468;
 const ERA_DAYS: u64 = 146_097;
 
 /// Formats a time with microseconds.
-pub(crate) fn shown(t: Micros) -> String {
+pub fn shown(t: Micros) -> String {
     let (days, us) = (t.0 / DAY_US, t.0 % DAY_US);
     let (year, month, day) = date(days);
     let (seconds, us) = (us / 1_000_000, us % 1_000_000);
@@ -21,7 +21,7 @@ pub(crate) fn shown(t: Micros) -> String {
 }
 
 /// As [`shown`], but omits a fraction of zero.
-pub(crate) fn short(t: Micros) -> String {
+pub fn short(t: Micros) -> String {
     shown(t).replace(".000000Z", "Z")
 }
 

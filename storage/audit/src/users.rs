@@ -343,7 +343,7 @@ impl UserDirectory {
     }
 
     /// The IDs of the grants that have records here, and this name or ID, with their parts.
-    pub(crate) fn grants_named(&self, wanted: Option<&str>) -> BTreeSet<String> {
+    pub fn grants_named(&self, wanted: Option<&str>) -> BTreeSet<String> {
         let is_meant = |(id, grant): &(&String, &RecordedGrant)| match wanted {
             // An ID means one grant, even if another grant has that text as its name.
             Some(wanted) if self.grants.contains_key(wanted) => {
@@ -357,7 +357,7 @@ impl UserDirectory {
     }
 
     /// Whether this record tied a name, an ID or a grant to a user.
-    pub(crate) fn is_source(&self, index: u64) -> bool {
+    pub fn is_source(&self, index: u64) -> bool {
         self.sources.contains(&index)
     }
 }

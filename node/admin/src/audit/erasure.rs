@@ -101,7 +101,7 @@ fn day_of(time: Micros) -> u32 {
 
 pub(crate) fn period_text(period: &RangeInclusive<u32>) -> String {
     let date =
-        |day: u32| tollbook_audit::evidence::day_of(Micros(u64::from(day).saturating_mul(DAY_US)));
+        |day: u32| tollbook_audit::time::day_of(Micros(u64::from(day).saturating_mul(DAY_US)));
     match (*period.start(), *period.end()) {
         (from, to) if from == to => date(to),
         (0, to) => format!("all days up to {}", date(to)),

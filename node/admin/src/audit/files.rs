@@ -21,7 +21,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use tollbook_api::{AuditLogFile, AuditLogFiles};
 use tollbook_audit::dir::LogFolder;
-use tollbook_audit::{dir, evidence, layout};
+use tollbook_audit::{dir, layout};
 use tollbook_control::background;
 use tollbook_evidence::calls::evicted::EvictionError;
 use tollbook_evidence::recheck;
@@ -241,18 +241,18 @@ pub(crate) async fn report(
     QueryParams(asked): QueryParams<ReportParams>,
 ) -> Result<Response, AdminApiError> {
     let wrong = |reason: &dyn ToString| AdminApiError::Query { reason: reason.to_string() };
-    let wanted = evidence::EvidenceQuery::new(
+    let wanted = tollbook_report::EvidenceQuery::new(
         asked.grant.as_deref(),
         asked.from.as_deref(),
         asked.to.as_deref(),
     )
     .map_err(|error| wrong(&error))?;
-    let format = evidence::Format::parse(asked.format.as_deref().unwrap_or("html"))
+    let format = tollbook_report::Format::parse(asked.format.as_deref().unwrap_or("html"))
         .ok_or_else(|| wrong(&"`format` must be html, csv, json or text"))?;
     let (permit, root) = (place(&context)?, context.audit_log.whole_log());
     record_read_access(&context, &admin, format!("report&{}", query.unwrap_or_default())).await;
     let verified = background::run("report", move || {
-        let mut found = evidence::report(&root, &wanted, &dir::VerifyOptions::default());
+        let mut found = tollbook_report::report(&root, &wanted, &dir::VerifyOptions::default());
         // After a failure, the report says that the decisions were not rechecked.
         found.recheck = recheck::summary(&root, found.verification(), None).unwrap_or_default();
         (found, permit)

@@ -1,6 +1,6 @@
 //! The `expires` field of grants and roles in configuration files.
 
-use tollbook_audit::evidence::{TimeInput, span};
+use tollbook_audit::time_input::{TimeInput, span};
 use tollbook_base::times::time;
 use tollbook_state::command::{Micros, RoleAssignment};
 

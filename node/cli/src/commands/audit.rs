@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_audit::report::{Report, Strictness};
 use tollbook_audit::verify::{ClientReceipt, Depth};
+use tollbook_report::EvidenceQuery;
 use tollbook_verify::folder::LogChoiceArgs;
 
 pub(super) use self::calls::{CallSource, CallSourceArgs};

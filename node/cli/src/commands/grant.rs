@@ -9,7 +9,7 @@ use tollbook_api::{
     self as api, GrantBinding, GrantChange, GrantMade, GrantNew, GrantRotated, GrantServer,
     GrantServerNew, GrantStatus, GrantTime, GrantTurn,
 };
-use tollbook_audit::evidence::{TimeInput, span};
+use tollbook_audit::time_input::{TimeInput, span};
 use tollbook_base::times::time;
 use tollbook_control::config::write_duration;
 

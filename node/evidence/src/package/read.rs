@@ -9,8 +9,8 @@ use age::stream::StreamReader;
 use age::{DecryptError, Decryptor, Identity};
 
 use tollbook_audit::commitment::REPLY;
-use tollbook_audit::evidence::PAYLOADS_FILE;
 use tollbook_audit::limits::PAYLOAD_BYTES_MAX;
+use tollbook_report::PAYLOADS_FILE;
 
 use super::{Identities, PackageError};
 use crate::calls::PayloadLine;

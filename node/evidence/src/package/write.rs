@@ -9,9 +9,9 @@ use age::stream::StreamWriter;
 
 use tollbook_audit::Micros;
 use tollbook_audit::commitment::REPLY;
-use tollbook_audit::evidence::{SignedRecords, StagedExport};
 use tollbook_audit::read::{RecordKind, RecordView};
 use tollbook_audit::report::CheckpointCoverage;
+use tollbook_report::{SignedRecords, StagedExport};
 
 use super::{PackageError, Recipients, commitment, opens};
 use crate::calls::{CallFilter, NOT_CAPTURED, PayloadLine};

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use tollbook_audit::commitment::{Openings, commit};
 use tollbook_audit::dir::VerifyOptions;
-use tollbook_audit::evidence::{EvidenceQuery, stage_export};
 use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, segment_name};
 use tollbook_audit::note::LogKey;
 use tollbook_audit::record::{
@@ -22,6 +21,7 @@ use tollbook_audit::trust::single_signer_text;
 use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, hex, text_chunks};
 use tollbook_evidence::package::{PackageError, Recipients, attach_payloads};
 use tollbook_policy::ToolDefinition;
+use tollbook_report::{EvidenceQuery, stage_export};
 
 const ORIGIN: &str = "test.example/tollbook/00000000-0000-0000-0000-000000000000";
 pub(crate) const SERVER: &str = "018f3a1e-0000-7000-8000-000000000001";

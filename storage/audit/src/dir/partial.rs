@@ -1,7 +1,7 @@
 //! Reads and verifies the files of a partial export.
 
 mod checks;
-pub(crate) mod links;
+pub mod links;
 
 use std::borrow::ToOwned;
 use std::format;
@@ -49,7 +49,7 @@ fn folder_of(dir: &Path) -> PathBuf {
 
 /// The records of a partial export in order, and the tree that they and the proof make.
 #[derive(Debug)]
-pub(crate) struct PartialRecords {
+pub struct PartialRecords {
     records: BufReader<File>,
     proof: BufReader<File>,
     line: Vec<u8>,
@@ -61,7 +61,7 @@ pub(crate) struct PartialRecords {
 }
 
 impl PartialRecords {
-    pub(crate) fn open(dir: &Path, size: u64) -> Result<Self, VerifyFailure> {
+    pub fn open(dir: &Path, size: u64) -> Result<Self, VerifyFailure> {
         let folder = folder_of(dir);
         let open = |name| open_file(&folder.join(name)).map_err(|error| unreadable(name, &error));
         let (records, proof) = (open(RECORDS)?, open(PROOF)?);
@@ -77,12 +77,12 @@ impl PartialRecords {
     }
 
     /// The tree up to and including the last record that was read.
-    pub(crate) const fn tree(&self) -> &Tree {
+    pub const fn tree(&self) -> &Tree {
         &self.tree
     }
 
     /// The next record and its index. Only the root at the end shows that it is authentic.
-    pub(crate) fn read(&mut self) -> Result<Option<(u64, &[u8])>, VerifyFailure> {
+    pub fn read(&mut self) -> Result<Option<(u64, &[u8])>, VerifyFailure> {
         self.line.clear();
         let mut limited = self.records.by_ref().take(LINE_BYTES_MAX);
         let read = limited.read_until(b'\n', &mut self.line);

@@ -146,7 +146,7 @@ pub(super) fn newest(dir: &Path) -> Result<(String, Checkpoint), ProveError> {
 }
 
 /// Reads and parses a signed checkpoint without verifying its signatures.
-pub(crate) fn read_checkpoint(path: &Path) -> Result<(String, Checkpoint), ProveError> {
+pub fn read_checkpoint(path: &Path) -> Result<(String, Checkpoint), ProveError> {
     let text = match read_lines(path, NOTE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(ProveError::Checkpoint),
         text => text.map_err(ProveError::Io),

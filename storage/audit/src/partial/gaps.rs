@@ -13,7 +13,7 @@ pub(crate) fn first_height(start: u64, end: u64) -> u32 {
 
 /// Collects the subtree roots of the current gap while the log's leaves are streamed.
 #[derive(Debug)]
-pub(crate) struct GapRoots {
+pub struct GapRoots {
     /// Index of the next leaf.
     next: u64,
     /// Height and root of each subtree of the gap so far, from left to right.
@@ -22,7 +22,7 @@ pub(crate) struct GapRoots {
 
 impl GapRoots {
     /// Starts with a gap that holds the records of `pruned`.
-    pub(crate) fn after(pruned: &Tree) -> Self {
+    pub fn after(pruned: &Tree) -> Self {
         let next = pruned.size();
         let heights = (0..u64::BITS).rev().filter(|bit| (next >> bit) & 1 == 1);
         let roots = heights.zip(pruned.peaks().iter().copied()).collect();
@@ -30,7 +30,7 @@ impl GapRoots {
     }
 
     /// The next record is left out.
-    pub(crate) fn omit(&mut self, leaf: Hash) {
+    pub fn omit(&mut self, leaf: Hash) {
         self.next += 1;
         let (mut height, mut root) = (0, leaf);
         while height < self.next.trailing_zeros()
@@ -42,7 +42,7 @@ impl GapRoots {
     }
 
     /// The next record is exported. Returns the roots of the gap before it.
-    pub(crate) fn include(&mut self) -> impl Iterator<Item = Hash> {
+    pub fn include(&mut self) -> impl Iterator<Item = Hash> {
         self.next += 1;
         self.roots.drain(..).map(|(_, root)| root)
     }

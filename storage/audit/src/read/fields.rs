@@ -10,33 +10,33 @@ use crate::read::RecordText;
 
 /// The fields of a record or of an object in it: name and value as written.
 #[derive(Clone, Debug)]
-pub(crate) struct Fields<'a>(Vec<(&'a str, &'a str)>);
+pub struct Fields<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> Fields<'a> {
-    pub(crate) fn of(record: &'a str) -> Self {
+    pub fn of(record: &'a str) -> Self {
         let items = items(inside(record, '{', '}'));
         Self(items.filter_map(|item| item.strip_prefix('"')?.split_once("\":")).collect())
     }
 
-    pub(crate) fn text(&self, name: &str) -> Option<RecordText<'a>> {
+    pub fn text(&self, name: &str) -> Option<RecordText<'a>> {
         self.value(name).and_then(text)
     }
 
-    pub(crate) fn integer(&self, name: &str) -> Option<u64> {
+    pub fn integer(&self, name: &str) -> Option<u64> {
         self.value(name)?.trim_matches('"').parse().ok()
     }
 
-    pub(crate) fn object(&self, name: &str) -> Option<Self> {
+    pub fn object(&self, name: &str) -> Option<Self> {
         self.value(name).map(Self::of)
     }
 
     /// The strings of a list; empty if there is no such list.
-    pub(crate) fn texts(&self, name: &str) -> impl Iterator<Item = RecordText<'a>> + use<'a> {
+    pub fn texts(&self, name: &str) -> impl Iterator<Item = RecordText<'a>> + use<'a> {
         items(inside(self.value(name).unwrap_or(""), '[', ']')).filter_map(text)
     }
 
     /// One line about the `fields` of an `admin` record; empty if it has none.
-    pub(crate) fn changes(&self) -> std::string::String {
+    pub fn changes(&self) -> std::string::String {
         let all = items(inside(self.value("fields").unwrap_or(""), '[', ']'));
         let all = all.filter_map(|field| {
             let texts = items(inside(field, '[', ']')).filter_map(text);
@@ -47,13 +47,13 @@ impl<'a> Fields<'a> {
     }
 
     /// The texts of each item of a list of lists.
-    pub(crate) fn rows(&self, name: &str) -> impl Iterator<Item = Vec<RecordText<'a>>> + use<'a> {
+    pub fn rows(&self, name: &str) -> impl Iterator<Item = Vec<RecordText<'a>>> + use<'a> {
         let rows = items(inside(self.value(name).unwrap_or(""), '[', ']'));
         rows.map(|row| items(inside(row, '[', ']')).filter_map(text).collect())
     }
 
     /// The values that are set for one of the `fields` of a change or a baseline, the older first.
-    pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
+    pub fn values(&self, name: &str) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
         let mut rows = self.rows("fields");
         let row = rows.find(|row| row.first().is_some_and(|first| first.raw() == name));
         let values = row.into_iter().flatten().skip(1).map(RecordText::decode);

@@ -7,14 +7,12 @@ use std::process::Output;
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::evidence::{
-    self, Evidence, EvidenceQuery, EvidenceQueryError, ExportError, Format,
-};
 use tollbook_audit::record::{
     AdminRecord, DenyAuth, IntentRecord, PolicyRef, RefusedRecord, Verdict as Decision,
 };
 use tollbook_audit::report::{Strictness, VerificationResult};
 use tollbook_audit::{Record, hex};
+use tollbook_report::{Evidence, EvidenceQuery, EvidenceQueryError, ExportError, Format};
 
 use crate::audit_log::{AuditLog, START, call_id, intent, outcome_of};
 use crate::files::{Folder, verifier};
@@ -22,7 +20,7 @@ use crate::files::{Folder, verifier};
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
 fn report(folder: &Folder, wanted: &EvidenceQuery) -> Evidence {
-    evidence::report(&folder.root, wanted, &VerifyOptions::default())
+    tollbook_report::report(&folder.root, wanted, &VerifyOptions::default())
 }
 
 pub(crate) fn written(evidence: &Evidence, format: Format) -> String {
@@ -294,7 +292,8 @@ fn an_empty_log_has_a_report() {
         assert!(written(&evidence, format).contains("incomplete"), "{format:?}");
     }
     let nowhere = folder.root.join("nowhere");
-    let evidence = evidence::report(&nowhere, &EvidenceQuery::default(), &VerifyOptions::default());
+    let evidence =
+        tollbook_report::report(&nowhere, &EvidenceQuery::default(), &VerifyOptions::default());
     assert!(written(&evidence, Format::Text).starts_with("unreadable\n"));
 }
 
@@ -377,9 +376,10 @@ fn an_export_verifies_without_the_original_log() {
     assert_eq!(exported.status.code(), Some(0), "{exported:?}");
     let trust =
         VerifyOptions { trust: Some(folder.root.join("trust.policy")), ..VerifyOptions::default() };
-    let again = evidence::export(&folder.root, &out, &all, &trust);
+    let again = tollbook_report::export(&folder.root, &out, &all, &trust);
     assert!(matches!(again, Err(ExportError::NotEmpty)), "{again:?}");
-    let inside = evidence::export(&folder.root, &folder.root.join("log/new/pack"), &all, &trust);
+    let inside =
+        tollbook_report::export(&folder.root, &folder.root.join("log/new/pack"), &all, &trust);
     assert!(matches!(inside, Err(ExportError::Inside)), "{inside:?}");
     assert!(!folder.root.join("log/new").exists());
     let original = dir::verify(&folder.root, &trust);

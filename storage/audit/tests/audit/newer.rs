@@ -3,10 +3,10 @@
 
 use tollbook_audit::Record;
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::evidence::{self, EvidenceQuery, Format};
 use tollbook_audit::read::{RecordError, RecordKind, RecordView};
 use tollbook_audit::record::Verdict as Decision;
 use tollbook_audit::report::{Report, VerificationResult};
+use tollbook_report::{EvidenceQuery, Format};
 
 use crate::audit_log::{AuditLog, assert_tampered, call_id, encode, intent, outcome_of};
 use crate::files::Folder;
@@ -184,7 +184,8 @@ fn a_log_from_a_newer_version_is_valid_and_reports_skipped_data() {
     says(&audit_log.verify());
     let folder = Folder::of("newer", &audit_log);
     says(&dir::verify(&folder.root, &VerifyOptions::default()));
-    let told = evidence::report(&folder.root, &EvidenceQuery::default(), &VerifyOptions::default());
+    let told =
+        tollbook_report::report(&folder.root, &EvidenceQuery::default(), &VerifyOptions::default());
     let mut text = Vec::new();
     told.write(Format::Text, &mut text).unwrap();
     let text = String::from_utf8(text).unwrap();

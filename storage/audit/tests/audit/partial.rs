@@ -6,9 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tollbook_audit::dir::{self, Records, TileWriter, VerifyOptions};
-use tollbook_audit::evidence::{self, EvidenceQuery, ExportError, Format, SignedRecords};
 use tollbook_audit::report::{Report, VerificationResult};
 use tollbook_audit::tree::{Tree, leaf_hash};
+use tollbook_report::{EvidenceQuery, ExportError, Format, SignedRecords};
 
 use crate::audit_log::{AuditLog, call_id, outcome_of};
 use crate::files::{Folder, verifier};
@@ -156,7 +156,7 @@ impl Exports {
 
     fn export(&self, wanted: &EvidenceQuery) -> Result<Report, ExportError> {
         fs::remove_dir_all(self.out()).ok();
-        evidence::export(&self.log.root, &self.out(), wanted, &self.options())?;
+        tollbook_report::export(&self.log.root, &self.out(), wanted, &self.options())?;
         Ok(self.verify())
     }
 
@@ -246,7 +246,7 @@ fn an_export_of_one_grant_verifies_and_names_no_other() {
     assert!(!exports.text("README.txt").contains(['{', '}']));
     // The auditor's own report is the one that came with the export.
     let (all, mut csv) = (EvidenceQuery::default(), Vec::new());
-    let again = evidence::report(&exports.out(), &all, &exports.options());
+    let again = tollbook_report::report(&exports.out(), &all, &exports.options());
     again.write(Format::Csv, &mut csv).unwrap();
     assert_eq!(String::from_utf8(csv).unwrap(), exports.text("report.csv"));
     let html = exports.text("report.html");
@@ -467,7 +467,7 @@ fn unknown_and_reused_names_are_errors_that_leave_no_folder() {
     assert_eq!(grants(of_grant("mine").of_user(anna)), [MINE[0]]);
     assert_eq!(grants(of_grant(taken[0])), [taken[0]]);
     let (out, options) = (exports.away.root.join("again"), exports.options());
-    let twice = evidence::export(&exports.out(), &out, &of_grant("mine"), &options);
+    let twice = tollbook_report::export(&exports.out(), &out, &of_grant("mine"), &options);
     assert!(matches!(twice, Err(ExportError::Partial)));
     exports.log.put("log/seg/00000000000000000000.tbs", b"");
     let error = exports.export(&of_grant("second")).unwrap_err();

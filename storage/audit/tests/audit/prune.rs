@@ -4,7 +4,6 @@ use std::fs;
 
 use tollbook_audit::Record;
 use tollbook_audit::dir::{self, RecordToProve, TileWriter, VerifyOptions};
-use tollbook_audit::evidence;
 use tollbook_audit::layout::segment_name;
 use tollbook_audit::record::PruneRecord;
 use tollbook_audit::report::{Report, VerificationResult};
@@ -102,9 +101,9 @@ fn pruned_records_are_inconclusive_and_the_log_can_continue() {
     let chain = VerifyOptions { depth: Depth::Chain, ..VerifyOptions::default() };
     let chain = dir::verify(&folder.root, &chain);
     assert_eq!(outcome_of(&chain), (VerificationResult::Incomplete, "part"), "{chain}");
-    let told = evidence::report(
+    let told = tollbook_report::report(
         &folder.root,
-        &evidence::EvidenceQuery::default(),
+        &tollbook_report::EvidenceQuery::default(),
         &VerifyOptions::default(),
     );
     assert_eq!(outcome_of(told.verification()), PRUNED, "{}", told.verification());

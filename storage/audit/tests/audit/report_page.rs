@@ -3,9 +3,9 @@
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::VerifyOptions;
-use tollbook_audit::evidence::{self, Evidence, EvidenceQuery, Format, RecheckSummary};
 use tollbook_audit::record::{AdminRecord, IntentRecord, RecordVersion, Verdict as Decision};
 use tollbook_audit::{Record, hex};
+use tollbook_report::{Evidence, EvidenceQuery, Format, RecheckSummary};
 
 use crate::audit_log::{AuditLog, call_id, intent, key};
 use crate::evidence::{column, written};
@@ -49,7 +49,7 @@ fn raw(log: &mut AuditLog, kind: &str, call: Option<u64>, rest: &str) {
 }
 
 fn report(folder: &Folder, wanted: &EvidenceQuery) -> Evidence {
-    let evidence = evidence::report(&folder.root, wanted, &VerifyOptions::default());
+    let evidence = tollbook_report::report(&folder.root, wanted, &VerifyOptions::default());
     assert_eq!(evidence.verification().finding, None);
     evidence
 }
@@ -89,7 +89,7 @@ fn the_page_names_the_checkpoint_the_trust_file_and_the_verifier() {
     );
     let unsigned = Folder::of("page-unbound", &self::log());
     let all = EvidenceQuery::default();
-    let evidence = evidence::report(&unsigned.root, &all, &VerifyOptions::default());
+    let evidence = tollbook_report::report(&unsigned.root, &all, &VerifyOptions::default());
     assert_on_page(&evidence, &["none was verified"]);
 }
 

@@ -14,10 +14,12 @@ use tollbook_api::{CommitmentOpening, Erased, Erasure, OpeningOf};
 use tollbook_audit::commitment::{DELIVERED, REPLY};
 use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::disclosure::{Disclosure, DisclosureError};
-use tollbook_audit::evidence::{EvidenceQuery, TimeInput, day_of};
 use tollbook_audit::proof::Proof;
 use tollbook_audit::read::RecordView;
+use tollbook_audit::time::day_of;
+use tollbook_audit::time_input::TimeInput;
 use tollbook_audit::{Micros, unhex};
+use tollbook_report::EvidenceQuery;
 
 use super::evicted;
 use super::proof::{failure, not_proved};

@@ -8,8 +8,8 @@ use clap::{Args, ValueEnum};
 use url::Url;
 
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::evidence::{EvidenceQuery, Format};
 use tollbook_audit::report::Strictness;
+use tollbook_report::{EvidenceQuery, Format};
 use tollbook_verify::folder::LogChoiceArgs;
 use tollbook_verify::report;
 

@@ -8,11 +8,11 @@ use std::time::SystemTime;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::{Micros, dir};
 use tollbook_evidence::history::{ChangeFilter, HISTORY_KINDS, History, RecordedChange};
 use tollbook_evidence::missing;
+use tollbook_report::EvidenceQuery;
 use tollbook_verify::access::{self, AccessTimeArgs};
 use tollbook_verify::folder::{LogChoiceArgs, OpenedLog};
 use tollbook_verify::history::{history_of, read_records};

@@ -4,7 +4,7 @@ use clap::Args;
 use http::Method;
 
 use tollbook_api::{Prunable, Pruning};
-use tollbook_audit::evidence::TimeInput;
+use tollbook_audit::time_input::TimeInput;
 
 use super::proof::failure;
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};

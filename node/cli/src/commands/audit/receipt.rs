@@ -8,10 +8,10 @@ use clap::Args;
 use serde_json::Value;
 
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::evidence::SignedRecords;
 use tollbook_audit::report::{Report, Strictness};
 use tollbook_gate::{RECEIPT_TYPE, ReceiptClaims};
 use tollbook_mcp::sse::Splitter;
+use tollbook_report::SignedRecords;
 use tollbook_upstream::jws::{SelfSigned, sha256_hex, verify_self_signed};
 use tollbook_upstream::text_files;
 use tollbook_verify::folder::{LogChoiceArgs, OpenedLog};

@@ -5,9 +5,9 @@ use http::Method;
 
 use tollbook_api::{HoldConfig, RetentionSetting};
 use tollbook_audit::Micros;
-use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_base::times::time;
 use tollbook_base::units::read_duration;
+use tollbook_report::EvidenceQuery;
 
 use super::proof::failure;
 use crate::commands::destination::done;

@@ -7,12 +7,12 @@ use clap::Args;
 use http::StatusCode;
 
 use tollbook_api::ServerTools;
-use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_authoring::learn::{KnownArguments, LearnedPolicy, Learner, ObservedCall};
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::text::{plural, shown, spelled_out};
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, why_unavailable};
 use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_report::EvidenceQuery;
 use tollbook_verify::calls::ProgressLine;
 
 use super::call::{OfflineCall, each_call};

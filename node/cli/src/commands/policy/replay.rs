@@ -7,7 +7,7 @@ use http::Method;
 
 use tollbook_api::ReplayReport;
 use tollbook_audit::Micros;
-use tollbook_audit::evidence::TimeInput;
+use tollbook_audit::time_input::TimeInput;
 use tollbook_base::clock::Clock;
 use tollbook_base::text::spelled_out;
 use tollbook_base::times::time;

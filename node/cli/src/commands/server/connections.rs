@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use tollbook_api::{self as api, StdioSandbox};
 use tollbook_audit::Micros;
-use tollbook_audit::evidence::EvidenceQuery;
 use tollbook_base::times::time;
 use tollbook_evidence::fields::RecordFields;
+use tollbook_report::EvidenceQuery;
 use tollbook_state::command::ConnectionResult;
 
 use crate::commands::audit::note_missing_history;

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use lexopt::{Arg::Long, Arg::Short, Arg::Value, Parser, ValueExt as _};
 
 use tollbook_audit::dir::{self, VerifyOptions, terminal_progress_bar};
-use tollbook_audit::evidence::{EvidenceQuery, Format};
 use tollbook_audit::report::Strictness;
 use tollbook_audit::verify::Depth;
+use tollbook_report::{EvidenceQuery, Format};
 use tollbook_verify::folder::LogChoiceArgs;
 
 use crate::commands::LogDirArgs;

@@ -14,8 +14,8 @@ use std::process::ExitCode;
 use lexopt::Parser;
 
 use tollbook_audit::dir::{self, CheckError, CheckedProof, ProveError, VerifyOptions};
-use tollbook_audit::evidence::{self, EvidenceQuery, ExportError};
 use tollbook_audit::report::Strictness;
+use tollbook_report::{EvidenceQuery, ExportError};
 use tollbook_verify::failure::{CommandFailure, Exit};
 use tollbook_verify::{out, report};
 
@@ -136,7 +136,7 @@ fn report_failure(failure: &CommandFailure) -> ExitCode {
     }
 }
 
-fn print_note(evidence: &evidence::Evidence) {
+fn print_note(evidence: &tollbook_report::Evidence) {
     if let Some(note) = evidence.note() {
         drop(writeln!(io::stderr(), "note: {note}"));
     }
@@ -147,8 +147,8 @@ fn export(
     out: &Path,
     wanted: &EvidenceQuery,
     options: &VerifyOptions,
-) -> Result<evidence::Evidence, ExportError> {
-    let mut staged = evidence::stage_export(dir, out, wanted, options, &mut |_| ())?;
+) -> Result<tollbook_report::Evidence, ExportError> {
+    let mut staged = tollbook_report::stage_export(dir, out, wanted, options, &mut |_| ())?;
     report::add_recheck(&mut staged);
     staged.finish()
 }

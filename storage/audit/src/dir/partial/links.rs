@@ -11,7 +11,7 @@ use crate::user_names::{folded, is_same_user};
 /// An object that a call refers to, and that other records describe. Texts are escaped as in
 /// records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Referent {
+pub enum Referent {
     /// A tool definition or a policy text.
     Digest(String),
     /// The grant's owner, or the grant's ID if it has no owner; case-folded.
@@ -25,7 +25,7 @@ pub(crate) enum Referent {
 
 /// Why a record may be in a partial export.
 #[derive(Debug)]
-pub(crate) enum RecordLink<'a> {
+pub enum RecordLink<'a> {
     /// The record counts the records of some grants.
     Census,
     /// The record belongs to the grant with this ID.
@@ -39,7 +39,7 @@ pub(crate) enum RecordLink<'a> {
 }
 
 impl<'a> RecordLink<'a> {
-    pub(crate) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Self {
+    pub fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Self {
         if let Some(grant) = view.grant {
             return Self::Grant(grant.decode());
         }
@@ -82,7 +82,7 @@ fn is_sign_in(action: &str) -> bool {
 }
 
 /// The objects that a call, a list or an approval refers to.
-pub(crate) fn referents(
+pub fn referents(
     view: &RecordView<'_>,
     fields: &Fields<'_>,
 ) -> impl Iterator<Item = Referent> + use<> {
@@ -105,7 +105,7 @@ pub(crate) fn referents(
 }
 
 /// The grants of a census, each with its last sequence number.
-pub(crate) fn counts<'a>(
+pub fn counts<'a>(
     view: &RecordView<'a>,
     fields: &Fields<'a>,
 ) -> impl Iterator<Item = (Cow<'a, str>, u64)> {
@@ -116,12 +116,12 @@ pub(crate) fn counts<'a>(
 
 /// Whether a record explains earlier records, so that an export needs it even if it was written
 /// after the period.
-pub(crate) fn is_timeless(view: &RecordView<'_>) -> bool {
+pub fn is_timeless(view: &RecordView<'_>) -> bool {
     matches!(view.kind.name(), "baseline" | "erase" | "text")
 }
 
 /// Whether a record is about the user's own account, in an export of all that user's grants.
-pub(crate) fn is_about_user(
+pub fn is_about_user(
     selection: &PartialSelection,
     view: &RecordView<'_>,
     fields: &Fields<'_>,
@@ -141,7 +141,7 @@ pub(crate) fn is_about_user(
 }
 
 /// The name of the user whose account, role, credentials or sign-ins a record is about.
-pub(crate) fn named_user<'a>(view: &RecordView<'_>, fields: &Fields<'a>) -> Option<Cow<'a, str>> {
+pub fn named_user<'a>(view: &RecordView<'_>, fields: &Fields<'a>) -> Option<Cow<'a, str>> {
     if !matches!(view.kind.name(), "admin" | "baseline") {
         return None;
     }
@@ -155,7 +155,7 @@ pub(crate) fn named_user<'a>(view: &RecordView<'_>, fields: &Fields<'a>) -> Opti
 }
 
 /// The ID of the user that a record is about, if the record has it.
-pub(crate) fn user_id<'a>(fields: &Fields<'a>) -> Option<Cow<'a, str>> {
+pub fn user_id<'a>(fields: &Fields<'a>) -> Option<Cow<'a, str>> {
     match subject(fields) {
         "user" => fields.text("target").map(RecordText::decode),
         _ => fields.values("user_id").next(),
@@ -164,19 +164,19 @@ pub(crate) fn user_id<'a>(fields: &Fields<'a>) -> Option<Cow<'a, str>> {
 
 /// A grant's ID, name and owner, as far as one record states them.
 #[derive(Debug)]
-pub(crate) struct GrantNames<'a> {
-    pub(crate) id: Cow<'a, str>,
-    pub(crate) label: Option<Cow<'a, str>>,
-    pub(crate) owner: Option<Cow<'a, str>>,
+pub struct GrantNames<'a> {
+    pub id: Cow<'a, str>,
+    pub label: Option<Cow<'a, str>>,
+    pub owner: Option<Cow<'a, str>>,
     /// The record would name the owner if the grant had one.
     tells_owner: bool,
     /// The record changes the owner's name.
-    pub(crate) is_rename: bool,
+    pub is_rename: bool,
 }
 
 impl<'a> GrantNames<'a> {
     /// `None` for a record that belongs to no grant.
-    pub(crate) fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Option<Self> {
+    pub fn of(view: &RecordView<'a>, fields: &Fields<'a>) -> Option<Self> {
         let text = |name| fields.text(name).map(RecordText::decode);
         if let Some(id) = view.grant {
             let tells_owner = view.kind == RecordKind::Intent;
@@ -213,7 +213,7 @@ impl<'a> GrantNames<'a> {
     }
 
     /// Whether the record shows that the grant has another name or another owner.
-    pub(crate) fn contradicts(&self, grant: Option<&str>, user: Option<&str>) -> bool {
+    pub fn contradicts(&self, grant: Option<&str>, user: Option<&str>) -> bool {
         let grant = grant.filter(|_| self.label.is_some());
         !self.matches(grant, user.filter(|_| self.tells_owner))
     }

@@ -8,7 +8,7 @@ use http::Method;
 use tempfile::TempDir;
 
 use tollbook_api::{ExportBegun, ExportRequest};
-use tollbook_audit::evidence::ExportError;
+use tollbook_report::ExportError;
 use tollbook_verify::failure::CommandFailure;
 
 use crate::backup::{CreateError, log_copy};

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use tollbook_api::{CensusRequest, CensusTaken, ExportRequest};
 use tollbook_audit::dir::{self, ProveError, RecordToProve};
-use tollbook_audit::evidence::{self, EvidenceQuery, ExportError, PAYLOADS_FILE, StagedExport};
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::report::Strictness;
 use tollbook_control::dir::Dir;
 use tollbook_evidence::package::{self, PackageError, Recipients};
+use tollbook_report::{EvidenceQuery, ExportError, PAYLOADS_FILE, StagedExport};
 use tollbook_verify::folder::OpenedLog;
 use tollbook_verify::report;
 
@@ -159,8 +159,13 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     let mut census = |selection: &PartialSelection| {
         no_census = take_census(args, &source, selection).err();
     };
-    let staged =
-        evidence::stage_export(source.path(), args.folders().1, &wanted, &options, &mut census);
+    let staged = tollbook_report::stage_export(
+        source.path(),
+        args.folders().1,
+        &wanted,
+        &options,
+        &mut census,
+    );
     let mut staged = staged.map_err(not_exported)?;
     if let Some((recipients, client)) = &payloads {
         add_payloads(&mut staged, recipients, client)?;

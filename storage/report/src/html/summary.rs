@@ -1,13 +1,12 @@
 //! The first page of the HTML report, which an auditor prints and signs.
 
 use std::io::{self, Write};
-use std::string::ToString;
 
 use super::{chart, esc};
-use crate::evidence::Evidence;
-use crate::evidence::show::count;
-use crate::evidence::summary::{SERVERS_MAX, SummaryPage};
-use crate::report::VerificationResult;
+use crate::Evidence;
+use crate::show::count;
+use crate::summary::{SERVERS_MAX, SummaryPage};
+use tollbook_audit::report::VerificationResult;
 
 const SIGN: &str = "\
 <div class=\"sign\">

@@ -28,34 +28,30 @@ mod subject;
 mod summary;
 mod tally;
 mod text;
-mod time_input;
 
-use core::fmt;
-use core::ops::Range;
-use std::borrow::ToOwned;
+use std::fmt;
 use std::io::{self, BufWriter, Write};
+use std::ops::Range;
 use std::path::Path;
-use std::string::{String, ToString};
 
 use self::scope::EvidenceScope;
 use self::tally::EvidenceTotals;
-use crate::check::Check;
-use crate::dir::{self, PartialRecords, Records, VerifyOptions};
-use crate::layout::SEGMENTS;
-use crate::partial::PartialSelection;
-use crate::read::RecordView;
-use crate::record::Micros;
-use crate::report::{CheckpointCoverage, Report, VerificationResult};
-use crate::time;
-use crate::tree::{Hash, leaf_hash};
-use crate::users::AmbiguousUser;
-use crate::verify::{Depth, VerifyFailure};
+use tollbook_audit::check::Check;
+use tollbook_audit::dir::{self, PartialRecords, Records, VerifyOptions};
+use tollbook_audit::layout::SEGMENTS;
+use tollbook_audit::partial::PartialSelection;
+use tollbook_audit::read::RecordView;
+use tollbook_audit::record::Micros;
+use tollbook_audit::report::{CheckpointCoverage, Report, VerificationResult};
+use tollbook_audit::time;
+use tollbook_audit::time_input::{TimeInput, TimeInputError};
+use tollbook_audit::tree::{Hash, leaf_hash};
+use tollbook_audit::users::AmbiguousUser;
+use tollbook_audit::verify::{Depth, VerifyFailure};
 
-pub use crate::time::day_of;
 pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export};
 pub use recheck::RecheckSummary;
 pub use signed::SignedRecords;
-pub use time_input::{TimeInput, TimeInputError, span};
 
 /// The error when a pass sees different data than the previous pass.
 const CHANGED: &str = "the log changed while it was read";
@@ -89,7 +85,7 @@ impl fmt::Display for EvidenceQueryError {
     }
 }
 
-impl core::error::Error for EvidenceQueryError {}
+impl std::error::Error for EvidenceQueryError {}
 
 impl EvidenceQuery {
     /// `grant` is an ID or a name; `None` selects all grants. For `from` and `to`, see
@@ -427,5 +423,5 @@ fn each_of_partial(
 
 /// `None` for a malformed record. Callers skip it, since verification has reported the first one.
 fn parse(record: &[u8]) -> Option<(&str, RecordView<'_>)> {
-    Some((core::str::from_utf8(record).ok()?, RecordView::parse(record).ok()?))
+    Some((std::str::from_utf8(record).ok()?, RecordView::parse(record).ok()?))
 }

@@ -1,21 +1,16 @@
 //! The summary that begins a report, in words for a reader who is not an engineer. Every list has a
 //! limit, so that the summary fits on one printed page.
 
-use std::borrow::ToOwned;
-use std::format;
-use std::string::String;
-use std::vec::Vec;
-
 use super::actors::{ActorNames, is_automatic};
 use super::events::{EventGroup, NotableEvent, NotableEvents, NotableKind, SIGNING_KEY_PREFIX};
 use super::review::LastReview;
 use super::show::{count, minute, plural, shortened};
 use super::{Evidence, basis, recheck};
-use crate::read::fields::Fields;
-use crate::read::{RecordKind, RecordText, RecordView};
-use crate::record::Micros;
-use crate::report::{CheckpointCoverage, TrustOrigin, VerificationResult};
-use crate::verify::Depth;
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{RecordKind, RecordText, RecordView};
+use tollbook_audit::record::Micros;
+use tollbook_audit::report::{CheckpointCoverage, TrustOrigin, VerificationResult};
+use tollbook_audit::verify::Depth;
 
 /// The most servers that the summary names.
 pub(super) const SERVERS_MAX: usize = 5;
@@ -129,7 +124,7 @@ impl OversightTotals {
         let is_added = action == "server_put" && fields.integer("revision") == Some(1);
         let added = is_added.then(|| (text("target").to_owned(), t));
         let is_just_added =
-            core::mem::replace(&mut self.added_server, added).is_some_and(|(id, added)| {
+            std::mem::replace(&mut self.added_server, added).is_some_and(|(id, added)| {
                 id == text("target") && t.0.saturating_sub(added.0) < ONE_REQUEST_US
             });
         if action == "tools_mode" && is_just_added {
@@ -155,7 +150,7 @@ impl OversightTotals {
         let text = |name| fields.text(name).map_or("", RecordText::raw).to_owned();
         let change = (t.0, ["action", "target", "name"].map(text));
         fields.values("call").next().is_none()
-            && core::mem::replace(&mut self.last_set_change, change) != self.last_set_change
+            && std::mem::replace(&mut self.last_set_change, change) != self.last_set_change
     }
 
     fn add_break_glass(&mut self, t: Micros, fields: &Fields<'_>) {

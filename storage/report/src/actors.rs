@@ -2,11 +2,9 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::format;
-use std::string::String;
 
-use crate::read::fields::Fields;
-use crate::read::{RecordKind, RecordText, RecordView};
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{RecordKind, RecordText, RecordView};
 
 /// Precedes a token's ID in the two-person mode `everything`. In other modes the ID stands alone.
 const TOKEN_PREFIX: &str = "admin.token ";

@@ -1,15 +1,9 @@
 //! The facts that a verification result depends on, and its limits, for the auditor who signs the
 //! report.
 
-use std::borrow::ToOwned;
-use std::format;
-use std::string::String;
-use std::vec;
-use std::vec::Vec;
-
 use super::{Evidence, recheck, show::plural, time};
-use crate::hex;
-use crate::report::{CheckpointCoverage, TrustOrigin};
+use tollbook_audit::hex;
+use tollbook_audit::report::{CheckpointCoverage, TrustOrigin};
 
 /// The library that verifies, in both programs.
 pub(super) const VERIFIER: &str = concat!("tollbook-audit ", env!("CARGO_PKG_VERSION"));

@@ -1,13 +1,12 @@
 //! Finds the user and the grants that a report or an export is about.
 
 use std::collections::BTreeSet;
-use std::string::String;
 
 use super::EvidenceQuery;
-use crate::dir::partial::links::{named_user, user_id};
-use crate::read::RecordView;
-use crate::read::fields::Fields;
-use crate::users::{AmbiguousUser, SelectedUser, UserDirectory};
+use tollbook_audit::dir::partial::links::{named_user, user_id};
+use tollbook_audit::read::RecordView;
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::users::{AmbiguousUser, SelectedUser, UserDirectory};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct EvidenceSubject {

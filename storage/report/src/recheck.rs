@@ -1,13 +1,8 @@
 //! The result of a recheck, as a report shows it. The recheck itself needs the policy evaluator, so
 //! the report's caller runs it.
 
-use std::borrow::ToOwned;
-use std::format;
-use std::string::String;
-use std::vec::Vec;
-
 use super::show::{clean, count};
-use crate::quoting::ReportJson;
+use tollbook_audit::quoting::ReportJson;
 
 /// What a recheck of the allowed calls found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

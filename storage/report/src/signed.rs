@@ -1,14 +1,12 @@
 //! Reads the records that a verification has covered, from a log or from a partial export.
 
 use std::io;
-use std::string::ToString;
-use std::vec::Vec;
 
 use super::CHANGED;
-use crate::dir::{self, LogFolder, PartialRecords, Records};
-use crate::report::{CheckpointCoverage, Report};
-use crate::tree::{Hash, Tree, leaf_hash};
-use crate::verify::VerifyFailure;
+use tollbook_audit::dir::{self, LogFolder, PartialRecords, Records};
+use tollbook_audit::report::{CheckpointCoverage, Report};
+use tollbook_audit::tree::{Hash, Tree, leaf_hash};
+use tollbook_audit::verify::VerifyFailure;
 
 /// The records under the checkpoint that a verification accepted, each with its index, in order.
 ///
@@ -87,5 +85,5 @@ fn changed() -> io::Error {
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 pub(super) fn io_error(stop: VerifyFailure) -> io::Error {
-    io::Error::other(stop.0.1.to_string())
+    io::Error::other(stop.finding().to_string())
 }

@@ -1,30 +1,9 @@
 //! Formats text and numbers for display. Text comes from clients and servers, so it must not be
 //! able to control a terminal, a spreadsheet or a browser.
 
-use core::fmt::Write as _;
-use std::borrow::Cow;
-use std::format;
-use std::string::{String, ToString};
-
-use crate::encode::is_escaped;
-use crate::record::Micros;
-use crate::time::day_of;
-
-/// Escapes control characters and bidirectional marks, as records do.
-pub(super) fn clean(text: &str) -> Cow<'_, str> {
-    if !text.contains(is_escaped) {
-        return Cow::Borrowed(text);
-    }
-    let mut out = String::with_capacity(text.len() + 8);
-    for c in text.chars() {
-        if is_escaped(c) {
-            write!(out, "\\u{:04x}", u32::from(c)).unwrap_or_default();
-        } else {
-            out.push(c);
-        }
-    }
-    Cow::Owned(out)
-}
+pub(super) use tollbook_audit::quoting::clean;
+use tollbook_audit::record::Micros;
+use tollbook_audit::time::day_of;
 
 /// `1,234,567`
 pub(super) fn count(number: u64) -> String {

@@ -1,16 +1,15 @@
 //! Selects the records that a report covers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::string::String;
 
 use super::events::NotableEvent;
 use super::subject::EvidenceSubject;
 use super::{EvidenceQuery, each, parse};
-use crate::dir::LogFolder;
-use crate::read::fields::Fields;
-use crate::read::{RecordKind, RecordText, RecordView};
-use crate::record::Micros;
-use crate::users::{AmbiguousUser, UserDirectory};
+use tollbook_audit::dir::LogFolder;
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{RecordKind, RecordText, RecordView};
+use tollbook_audit::record::Micros;
+use tollbook_audit::users::{AmbiguousUser, UserDirectory};
 
 /// The filter of a report. Texts are escaped as in records, so they can be compared as bytes.
 #[derive(Clone, Debug)]
@@ -58,7 +57,7 @@ impl EvidenceScope {
             {
                 let fields = Fields::of(text);
                 if let Some((label, name)) = fields.text("label").zip(name)
-                    && crate::is_of_grant(&label.decode(), name)
+                    && tollbook_audit::is_of_grant(&label.decode(), name)
                 {
                     named.insert(grant.raw().into());
                 }

@@ -1,13 +1,11 @@
 //! Charts as inline SVG. The numbers also appear as text, so the report is complete without them.
 
-use std::format;
 use std::io::{self, Write};
-use std::string::String;
 
 use super::esc;
-use crate::evidence::show::plural;
-use crate::evidence::tally::{CallsByName, DecisionCounts, Timeline};
-use crate::evidence::time;
+use crate::show::plural;
+use crate::tally::{CallsByName, DecisionCounts, Timeline};
+use tollbook_audit::time;
 
 /// The most names that a chart shows.
 const NAMED_MAX: usize = 12;

@@ -1,7 +1,6 @@
 //! The plain text report.
 
 use std::io::{self, Write};
-use std::vec::Vec;
 
 use super::events::EventGroup;
 use super::row::{EvidenceRow, IntentFields, RowContent};
@@ -9,7 +8,7 @@ use super::show::{clean, count, plural};
 use super::summary::{SERVERS_MAX, SummaryPage, short_name};
 use super::tally::CallsByName;
 use super::{Evidence, order, time};
-use crate::read::{IntentDecision, RecordText};
+use tollbook_audit::read::{IntentDecision, RecordText};
 
 /// The most names that a list shows.
 const NAMED_MAX: usize = 20;
@@ -143,7 +142,7 @@ fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     writeln!(out, "    {}", clean(&facts.join("; ")))
 }
 
-fn facts_of(call: &IntentFields<'_>) -> Vec<std::string::String> {
+fn facts_of(call: &IntentFields<'_>) -> Vec<String> {
     let mut facts = Vec::new();
     let mut put = |name: &str, text: Option<&str>| {
         let text = text.filter(|text| !text.is_empty());

@@ -1,20 +1,17 @@
 //! The events that an auditor must know of before signing, because they can lose, stop or remove
 //! evidence, or change who vouches for it: recoveries, restores, locks, key changes and erasures.
 
-use std::borrow::{Cow, ToOwned};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::format;
-use std::string::String;
-use std::vec::Vec;
 
 use super::actors::{ActorNames, is_automatic};
 use super::show::{count, minute, plural, shortened};
-use crate::ARCHIVE_ACTOR;
-use crate::quoting::ReportJson;
-use crate::read::fields::Fields;
-use crate::read::{RecordKind, RecordText, RecordView};
-use crate::record::Micros;
-use crate::time::{self, day_of};
+use tollbook_audit::ARCHIVE_ACTOR;
+use tollbook_audit::quoting::ReportJson;
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{RecordKind, RecordText, RecordView};
+use tollbook_audit::record::Micros;
+use tollbook_audit::time::{self, day_of};
 
 /// The most events of one group on the page for signing.
 pub(super) const ON_PAGE_MAX: usize = 3;

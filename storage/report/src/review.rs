@@ -1,16 +1,13 @@
 //! The last access review in a report's period.
 
-use std::borrow::{Cow, ToOwned};
-use std::format;
-use std::string::String;
-use std::vec::Vec;
+use std::borrow::Cow;
 
 use super::show::{clean, count, plural};
-use crate::quoting::ReportJson;
-use crate::read::RecordText;
-use crate::read::fields::Fields;
-use crate::record::Micros;
-use crate::time;
+use tollbook_audit::quoting::ReportJson;
+use tollbook_audit::read::RecordText;
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::record::Micros;
+use tollbook_audit::time;
 
 const TOTALS: [&str; 4] = ["kept", "revoked", "not_revoked", "undecided"];
 

@@ -1,16 +1,13 @@
 //! A report as one JSON object. Texts are exact here, with the escapes of records.
 
-use std::format;
 use std::io::{self, Write};
-use std::string::{String, ToString};
-use std::vec::Vec;
 
 use super::row::{Cell, EvidenceRow};
 use super::summary::OversightTotals;
 use super::tally::{CallsByName, DecisionCounts, GrantTotals};
 use super::{Evidence, basis, order, recheck, time};
-use crate::quoting::ReportJson;
-use crate::read::RecordText;
+use tollbook_audit::quoting::ReportJson;
+use tollbook_audit::read::RecordText;
 
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let wanted = &evidence.wanted;

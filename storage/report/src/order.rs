@@ -7,15 +7,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::string::String;
-use std::vec::Vec;
 
 use blake3::Hasher;
 
 use super::approvers::RecentApprovers;
 use super::row::{EvidenceRow, OutcomeFields};
 use super::{CHANGED, Evidence, each, parse};
-use crate::read::{IntentDecision, RecordView};
+use tollbook_audit::read::{IntentDecision, RecordView};
 
 /// The receiver of report rows.
 pub(super) type Sink<'s> = dyn FnMut(&EvidenceRow<'_>) -> io::Result<()> + 's;
@@ -130,7 +128,7 @@ impl RowQueue<'_> {
             if row.label.is_none()
                 && let Some(grant) = &row.grant
             {
-                let label = self.evidence.tally.label(&crate::quoting::shown(grant));
+                let label = self.evidence.tally.label(&tollbook_audit::quoting::shown(grant));
                 row.label = label.map(Into::into);
             }
             sink(&row)?;

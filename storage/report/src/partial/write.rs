@@ -1,29 +1,27 @@
 //! Writes the records of a partial export and their proof. The first pass finds the objects that
 //! the selected calls refer to, and the second pass writes.
 
-use std::borrow::ToOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::Path;
-use std::string::String;
 
-use crate::dir::partial::links::{
+use crate::subject::EvidenceSubject;
+use crate::{CHANGED, SignedRecords, each, parse};
+use tollbook_audit::dir::partial::links::{
     GrantNames, RecordLink, Referent, counts, is_about_user, is_timeless, referents,
 };
-use crate::dir::{self, VerifyOptions, read_checkpoint};
-use crate::evidence::subject::EvidenceSubject;
-use crate::evidence::{CHANGED, SignedRecords, each, parse};
-use crate::layout::{CHECKPOINT, CHECKPOINTS, note_name};
-use crate::partial::PartialSelection;
-use crate::partial::gaps::GapRoots;
-use crate::read::fields::Fields;
-use crate::read::{IntentDecision, RecordKind, RecordView};
-use crate::report::{CheckpointCoverage, Report};
-use crate::tree::leaf_hash;
+use tollbook_audit::dir::{self, VerifyOptions, read_checkpoint};
+use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, note_name};
+use tollbook_audit::partial::PartialSelection;
+use tollbook_audit::partial::gaps::GapRoots;
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{IntentDecision, RecordKind, RecordView};
+use tollbook_audit::report::{CheckpointCoverage, Report};
+use tollbook_audit::tree::leaf_hash;
 
 /// Decides which records are exported.
 #[derive(Debug)]
-pub(in crate::evidence) struct PartialPlan<'s> {
+pub(crate) struct PartialPlan<'s> {
     selection: &'s PartialSelection,
     subject: &'s EvidenceSubject,
     /// The objects that the calls of the period refer to.
@@ -41,7 +39,7 @@ pub(in crate::evidence) struct PartialPlan<'s> {
 
 impl<'s> PartialPlan<'s> {
     /// `source` is the verification of the log in `dir`.
-    pub(in crate::evidence) fn new(
+    pub(crate) fn new(
         dir: &Path,
         selection: &'s PartialSelection,
         subject: &'s EvidenceSubject,
@@ -83,7 +81,7 @@ impl<'s> PartialPlan<'s> {
         })
     }
 
-    pub(in crate::evidence) fn write(
+    pub(crate) fn write(
         mut self,
         dir: &Path,
         source: &Report,
@@ -185,7 +183,7 @@ const fn signed_size(report: &Report) -> u64 {
 }
 
 /// The signed checkpoint that the verification of the log accepted.
-pub(in crate::evidence) fn checkpoint_of(
+pub(crate) fn checkpoint_of(
     dir: &Path,
     source: &Report,
     options: &VerifyOptions,

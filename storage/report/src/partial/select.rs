@@ -1,20 +1,17 @@
 //! Describes the grants of a partial export in terms that its verifier can check.
 
-use std::borrow::ToOwned;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::string::String;
-use std::vec::Vec;
 
-use crate::evidence::subject::EvidenceSubject;
-use crate::evidence::{EvidenceQuery, ExportError, each};
-use crate::partial::PartialSelection;
-use crate::user_names::is_same_user;
-use crate::users::UserDirectory;
+use crate::subject::EvidenceSubject;
+use crate::{EvidenceQuery, ExportError, each};
+use tollbook_audit::is_same_user;
+use tollbook_audit::partial::PartialSelection;
+use tollbook_audit::users::UserDirectory;
 
 /// Reads the whole log, because a grant may have been created long before the period.
-pub(in crate::evidence) fn select(
+pub(crate) fn select(
     dir: &Path,
     wanted: &EvidenceQuery,
 ) -> io::Result<Result<(PartialSelection, EvidenceSubject), ExportError>> {

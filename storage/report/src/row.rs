@@ -1,18 +1,14 @@
 //! One row of a report: a call with its outcome, or a one-sentence description of another record.
 
 use std::borrow::Cow;
-use std::format;
-use std::string::{String, ToString};
-use std::vec;
-use std::vec::Vec;
 
 use super::actors::{ActorNames, ActorType};
 use super::events::NotableEvent;
 use super::show;
 use super::tally::CountedDecision;
-use crate::read::fields::Fields;
-use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
-use crate::record::{HOOK_CAUSE, Micros, NOT_REPORTED_CAUSE};
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{IntentDecision, RecordKind, RecordText, RecordView};
+use tollbook_audit::record::{HOOK_CAUSE, Micros, NOT_REPORTED_CAUSE};
 
 /// Columns of a table of rows, in order.
 pub(super) const COLUMNS: [&str; 33] = [

@@ -1,11 +1,8 @@
 //! The first pass: computes a report's totals and finds the calls whose outcome comes late.
 
-use core::ops::Range;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::format;
-use std::string::String;
-use std::vec::Vec;
+use std::ops::Range;
 
 use blake3::Hasher;
 
@@ -16,9 +13,9 @@ use super::row::OutcomeFields;
 use super::scope::EvidenceScope;
 use super::show::{count, plural};
 use super::summary::OversightTotals;
-use crate::read::fields::Fields;
-use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
-use crate::record::Micros;
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{IntentDecision, RecordKind, RecordText, RecordView};
+use tollbook_audit::record::Micros;
 
 /// The most bytes of records that the second pass queues while it waits for an outcome. The first
 /// pass saves the outcomes that are further away.
@@ -246,7 +243,7 @@ impl EvidenceTotals {
 
     /// Call after the last record, to mark the open calls as having no outcome.
     pub(super) fn finish(&mut self) {
-        for open in core::mem::take(&mut self.open).into_values() {
+        for open in std::mem::take(&mut self.open).into_values() {
             self.stop_waiting(open);
         }
     }
@@ -336,7 +333,7 @@ impl EvidenceTotals {
         match verdict {
             CountedDecision::Ask => {}
             CountedDecision::Deny => {
-                self.rules.add(text("rule").unwrap_or_default().into_owned(), verdict)
+                self.rules.add(text("rule").unwrap_or_default().into_owned(), verdict);
             }
             CountedDecision::Allow => {
                 let open = UnendedIntent { index, bytes: self.bytes, not_reported: None };
@@ -371,7 +368,7 @@ impl CallsByName {
         let named = self.named.iter();
         let mut named: Vec<(&str, DecisionCounts)> =
             named.map(|(name, of)| (name.as_str(), *of)).collect();
-        named.sort_by_key(|(_, calls)| core::cmp::Reverse(calls.total()));
+        named.sort_by_key(|(_, calls)| std::cmp::Reverse(calls.total()));
         let mut others = self.others;
         let rest = named.iter().skip(limit);
         rest.for_each(|(_, calls)| others.join(*calls));
@@ -412,7 +409,7 @@ impl Timeline {
             let former = self.step_us();
             self.step += 1;
             let step = self.step_us();
-            for (at, calls) in core::mem::take(&mut self.bars) {
+            for (at, calls) in std::mem::take(&mut self.bars) {
                 let at = at.saturating_mul(former) / step;
                 self.bars.entry(at).or_default().join(calls);
             }

@@ -4,10 +4,7 @@
 //! To prevent formula injection, a text that could be a formula is prefixed with an apostrophe.
 
 use std::borrow::Cow;
-use std::format;
 use std::io::{self, Write};
-use std::string::{String, ToString};
-use std::vec::Vec;
 
 use super::row::{COLUMNS, Cell};
 use super::show::clean;
@@ -42,7 +39,7 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     }
     for (grant, ledger) in &evidence.tally.grants {
         let mut cells = said("grant", ledger.sentence()).to_vec();
-        cells.push(("grant", Cell::Text(crate::read::RecordText(grant).decode())));
+        cells.push(("grant", Cell::Text(tollbook_audit::read::RecordText(grant).decode())));
         let label = ledger.label.as_deref();
         cells.extend(label.map(|label| ("label", Cell::Text(label.into()))));
         line(out, &cells)?;

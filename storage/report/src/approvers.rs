@@ -1,12 +1,9 @@
 //! Finds the approvers of a call, whose `approval` records precede the call's own.
 
-use std::borrow::ToOwned;
 use std::collections::BTreeMap;
-use std::string::String;
-use std::vec::Vec;
 
-use crate::read::fields::Fields;
-use crate::read::{IntentDecision, RecordKind, RecordText, RecordView};
+use tollbook_audit::read::fields::Fields;
+use tollbook_audit::read::{IntentDecision, RecordKind, RecordText, RecordView};
 
 /// A request is remembered until at least this many later ones were approved.
 const REQUESTS_MAX: usize = 50_000;
@@ -53,7 +50,7 @@ impl RecentApprovers {
             request.names.push(name);
         }
         if self.newer.len() == REQUESTS_MAX {
-            self.older = core::mem::take(&mut self.newer);
+            self.older = std::mem::take(&mut self.newer);
         }
         self.newer.insert(key, request);
     }

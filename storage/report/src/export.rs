@@ -1,32 +1,26 @@
 //! The evidence export: a directory with everything needed to verify the audit log elsewhere, or
 //! the records of some grants, and instructions.
 
-use core::fmt;
-use std::borrow::ToOwned;
-use std::boxed::Box;
 use std::collections::{BTreeMap, BTreeSet};
-use std::format;
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::string::String;
-use std::vec;
-use std::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
 use super::partial::{PartialPlan, checkpoint_of, select};
 use super::show::clean;
 use super::{Evidence, EvidenceQuery, Format, RecheckSummary, report};
-use crate::dir::{self, VerifyOptions, list, log_dir, open_file, trust_path};
-use crate::hex;
-use crate::layout::{
+use tollbook_audit::dir::{self, VerifyOptions, list, log_dir, open_file, trust_path};
+use tollbook_audit::hex;
+use tollbook_audit::layout::{
     CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, parse_note_name, segment_name,
 };
-use crate::partial::{PARTIAL, PROOF, PartialSelection, RECORDS, SELECTION};
-use crate::quoting::shown;
-use crate::report::Report;
-use crate::users::AmbiguousUser;
+use tollbook_audit::partial::{PARTIAL, PROOF, PartialSelection, RECORDS, SELECTION};
+use tollbook_audit::quoting::shown;
+use tollbook_audit::report::Report;
+use tollbook_audit::users::AmbiguousUser;
 
 /// The file of an export that holds the calls' payloads, encrypted to the auditor.
 pub const PAYLOADS_FILE: &str = "payloads.jsonl.age";
@@ -121,8 +115,8 @@ impl fmt::Display for ExportError {
     }
 }
 
-impl core::error::Error for ExportError {
-    fn source(&self) -> Option<&(dyn core::error::Error + 'static)> {
+impl std::error::Error for ExportError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Io { source, .. } => Some(source),
             Self::Ambiguous(_)
@@ -410,7 +404,7 @@ impl ExportFolder {
 
     /// Writes the checksums, then syncs the folders, so that a crash cannot lose the files.
     fn finish(mut self) -> Result<(), ExportError> {
-        let sums = core::mem::take(&mut self.sums);
+        let sums = std::mem::take(&mut self.sums);
         let lines = sums.iter().map(|(name, sum)| format!("{sum}  {name}\n"));
         let lines: String = lines.collect();
         self.write("SHA256SUMS", |out| out.write_all(lines.as_bytes()))?;

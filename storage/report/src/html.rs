@@ -4,15 +4,13 @@
 mod chart;
 mod summary;
 
-use std::format;
 use std::io::{self, Write};
-use std::string::String;
 
 use super::events::EventGroup;
 use super::row::{EvidenceRow, IntentFields, RowContent};
 use super::show::{clean, count, plural, span};
 use super::{Evidence, basis, order, time};
-use crate::read::RecordText;
+use tollbook_audit::read::RecordText;
 
 const STYLE: &str = include_str!("page.css");
 
