@@ -19,6 +19,7 @@ pub mod ingress;
 mod inspect;
 mod inventory;
 pub mod known;
+pub mod limits;
 pub mod listen;
 mod locks;
 pub mod maintenance;
@@ -43,5 +44,4 @@ mod trace;
 
 pub use self::answer::receipt::{RECEIPT_TYPE, ReceiptClaims};
 
-pub use tollbook_limits as limits;
 pub use tollbook_tokens::token;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::shares::{Party, Share, Shares};
+use crate::limits::shares::{Party, Share, Shares};
 
 /// The limit on calls covers a body of this size, so large bodies never displace it.
 const UNCOUNTED_BYTES: usize = 16 << 10;
@@ -72,7 +72,7 @@ impl Drop for BodyMemory {
 
 #[cfg(test)]
 mod tests {
-    use tollbook_commands::command::UserId;
+    use tollbook_state::command::UserId;
 
     use super::*;
 

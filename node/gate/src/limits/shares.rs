@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use tollbook_commands::command::{GrantId, ServerId, UserId};
+use tollbook_state::command::{GrantId, ServerId, UserId};
 
 /// While places are scarce, a party may hold only this fraction of those that are free. However
 /// many busy parties there are, each therefore leaves most of the rest to others.

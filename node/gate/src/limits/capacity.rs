@@ -10,12 +10,12 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
-use tollbook_commands::command::ServerId;
+use tollbook_state::command::ServerId;
 
-use crate::bodies::BodyBudget;
-use crate::resources::NodeResources;
-use crate::shares::{Party, Share, Shares};
-use crate::{BodyMemory, Limits};
+use crate::limits::bodies::BodyBudget;
+use crate::limits::resources::NodeResources;
+use crate::limits::shares::{Party, Share, Shares};
+use crate::limits::{BodyMemory, Limits};
 
 /// Up to this many calls in flight, all slots are open to anyone.
 const UNRESERVED_CALLS: usize = 4096;
@@ -141,7 +141,7 @@ impl Capacity {
 mod tests {
     use futures_util::FutureExt as _;
     use tokio::sync::OwnedSemaphorePermit;
-    use tollbook_commands::command::UserId;
+    use tollbook_state::command::UserId;
 
     use super::*;
 
