@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_gate::scenario::{ScenarioCallResult, ScenarioGateway};
+use tollbook::scenario::{ScenarioCallResult, ScenarioGateway};
 use tollbook_state::command::OnChange;
 
 use super::machine;

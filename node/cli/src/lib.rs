@@ -8,6 +8,7 @@ pub mod demo;
 pub mod dev;
 pub mod dev_gateway;
 mod sample_workload;
+pub mod scenario;
 pub mod serve;
 
 pub use tollbook_connect::client;

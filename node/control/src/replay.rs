@@ -3,6 +3,7 @@
 //! Rate limits depend on all calls in order, so one node runs the whole replay.
 
 pub mod arguments;
+mod evaluate;
 mod files;
 pub mod report;
 pub mod shadow;
@@ -16,13 +17,13 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::replay::evaluate::{RecordedCall, Replayer};
 use tollbook_audit::commitment::{ARGUMENTS, Openings, commit};
 use tollbook_audit::dir::Records;
 use tollbook_audit::payload::{PayloadFiles, reference_in};
 use tollbook_audit::record::PayloadRef;
 use tollbook_audit::{Head, Micros, hex, unhex};
 use tollbook_gate::commitments::day_of;
-use tollbook_gate::replay::{RecordedCall, Replayer};
 use tollbook_policy::Policy;
 use tollbook_state::command::{CallId, CaptureLevel, GrantId};
 

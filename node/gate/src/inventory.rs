@@ -20,18 +20,18 @@ use crate::gateway::Gateway;
 
 /// The position of a page in a paginated list.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct PageExtent {
+pub struct PageExtent {
     pub(crate) is_first: bool,
     pub(crate) is_last: bool,
 }
 
 impl PageExtent {
-    pub(crate) const WHOLE: Self = Self { is_first: true, is_last: true };
+    pub const WHOLE: Self = Self { is_first: true, is_last: true };
 }
 
 /// One tool in a server's list.
 #[derive(Debug)]
-pub(crate) struct ListedTool {
+pub struct ListedTool {
     pub(crate) name: String,
     pub(crate) hash: [u8; 32],
     pub(crate) shape: [u8; 32],
@@ -43,7 +43,7 @@ pub(crate) struct ListedTool {
 }
 
 impl ListedTool {
-    pub(crate) fn read(text: String) -> Option<Self> {
+    pub fn read(text: String) -> Option<Self> {
         let definition = ToolDefinition::read(text)?;
         Some(Self {
             name: definition.name().into_owned(),
@@ -59,7 +59,7 @@ impl ListedTool {
     /// The stored definitions that may be equivalent, accepted ones first. Before that, it goes
     /// back to the hash without client directives if the cluster or a pin from a file knows only
     /// that.
-    pub(crate) fn candidates(&mut self, state: &State, server: ServerId) -> Vec<Definition> {
+    pub fn candidates(&mut self, state: &State, server: ServerId) -> Vec<Definition> {
         let tool = state.tool(server, &self.name);
         let stored = || tool.into_iter().flat_map(|tool| state.definitions_of(tool));
         let is_pinned =
@@ -86,7 +86,7 @@ impl ListedTool {
 
     /// Replaces this tool by an equivalent stored definition, if any, so that pins keep their
     /// hashes. A list for a client without MCP Apps may lack directives that others get.
-    pub(crate) fn adopt(&mut self, stored: Vec<Definition>, has_apps: bool) {
+    pub fn adopt(&mut self, stored: Vec<Definition>, has_apps: bool) {
         if stored.is_empty() {
             return;
         }
@@ -115,7 +115,8 @@ impl ListedTool {
 }
 
 /// The differences between a page and the inventory. Cheap to compute while the state is locked.
-pub(crate) struct Difference<'t> {
+#[derive(Debug)]
+pub struct Difference<'t> {
     listing: Listing,
     caller: Option<ListCaller>,
     changed: Vec<&'t ListedTool>,
@@ -125,7 +126,7 @@ pub(crate) struct Difference<'t> {
 impl<'t> Difference<'t> {
     /// Returns `None` if there is nothing to record. Without a grant, the list is the gateway's
     /// own.
-    pub(crate) fn of(
+    pub fn of(
         state: &State,
         server: ServerId,
         page: &'t [ListedTool],
@@ -174,7 +175,7 @@ impl<'t> Difference<'t> {
     }
 
     /// Scans the changed tools for findings, which takes as long as compiling their schemas.
-    pub(crate) fn into_command(mut self) -> ToolCommand {
+    pub fn into_command(mut self) -> ToolCommand {
         self.listing.tools = self.examiner.examine_all(&self.changed);
         match self.caller {
             Some(caller) => ToolCommand::ListedTo(self.listing, caller),

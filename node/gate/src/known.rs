@@ -2,8 +2,8 @@
 //! supplies, and those that a result adds.
 
 mod keys;
-pub(crate) mod learn;
-pub(crate) mod lookup;
+pub mod learn;
+pub mod lookup;
 mod new_values;
 pub(crate) mod supplied;
 

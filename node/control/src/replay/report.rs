@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use tollbook_gate::replay::{DraftDecision, RecordedCall};
+use crate::replay::evaluate::{DraftDecision, RecordedCall};
 
 const NEWEST_MAX: usize = 300;
 

@@ -7,9 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use crate::replay::evaluate::{RecordedCall, Replayer};
 use tollbook_audit::dir::Records;
 use tollbook_audit::{Head, Micros};
-use tollbook_gate::replay::{RecordedCall, Replayer};
 use tollbook_policy::Policy;
 use tollbook_state::ShadowPolicy;
 

@@ -114,7 +114,7 @@ fn passed_headers<'a>(grant: &'a Grant, call: &'a Call) -> Vec<(&'a str, &'a [u8
 
 /// The texts for approvers: the arguments, the other parameters with the headers, and any new
 /// values. `None` if one is too large to show in full.
-pub(crate) fn shown_parts(
+pub fn shown_parts(
     params: Value<'_>,
     headers: &[(&str, &[u8])],
     new: &[NewValue],

@@ -22,14 +22,14 @@ use crate::known::lookup::SetLookup;
 
 /// The policy's decision on one call.
 #[derive(Debug)]
-pub(crate) struct CallDecision {
+pub struct CallDecision {
     /// Private, so that an allow can be built only from a permit.
     decision: Decision,
     /// The hash of the tool definition that the call was evaluated against.
     pub(crate) definition: Option<[u8; 32]>,
     /// `None` under a policy without tool control, unless the tool is quarantined.
     pub(crate) controls: Option<Box<AdmissionControls>>,
-    pub(crate) unrecorded: Option<Box<UnrecordedTexts>>,
+    pub unrecorded: Option<Box<UnrecordedTexts>>,
     details: Option<Box<RuleDetails>>,
 }
 
@@ -60,9 +60,9 @@ fn options_of(rule: &Deferred) -> Option<RuleOptions> {
 
 /// What only the agent is told of a denial, because it can have data from the call.
 #[derive(Debug, Default)]
-pub(crate) struct UnrecordedTexts {
+pub struct UnrecordedTexts {
     /// Replaces the recorded message.
-    pub(crate) message: Option<String>,
+    pub message: Option<String>,
     /// Names the arguments to drop or add.
     pub(crate) hint: Option<String>,
     /// The offending part of a statement or command, for each rule that may deny the call.
@@ -70,7 +70,7 @@ pub(crate) struct UnrecordedTexts {
 }
 
 impl CallDecision {
-    pub(crate) fn of_tool(
+    pub fn of_tool(
         policy: &Policy,
         tool: &str,
         arguments: Option<Value<'_>>,
@@ -138,7 +138,7 @@ impl CallDecision {
 
     /// Drops the deferred rules whose values are all known. A call whose request was decided keeps
     /// that request's rules, so that it uses its approval up, or stays rejected.
-    pub(crate) fn look_up(
+    pub fn look_up(
         &mut self,
         (state, now): (&State, Micros),
         (grant, lookup): (GrantId, &SetLookup),
@@ -166,7 +166,7 @@ impl CallDecision {
     }
 
     /// The unknown values of the rules that ask for approval in this state. `None` if none asks.
-    pub(crate) fn asks(&self, state: &State, grant: &GrantId) -> Option<Vec<NewValue>> {
+    pub fn asks(&self, state: &State, grant: &GrantId) -> Option<Vec<NewValue>> {
         let mut matching = state.matching_rules(grant, &self.controls.as_ref()?.open, &[]);
         matching.retain(|rule| {
             let limit = self.options().find(|it| it.rule == rule.rule).and_then(|it| it.limit);
@@ -186,7 +186,7 @@ impl CallDecision {
     }
 
     /// The intent's fields for the options of this call's rules.
-    pub(crate) fn option_fields(&self, call: CallId) -> impl Iterator<Item = IntentField> {
+    pub fn option_fields(&self, call: CallId) -> impl Iterator<Item = IntentField> {
         self.options().map(move |options| IntentField::Rule(call, *options))
     }
 
@@ -217,7 +217,7 @@ impl CallDecision {
     }
 
     /// The rules of the policy's `auto_lock` that this call may set off.
-    pub(crate) fn auto_locks<'a>(
+    pub fn auto_locks<'a>(
         &'a self,
         policy: &'a Policy,
         call: CallId,
@@ -246,7 +246,7 @@ impl CallDecision {
         Self { decision, definition: None, controls: None, unrecorded: None, details: None }
     }
 
-    pub(crate) fn controls(&mut self) -> &mut AdmissionControls {
+    pub fn controls(&mut self) -> &mut AdmissionControls {
         self.controls.get_or_insert_default()
     }
 
@@ -254,7 +254,7 @@ impl CallDecision {
         matches!(self.decision, Decision::Allow { .. })
     }
 
-    pub(crate) fn into_decision(self) -> Decision {
+    pub fn into_decision(self) -> Decision {
         self.decision
     }
 }

@@ -18,17 +18,17 @@ const COMPILED_BYTES_MAX: usize = 256 << 20;
 
 /// A tool's pinning state in its server's inventory.
 #[derive(Debug)]
-pub(crate) struct PinnedTool {
-    pub(crate) state: ToolState,
+pub struct PinnedTool {
+    pub state: ToolState,
     /// Hash of its accepted definition.
-    pub(crate) hash: Option<[u8; 32]>,
+    pub hash: Option<[u8; 32]>,
     /// The compiled definition, if the call needs it.
-    pub(crate) compiled: Option<Arc<CompiledTool>>,
+    pub compiled: Option<Arc<CompiledTool>>,
 }
 
 /// A tool definition, compiled for evaluating calls.
 #[derive(Debug)]
-pub(crate) struct CompiledTool {
+pub struct CompiledTool {
     schema: Option<Schema>,
     pub(crate) headers: ParamHeaders,
     bytes: usize,
@@ -55,7 +55,7 @@ impl PinnedTool {
 }
 
 impl CompiledTool {
-    pub(crate) fn new(definition: String) -> Self {
+    pub fn new(definition: String) -> Self {
         let mut bytes = definition.len();
         let definition = ToolDefinition::read(definition);
         let schema = definition.as_ref().and_then(ToolDefinition::input_schema);

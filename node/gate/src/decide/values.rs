@@ -28,7 +28,7 @@ impl From<ValueKeyError> for Refusal {
 
 /// The kinds of values that results can add to the sets of a grant's user. The other grants count
 /// too, because an agent could save a draft with one and list it with another.
-pub(crate) fn learned_kinds(
+pub fn learned_kinds(
     state: &State,
     grant: &GrantId,
     mut add_kinds_of: impl FnMut(&str, &mut BTreeSet<ValueKind>),

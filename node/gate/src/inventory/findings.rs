@@ -20,6 +20,7 @@ const PREFIXES_MAX: usize = 2;
 const NOTE_CHARS_MAX: usize = 170;
 
 /// A tool that another one could be mistaken for.
+#[derive(Debug)]
 struct Neighbour {
     name: String,
     hash: [u8; 32],
@@ -52,6 +53,7 @@ impl Neighbour {
 }
 
 /// Examines the changed tools of one list.
+#[derive(Debug)]
 pub(super) struct Examiner {
     neighbours: Vec<Neighbour>,
     /// Indexes into `neighbours`, by each lookalike key of their names.

@@ -72,7 +72,7 @@ impl ValueKeys {
 #[derive(Clone)]
 pub struct ValueKey {
     pub holder: SetHolder,
-    pub(crate) stored: HolderKey,
+    pub stored: HolderKey,
     secret: PayloadSecret,
     hashing: Zeroizing<[u8; 32]>,
 }
@@ -84,7 +84,7 @@ impl fmt::Debug for ValueKey {
 }
 
 impl ValueKey {
-    pub(crate) fn new(holder: SetHolder, secret: PayloadSecret, bytes: [u8; 32]) -> Self {
+    pub fn new(holder: SetHolder, secret: PayloadSecret, bytes: [u8; 32]) -> Self {
         let sealed = SealedDayKey { generation: secret.generation, bytes };
         let mut key = Self::derive(holder, HolderKey { id: [0; 16], sealed }, secret);
         key.stored.id = value_key_id(&key.hashing);

@@ -18,7 +18,7 @@ const LEARNED_MAX: usize = 250;
 
 /// A response of a tool that has `remember`.
 #[derive(Debug)]
-pub(crate) struct TrustedResponse {
+pub struct TrustedResponse {
     policy: Arc<Policy>,
     tool: SmolStr,
     received: Bytes,
@@ -26,7 +26,8 @@ pub(crate) struct TrustedResponse {
 }
 
 /// The values of one trusted field.
-pub(crate) struct FieldValues {
+#[expect(missing_debug_implementations, reason = "its values must not reach a log")]
+pub struct FieldValues {
     policy: PolicyDigest,
     set: SetDefinition,
     values: Vec<(String, ValueHash, ValueFingerprint)>,
@@ -34,7 +35,7 @@ pub(crate) struct FieldValues {
 
 impl TrustedResponse {
     /// `None` if the response was blocked.
-    pub(crate) fn of(
+    pub fn of(
         policy: &Arc<Policy>,
         tool: &str,
         received: &Bytes,
@@ -53,7 +54,7 @@ impl TrustedResponse {
         })
     }
 
-    pub(crate) fn fields(&self, key: &ValueKey, owner: Option<&str>) -> Vec<FieldValues> {
+    pub fn fields(&self, key: &ValueKey, owner: Option<&str>) -> Vec<FieldValues> {
         let read = |message: &[u8]| self.policy.trusted_values(&self.tool, message, owner);
         let mut fields = read(&self.received);
         // A value must be in both: a redaction can remove it, or make a forged row pass the filter.
@@ -81,7 +82,7 @@ impl TrustedResponse {
 
 impl FieldValues {
     /// `None` if the set would not change, so that reading the same data again costs no commit.
-    pub(crate) fn command(
+    pub fn command(
         &self,
         state: &State,
         key: &ValueKey,

@@ -9,9 +9,9 @@ use super::keys::{ValueKey, ValueKeyError, ValueKeys};
 
 /// The keys of the sets that one grant can test. A holder without a key has no values.
 #[derive(Debug, Default)]
-pub(crate) struct SetLookup {
-    pub(crate) own: Option<ValueKey>,
-    pub(crate) shared: Option<ValueKey>,
+pub struct SetLookup {
+    pub own: Option<ValueKey>,
+    pub shared: Option<ValueKey>,
 }
 
 impl ValueKeys {
@@ -32,7 +32,7 @@ impl ValueKeys {
     }
 
     /// Whether all of a test's values are in their sets now, for decisions that are not enforced.
-    pub(crate) fn knows_all(&self, grant: &GrantId, test: &ValueTest) -> bool {
+    pub fn knows_all(&self, grant: &GrantId, test: &ValueTest) -> bool {
         let (lookup, mut test) =
             (self.lookup(grant, test.sets.iter()).unwrap_or_default(), test.clone());
         let now = self.replica.now();

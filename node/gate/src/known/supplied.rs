@@ -43,7 +43,7 @@ impl ValueKey {
 
     /// The fingerprints of everything in `params` that a server could store as a value of one of
     /// these kinds. There is at most one for each word of the filter.
-    pub(crate) fn supplied<'d>(
+    pub fn supplied<'d>(
         &self,
         kinds: &BTreeSet<ValueKind>,
         params: impl Iterator<Item = Value<'d>>,
@@ -140,7 +140,7 @@ fn candidates(kind: ValueKind, text: &str, visit: &mut dyn FnMut(&str)) {
         }
         ValueKind::Email => {}
         ValueKind::Host => {
-            words(".-").filter(|it| it.trim_matches('.').contains('.')).for_each(visit)
+            words(".-").filter(|it| it.trim_matches('.').contains('.')).for_each(visit);
         }
         ValueKind::Account | ValueKind::Id => {
             // Every word and clause of a long text would soon fill the filter.

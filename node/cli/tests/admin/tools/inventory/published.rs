@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use tollbook_gate::scenario::{Effect, ScenarioCallResult, ScenarioGateway};
+use tollbook::scenario::{Effect, ScenarioCallResult, ScenarioGateway};
 use tollbook_policy::json::{Json, ProfileLimits, parse_any_numbers};
 use tollbook_state::command::OnChange;
 

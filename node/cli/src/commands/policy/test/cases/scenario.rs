@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::scenario::{Effect, ScenarioCallResult, ScenarioDecision, ScenarioGateway};
 use tollbook_api::OnChange;
 use tollbook_base::units::read_duration;
-use tollbook_gate::scenario::{Effect, ScenarioCallResult, ScenarioDecision, ScenarioGateway};
 use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{Delivery, ToolDefinition, load};
 

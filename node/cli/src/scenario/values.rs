@@ -7,12 +7,12 @@ use tollbook_policy::{Delivery, Policy};
 use tollbook_state::command::{CallId, GrantId, KnownCommand, SetHolder, ValueSource, ValueUse};
 
 use super::{ACTOR, Effect, ScenarioGateway, id_of};
-use crate::decide::ruling::CallDecision;
-use crate::decide::values::learned_kinds;
-use crate::known::ValueKey;
-use crate::known::learn::TrustedResponse;
-use crate::known::lookup::SetLookup;
-use crate::payload::PayloadSecret;
+use tollbook_gate::decide::ruling::CallDecision;
+use tollbook_gate::decide::values::learned_kinds;
+use tollbook_gate::known::ValueKey;
+use tollbook_gate::known::learn::TrustedResponse;
+use tollbook_gate::known::lookup::SetLookup;
+use tollbook_gate::payload::PayloadSecret;
 
 impl ScenarioGateway {
     fn key(&mut self, holder: SetHolder) -> ValueKey {

@@ -18,20 +18,20 @@ use tollbook_state::command::{GrantId, Micros, ServerId};
 
 use self::limits::{LimitReplay, Room};
 use self::locks::LockReplay;
-use crate::known::ValueKeys;
+use tollbook_gate::known::ValueKeys;
 
 /// The fields of an intent or an outcome that a replay reads.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct RecordedCall {
-    pub call: String,
-    pub t: u64,
-    pub node: u32,
-    pub grant: String,
-    pub label: String,
-    pub tool: Option<String>,
-    pub rule: Option<String>,
-    pub commitments: Vec<(String, String)>,
+pub(super) struct RecordedCall {
+    pub(super) call: String,
+    pub(super) t: u64,
+    pub(super) node: u32,
+    pub(super) grant: String,
+    pub(super) label: String,
+    pub(super) tool: Option<String>,
+    pub(super) rule: Option<String>,
+    pub(super) commitments: Vec<(String, String)>,
     policy: Option<RecordedPolicy>,
     owner: Option<String>,
     server: String,
@@ -44,7 +44,7 @@ pub struct RecordedCall {
     resumes: Option<String>,
     status: Option<String>,
     payload_missing: Option<String>,
-    pub method: String,
+    pub(super) method: String,
     reason: Option<String>,
     request: Option<String>,
     shadow: Option<String>,
@@ -66,12 +66,12 @@ struct RecordedCharge {
 
 impl RecordedCall {
     /// Whether this is a tool call that was evaluated by the policy `name`.
-    pub fn is_under(&self, name: &str) -> bool {
+    pub(super) fn is_under(&self, name: &str) -> bool {
         self.tool.is_some() && self.names_policy(name)
     }
 
     /// Whether this call, of any method, was evaluated by the policy `name`.
-    pub fn names_policy(&self, name: &str) -> bool {
+    pub(super) fn names_policy(&self, name: &str) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.name == name)
     }
 
@@ -80,7 +80,7 @@ impl RecordedCall {
     }
 
     /// `allow`, `deny`, or `ask` if the call needed approval, whether or not it had it.
-    pub fn decision(&self) -> &'static str {
+    pub(super) fn decision(&self) -> &'static str {
         match (&self.rule, self.reason.as_deref()) {
             (None, _) if self.request.is_none() => "allow",
             (None, _) | (Some(_), Some("ask" | "refused")) => "ask",
@@ -91,7 +91,7 @@ impl RecordedCall {
 
 /// A draft policy's decision on a recorded call.
 #[derive(Debug, PartialEq, Eq)]
-pub enum DraftDecision {
+pub(super) enum DraftDecision {
     /// The draft allows the call.
     Passes,
     /// This rule denies it.
@@ -102,7 +102,7 @@ pub enum DraftDecision {
 
 /// Replays calls against one draft, and tracks their use of its rate limits and quotas.
 #[derive(Debug)]
-pub struct Replayer<'p> {
+pub(super) struct Replayer<'p> {
     draft: &'p Policy,
     keys: ValueKeys,
     recount: LimitReplay<'p>,
@@ -113,7 +113,7 @@ pub struct Replayer<'p> {
 
 impl<'p> Replayer<'p> {
     /// All counters begin at 0.
-    pub fn new(draft: &'p Policy, keys: ValueKeys) -> Self {
+    pub(super) fn new(draft: &'p Policy, keys: ValueKeys) -> Self {
         Self {
             draft,
             keys,
@@ -124,22 +124,22 @@ impl<'p> Replayer<'p> {
     }
 
     /// The time from which calls must be replayed for the counters to be correct at `since`.
-    pub fn begins(&self, since: Micros) -> Micros {
+    pub(super) fn begins(&self, since: Micros) -> Micros {
         self.recount.begins(since)
     }
 
     /// The number of locks that the draft would have placed so far.
-    pub const fn locks_placed(&self) -> u64 {
+    pub(super) const fn locks_placed(&self) -> u64 {
         self.locks.placed
     }
 
     /// Takes note of an outcome, or of a call under another policy, which may share a counter.
-    pub fn observe(&mut self, record: &RecordedCall) {
+    pub(super) fn observe(&mut self, record: &RecordedCall) {
         self.recount.observe(record);
     }
 
     /// Evaluates the next call. `kept` has its arguments, if they match its commitment.
-    pub fn evaluate(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftDecision {
+    pub(super) fn evaluate(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftDecision {
         let (draft, tool) = (self.draft, call.tool.as_deref().unwrap_or_default());
         if let Some(rule) = self.locks.denies(draft, call) {
             return DraftDecision::Denied(rule);
@@ -192,7 +192,7 @@ impl<'p> Replayer<'p> {
 
     /// Takes the next call's recorded shadow decision, and counts the limits of the draft, which is
     /// that shadow. Gives the decision and its rule; none if the shadow did not evaluate the call.
-    pub fn shadowed(&mut self, call: &RecordedCall) -> Option<(String, Option<String>)> {
+    pub(super) fn shadowed(&mut self, call: &RecordedCall) -> Option<(String, Option<String>)> {
         if let Some(rule) = self.locks.denies(self.draft, call) {
             return Some(("deny".to_owned(), Some(rule)));
         }

@@ -23,12 +23,12 @@ use tollbook_state::{
     Membership, Payload, State, codec,
 };
 
-use crate::decide::approvals::shown_parts;
-use crate::decide::policies::policy_put;
-use crate::decide::ruling::CallDecision;
-use crate::decide::tools::{CompiledTool, PinnedTool};
-use crate::inventory::{Difference, ListedTool, PageExtent};
-use crate::known::NewValue;
+use tollbook_gate::decide::approvals::shown_parts;
+use tollbook_gate::decide::policies::policy_put;
+use tollbook_gate::decide::ruling::CallDecision;
+use tollbook_gate::decide::tools::{CompiledTool, PinnedTool};
+use tollbook_gate::inventory::{Difference, ListedTool, PageExtent};
+use tollbook_gate::known::NewValue;
 
 /// 2026-01-01, 00:00 UTC.
 const START: Micros = Micros(1_767_225_600_000_000);
