@@ -7,8 +7,6 @@ use tollbook_authoring::recommend::Recommendation;
 
 use crate::{Finding, PolicyDifference};
 
-pub use tollbook_control::replay::shadow::{ShadowChange, ShadowReport};
-
 /// A recommended policy for a server's accepted tools.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerRecommendation {

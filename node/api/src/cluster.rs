@@ -3,8 +3,6 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AuditLogReach, SyncTimes};
-
 /// The cluster, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
@@ -138,4 +136,25 @@ pub struct AuthorityRenewed {
     pub authority: String,
     /// The number of members that use it.
     pub nodes: usize,
+}
+
+/// The log's sync latency since the node started, as upper bounds that are powers of two.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SyncTimes {
+    /// The upper bound of the median.
+    pub p50_us: u64,
+    /// The upper bound of the 99th percentile.
+    pub p99_us: u64,
+}
+
+/// How much of the audit log a node has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "BookReach")]
+pub struct AuditLogReach {
+    /// Whether the node has all of it, verified.
+    pub whole: bool,
+    /// The index from which no record is missing.
+    pub from: u64,
+    /// The bytes still to be copied; null if not known yet.
+    pub bytes_missing: Option<u64>,
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use tollbook_state::command::{DestinationKind, EventFormat, NotificationKind};
+use tollbook_commands::command::{DestinationKind, EventFormat, NotificationKind};
 
 use crate::enum_schemas::{DestinationKindWord, EventFormatWord, NotificationKindWord};
 

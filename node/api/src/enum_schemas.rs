@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-use tollbook_policy::ValueKind;
-use tollbook_state::command::{
+use tollbook_commands::command::{
     DestinationKind, EventFormat, IssuerUse, NotificationKind, OnChange, StaffRole, TwoPersonMode,
 };
+use tollbook_policy::ValueKind;
 
 macro_rules! schema_of_words {
     ($schema:ident, $words:ident) => {

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use tollbook_state::command::IssuerUse;
+use tollbook_commands::command::IssuerUse;
 
 use crate::enum_schemas::IssuerUseWord;
 

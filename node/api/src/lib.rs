@@ -22,6 +22,7 @@ mod nullable;
 mod oauth;
 mod operate;
 mod policies;
+mod replay;
 mod reviews;
 mod sandbox;
 mod scim;
@@ -50,6 +51,7 @@ pub use self::locks::*;
 pub use self::oauth::*;
 pub use self::operate::*;
 pub use self::policies::*;
+pub use self::replay::*;
 pub use self::reviews::*;
 pub use self::sandbox::*;
 pub use self::scim::*;
@@ -60,11 +62,7 @@ pub use self::settings::*;
 pub use self::software::*;
 pub use self::tools::*;
 pub use self::trace::*;
-pub use tollbook_control::cluster::status::{AuditLogReach, SyncTimes};
-pub use tollbook_control::doctor::{Diagnosis, DiagnosisLevel};
-pub use tollbook_control::reload::{Reloaded, SettingInUse, SettingsInUse};
-pub use tollbook_control::replay::report::{ReplayReport, ReplayedCall, ReplayedCalls};
-pub use tollbook_state::command::{OnChange, StaffRole, TwoPersonMode};
+pub use tollbook_commands::command::{OnChange, StaffRole, TwoPersonMode};
 
 /// An error of the admin API, RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

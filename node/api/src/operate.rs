@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterRole, Diagnosis};
+use crate::ClusterRole;
 
 /// What `tollbook status` shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -118,4 +118,72 @@ pub struct BackupParts {
     /// The index of the first record whose payload is retained; absent if none has expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payloads_expired_before: Option<u64>,
+}
+
+/// One finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Diagnosis {
+    /// How serious it is.
+    pub level: DiagnosisLevel,
+    /// The check that found it. These names are stable.
+    pub check: String,
+    /// What is wrong, and what to do.
+    pub message: String,
+}
+
+/// How serious a finding is.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum DiagnosisLevel {
+    /// Calls fail, redundancy is lost, or the node would not start again.
+    Error,
+    /// Everything works, but needs attention.
+    Warning,
+}
+
+impl Diagnosis {
+    /// A finding of the level [`DiagnosisLevel::Error`].
+    pub fn error(check: &str, message: impl Into<String>) -> Self {
+        Self { level: DiagnosisLevel::Error, check: check.to_owned(), message: message.into() }
+    }
+
+    /// A finding of the level [`DiagnosisLevel::Warning`].
+    pub fn warning(check: &str, message: impl Into<String>) -> Self {
+        Self { level: DiagnosisLevel::Warning, ..Self::error(check, message) }
+    }
+}
+
+/// A reload that was applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Reloaded {
+    /// The settings whose values changed, named as in `SettingInUse.key`.
+    pub changed: Vec<String>,
+}
+
+/// All settings of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingsInUse {
+    /// Each setting.
+    pub settings: Vec<SettingInUse>,
+    /// Why the files cannot be read at present.
+    pub error: Option<String>,
+}
+
+/// One setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingInUse {
+    /// Such as `limits.body_bytes`. Renamed settings appear under their former names: `programs.*`
+    /// for `stdio.*`, `people.*` for `sso.*`, `deadlines.*` for `timeouts.*`, `rehearsal.*` for
+    /// `replay.*`, and `rehearsal.keep` for `replay.retention`.
+    pub key: String,
+    /// As TOML; null if it is not set.
+    pub value: Option<String>,
+    /// `default`, a file with its line, or an environment variable.
+    pub source: String,
+    /// Whether a reload can change it.
+    pub reloadable: bool,
+    /// What the files say now, if that differs.
+    pub pending: Option<String>,
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use tollbook_state::command::SenderBinding;
+use tollbook_commands::command::SenderBinding;
 
 /// What the sender of a grant's token must prove. All conditions that are set must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

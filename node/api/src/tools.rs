@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tollbook_authoring::classify::ToolClass;
-use tollbook_state::command::{OnChange, StaffRole};
+use tollbook_commands::command::{OnChange, StaffRole};
 
 /// A server's tool inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -11,9 +11,7 @@ mod users;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
+use tollbook_api::Diagnosis;
 use tollbook_gate::ingress::IngressSettings;
 use tollbook_raft::NodeId;
 use tollbook_upstream::with_causes;
@@ -25,40 +23,6 @@ use crate::log_key_store;
 use crate::reload::Reloader;
 
 const DAY_SECONDS: u64 = 86_400;
-
-/// One finding.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Diagnosis {
-    /// How serious it is.
-    pub level: DiagnosisLevel,
-    /// The check that found it. These names are stable.
-    pub check: String,
-    /// What is wrong, and what to do.
-    pub message: String,
-}
-
-/// How serious a finding is.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum DiagnosisLevel {
-    /// Calls fail, redundancy is lost, or the node would not start again.
-    Error,
-    /// Everything works, but needs attention.
-    Warning,
-}
-
-impl Diagnosis {
-    /// A finding of the level [`DiagnosisLevel::Error`].
-    pub fn error(check: &str, message: impl Into<String>) -> Self {
-        Self { level: DiagnosisLevel::Error, check: check.to_owned(), message: message.into() }
-    }
-
-    fn warning(check: &str, message: impl Into<String>) -> Self {
-        Self { level: DiagnosisLevel::Warning, ..Self::error(check, message) }
-    }
-}
 
 /// The checks that need only what the nodes report: cheap enough for every `status`.
 pub fn quick(probe: &NodeStatusProbe, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<Diagnosis> {

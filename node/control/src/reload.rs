@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use tollbook_api::{Reloaded, SettingInUse, SettingsInUse};
 use tollbook_gate::gateway::Gateway;
 use tollbook_gate::ingress::Tls;
 use tollbook_upstream::with_causes;
@@ -44,39 +43,6 @@ pub enum ReloadError {
     Restart(Vec<String>),
 }
 
-/// A reload that was applied.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Reloaded {
-    /// The settings whose values changed, named as in `SettingInUse.key`.
-    pub changed: Vec<String>,
-}
-
-/// All settings of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SettingsInUse {
-    /// Each setting.
-    pub settings: Vec<SettingInUse>,
-    /// Why the files cannot be read at present.
-    pub error: Option<String>,
-}
-
-/// One setting.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SettingInUse {
-    /// Such as `limits.body_bytes`. Renamed settings appear under their former names: `programs.*`
-    /// for `stdio.*`, `people.*` for `sso.*`, `deadlines.*` for `timeouts.*`, `rehearsal.*` for
-    /// `replay.*`, and `rehearsal.keep` for `replay.retention`.
-    pub key: String,
-    /// As TOML; null if it is not set.
-    pub value: Option<String>,
-    /// `default`, a file with its line, or an environment variable.
-    pub source: String,
-    /// Whether a reload can change it.
-    pub reloadable: bool,
-    /// What the files say now, if that differs.
-    pub pending: Option<String>,
-}
-
 /// Applies configuration changes and renewed certificates to a running node.
 #[derive(Debug)]
 pub struct Reloader {
@@ -100,22 +66,20 @@ impl ReloadError {
     }
 }
 
-impl SettingsInUse {
-    /// The settings of `active`, compared with `on_disk`.
-    pub fn of(active: &ConfigLayers, on_disk: &Config) -> Self {
-        let pairs = active.config.values().zip(on_disk.values());
-        let settings = pairs.map(|((setting, value), (_, next))| {
-            let source = active.source(&setting.to_string());
-            SettingInUse {
-                source: source.map_or_else(|| "default".to_owned(), ToString::to_string),
-                reloadable: setting.is_reloadable(),
-                pending: (next != value).then(|| next.unwrap_or_else(|| "not set".to_owned())),
-                key: setting.stable_name(),
-                value,
-            }
-        });
-        Self { settings: settings.collect(), error: None }
-    }
+/// The settings of `active`, compared with `on_disk`.
+pub fn settings_in_use(active: &ConfigLayers, on_disk: &Config) -> SettingsInUse {
+    let pairs = active.config.values().zip(on_disk.values());
+    let settings = pairs.map(|((setting, value), (_, next))| {
+        let source = active.source(&setting.to_string());
+        SettingInUse {
+            source: source.map_or_else(|| "default".to_owned(), ToString::to_string),
+            reloadable: setting.is_reloadable(),
+            pending: (next != value).then(|| next.unwrap_or_else(|| "not set".to_owned())),
+            key: setting.stable_name(),
+            value,
+        }
+    });
+    SettingsInUse { settings: settings.collect(), error: None }
 }
 
 impl Reloader {
@@ -143,10 +107,10 @@ impl Reloader {
     pub fn settings(&self) -> SettingsInUse {
         let active = self.identity.active.lock().clone();
         match self.identity.dir.config() {
-            Ok(on_disk) => SettingsInUse::of(&active, &on_disk),
+            Ok(on_disk) => settings_in_use(&active, &on_disk),
             Err(error) => SettingsInUse {
                 error: Some(with_causes(&error)),
-                ..SettingsInUse::of(&active, &active.config)
+                ..settings_in_use(&active, &active.config)
             },
         }
     }

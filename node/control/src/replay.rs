@@ -5,7 +5,7 @@
 pub mod arguments;
 mod evaluate;
 mod files;
-pub mod report;
+mod report;
 pub mod shadow;
 
 use std::collections::{BTreeMap, HashMap};
@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::replay::evaluate::{RecordedCall, Replayer};
+use tollbook_api::ReplayReport;
 use tollbook_audit::commitment::{ARGUMENTS, Openings, commit};
 use tollbook_audit::dir::Records;
 use tollbook_audit::payload::{PayloadFiles, reference_in};
@@ -28,7 +29,6 @@ use tollbook_policy::Policy;
 use tollbook_state::command::{CallId, CaptureLevel, GrantId};
 
 use self::arguments::LegacyArgumentStore;
-use self::report::ReplayReport;
 use crate::audit_log::AuditLog;
 use crate::background;
 use crate::cluster::rpc::marked;
@@ -105,7 +105,7 @@ impl ReplayJob {
                 };
                 let verdict = replayer.evaluate(&call, arguments);
                 if call.t >= since.0 {
-                    report.add(index, call, verdict);
+                    report::add(&mut report, index, call, verdict);
                 }
             }
         }

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
+use tollbook_control::reload::settings_in_use;
 use tollbook_api::{DiagnosisLevel, Reloaded, SettingsInUse};
 use tollbook_base::text::shown;
 use tollbook_control::config::{ConfigLayers, current_name};
@@ -103,7 +104,7 @@ fn show(asked: ConfigShowArgs, output: Output) -> Result<Exit, Failure> {
         let from_environment = || std::env::var_os("TOLLBOOK_CONFIG").map(PathBuf::from);
         let (layers, _) = read(&node, config.or_else(from_environment))?;
         note("these are the settings in the files and in this shell's environment");
-        SettingsInUse::of(&layers, &layers.config)
+        settings_in_use(&layers, &layers.config)
     };
     if let Some(error) = &in_use.error {
         warn(&format!("the files cannot be loaded at present: {}", shown(error, 1000)));

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use tollbook_api::{AuditLogReach, SyncTimes};
 use tollbook_base::times::time;
 use tollbook_gate::gateway::Gateway;
 use tollbook_raft::{Cluster, CommitError, NodeId, PeerRequestHandler, Stats};
@@ -49,27 +49,6 @@ enum StatusRequestKind {
 struct AppliedIndexResponse {
     v: u32,
     applied: u64,
-}
-
-/// The log's sync latency since the node started, as upper bounds that are powers of two.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SyncTimes {
-    /// The upper bound of the median.
-    pub p50_us: u64,
-    /// The upper bound of the 99th percentile.
-    pub p99_us: u64,
-}
-
-/// How much of the audit log a node has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "BookReach")]
-pub struct AuditLogReach {
-    /// Whether the node has all of it, verified.
-    pub whole: bool,
-    /// The index from which no record is missing.
-    pub from: u64,
-    /// The bytes still to be copied; null if not known yet.
-    pub bytes_missing: Option<u64>,
 }
 
 /// Fetches other nodes' status, and answers their requests for this node's.

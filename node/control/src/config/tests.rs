@@ -234,7 +234,7 @@ fn an_error_names_the_key_as_it_was_written() {
 #[test]
 fn json_output_keeps_the_former_names() {
     let layers = ConfigLayers::default().text("own", CURRENT).unwrap();
-    let shown = crate::reload::SettingsInUse::of(&layers, &layers.config).settings;
+    let shown = crate::reload::settings_in_use(&layers, &layers.config).settings;
     let set = shown.iter().filter(|one| one.source != "default");
     let keys: Vec<&str> = set.map(|one| one.key.as_str()).collect();
     let former =

@@ -8,9 +8,10 @@ use tollbook_base::times::time;
 use tollbook_raft::{Member, NodeId};
 use tollbook_state::{Micros, State};
 
-use super::{DAY_SECONDS, Diagnosis};
+use super::DAY_SECONDS;
 use crate::cluster::status::{NodeReport, NodeStatusProbe};
 use crate::config::current_name;
+use tollbook_api::Diagnosis;
 
 /// The clock offset that causes a warning. A leader stops writing at five seconds.
 const CLOCK_MICROS_MAX: u64 = 2_000_000;

@@ -9,9 +9,10 @@ use tollbook_base::clock::Clock;
 use tollbook_base::units::approximate_size;
 use tollbook_state::Micros;
 
-use super::{DAY_SECONDS, Diagnosis};
+use super::DAY_SECONDS;
 use crate::config::Config;
 use crate::dir::Dir;
+use tollbook_api::Diagnosis;
 
 /// Each call waits for two syncs.
 const SYNC_MILLIS_MAX: u64 = 50;

@@ -2,9 +2,9 @@
 
 use tollbook_gate::gateway::Gateway;
 
-use super::Diagnosis;
 use crate::client_certificates::stored_fault;
 use crate::oauth_expiry::ConnectionExpiry;
+use tollbook_api::Diagnosis;
 
 pub(super) fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     let (now, mut found) = (gateway.clock.wall(), Vec::new());

@@ -15,12 +15,13 @@ use tollbook_upstream::stdio::check_landlock;
 use tollbook_upstream::tls::utc;
 use tollbook_upstream::with_causes;
 
-use super::{DAY_SECONDS, Diagnosis, disk};
+use super::{DAY_SECONDS, disk};
 use crate::certificates::Certificates;
 use crate::cluster::bootstrap;
 use crate::config::{Config, StdioMode, current_name};
 use crate::dir::{Dir, DirError};
 use crate::reload::Reloader;
+use tollbook_api::Diagnosis;
 
 /// Warn this long before a certificate expires, or in the last fifth of a shorter lifetime.
 const RENEW_WITHIN_SECONDS: u64 = 14 * DAY_SECONDS;

@@ -12,8 +12,8 @@ use tollbook_upstream::routes::Route;
 use tollbook_upstream::stdio::{shared_home_warning, users_of_shared_home};
 use tollbook_upstream::{ConnectFailure, with_causes};
 
-use super::Diagnosis;
 use crate::config::StdioMode;
+use tollbook_api::Diagnosis;
 
 const AT_ONCE: usize = 64;
 /// The timeout for all servers together. The CLI waits 60 seconds for a response.

@@ -2,7 +2,7 @@
 
 use tollbook_state::{NameCollision, State};
 
-use super::Diagnosis;
+use tollbook_api::Diagnosis;
 
 pub(super) fn check(state: &State) -> Vec<Diagnosis> {
     let warn = |NameCollision { users, credential }: NameCollision<'_>| {

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::replay::evaluate::{RecordedCall, Replayer};
+use tollbook_api::{ShadowChange, ShadowReport};
 use tollbook_audit::dir::Records;
 use tollbook_audit::{Head, Micros};
 use tollbook_policy::Policy;
@@ -21,43 +20,6 @@ use crate::counts::is_of_call;
 const CHANGES_MAX: usize = 1000;
 /// The tool name under which all rows beyond the limit are combined.
 const OTHER_TOOLS: &str = "(other tools)";
-
-/// What would change if a shadow policy were enforced.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct ShadowReport {
-    /// The start of the compared period, in microseconds since the Unix epoch.
-    pub since: u64,
-    /// The time of the last compared call.
-    pub until: u64,
-    /// False if the comparison reached its time limit, and newer calls were left out.
-    pub is_complete: bool,
-    /// Calls with the same decision under both policies.
-    pub unchanged: u64,
-    /// Calls that a node admitted before it knew of the shadow.
-    pub not_evaluated: u64,
-    /// The locks that the shadow's `auto_lock` would have placed.
-    #[serde(default)]
-    pub locks: u64,
-    /// The calls with different decisions, the most frequent first.
-    pub changes: Vec<ShadowChange>,
-}
-
-/// Calls of one tool whose decision would change in the same way.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct ShadowChange {
-    /// The tool, or the method of a call without one.
-    pub tool: String,
-    /// The enforced decision: `allow`, `deny` or `ask`.
-    pub active: String,
-    /// The shadow's decision: one of those, or `unknown`.
-    pub shadow: String,
-    /// The shadow's rule, or the active policy's if the shadow allows the calls.
-    pub rule: Option<String>,
-    /// How many calls.
-    pub calls: u64,
-    /// The ID of the newest one.
-    pub last_call: String,
-}
 
 /// Reads the audit log from the shadow's own record on, or from `since` if that is later. Blocks.
 pub fn compare(

@@ -9,6 +9,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
 
+use tollbook_control::reload::settings_in_use;
 use tollbook_api::{Diagnosis, SettingsInUse};
 use tollbook_base::clock::Clock;
 use tollbook_control::dir::{Dir, write_atomically};
@@ -45,7 +46,7 @@ pub(super) fn write(
         parts.extend(REPORTS.map(|(name, route)| (name, fetch(route))));
     } else if let Some(dir) = dir {
         let layers = dir.config_layers().map_err(|error| error.to_string());
-        let settings = layers.and_then(|layers| json(&SettingsInUse::of(&layers, &layers.config)));
+        let settings = layers.and_then(|layers| json(&settings_in_use(&layers, &layers.config)));
         parts.extend([("config.json", settings), ("process.log", journal())]);
     }
     let archive = pack(parts).map_err(|source| Failure::Write { path: file.to_owned(), source })?;
