@@ -17,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
+use tollbook_base::accept::next_connection;
 use tollbook_base::clock::Moment;
 use tollbook_control::admin_token::NodeAdminTokens;
 use tollbook_control::audit_log::AuditLog;
@@ -30,7 +31,6 @@ use tollbook_control::replay::arguments::LegacyArgumentStore;
 use tollbook_control::vault::Vault;
 use tollbook_gate::gateway::Gateway;
 use tollbook_gate::ingress::Tls;
-use tollbook_gate::listen::next_connection;
 use tollbook_identity::oauth::broker::TokenBroker;
 use tollbook_raft::{Members, Replica};
 

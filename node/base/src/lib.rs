@@ -1,5 +1,6 @@
 //! Small utilities that several crates need: the clock, units, timestamps and safe text.
 
+pub mod accept;
 pub mod clock;
 pub mod signals;
 pub mod suggest;

@@ -27,5 +27,6 @@ pub mod replay;
 mod seal_plugin;
 pub mod secret_files;
 pub mod software;
+pub mod stdio_homes;
 pub mod vault;
 pub mod version;

@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use tollbook_audit::dir::{self, WitnessError};
 use tollbook_audit::note::NoteError;
 use tollbook_audit::proof::{PROOF_BYTES_MAX, ProofError};
-use tollbook_gate::listen::next_connection;
+use tollbook_base::accept::next_connection;
 
 /// The maximum lifetime of a connection.
 const CONNECTION_CLOSED_AFTER: Duration = Duration::from_secs(30);

@@ -17,9 +17,9 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 
+use tollbook_base::accept::next_connection;
 use tollbook_raft::PeerStreamHandler;
 
-mod accept;
 mod cors;
 mod detach;
 mod framing;
@@ -28,7 +28,6 @@ mod socket;
 mod sso;
 mod worker;
 
-pub use self::accept::next_connection;
 use self::detach::carry;
 use self::shutdown::ShutdownSocket;
 use self::socket::{ConnectionFacts, WatchedStream};
@@ -40,10 +39,9 @@ use crate::answer::reply::{AnswerBody, Reply, ResponseSender};
 use crate::gateway::Gateway;
 use crate::inbound::{AmbiguousLength, Inbound, RequestPath};
 use crate::ingress::Tls;
-use crate::request;
 use crate::sender::ClientCertificate;
-use crate::session_routing;
 use crate::tls::{certificate_fault, client_certificate};
+use crate::{request, session_routing};
 
 /// First byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;

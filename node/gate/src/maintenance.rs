@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
 
+use tollbook_state::State;
 use tollbook_state::command::Micros;
-use tollbook_upstream::stdio::{self, ProcessOwner};
+use tollbook_upstream::stdio::{
+    self, FolderPurpose, ProcessOwner, ServerFolder, package_folder_name,
+};
 
 use crate::gateway::Gateway;
-use crate::grants;
 use crate::record::refusals;
-use crate::{aggregate, outage_check, tool_poll};
+use crate::{aggregate, grants, outage_check, tool_poll};
 
 /// Spawns all background tasks.
 pub fn begin(gateway: &Arc<Gateway>, background: &TaskTracker) {
@@ -96,7 +98,7 @@ async fn remove_stdio_folders(gateway: Arc<Gateway>) {
         let sweep = move || {
             let folders = own.servers.stdio_folders();
             let mut found = BTreeSet::from_iter(folders.list());
-            found.retain(|folder| !own.replica.read(|state| folder.is_needed(state)));
+            found.retain(|folder| !own.replica.read(|state| is_needed(folder, state)));
             // Waiting for a second look gives their processes time to end.
             if let Err(error) = folders.remove(&(&found & &before)) {
                 tracing::warn!(%error, "cannot delete the files of a stdio server");
@@ -115,4 +117,20 @@ async fn remove_stdio_folders(gateway: Arc<Gateway>) {
 pub async fn refresh_issuer_keys(gateway: Arc<Gateway>) {
     let refreshed = Box::pin(gateway.issuers.keep_fresh());
     gateway.health.stopping.run_until_cancelled(refreshed).await;
+}
+
+/// Whether a folder's server, and its user, grant or package, still exist.
+fn is_needed(folder: &ServerFolder, state: &State) -> bool {
+    let Some(server) = state.server(&folder.server) else {
+        return false;
+    };
+    match &folder.purpose {
+        FolderPurpose::Server => true,
+        FolderPurpose::User(id) => state.user(id).is_some_and(|user| !user.names.is_empty()),
+        FolderPurpose::Grant(id) => state.grant(id).is_some_and(|grant| grant.revoked_at.is_none()),
+        FolderPurpose::Package(name) => {
+            let stdio = server.upstream.stdio();
+            stdio.and_then(|stdio| package_folder_name(stdio.command)).as_ref() == Some(name)
+        }
+    }
 }

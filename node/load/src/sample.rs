@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use tollbook_gate::listen::next_connection;
+use tollbook_base::accept::next_connection;
 
 use self::catalogue::Catalogue;
 use self::responses::{SampleBody, code};

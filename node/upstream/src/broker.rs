@@ -5,7 +5,7 @@ use std::fmt;
 
 use futures_util::future::BoxFuture;
 
-use tollbook_state::command::{GrantId, SignInId};
+use tollbook_commands::command::{GrantId, SignInId};
 
 use crate::secret::StoredCredential;
 

@@ -6,7 +6,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use tollbook_state::command::GrantId;
+use tollbook_commands::command::GrantId;
 
 use super::reserved::is_ours;
 use super::secret::{FixedHeader, HeaderError, SecretError, SecretValue, Secrets, SentCredentials};

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use http::HeaderMap;
 use http::header::{DATE, RETRY_AFTER};
 
-use tollbook_state::command::Micros;
+use tollbook_commands::command::Micros;
 
 /// An HTTP date, in seconds since the Unix epoch.
 pub fn parse_date(text: &str) -> Option<u64> {

@@ -9,7 +9,7 @@ use http::header::AUTHORIZATION;
 use parking_lot::Mutex;
 
 use tollbook_base::clock::Moment;
-use tollbook_state::command::{GrantId, ServerId, Transport, Upstream};
+use tollbook_commands::command::{GrantId, ServerId, Transport, Upstream};
 
 use crate::broker::Broker;
 use crate::headers::{add_fixed, passable};

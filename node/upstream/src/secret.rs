@@ -18,7 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use zeroize::Zeroizing;
 
 use tollbook_base::clock::{Clock, Moment};
-use tollbook_state::command::GrantId;
+use tollbook_commands::command::GrantId;
 
 use crate::reserved::is_ours;
 use crate::{ConnectFailure, ProxyCredentials};

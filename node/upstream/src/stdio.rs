@@ -28,13 +28,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_state::command::{GrantId, ServerId, StdioDefinition, UserId};
+use tollbook_commands::command::{GrantId, ServerId, StdioDefinition, UserId};
 
 pub use self::child::SentMessage;
 pub(crate) use self::children::{Backend, Children, Handled};
 pub use self::children::{IDLE_CHECK_EVERY, UpstreamResources};
 pub use self::egress::{ConnectionCounts, HostListError};
-pub use self::folders::{ServerFolder, StdioFolders, shared_home_warning, users_of_shared_home};
+pub use self::folders::{FolderPurpose, ServerFolder, StdioFolders, package_folder_name};
 pub use self::install::InstallError;
 pub use self::launch::SecretFiles;
 pub use self::legacy_sse::Events;
@@ -209,7 +209,7 @@ impl StdioServer {
     }
 
     /// Validates a definition as it is stored.
-    pub(crate) fn new(definition: StdioDefinition<'_>) -> Result<Self, StdioError> {
+    pub fn new(definition: StdioDefinition<'_>) -> Result<Self, StdioError> {
         let (command, reads) = (definition.command, definition.reads());
         if command.first().is_none_or(String::is_empty) {
             return Err(StdioError::Nothing);

@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use url::{Host, Url};
 use zeroize::Zeroizing;
 
-use tollbook_state::command::GrantId;
+use tollbook_commands::command::GrantId;
 
 use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredentials};
 use crate::tls::{ClientIdentity, PrivateCa};

@@ -9,8 +9,8 @@ use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use zeroize::Zeroizing;
 
-use tollbook_state::command::{CredentialId, VaultId};
-use tollbook_state::limits::TOKENS_BYTES;
+use tollbook_commands::command::{CredentialId, VaultId};
+use tollbook_commands::limits::TOKENS_BYTES;
 
 const FORMAT: u8 = 1;
 /// XChaCha20-Poly1305.
@@ -280,9 +280,9 @@ mod tests {
         let key = DataKey::generate(1).unwrap();
         let most = vec![7; VALUE_BYTES_MAX];
         let sealed = key.seal(&PLACE, &most).unwrap();
-        assert!(sealed.len() <= tollbook_state::limits::SEALED_BYTES);
+        assert!(sealed.len() <= tollbook_commands::limits::SEALED_BYTES);
         let sealed = key.seal(&PLACE, &vec![7; TOKENS_BYTES]).unwrap();
-        assert!(sealed.len() <= tollbook_state::limits::SEALED_TOKENS_BYTES);
+        assert!(sealed.len() <= tollbook_commands::limits::SEALED_TOKENS_BYTES);
         let more = vec![7; TOKENS_BYTES + 1];
         assert_eq!(key.seal(&PLACE, &more), Err(VaultError::TooLong));
     }

@@ -8,11 +8,11 @@ use tollbook_api::{self as api, HeaderReference, ServerConfig, StdioOptions, Std
 use tollbook_base::times;
 use tollbook_control::config::StdioMode;
 use tollbook_control::oauth_expiry::ConnectionExpiry;
+use tollbook_control::stdio_homes::shared_home_warning;
 use tollbook_identity::oauth::broker;
 use tollbook_state::command::{Connector, OnChange, ServerId, ServerOption, Transport, Upstream};
 use tollbook_state::{Server, State, server_tokens};
 use tollbook_upstream::routes::RouteError;
-use tollbook_upstream::stdio::shared_home_warning;
 use tollbook_upstream::tls::PrivateCa;
 
 use super::sandbox::SandboxConflict;

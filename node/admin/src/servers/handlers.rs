@@ -9,10 +9,10 @@ use http::StatusCode;
 
 use tollbook_api as api;
 use tollbook_control::doctor;
+use tollbook_control::stdio_homes::shared_home_warning;
 use tollbook_gate::tool_poll::survey;
 use tollbook_state::command::{Command, ServerId, Upstream};
 use tollbook_state::{CommandResult, Server, State as ClusterState, limits};
-use tollbook_upstream::stdio::shared_home_warning;
 
 use super::convert::{held, shown};
 use super::operations::{PlannedServer, find, unknown};

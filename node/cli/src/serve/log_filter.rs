@@ -43,6 +43,7 @@ const MOVED_MODULES: &[(&str, &str)] = &[
     ("tollbook_control::oauth", "tollbook_identity::oauth"),
     ("tollbook_control::sso", "tollbook_identity::sso"),
     ("tollbook_control::watchers", "tollbook_daemon::watchers"),
+    ("tollbook_gate::listen::accept", "tollbook_base::accept"),
     ("tollbook_upstream::clock", "tollbook_base::clock"),
 ];
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 
+use crate::stdio_homes::{shared_home_warning, users_of_shared_home};
 use tollbook_gate::gateway::Gateway;
 use tollbook_state::command::Upstream;
 use tollbook_state::{Server, State};
 use tollbook_upstream::routes::Route;
-use tollbook_upstream::stdio::{shared_home_warning, users_of_shared_home};
 use tollbook_upstream::{ConnectFailure, with_causes};
 
 use crate::config::StdioMode;

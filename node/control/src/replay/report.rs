@@ -6,24 +6,29 @@ use super::evaluate::{DraftDecision, RecordedCall};
 
 const NEWEST_MAX: usize = 300;
 
-    pub(super) fn add(report: &mut ReplayReport, index: u64, call: RecordedCall, decision: DraftDecision) {
-        report.until = call.t;
-        let (calls, why) = match (decision, call.rule) {
-            (DraftDecision::Passes, None) | (DraftDecision::Denied(_), Some(_)) => {
-                report.unchanged += 1;
-                return;
-            }
-            (DraftDecision::Passes, Some(rule)) => (&mut report.passed, rule),
-            (DraftDecision::Denied(rule), None) => (&mut report.denied, rule),
-            (DraftDecision::Unknown(why), _) => (&mut report.unknown, why.to_owned()),
-        };
-        calls.count += 1;
-        calls.newest.truncate(NEWEST_MAX - 1);
-        calls.newest.push_front(ReplayedCall {
-            index,
-            t: call.t,
-            grant: call.label,
-            tool: call.tool.unwrap_or_default(),
-            why,
-        });
-    }
+pub(super) fn add(
+    report: &mut ReplayReport,
+    index: u64,
+    call: RecordedCall,
+    decision: DraftDecision,
+) {
+    report.until = call.t;
+    let (calls, why) = match (decision, call.rule) {
+        (DraftDecision::Passes, None) | (DraftDecision::Denied(_), Some(_)) => {
+            report.unchanged += 1;
+            return;
+        }
+        (DraftDecision::Passes, Some(rule)) => (&mut report.passed, rule),
+        (DraftDecision::Denied(rule), None) => (&mut report.denied, rule),
+        (DraftDecision::Unknown(why), _) => (&mut report.unknown, why.to_owned()),
+    };
+    calls.count += 1;
+    calls.newest.truncate(NEWEST_MAX - 1);
+    calls.newest.push_front(ReplayedCall {
+        index,
+        t: call.t,
+        grant: call.label,
+        tool: call.tool.unwrap_or_default(),
+        why,
+    });
+}

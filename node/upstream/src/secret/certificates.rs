@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use tollbook_state::command::GrantId;
+use tollbook_commands::command::GrantId;
 
 use super::{Reference, SecretError, Secrets, SentCredentials};
 use crate::tls::ClientIdentity;

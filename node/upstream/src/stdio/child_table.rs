@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_base::clock::Moment;
-use tollbook_state::command::ServerId;
+use tollbook_commands::command::ServerId;
 
 use super::child::Child;
 use super::{ProcessOwner, StdioFailure};

@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use tollbook_state::command::{ConnectionReport, ConnectionResult};
+use tollbook_commands::command::{ConnectionReport, ConnectionResult};
 
 pub use self::counts::ConnectionCounts;
 pub(super) use self::hosts::HostList;

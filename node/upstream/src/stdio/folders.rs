@@ -19,8 +19,7 @@ use rustix::fs::{Mode, OFlags};
 use uuid::Uuid;
 
 use tollbook_audit::hex;
-use tollbook_state::command::{GrantId, ServerId, UserId};
-use tollbook_state::{Server, State};
+use tollbook_commands::command::{GrantId, ServerId, UserId};
 
 use super::install::PackageCommand;
 use super::{ProcessOwner, StdioServer};
@@ -41,16 +40,18 @@ pub struct StdioFolders(PathBuf);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServerFolder {
     path: PathBuf,
-    server: ServerId,
-    purpose: FolderPurpose,
+    pub server: ServerId,
+    pub purpose: FolderPurpose,
 }
 
+/// What a server has a folder for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum FolderPurpose {
+pub enum FolderPurpose {
     /// Needed for as long as the server exists.
     Server,
     User(UserId),
     Grant(GrantId),
+    /// An installed package, by its [`package_folder_name`].
     Package(String),
 }
 
@@ -155,25 +156,6 @@ impl StdioFolders {
     }
 }
 
-impl ServerFolder {
-    /// Whether the folder's server, and its user, grant or package, still exist.
-    pub fn is_needed(&self, state: &State) -> bool {
-        let Some(server) = state.server(&self.server) else {
-            return false;
-        };
-        match &self.purpose {
-            FolderPurpose::Server => true,
-            FolderPurpose::User(id) => state.user(id).is_some_and(|it| !it.names.is_empty()),
-            FolderPurpose::Grant(id) => state.grant(id).is_some_and(|it| it.revoked_at.is_none()),
-            FolderPurpose::Package(name) => {
-                let stdio = server.upstream.stdio();
-                let command = stdio.and_then(|stdio| PackageCommand::parse(stdio.command));
-                command.is_some_and(|command| package_name(&command) == *name)
-            }
-        }
-    }
-}
-
 /// Creates a home, unless it exists.
 pub(super) fn create_home(home: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(home.join(TEMPORARY))
@@ -191,36 +173,14 @@ fn home_purpose(name: &str) -> Option<FolderPurpose> {
     user.or_else(|| is_grant.then_some(FolderPurpose::Grant(grant)))
 }
 
+/// The name of the folder that holds the package of a server's command, if it has one.
+pub fn package_folder_name(command: &[String]) -> Option<String> {
+    PackageCommand::parse(command).as_ref().map(package_name)
+}
+
 fn package_name(command: &PackageCommand) -> String {
     let hash = blake3::hash(command.installer().join("\0").as_bytes());
     hash.to_hex().chars().take(16).collect()
-}
-
-/// The number of users with a grant for a stdio server whose users share one home. A grant without
-/// an owner counts as a user. `None` for any other server.
-pub fn users_of_shared_home(state: &State, server: &Server) -> Option<usize> {
-    let stdio = StdioServer::new(server.upstream.stdio()?).ok()?;
-    let grants = state.grants().filter(|it| it.server == server.id && it.revoked_at.is_none());
-    let users = || BTreeSet::from_iter(grants.map(|grant| state.account_of(grant))).len();
-    (!stdio.has_home_per_user()).then(users)
-}
-
-/// Warns if several users share a server's home, or are likely to once it has grants.
-pub fn shared_home_warning(state: &State, server: &Server) -> Option<String> {
-    let has_users = || {
-        let mut present = state.users().filter(|user| !user.names.is_empty());
-        state.sign_in_rules().is_some() || present.nth(1).is_some()
-    };
-    let users = match users_of_shared_home(state, server)? {
-        0 if has_users() => "all users".to_owned(),
-        0 | 1 => return None,
-        count => format!("the {count} users"),
-    };
-    let name = &server.name;
-    Some(format!(
-        "{users} of server `{name}` share one home directory, so each can get what the server \
-         saves for another; to separate them, run `tollbook server set {name} --home-per-user`"
-    ))
 }
 
 #[cfg(test)]

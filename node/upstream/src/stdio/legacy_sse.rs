@@ -10,8 +10,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt as _;
 
 use tollbook_base::clock::{Clock, Moment};
+use tollbook_commands::command::GrantId;
 use tollbook_mcp::sse::{Event, Splitter};
-use tollbook_state::command::GrantId;
 
 use super::child::Child;
 use crate::headers::{JSON, add_fixed, is_event_stream};

@@ -2,8 +2,8 @@
 
 use http_body_util::BodyExt as _;
 
+use tollbook_commands::command::{GrantId, ServerId};
 use tollbook_mcp::inspect::{ServerMessage, inspect};
-use tollbook_state::command::{GrantId, ServerId};
 
 use super::*;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use tollbook_base::clock::Moment;
-use tollbook_state::command::{ConnectionReport, ConnectionResult, GrantId, ServerId};
+use tollbook_commands::command::{ConnectionReport, ConnectionResult, GrantId, ServerId};
 
 const REPEATS_REPORTED_EVERY: Duration = Duration::from_secs(60);
 /// The most destinations with one result that are reported by name, for one server and grant.

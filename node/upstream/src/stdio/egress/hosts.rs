@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use ipnet::IpNet;
 use url::Host;
 
-use tollbook_state::command::NetworkLimit;
+use tollbook_commands::command::NetworkLimit;
 
 /// The port of a host that is listed without one.
 pub(in crate::stdio) const HTTPS: u16 = 443;
