@@ -22,7 +22,8 @@ use tollbook_audit::{hex, layout, unhex};
 use tollbook_base::clock::Clock;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::TokenHash;
-use tollbook_upstream::text_files;
+use tollbook_tokens::files;
+use tollbook_tokens::files::SecretFileError;
 
 use crate::config::Config;
 
@@ -71,8 +72,6 @@ const SECRET: [&str; 10] = [
     "keys/node.key",
     "keys/peer.pem",
 ];
-/// Tollbook's own files here are small, so a larger one is treated as damaged.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 const ADMINS_MAX: usize = 16;
 
 /// A node's data directory.
@@ -194,8 +193,9 @@ impl Dir {
     pub fn log_key(&self) -> Result<LogKey, DirError> {
         let path = self.path(LOG_KEY);
         let text = read_secret(&path)?;
-        LogKey::parse(text.trim())
-            .map_err(|_| DirError::Damaged { path, what: "not a log signing key" })
+        LogKey::parse(text.trim()).map_err(|_| {
+            DirError::File(SecretFileError::Damaged { path, what: "not a log signing key" })
+        })
     }
 
     /// The key that protects MCP session IDs.
@@ -203,15 +203,18 @@ impl Dir {
         let path = self.path(SESSION_KEY);
         let bytes = read_bytes(&path)?;
         let key: Result<[u8; 32], _> = bytes.as_slice().try_into();
-        key.map(Zeroizing::new).map_err(|_| DirError::Damaged { path, what: "not 32 bytes" })
+        key.map(Zeroizing::new)
+            .map_err(|_| DirError::File(SecretFileError::Damaged { path, what: "not 32 bytes" }))
     }
 
     /// The admin tokens' hashes.
     pub fn admin_hashes(&self) -> Result<AdminHashes, DirError> {
         let path = self.path(ADMIN_HASHES);
         let text = read_secret(&path)?;
-        AdminHashes::parse(&text)
-            .ok_or(DirError::Damaged { path, what: "not a list of admin token hashes" })
+        AdminHashes::parse(&text).ok_or(DirError::File(SecretFileError::Damaged {
+            path,
+            what: "not a list of admin token hashes",
+        }))
     }
 
     /// Stores the signed checkpoint of the log's first `size` records, both as the newest
@@ -238,14 +241,17 @@ impl Dir {
     pub fn newest_note(&self) -> Result<u64, DirError> {
         let path = self.log().join(layout::CHECKPOINT);
         let bytes = match read_bytes(&path) {
-            Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            Err(DirError::File(SecretFileError::Io { source, .. }))
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
                 return Ok(0);
             }
             read => read?,
         };
         let note = Note::parse(&bytes).and_then(|note| Checkpoint::parse(note.unverified_text()));
-        note.map(|checkpoint| checkpoint.size)
-            .map_err(|_| DirError::Damaged { path, what: "not a checkpoint" })
+        note.map(|checkpoint| checkpoint.size).map_err(|_| {
+            DirError::File(SecretFileError::Damaged { path, what: "not a checkpoint" })
+        })
     }
 
     /// Writes the node's copy of the auditor's trust file, if its content has changed. Blocks.
@@ -268,10 +274,15 @@ impl Dir {
     pub fn run(&self) -> Result<Option<ServingAddresses>, DirError> {
         let path = self.path(RUN);
         match read_secret(&path) {
-            Ok(text) => serde_json::from_str(&text)
-                .map(Some)
-                .map_err(|_| DirError::Damaged { path, what: "not in the expected format" }),
-            Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            Ok(text) => serde_json::from_str(&text).map(Some).map_err(|_| {
+                DirError::File(SecretFileError::Damaged {
+                    path,
+                    what: "not in the expected format",
+                })
+            }),
+            Err(DirError::File(SecretFileError::Io { source, .. }))
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -359,52 +370,28 @@ impl AdminHashes {
     }
 }
 
-/// Reads a file that holds one token of class `class`. Tolerates the encodings and whitespace that
-/// editors add, and a `Bearer` prefix.
+/// [`files::read_token`], with the error of a data directory.
 pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, DirError> {
-    let text = read_value(path)?;
-    let token = text.strip_prefix("Bearer ").unwrap_or(&text);
-    Token::parse_as(class, token)
-        .map_err(|source| DirError::Token { path: path.to_owned(), source })
+    Ok(files::read_token(path, class)?)
 }
 
-/// Reads a single value from a hand-edited file, tolerating the encodings and whitespace that
-/// editors add. Invalid UTF-8 is replaced, because it cannot match a valid value anyway.
+/// [`files::read_value`], with the error of a data directory.
 pub fn read_value(path: &Path) -> Result<Zeroizing<String>, DirError> {
-    let bytes = read_bytes(path)?;
-    let value = text_files::value(&bytes);
-    Ok(Zeroizing::new(String::from_utf8_lossy(&value).into_owned()))
+    Ok(files::read_value(path)?)
 }
 
-/// Reads a text file of bounded size, in UTF-8 or UTF-16. The result is zeroed when dropped.
+/// [`files::read_secret`], with the error of a data directory.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, DirError> {
-    let text = String::from_utf8(text_files::plain(&read_bytes(path)?).into_owned());
-    text.map(Zeroizing::new)
-        .map_err(|_| DirError::Damaged { path: path.to_owned(), what: "neither UTF-8 nor UTF-16" })
+    Ok(files::read_secret(path)?)
 }
 
-/// Writes a file atomically and durably.
+/// [`files::write_atomically`], with the error of a data directory.
 pub fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> Result<(), DirError> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let temporary = PathBuf::from(temporary);
-    let failed = |source| io_error("write", path, source);
-    // A crash here leaves the temporary file, which the next write replaces.
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(&temporary)
-        .map_err(failed)?;
-    file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
-    file.write_all(bytes).map_err(failed)?;
-    file.sync_all().map_err(failed)?;
-    fs::rename(&temporary, path).map_err(failed)?;
-    // A crash here leaves the old file or the new one, whole.
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let parent = parent.unwrap_or_else(|| Path::new("."));
-    File::open(parent).and_then(|dir| dir.sync_all()).map_err(failed)
+    Ok(files::write_atomically(path, bytes, mode)?)
+}
+
+fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, DirError> {
+    Ok(files::read_bytes(path)?)
 }
 
 /// Removes a file if it exists.
@@ -420,7 +407,11 @@ fn remove(path: &Path) -> Result<(), DirError> {
 /// Reads a small text file if it exists.
 fn read_if_there(path: &Path) -> Result<Option<Zeroizing<String>>, DirError> {
     match read_secret(path) {
-        Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(DirError::File(SecretFileError::Io { source, .. }))
+            if source.kind() == io::ErrorKind::NotFound =>
+        {
+            Ok(None)
+        }
         read => read.map(Some),
     }
 }
@@ -432,22 +423,11 @@ fn admin_hash(line: &str) -> Option<([u8; 12], TokenHash)> {
 }
 
 fn io_error(action: &'static str, path: &Path, source: io::Error) -> DirError {
-    DirError::Io { action, path: path.to_owned(), source }
+    DirError::File(SecretFileError::Io { action, path: path.to_owned(), source })
 }
 
 fn make_dir(path: &Path) -> Result<(), DirError> {
     DirBuilder::new().mode(0o700).create(path).map_err(|source| io_error("make", path, source))
-}
-
-fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, DirError> {
-    let failed = |source| io_error("read", path, source);
-    let file = File::open(path).map_err(failed)?;
-    let mut bytes = Zeroizing::new(Vec::new());
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if u64::try_from(bytes.len()).is_ok_and(|length| length > FILE_BYTES_MAX) {
-        return Err(DirError::Damaged { path: path.to_owned(), what: "larger than 1 MiB" });
-    }
-    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use http::header::AUTHORIZATION;
 
+use crate::issuers::VerifiedJwt;
 use tollbook_raft::Replica;
 use tollbook_tokens::client_token::{CLIENT_TOKEN_PREFIX, ClientTokenKey};
-use tollbook_tokens::verifier::VerifiedJwt;
 
 use crate::answer::refusal::Unauthenticated;
 use crate::inbound::Inbound;

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio_util::task::TaskTracker;
 
+use crate::issuers::IssuerVerifier;
 use tollbook_base::clock::{Clock, Moment};
 use tollbook_export::metrics::{Scrape, table};
 use tollbook_export::traces::TraceQueue;
@@ -17,7 +18,6 @@ use tollbook_raft::{Members, Replica};
 use tollbook_state::command::{CLIENT_VIEWS, Command};
 use tollbook_state::limits::CONNECTION_REPORTS;
 use tollbook_state::{ApprovalRequest, State};
-use tollbook_tokens::verifier::IssuerVerifier;
 use tollbook_upstream::routes::Servers;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};

@@ -7,6 +7,7 @@ use http::header::AUTHORIZATION;
 use smol_str::SmolStr;
 use subtle::ConstantTimeEq as _;
 
+use crate::issuers::VerifiedJwt;
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     GrantId, IssuerProof, Micros, SenderEvidence, ServerId, SignInId, SignedIn, TokenHash,
@@ -14,7 +15,6 @@ use tollbook_state::command::{
 };
 use tollbook_state::{Grant as StoredGrant, Server, State};
 use tollbook_tokens::jwt::{Claims, is_jwt};
-use tollbook_tokens::verifier::VerifiedJwt;
 use tollbook_upstream::stdio::{GATEWAY_GRANT, ProcessOwner};
 
 use crate::answer::refusal::{Refusal, Unauthenticated};

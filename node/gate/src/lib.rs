@@ -18,6 +18,7 @@ pub mod inbound;
 pub mod ingress;
 mod inspect;
 mod inventory;
+pub mod issuers;
 pub mod known;
 pub mod limits;
 pub mod listen;

@@ -9,7 +9,7 @@ use base64ct::{Base64UrlUnpadded, Encoding as _};
 use ring::hmac::{self, HMAC_SHA256};
 use serde::{Deserialize, Serialize};
 
-use tollbook_state::command::{GrantId, IssuerProof, ServerId, UsedProof};
+use tollbook_commands::command::{GrantId, IssuerProof, ServerId, UsedProof};
 
 /// The start of every such token.
 pub const CLIENT_TOKEN_PREFIX: &str = "tbk_";

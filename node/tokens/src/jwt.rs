@@ -7,8 +7,7 @@ use jsonwebtoken::Algorithm;
 use jsonwebtoken::jwk::Jwk;
 use serde_json::{Map, Value};
 
-use tollbook_state::Micros;
-use tollbook_state::command::{IssuerRule, IssuerSettings, IssuerUse};
+use tollbook_commands::command::{IssuerRule, IssuerSettings, IssuerUse, Micros};
 
 use crate::fault::JwtFault;
 use crate::signature;
@@ -33,16 +32,16 @@ pub fn has_form(token: &str) -> bool {
 }
 
 /// A JWT with an acceptable header. Its claims cannot be trusted yet.
-pub(crate) struct UnverifiedJwt<'t> {
+pub struct UnverifiedJwt<'t> {
     algorithm: Algorithm,
     header: Claims,
-    pub(crate) claims: Claims,
+    pub claims: Claims,
     message: &'t [u8],
     signature: Vec<u8>,
 }
 
 impl<'t> UnverifiedJwt<'t> {
-    pub(crate) fn parse(token: &'t [u8]) -> Result<Self, JwtFault> {
+    pub fn parse(token: &'t [u8]) -> Result<Self, JwtFault> {
         let text = str::from_utf8(token).ok();
         let text = text.filter(|text| text.len() <= JWT_BYTES_MAX);
         let parts = text.and_then(|text| text.rsplit_once('.'));
@@ -68,11 +67,11 @@ impl<'t> UnverifiedJwt<'t> {
         })
     }
 
-    pub(crate) fn text(&self, claim: &str) -> Option<&str> {
+    pub fn text(&self, claim: &str) -> Option<&str> {
         self.claims.get(claim)?.as_str()
     }
 
-    pub(crate) fn is_for(&self, audience: &str) -> bool {
+    pub fn is_for(&self, audience: &str) -> bool {
         self.claims.get("aud").is_some_and(|named| {
             let listed = |all: &Vec<Value>| all.iter().any(|one| one == audience);
             named == audience || named.as_array().is_some_and(listed)
@@ -80,7 +79,7 @@ impl<'t> UnverifiedJwt<'t> {
     }
 
     /// Keeps a JWT of one kind from passing as another (RFC 8725, section 3.11).
-    pub(crate) fn check_type(&self, usage: IssuerUse) -> Result<(), JwtFault> {
+    pub fn check_type(&self, usage: IssuerUse) -> Result<(), JwtFault> {
         let named = self.header.get("typ").map_or(Some("jwt"), Value::as_str);
         let named = named.unwrap_or_default().to_ascii_lowercase();
         let named = named.strip_prefix("application/").unwrap_or(&named);
@@ -96,7 +95,7 @@ impl<'t> UnverifiedJwt<'t> {
     }
 
     /// The fault is `UnknownKey` if newer keys of the issuer might verify the token.
-    pub(crate) fn check_signature(&self, keys: &[Jwk]) -> Result<(), JwtFault> {
+    pub fn check_signature(&self, keys: &[Jwk]) -> Result<(), JwtFault> {
         let id = self.header.get("kid").and_then(Value::as_str);
         let is_named = |key: &Jwk| id.is_some() && key.common.key_id.as_deref() == id;
         let mut candidates =
@@ -112,11 +111,7 @@ impl<'t> UnverifiedJwt<'t> {
     }
 
     /// Returns when the token expires.
-    pub(crate) fn check_times(
-        &self,
-        settings: &IssuerSettings,
-        now: Micros,
-    ) -> Result<Micros, JwtFault> {
+    pub fn check_times(&self, settings: &IssuerSettings, now: Micros) -> Result<Micros, JwtFault> {
         let expires = self.time("exp")?.ok_or(JwtFault::Claims)?;
         let (issued, latest) = (self.time("iat")?, now.0.saturating_add(CLOCK_SKEW_US));
         let lifetime = expires.saturating_sub(issued.unwrap_or(latest));
@@ -143,7 +138,7 @@ impl<'t> UnverifiedJwt<'t> {
     }
 
     /// Whether the token has the further claims that a rule requires.
-    pub(crate) fn satisfies(&self, rule: &IssuerRule) -> bool {
+    pub fn satisfies(&self, rule: &IssuerRule) -> bool {
         let mut required = rule.claims.iter();
         required.all(|(name, wanted)| self.scalar(name).as_ref() == Some(wanted))
     }

@@ -11,8 +11,7 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use tollbook_base::clock::{Clock, Moment};
-use tollbook_state::TrustedIssuer;
-use tollbook_state::command::{IssuerKeys, IssuerSettings};
+use tollbook_commands::command::{IssuerKeys, IssuerSettings};
 
 use crate::fault::JwtFault;
 use crate::jwt::UnverifiedJwt;
@@ -52,8 +51,10 @@ pub struct KeyStatus {
 
 /// The keys from one source. A change of the source gets a new cache.
 #[derive(Debug)]
-pub(crate) struct KeyCache {
-    issuer: Arc<TrustedIssuer>,
+pub struct KeyCache {
+    /// The issuer's name.
+    issuer: String,
+    settings: IssuerSettings,
     clock: Clock,
     fetched: Mutex<FetchedKeys>,
     /// Held during a fetch. It has the earliest time for the next one.
@@ -71,9 +72,10 @@ struct FetchedKeys {
 }
 
 impl KeyCache {
-    pub(crate) fn new(issuer: Arc<TrustedIssuer>, clock: Clock) -> Self {
+    pub fn new(issuer: &str, settings: IssuerSettings, clock: Clock) -> Self {
         Self {
-            issuer,
+            issuer: issuer.to_owned(),
+            settings,
             clock,
             fetched: Mutex::default(),
             turn: tokio::sync::Mutex::new(clock.moment()),
@@ -81,8 +83,8 @@ impl KeyCache {
         }
     }
 
-    pub(crate) fn has_source_of(&self, other: &IssuerSettings) -> bool {
-        let own = &self.issuer.settings;
+    pub fn has_source_of(&self, other: &IssuerSettings) -> bool {
+        let own = &self.settings;
         (&own.issuer, &own.keys) == (&other.issuer, &other.keys)
             && (&own.ca, &own.networks) == (&other.ca, &other.networks)
     }
@@ -92,7 +94,7 @@ impl KeyCache {
         (self.clock.moment() < until).then_some(keys)
     }
 
-    pub(crate) fn status(&self) -> KeyStatus {
+    pub fn status(&self) -> KeyStatus {
         let keys = self.keys().map_or(0, |keys| keys.len());
         let error = self.fetched.lock().error.clone();
         KeyStatus { keys, error }
@@ -104,7 +106,7 @@ impl KeyCache {
 
     /// Verifies a signature. If its key is unknown, waits for a fetch that begins after this call,
     /// and that all waiting requests share.
-    pub(crate) async fn check_signature(
+    pub async fn check_signature(
         &self,
         jwt: &UnverifiedJwt<'_>,
         fetcher: &dyn KeyFetcher,
@@ -132,14 +134,14 @@ impl KeyCache {
     }
 
     /// Fetches the keys if that is due.
-    pub(crate) async fn refresh(&self, fetcher: &dyn KeyFetcher) {
+    pub async fn refresh(&self, fetcher: &dyn KeyFetcher) {
         let mut turn = self.turn.lock().await;
         if self.is_due() {
             self.fetch(&mut turn, fetcher).await;
         }
     }
 
-    pub(crate) fn is_due(&self) -> bool {
+    pub fn is_due(&self) -> bool {
         let fetched = self.fetched.lock();
         let every = fetched.error.as_ref().map_or(REFRESH_EVERY, |_| RETRY_EVERY);
         let is_old = |began: Moment| began.after(every) <= self.clock.moment();
@@ -150,7 +152,7 @@ impl KeyCache {
         tokio::time::sleep(earliest.left(self.clock.moment())).await;
         let began = self.clock.moment();
         *earliest = began.after(FETCH_INTERVAL_MIN);
-        let keys = published(&self.issuer.settings, fetcher).await;
+        let keys = published(&self.settings, fetcher).await;
         let mut fetched = self.fetched.lock();
         fetched.began = Some(began);
         match keys {
@@ -160,7 +162,7 @@ impl KeyCache {
             }
             Err(error) => {
                 if fetched.error.as_ref() != Some(&error) {
-                    let issuer = &self.issuer.name;
+                    let issuer = &self.issuer;
                     tracing::warn!(issuer, error, "cannot fetch the keys of a trusted issuer");
                 }
                 fetched.error = Some(error);

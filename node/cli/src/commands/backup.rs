@@ -18,6 +18,7 @@ use tollbook_daemon::offline::backup::{self, BackupError};
 use tollbook_daemon::offline::restore::{self, Grants, RestoreChoices, RestoreError, RestoreKey};
 use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_tokens::files::SecretFileError;
 
 use super::init::{address, listen, log_origin};
 use super::run::{failure, of_node, runtime};
@@ -429,9 +430,11 @@ pub(super) fn opens(
 ) -> Result<Option<RestoreKey>, Failure> {
     if let Some(file) = recovery {
         let key = Token::parse_as(TokenClass::Recovery, &read_value(file)?);
-        let key = key.map_err(|_| DirError::Damaged {
-            path: file.to_owned(),
-            what: "not a recovery key, which begins with `tbr_`",
+        let key = key.map_err(|_| {
+            DirError::File(SecretFileError::Damaged {
+                path: file.to_owned(),
+                what: "not a recovery key, which begins with `tbr_`",
+            })
         })?;
         return Ok(Some(RestoreKey::Recovery(key)));
     }
@@ -440,10 +443,10 @@ pub(super) fn opens(
     };
     let keys = Dir::seal_keys_at(file)?;
     if keys.is_empty() {
-        return Err(Failure::Dir(DirError::Damaged {
+        return Err(Failure::Dir(DirError::File(SecretFileError::Damaged {
             path: file.to_owned(),
             what: "file not found",
-        }));
+        })));
     }
     Ok(Some(RestoreKey::Seal(keys)))
 }

@@ -11,6 +11,7 @@ use tracing::Level;
 
 use tollbook_control::config::ConfigError;
 use tollbook_control::dir::DirError;
+use tollbook_tokens::files::SecretFileError;
 use tollbook_verify::failure::{CommandFailure, Exit};
 
 use super::out::message;
@@ -207,12 +208,12 @@ pub(super) fn of_dir(error: &DirError) -> Exit {
         | DirError::Mode { .. }
         | DirError::NotEmpty { .. }
         | DirError::Origin { .. }
-        | DirError::Token { .. } => Exit::Usage,
-        DirError::Damaged { .. }
+        | DirError::File(SecretFileError::Token { .. }) => Exit::Usage,
+        DirError::File(SecretFileError::Damaged { .. })
         | DirError::Diverged { .. }
         | DirError::RolledBack { .. }
         | DirError::InUse { .. }
-        | DirError::Io { .. }
+        | DirError::File(SecretFileError::Io { .. })
         | DirError::Random(_)
         | DirError::SignedOther { .. }
         | DirError::SignedSmaller { .. } => Exit::Failed,

@@ -1,11 +1,10 @@
 //! Errors of the data directory and its files.
 
-use std::io;
 use std::path::PathBuf;
 
 use thiserror::Error;
 
-use tollbook_gate::token::TokenError;
+use tollbook_tokens::files::SecretFileError;
 
 use crate::config::ConfigError;
 
@@ -15,16 +14,6 @@ pub enum DirError {
     /// Its `tollbook.toml` is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A file has unexpected content.
-    #[error(
-        "`{path}` is damaged or is the wrong file: {what}; check the path, or restore it from a \
-         backup"
-    )]
-    Damaged {
-        path: PathBuf,
-        /// What is wrong.
-        what: &'static str,
-    },
     /// Its audit log has a different Merkle root from the cluster's.
     #[error(
         "this node's audit log differs from the one that other nodes signed (see `{path}`), so it \
@@ -34,19 +23,14 @@ pub enum DirError {
         /// The file that records both roots.
         path: PathBuf,
     },
+    /// One of its files is damaged, or cannot be read or written.
+    #[error(transparent)]
+    File(#[from] SecretFileError),
     /// Another process has locked the directory.
     #[error("`{path}` is in use by another process; stop that node first")]
     InUse {
         /// The directory.
         path: PathBuf,
-    },
-    /// A file operation failed.
-    #[error("cannot {action} `{path}`; check that it exists and that this user has permission")]
-    Io {
-        /// `read`, `write`, …
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
     },
     /// A file that `init` creates is missing.
     #[error(
@@ -98,9 +82,6 @@ pub enum DirError {
         /// The size of the largest checkpoint already signed.
         signed: u64,
     },
-    /// `admin.token`, or a file given instead, does not hold a valid token.
-    #[error("`{path}` does not hold an admin token")]
-    Token { path: PathBuf, source: TokenError },
 }
 
 impl DirError {
@@ -108,11 +89,10 @@ impl DirError {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Config(error) => error.code(),
-            Self::Damaged { .. } => "TB-DIR-DAMAGED",
+            Self::File(error) => error.code(),
             Self::Diverged { .. } => "TB-DIR-DIVERGED",
             Self::RolledBack { .. } => "TB-DIR-ROLLED-BACK",
             Self::InUse { .. } => "TB-DIR-IN-USE",
-            Self::Io { .. } => "TB-DIR-IO",
             Self::Missing { .. } => "TB-DIR-MISSING",
             Self::Mode { .. } => "TB-DIR-MODE",
             Self::NotEmpty { .. } => "TB-DIR-NOT-EMPTY",
@@ -120,7 +100,6 @@ impl DirError {
             Self::Random(_) => "TB-DIR-RANDOM",
             Self::SignedOther { .. } => "TB-DIR-SIGNED-OTHER",
             Self::SignedSmaller { .. } => "TB-DIR-SIGNED-SMALLER",
-            Self::Token { .. } => "TB-DIR-TOKEN",
         }
     }
 }

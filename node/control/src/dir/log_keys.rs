@@ -6,9 +6,11 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 use tollbook_audit::note::LogKey;
+use tollbook_tokens::files::SecretFileError;
 
-use super::{Dir, DirError, LOG_KEY, NEXT_LOG_KEYS};
-use super::{read_if_there, read_secret, remove, write_atomically};
+use super::{
+    Dir, DirError, LOG_KEY, NEXT_LOG_KEYS, read_if_there, read_secret, remove, write_atomically,
+};
 
 impl Dir {
     /// The key that signs checkpoints; `None` if the file is empty.
@@ -31,8 +33,10 @@ impl Dir {
             let (epoch, key) = line.split_once(' ')?;
             Some((epoch.parse().ok()?, Arc::new(LogKey::parse(key).ok()?)))
         });
-        keys.collect::<Option<_>>()
-            .ok_or(DirError::Damaged { path, what: "not a list of log signing keys" })
+        keys.collect::<Option<_>>().ok_or(DirError::File(SecretFileError::Damaged {
+            path,
+            what: "not a list of log signing keys",
+        }))
     }
 
     /// Replaces those keys. Blocks.

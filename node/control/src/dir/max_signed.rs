@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 
 use tollbook_audit::{hex, unhex};
 use tollbook_raft::{Divergence, PromiseError, Root, SigningStore, SigningStoreError};
+use tollbook_tokens::files::SecretFileError;
 
 use super::{DIVERGED, Dir, DirError, MAX_SIGNED, io_error, read_secret, write_atomically};
 
@@ -30,10 +31,15 @@ impl Dir {
     pub fn max_signed(&self) -> Result<Option<MaxSigned>, DirError> {
         let path = self.path(MAX_SIGNED);
         match read_secret(&path) {
-            Ok(text) => MaxSigned::parse(&text)
-                .map(Some)
-                .ok_or(DirError::Damaged { path, what: "not a size and a root" }),
-            Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            Ok(text) => {
+                MaxSigned::parse(&text).map(Some).ok_or(DirError::File(SecretFileError::Damaged {
+                    path,
+                    what: "not a size and a root",
+                }))
+            }
+            Err(DirError::File(SecretFileError::Io { source, .. }))
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
                 Ok(None)
             }
             Err(error) => Err(error),

@@ -10,10 +10,10 @@ use std::io;
 
 use zeroize::Zeroizing;
 
-use tollbook_audit::hex;
-use tollbook_audit::note;
+use tollbook_audit::{hex, note};
 use tollbook_raft::{Authority, CERTIFICATE_LIFE, PeerIdentity, PeerKey, cluster_id};
 use tollbook_state::command::Micros;
+use tollbook_tokens::files::SecretFileError;
 
 use super::{Dir, DirError, read_secret, remove, write_atomically};
 use crate::config::Config;
@@ -30,8 +30,9 @@ impl Dir {
     pub fn authority(&self, origin: &str) -> Result<Authority, DirError> {
         let path = self.path(AUTHORITY);
         let text = read_secret(&path)?;
-        Authority::from_pem(cluster_id(origin), &text)
-            .map_err(|_| DirError::Damaged { path, what: "not this cluster's CA" })
+        Authority::from_pem(cluster_id(origin), &text).map_err(|_| {
+            DirError::File(SecretFileError::Damaged { path, what: "not this cluster's CA" })
+        })
     }
 
     /// The key and certificate that this node presents to its peers.
@@ -39,8 +40,12 @@ impl Dir {
         let path = self.path(IDENTITY);
         let text = read_secret(&path)?;
         let cluster = cluster_id(&config.cluster.origin);
-        PeerIdentity::from_pem(cluster, config.node.id.into(), &text)
-            .map_err(|_| DirError::Damaged { path, what: "not this node's key and certificate" })
+        PeerIdentity::from_pem(cluster, config.node.id.into(), &text).map_err(|_| {
+            DirError::File(SecretFileError::Damaged {
+                path,
+                what: "not this node's key and certificate",
+            })
+        })
     }
 
     /// Replaces this node's peer identity. Durable on return. Blocks.
@@ -57,13 +62,17 @@ impl Dir {
     pub(crate) fn next_authority(&self, origin: &str) -> Result<Option<Authority>, DirError> {
         let path = self.path(NEXT_AUTHORITY);
         let text = match read_secret(&path) {
-            Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            Err(DirError::File(SecretFileError::Io { source, .. }))
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
                 return Ok(None);
             }
             read => read?,
         };
         let authority = Authority::from_pem(cluster_id(origin), &text);
-        authority.map(Some).map_err(|_| DirError::Damaged { path, what: "not this cluster's CA" })
+        authority.map(Some).map_err(|_| {
+            DirError::File(SecretFileError::Damaged { path, what: "not this cluster's CA" })
+        })
     }
 
     /// Stores the new CA of a rotation. Durable on return. Blocks.
@@ -109,10 +118,12 @@ impl Dir {
             let identity = PeerIdentity::new(cluster, node, key, &certificate, trusted)?;
             Ok::<_, tollbook_raft::CertError>((authority, identity))
         };
-        let (authority, identity) = made().map_err(|error| DirError::Io {
-            action: "make",
-            path: self.path(IDENTITY),
-            source: io::Error::other(error),
+        let (authority, identity) = made().map_err(|error| {
+            DirError::File(SecretFileError::Io {
+                action: "make",
+                path: self.path(IDENTITY),
+                source: io::Error::other(error),
+            })
         })?;
         // A crash between these writes leaves a certificate without its CA, which the next start
         // reports. No other node has seen either.
@@ -124,8 +135,9 @@ impl Dir {
     pub fn node_key(&self) -> Result<note::NodeKey, DirError> {
         let path = self.path(NODE_KEY);
         let text = read_secret(&path)?;
-        note::NodeKey::parse(&text)
-            .map_err(|_| DirError::Damaged { path, what: "not a node's cosigning key" })
+        note::NodeKey::parse(&text).map_err(|_| {
+            DirError::File(SecretFileError::Damaged { path, what: "not a node's cosigning key" })
+        })
     }
 
     /// Creates the cosigning key, but only if the directory has no peer keys: a node that has lost
@@ -144,9 +156,11 @@ impl Dir {
         getrandom::fill(&mut *seed).map_err(DirError::Random)?;
         getrandom::fill(&mut tail).map_err(DirError::Random)?;
         let name = format!("{node}.{}", hex(&tail));
-        let key = note::NodeKey::from_seed(&name, &seed).map_err(|_| DirError::Damaged {
-            path: path.clone(),
-            what: "the node's name is not a valid key name",
+        let key = note::NodeKey::from_seed(&name, &seed).map_err(|_| {
+            DirError::File(SecretFileError::Damaged {
+                path: path.clone(),
+                what: "the node's name is not a valid key name",
+            })
         })?;
         write_atomically(&path, key.to_secret_text().as_bytes(), 0o600)
     }
@@ -172,11 +186,17 @@ impl Dir {
     pub fn next_start(&self) -> Result<u64, DirError> {
         let path = self.path(STARTS);
         let last = match read_secret(&path) {
-            Ok(text) => text.trim_end().parse().map_err(|_| DirError::Damaged {
-                path: path.clone(),
-                what: "not a start counter",
+            Ok(text) => text.trim_end().parse().map_err(|_| {
+                DirError::File(SecretFileError::Damaged {
+                    path: path.clone(),
+                    what: "not a start counter",
+                })
             })?,
-            Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => 0,
+            Err(DirError::File(SecretFileError::Io { source, .. }))
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
+                0
+            }
             Err(error) => return Err(error),
         };
         let next: u64 = u64::saturating_add(last, 1);

@@ -8,6 +8,7 @@ use std::{fs, io};
 use zeroize::Zeroizing;
 
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_tokens::files::SecretFileError;
 use tollbook_upstream::secret::Reference;
 
 use super::modes::OTHERS;
@@ -26,16 +27,18 @@ fn seal_keys_in(text: &str) -> Option<Vec<Token>> {
 pub(crate) fn supplied_seal_keys(reference: &Reference) -> Result<Vec<Token>, DirError> {
     if let Reference::Environment(name) = reference {
         let text = std::env::var(name).unwrap_or_default();
-        return seal_keys_in(&text).ok_or_else(|| DirError::Damaged {
-            path: name.into(),
-            what: "the variable does not hold a key-encryption key",
+        return seal_keys_in(&text).ok_or_else(|| {
+            DirError::File(SecretFileError::Damaged {
+                path: name.into(),
+                what: "the variable does not hold a key-encryption key",
+            })
         });
     }
     let path = reference.path().unwrap_or_default();
     let keys = Dir::seal_keys_at(&path)?;
     if keys.is_empty() {
         let what = "it is missing or holds no key-encryption key";
-        return Err(DirError::Damaged { path, what });
+        return Err(DirError::File(SecretFileError::Damaged { path, what }));
     }
     Ok(keys)
 }
@@ -62,12 +65,15 @@ impl Dir {
     /// Kubernetes Secret or a systemd credential.
     pub fn seal_keys_at(path: &Path) -> Result<Vec<Token>, DirError> {
         let text = match read_secret(path) {
-            Err(DirError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+            Err(DirError::File(SecretFileError::Io { source, .. }))
+                if source.kind() == io::ErrorKind::NotFound =>
+            {
                 return Ok(Vec::new());
             }
             read => read?,
         };
-        let damaged = |what| DirError::Damaged { path: path.to_owned(), what };
+        let damaged =
+            |what| DirError::File(SecretFileError::Damaged { path: path.to_owned(), what });
         let mode = fs::metadata(path).map_or(0, |metadata| metadata.permissions().mode());
         if mode & OTHERS != 0 {
             return Err(damaged(

@@ -1,6 +1,7 @@
 use tempfile::TempDir;
 
 use tollbook_gate::token::TokenError;
+use tollbook_tokens::files::SecretFileError;
 
 use super::*;
 
@@ -121,7 +122,7 @@ fn init_rejects_a_non_empty_directory_and_leaves_it_unchanged() {
     let file = space.path().join("x");
     write_atomically(&file, b"", 0o644).unwrap();
     assert!(matches!(Dir::init(space.path(), &config()), Err(DirError::NotEmpty { .. })));
-    assert!(matches!(Dir::init(&file, &config()), Err(DirError::Io { .. })));
+    assert!(matches!(Dir::init(&file, &config()), Err(DirError::File(SecretFileError::Io { .. }))));
     assert_eq!(fs::read_dir(space.path()).unwrap().count(), 1);
 }
 
@@ -181,9 +182,9 @@ fn damaged_keys_are_told_apart_from_missing_ones() {
     ] {
         write_atomically(&dir.path(name), bytes, 0o600).unwrap();
     }
-    assert!(matches!(dir.log_key(), Err(DirError::Damaged { .. })));
-    assert!(matches!(dir.session_key(), Err(DirError::Damaged { .. })));
-    assert!(matches!(dir.admin_hashes(), Err(DirError::Damaged { .. })));
+    assert!(matches!(dir.log_key(), Err(DirError::File(SecretFileError::Damaged { .. }))));
+    assert!(matches!(dir.session_key(), Err(DirError::File(SecretFileError::Damaged { .. }))));
+    assert!(matches!(dir.admin_hashes(), Err(DirError::File(SecretFileError::Damaged { .. }))));
 }
 
 #[test]
@@ -211,7 +212,7 @@ fn the_run_file_is_there_while_the_node_serves() {
     dir.remove_run().unwrap();
     assert_eq!(dir.run().unwrap(), None);
     write_atomically(&dir.path(RUN), b"{", 0o600).unwrap();
-    assert!(matches!(dir.run(), Err(DirError::Damaged { .. })));
+    assert!(matches!(dir.run(), Err(DirError::File(SecretFileError::Damaged { .. }))));
 }
 
 #[test]

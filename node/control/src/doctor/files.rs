@@ -11,6 +11,7 @@ use tollbook_base::clock::Clock;
 use tollbook_gate::ingress::Tls;
 use tollbook_state::Micros;
 use tollbook_storage::{Paths, Rocks};
+use tollbook_tokens::files::SecretFileError;
 use tollbook_upstream::stdio::check_landlock;
 use tollbook_upstream::tls::utc;
 use tollbook_upstream::with_causes;
@@ -32,7 +33,9 @@ const OTHER_DESCRIPTORS: u64 = 1024;
 pub fn check_directory(dir: &Dir) -> Vec<Diagnosis> {
     let of_dir = |check, error: &DirError| Diagnosis::error(check, with_causes(error));
     let opened = Dir::open(dir.root()).map(drop);
-    if let Err(error @ (DirError::Missing { .. } | DirError::Io { .. })) = &opened {
+    if let Err(error @ (DirError::Missing { .. } | DirError::File(SecretFileError::Io { .. }))) =
+        &opened
+    {
         return vec![of_dir("data_directory", error)];
     }
     let exposed = dir.exposed_secrets();

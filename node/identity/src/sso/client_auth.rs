@@ -9,10 +9,10 @@ use jsonwebtoken::dangerous::insecure_decode;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use tollbook_gate::issuers::VerifiedJwt;
 use tollbook_state::command::{IssuerUse, SENDERS, SenderCommand, UsedProof};
 use tollbook_state::{Micros, State};
 use tollbook_tokens::fault::JwtFault;
-use tollbook_tokens::verifier::VerifiedJwt;
 
 use super::AuthorizationServer;
 use super::clients::invalid;

@@ -7,6 +7,7 @@ use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 
 use tollbook_base::times::after;
+use tollbook_gate::issuers::VerifiedJwt;
 use tollbook_gate::listen::ALL_SERVERS;
 use tollbook_state::command::{
     AssertedSignIn, AuthorizationCode, GrantId, IssuerUse, NewPart, OAuthCommand, ServerId,
@@ -14,7 +15,6 @@ use tollbook_state::command::{
 };
 use tollbook_state::{CommandResult, Micros, State, Unauthorised, limits};
 use tollbook_tokens::jwt::Claims;
-use tollbook_tokens::verifier::VerifiedJwt;
 
 use super::client_auth::{TokenClient, client_hash, jwt_rejected};
 use super::clients::invalid;

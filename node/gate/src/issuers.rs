@@ -13,9 +13,9 @@ use tollbook_raft::Replica;
 use tollbook_state::command::{GrantId, IssuerKeys, IssuerProof, IssuerUse};
 use tollbook_state::{Micros, State, TrustedIssuer};
 
-use crate::fault::JwtFault;
-use crate::jwt::{Claims, UnverifiedJwt};
-use crate::keys::{KeyCache, KeyFetcher, KeyStatus};
+use tollbook_tokens::fault::JwtFault;
+use tollbook_tokens::jwt::{Claims, UnverifiedJwt};
+use tollbook_tokens::keys::{KeyCache, KeyFetcher, KeyStatus};
 
 /// The most bearer tokens whose verification is remembered.
 const CACHED_TOKENS_MAX: usize = 4096;
@@ -145,7 +145,7 @@ impl IssuerVerifier {
         if let Some(keys) = known.filter(|keys| keys.has_source_of(&issuer.settings)) {
             return Arc::clone(keys);
         }
-        let keys = Arc::new(KeyCache::new(Arc::clone(issuer), self.clock));
+        let keys = Arc::new(KeyCache::new(&issuer.name, issuer.settings.clone(), self.clock));
         all.insert(issuer.name.clone(), Arc::clone(&keys));
         keys
     }

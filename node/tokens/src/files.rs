@@ -1,0 +1,114 @@
+//! Reads and writes the small files that hold tokens and keys, on a node or on a client's machine.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use zeroize::Zeroizing;
+
+use tollbook_audit::text_files;
+
+use crate::token::{Token, TokenClass, TokenError};
+
+/// Tollbook's own files are small, so a larger one is treated as damaged.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Why a file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretFileError {
+    /// A file has unexpected content.
+    #[error(
+        "`{path}` is damaged or is the wrong file: {what}; check the path, or restore it from a \
+         backup"
+    )]
+    Damaged {
+        path: PathBuf,
+        /// What is wrong.
+        what: &'static str,
+    },
+    /// A file operation failed.
+    #[error("cannot {action} `{path}`; check that it exists and that this user has permission")]
+    Io {
+        /// `read`, `write`, …
+        action: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+    /// `admin.token`, or a file given instead, does not hold a valid token.
+    #[error("`{path}` does not hold an admin token")]
+    Token { path: PathBuf, source: TokenError },
+}
+
+impl SecretFileError {
+    /// The stable code.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Damaged { .. } => "TB-DIR-DAMAGED",
+            Self::Io { .. } => "TB-DIR-IO",
+            Self::Token { .. } => "TB-DIR-TOKEN",
+        }
+    }
+}
+
+/// Reads a file that holds one token of class `class`. Tolerates the encodings and whitespace that
+/// editors add, and a `Bearer` prefix.
+pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, SecretFileError> {
+    let text = read_value(path)?;
+    let token = text.strip_prefix("Bearer ").unwrap_or(&text);
+    Token::parse_as(class, token)
+        .map_err(|source| SecretFileError::Token { path: path.to_owned(), source })
+}
+
+/// Reads a single value from a hand-edited file, tolerating the encodings and whitespace that
+/// editors add. Invalid UTF-8 is replaced, because it cannot match a valid value anyway.
+pub fn read_value(path: &Path) -> Result<Zeroizing<String>, SecretFileError> {
+    let bytes = read_bytes(path)?;
+    let value = text_files::value(&bytes);
+    Ok(Zeroizing::new(String::from_utf8_lossy(&value).into_owned()))
+}
+
+/// Reads a text file of bounded size, in UTF-8 or UTF-16. The result is zeroed when dropped.
+pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecretFileError> {
+    let text = String::from_utf8(text_files::plain(&read_bytes(path)?).into_owned());
+    text.map(Zeroizing::new).map_err(|_| SecretFileError::Damaged {
+        path: path.to_owned(),
+        what: "neither UTF-8 nor UTF-16",
+    })
+}
+
+/// Writes a file atomically and durably.
+pub fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> Result<(), SecretFileError> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".new");
+    let temporary = PathBuf::from(temporary);
+    let failed = |source| SecretFileError::Io { action: "write", path: path.to_owned(), source };
+    // A crash here leaves the temporary file, which the next write replaces.
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(mode)
+        .open(&temporary)
+        .map_err(failed)?;
+    file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
+    file.write_all(bytes).map_err(failed)?;
+    file.sync_all().map_err(failed)?;
+    fs::rename(&temporary, path).map_err(failed)?;
+    // A crash here leaves the old file or the new one, whole.
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let parent = parent.unwrap_or_else(|| Path::new("."));
+    File::open(parent).and_then(|dir| dir.sync_all()).map_err(failed)
+}
+
+/// Reads a file of bounded size. The result is zeroed when dropped.
+pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, SecretFileError> {
+    let failed = |source| SecretFileError::Io { action: "read", path: path.to_owned(), source };
+    let file = File::open(path).map_err(failed)?;
+    let mut bytes = Zeroizing::new(Vec::new());
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if u64::try_from(bytes.len()).is_ok_and(|length| length > FILE_BYTES_MAX) {
+        return Err(SecretFileError::Damaged { path: path.to_owned(), what: "larger than 1 MiB" });
+    }
+    Ok(bytes)
+}
