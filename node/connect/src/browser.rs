@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
-use tollbook_identity::oauth::form::Parameters;
+use tollbook_oauth::form::Parameters;
 
 /// How long the user has to sign in.
 const ANSWERED_WITHIN: Duration = Duration::from_mins(5);

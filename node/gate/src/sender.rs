@@ -26,9 +26,6 @@ pub use self::fault::SenderFault;
 const PASSED_FROM: HeaderName = HeaderName::from_static("tollbook-passed-from");
 const PASSED_KEYS: HeaderName = HeaderName::from_static("tollbook-passed-keys");
 
-/// The request header with a proof of possession (RFC 9449).
-pub const DPOP: HeaderName = HeaderName::from_static("dpop");
-
 /// A proof of possession whose signature, time and target are valid. It may have been used before.
 #[derive(Clone, Debug)]
 pub struct VerifiedProof {

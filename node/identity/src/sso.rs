@@ -48,9 +48,9 @@ use self::rate_limit::RateLimit;
 pub use self::reauthenticate::Reauthentication;
 use self::rejected::{Rejected, json};
 use crate::oauth::broker::TokenBroker;
-use crate::oauth::discovery::is_same_issuer;
 use crate::oauth::dpop;
-use crate::oauth::form::Parameters;
+use tollbook_oauth::discovery::is_same_issuer;
+use tollbook_oauth::form::Parameters;
 
 /// The size limit of a form or a registration.
 const BODY_BYTES_MAX: usize = 16 << 10;

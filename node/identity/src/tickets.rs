@@ -6,7 +6,7 @@ use std::time::Duration;
 use tollbook_base::times::after;
 use tollbook_state::command::{Micros, Ticket, TicketHolder, TokenHash};
 
-use crate::oauth::random::random_text;
+use tollbook_oauth::random::random_text;
 
 /// What a secret gives access to. It is hashed with the secret, so a secret has only one purpose.
 #[derive(Clone, Copy, Debug)]

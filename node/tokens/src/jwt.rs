@@ -1,5 +1,6 @@
 //! Parses a JWT, and checks it against an issuer's keys, limits and rules (RFC 7519, RFC 8725).
 
+use std::fmt;
 use std::time::Duration;
 
 use base64ct::{Base64UrlUnpadded, Encoding as _};
@@ -38,6 +39,13 @@ pub struct UnverifiedJwt<'t> {
     pub claims: Claims,
     message: &'t [u8],
     signature: Vec<u8>,
+}
+
+/// Omits the token, which is a secret.
+impl fmt::Debug for UnverifiedJwt<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UnverifiedJwt").finish_non_exhaustive()
+    }
 }
 
 impl<'t> UnverifiedJwt<'t> {
@@ -100,7 +108,8 @@ impl<'t> UnverifiedJwt<'t> {
         let is_named = |key: &Jwk| id.is_some() && key.common.key_id.as_deref() == id;
         let mut candidates =
             keys.iter().filter(|key| id.is_none() || key.common.key_id.is_none() || is_named(key));
-        let (algorithm, message) = (self.algorithm, self.message);
+        let algorithm = self.algorithm;
+        let message = self.message;
         if candidates.any(|key| signature::is_signed_by(key, algorithm, message, &self.signature)) {
             Ok(())
         } else if keys.iter().any(is_named) {
@@ -113,7 +122,8 @@ impl<'t> UnverifiedJwt<'t> {
     /// Returns when the token expires.
     pub fn check_times(&self, settings: &IssuerSettings, now: Micros) -> Result<Micros, JwtFault> {
         let expires = self.time("exp")?.ok_or(JwtFault::Claims)?;
-        let (issued, latest) = (self.time("iat")?, now.0.saturating_add(CLOCK_SKEW_US));
+        let issued = self.time("iat")?;
+        let latest = now.0.saturating_add(CLOCK_SKEW_US);
         let lifetime = expires.saturating_sub(issued.unwrap_or(latest));
         if issued.max(self.time("nbf")?) > Some(latest) {
             Err(JwtFault::NotYet)

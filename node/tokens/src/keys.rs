@@ -111,7 +111,8 @@ impl KeyCache {
         jwt: &UnverifiedJwt<'_>,
         fetcher: &dyn KeyFetcher,
     ) -> Result<(), JwtFault> {
-        let (asked, unknown) = (self.clock.moment(), Err(JwtFault::UnknownKey));
+        let asked = self.clock.moment();
+        let unknown = Err(JwtFault::UnknownKey);
         let mut checked = self.check_known(jwt);
         if checked == unknown
             && let Ok(_place) = self.waiting.try_acquire()

@@ -15,6 +15,8 @@ use super::secret::{FixedHeader, HeaderError, SecretError, SecretValue, Secrets,
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// The upstream session ID. It is on neither allowlist: the caller decrypts and encrypts it.
 pub const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
+/// The request header with a proof of possession (RFC 9449).
+pub const DPOP: HeaderName = HeaderName::from_static("dpop");
 
 const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
 /// The ID of the event after which a stream resumes.

@@ -10,5 +10,6 @@ extern crate std;
 
 pub mod codec;
 pub mod command;
+pub mod errors;
 pub mod limits;
 pub mod times;

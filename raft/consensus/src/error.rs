@@ -2,25 +2,7 @@
 
 use crate::fatal::FatalFailure;
 
-/// Why a command has no result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CommitError {
-    /// No leader was found in time. The command was not proposed.
-    #[error("the cluster has no leader")]
-    NoLeader,
-    /// Too many commands are waiting. The command was not proposed.
-    #[error("too many commands are waiting to be committed")]
-    QueueFull,
-    /// The node is stopping. The command was not proposed.
-    #[error("the node is stopping")]
-    Stopping,
-    /// The command does not fit in an entry. It was not proposed.
-    #[error("the command is {bytes} bytes long; the limit is {limit}")]
-    TooLarge { bytes: usize, limit: usize },
-    /// The command was proposed, but it is unknown whether it committed. Assume that it did.
-    #[error("the outcome of the commit is unknown: it may have been applied")]
-    Unknown,
-}
+pub use tollbook_state::errors::CommitError;
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]

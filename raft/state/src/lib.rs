@@ -38,7 +38,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub use self::calls::inputs::groups_digest;
-pub use tollbook_commands::{codec, command, limits};
+pub use tollbook_commands::{codec, command, errors, limits};
 
 pub use self::audit::day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
 pub use self::audit::destinations::Destination;

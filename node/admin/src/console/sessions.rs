@@ -10,8 +10,8 @@ use http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
 
 use tollbook_base::clock::{Clock, Moment};
-use tollbook_identity::oauth::random::random_text;
 use tollbook_identity::tickets::TicketPurpose;
+use tollbook_oauth::random::random_text;
 use tollbook_state::command::TokenHash;
 
 use crate::web::problem::AdminApiError;

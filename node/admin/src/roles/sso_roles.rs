@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tollbook_base::times::after;
 use tollbook_identity::oauth::broker::ConfirmedAccount;
-use tollbook_identity::oauth::error::OAuthError;
+use tollbook_oauth::error::OAuthError;
 use tollbook_state::command::{AdminCommand, RoleAssignment, ScopedRole};
 use tollbook_state::{CommandResult, Micros, State};
 

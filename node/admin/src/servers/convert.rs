@@ -7,7 +7,7 @@ use uuid::Uuid;
 use tollbook_api::{self as api, HeaderReference, ServerConfig, StdioOptions, StdioSandbox};
 use tollbook_base::times;
 use tollbook_control::config::StdioMode;
-use tollbook_control::oauth_expiry::ConnectionExpiry;
+use tollbook_control::oauth_expiry::connection_expiry;
 use tollbook_control::stdio_homes::shared_home_warning;
 use tollbook_identity::oauth::broker;
 use tollbook_state::command::{Connector, OnChange, ServerId, ServerOption, Transport, Upstream};
@@ -210,7 +210,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         writes: stdio.writes.to_vec(),
     });
     let failure = context.gateway.health.list_failure(server);
-    let expiry = ConnectionExpiry::of(state, &server.id).map(|end| end.warning(&server.name));
+    let expiry = connection_expiry(state, &server.id).map(|end| end.warning(&server.name));
     let is_mcp = !upstream.is_hooks();
     api::Server {
         id: Uuid::from_bytes(server.id.0).to_string(),
@@ -275,7 +275,7 @@ fn connection(state: &State, server: &Server, connector: &Connector) -> api::OAu
         issuer,
         client_id,
         scopes,
-        expires: ConnectionExpiry::of(state, &server.id).map(|end| times::time(end.time())),
+        expires: connection_expiry(state, &server.id).map(|end| times::time(end.time())),
     }
 }
 

@@ -8,9 +8,9 @@ use http::StatusCode;
 
 use tollbook_api as api;
 use tollbook_base::times::time;
-use tollbook_identity::oauth::error::OAuthError;
 use tollbook_identity::oauth::provider::Provider;
 use tollbook_identity::oauth::rules::Rules;
+use tollbook_oauth::error::OAuthError;
 use tollbook_state::command::{OAUTH, OAuthCommand, SignInEnd, SignInId};
 use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
 

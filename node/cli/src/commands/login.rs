@@ -9,8 +9,8 @@ use sha2::{Digest as _, Sha256};
 use url::Url;
 
 use tollbook_api::{LoginCode, RoleHolder, SignInWays};
-use tollbook_identity::oauth::form::Parameters;
-use tollbook_identity::oauth::random::random_text;
+use tollbook_oauth::form::Parameters;
+use tollbook_oauth::random::random_text;
 
 use super::run::{failure, runtime};
 use super::{Exit, Failure, NodeArgs, Output, note, out};

@@ -14,15 +14,13 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_base::clock::Clock;
 use tollbook_control::dir::{DirError, write_atomically};
-use tollbook_gate::sender::DPOP;
-use tollbook_identity::oauth::client::{
-    AuthorizationAttempt, ClientSettings, IssuerClient, Tokens,
-};
-use tollbook_identity::oauth::connector::{ConnectOptions, KnownClients, discover};
 use tollbook_identity::oauth::dpop;
-use tollbook_identity::oauth::error::OAuthError;
-use tollbook_identity::oauth::fetch::Fetcher;
-use tollbook_identity::oauth::form::Parameters;
+use tollbook_oauth::client::{AuthorizationAttempt, ClientSettings, IssuerClient, Tokens};
+use tollbook_oauth::connector::{ConnectOptions, KnownClients, discover};
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::fetch::Fetcher;
+use tollbook_oauth::form::Parameters;
+use tollbook_upstream::headers::DPOP;
 use tollbook_upstream::jws::JwsKey;
 use tollbook_upstream::{ConnectRules, Target, trust};
 
@@ -97,7 +95,7 @@ impl GatewayAccess {
         headers.insert(AUTHORIZATION, self.authorization.clone());
         let proof = self.proof_key.as_ref().and_then(|key| {
             let (_, token) = self.authorization.to_str().ok()?.split_once(' ')?;
-            dpop::prove(key, (method, &target.to_string()), Some(token), Clock::default().wall())
+            dpop::prove(key, method, &target.to_string(), Some(token), Clock::default().wall())
         });
         match proof {
             Some(proof) => headers.insert(DPOP, proof),

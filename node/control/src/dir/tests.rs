@@ -1,3 +1,5 @@
+use std::os::unix::fs::PermissionsExt as _;
+
 use tempfile::TempDir;
 
 use tollbook_gate::token::TokenError;
@@ -268,7 +270,7 @@ fn a_token_file_holds_one_token_however_it_was_saved() {
     write_atomically(&path, token.expose().as_bytes(), 0o600).unwrap();
     assert!(matches!(
         read_token(&path, TokenClass::Grant),
-        Err(DirError::Token { source: TokenError::Class { .. }, .. })
+        Err(DirError::File(SecretFileError::Token { source: TokenError::Class { .. }, .. }))
     ));
 }
 

@@ -3,14 +3,14 @@
 use tollbook_gate::gateway::Gateway;
 
 use crate::client_certificates::stored_fault;
-use crate::oauth_expiry::ConnectionExpiry;
+use crate::oauth_expiry::connection_expiry;
 use tollbook_api::Diagnosis;
 
 pub(super) fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     let (now, mut found) = (gateway.clock.wall(), Vec::new());
     let servers: Vec<_> = gateway.replica.read(|state| state.servers().cloned().collect());
     for server in servers {
-        let expiry = gateway.replica.read(|state| ConnectionExpiry::of(state, &server.id));
+        let expiry = gateway.replica.read(|state| connection_expiry(state, &server.id));
         if let Some(expiry) = expiry.filter(|expiry| expiry.is_near(now)) {
             found.push(Diagnosis::warning("upstream", expiry.warning(&server.name)));
         }

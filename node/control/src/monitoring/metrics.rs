@@ -19,7 +19,7 @@ use tollbook_state::{ApprovalStatus, State};
 
 use super::{Senders, peers};
 use crate::audit_log::AuditLog;
-use crate::oauth_expiry::ConnectionExpiry;
+use crate::oauth_expiry::connection_expiry;
 use crate::version::{COMMIT, VERSION};
 
 /// Syncs faster than 2^7 µs share the first bucket.
@@ -58,7 +58,7 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     let [grants, roles] = expiring_tokens(state, Micros(0), now);
     scrape.count(&table::TOKENS_EXPIRING, &["grant"], grants.len() as u64);
     scrape.count(&table::TOKENS_EXPIRING, &["role"], roles.len() as u64);
-    let ends = state.connectors().filter_map(|one| ConnectionExpiry::of(state, &one.server));
+    let ends = state.connectors().filter_map(|one| connection_expiry(state, &one.server));
     let near = ends.filter(|end| end.is_near(now)).count();
     scrape.count(&table::TOKENS_EXPIRING, &["oauth"], near as u64);
     scrape.count(&table::RECORDS, &[], state.head().map_or(0, Head::size));

@@ -33,7 +33,7 @@ pub type Routes = Box<dyn Fn(Parts, Incoming) -> BoxFuture<'static, Response<Byt
 /// Verifies the proof of possession in a request with this method and URL, and perhaps this access
 /// token.
 pub type ProofCheck =
-    fn(&HeaderMap, (&Method, &str), Option<&str>, Micros) -> Result<VerifiedProof, SenderFault>;
+    fn(&HeaderMap, &Method, &str, Option<&str>, Micros) -> Result<VerifiedProof, SenderFault>;
 
 /// The settings and handlers that the SSO listener has in addition to the MCP listener's.
 pub struct SsoEndpoint {
@@ -112,8 +112,15 @@ impl SsoEndpoint {
         let value = request.headers().get(AUTHORIZATION);
         match value.and_then(|value| value.to_str().ok()?.split_once(' ')) {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("dpop") => {
-                let target = (request.method(), &*format!("{}{path}", self.url));
-                (self.check_proof)(request.headers(), target, Some(token.trim()), now).map(Some)
+                let url = format!("{}{path}", self.url);
+                (self.check_proof)(
+                    request.headers(),
+                    request.method(),
+                    &url,
+                    Some(token.trim()),
+                    now,
+                )
+                .map(Some)
             }
             Some(_) if self.requires_proof => Err(SenderFault::ProofMissing),
             Some(_) | None => Ok(None),

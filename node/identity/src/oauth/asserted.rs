@@ -6,9 +6,9 @@ use tollbook_state::{Micros, State};
 
 use super::broker::TokenBroker;
 use super::claims::UserClaims;
-use super::error::OAuthError;
 use super::id_token::Claims;
 use super::provider::Provider;
+use tollbook_oauth::error::OAuthError;
 
 /// An account, as an assertion describes it.
 #[derive(Debug)]

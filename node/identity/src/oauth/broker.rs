@@ -22,12 +22,12 @@ use tollbook_state::{State, client_secret};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, SecretError, Secrets};
 
-use super::client::{ClientSettings, IssuerClient};
-use super::error::OAuthError;
-use super::fetch::Fetcher;
 use super::provider::Provider;
 use super::rules::Rules;
 use super::store::TokenStore;
+use tollbook_oauth::client::{ClientSettings, IssuerClient};
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::fetch::Fetcher;
 
 /// How long a caller waits for tokens. Longer than the renewal lease of a node that has crashed.
 const TOKENS_WITHIN: Duration = Duration::from_secs(15);

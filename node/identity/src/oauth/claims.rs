@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::error::OAuthError;
 use super::id_token::Claims;
+use tollbook_oauth::error::OAuthError;
 
 /// The claims of the ID token, then those of the userinfo endpoint if it was asked.
 #[derive(Debug)]

@@ -1,59 +1,31 @@
-//! Makes and verifies proofs of possession (RFC 9449).
+//! Verifies proofs of possession (RFC 9449).
 
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, Method};
 use jsonwebtoken::{DecodingKey, Validation};
-use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use url::Url;
 
-use tollbook_gate::sender::{DPOP, SenderFault, VerifiedProof};
+use tollbook_gate::sender::{SenderFault, VerifiedProof};
+use tollbook_oauth::dpop::{PROOF_TYPE, ProofClaims, without_query};
 use tollbook_state::Micros;
 use tollbook_state::command::UsedProof;
-use tollbook_upstream::jws::{JwsKey, sha256_base64, thumbprint};
+use tollbook_upstream::headers::DPOP;
+use tollbook_upstream::jws::{sha256_base64, thumbprint};
 
 use super::id_token::install_verifiers;
-use super::random::random_text;
 
 /// The signature algorithms that a client can use.
 pub(crate) const ALGORITHMS: [&str; 9] =
     ["ES256", "ES384", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
-const PROOF_TYPE: &str = "dpop+jwt";
 /// How far a proof's time may be from the node's, in either direction.
 const WINDOW_SECONDS: u64 = 60;
 /// Enough for an RSA key of 8192 bits.
 const PROOF_BYTES_MAX: usize = 8 << 10;
 
-#[derive(Serialize, Deserialize)]
-struct ProofClaims {
-    jti: String,
-    htm: String,
-    htu: String,
-    iat: serde_json::Number,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ath: Option<String>,
-}
-
-/// Creates a proof for one request. `None` if the URL is invalid, or the system has no randomness.
-pub fn prove(
-    key: &JwsKey,
-    (method, url): (&Method, &str),
-    token: Option<&str>,
-    now: Micros,
-) -> Option<HeaderValue> {
-    let claims = ProofClaims {
-        jti: random_text(),
-        htm: method.to_string(),
-        htu: without_query(url)?.into(),
-        iat: (now.0 / 1_000_000).into(),
-        ath: token.map(|token| sha256_base64(token.as_bytes())),
-    };
-    key.sign_with_key(PROOF_TYPE, &claims)?.try_into().ok()
-}
-
 /// Checks everything about a request's proof except whether it was used before (section 4.3).
 pub fn verify(
     headers: &HeaderMap,
-    (method, url): (&Method, &str),
+    method: &Method,
+    url: &str,
     token: Option<&str>,
     now: Micros,
 ) -> Result<VerifiedProof, SenderFault> {
@@ -94,15 +66,11 @@ fn signed_claims(proof: &str) -> Option<(String, ProofClaims)> {
     (!token.claims.jti.is_empty()).then_some((key, token.claims))
 }
 
-fn without_query(url: &str) -> Option<Url> {
-    let mut url = Url::parse(url).ok()?;
-    url.set_query(None);
-    url.set_fragment(None);
-    Some(url)
-}
-
 #[cfg(test)]
 mod tests {
+    use tollbook_oauth::dpop::prove;
+    use tollbook_upstream::jws::JwsKey;
+
     use super::*;
 
     const URL: &str = "https://gate.example/mcp/shop";
@@ -111,7 +79,7 @@ mod tests {
     #[test]
     fn a_proof_is_valid_for_one_method_url_token_and_minute() {
         let key = JwsKey::parse(&JwsKey::generate().unwrap()).unwrap();
-        let proof = prove(&key, (&Method::POST, URL), Some("t"), NOW).unwrap();
+        let proof = prove(&key, &Method::POST, URL, Some("t"), NOW).unwrap();
         let mut headers = HeaderMap::from_iter([(DPOP, proof.clone())]);
         let (target, expired) = (Err(SenderFault::ProofTarget), Err(SenderFault::ProofExpired));
         for (method, url, token, seconds, wanted) in [
@@ -124,10 +92,10 @@ mod tests {
             (Method::POST, URL, "t", -60, expired),
         ] {
             let now = Micros(NOW.0.strict_add_signed(seconds * 1_000_000));
-            let found = verify(&headers, (&method, url), Some(token), now).map(|it| it.key);
+            let found = verify(&headers, &method, url, Some(token), now).map(|it| it.key);
             assert_eq!(found, wanted.map(str::to_owned), "{method} {url} {token} {seconds}");
         }
-        let check = |headers: &HeaderMap| verify(headers, (&Method::POST, URL), None, NOW).err();
+        let check = |headers: &HeaderMap| verify(headers, &Method::POST, URL, None, NOW).err();
         headers.append(DPOP, proof.clone());
         assert_eq!(check(&headers), Some(SenderFault::ProofInvalid));
         let text = proof.to_str().unwrap();

@@ -8,7 +8,7 @@ use serde_json::Value;
 pub(crate) use tollbook_tokens::jwt::Claims;
 pub(crate) use tollbook_tokens::signature::{install_verifiers, key_set};
 
-use super::error::OAuthError;
+use tollbook_oauth::error::OAuthError;
 
 /// Google's issuer.
 pub(super) const GOOGLE: &str = "https://accounts.google.com";

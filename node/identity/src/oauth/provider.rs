@@ -14,13 +14,15 @@ use tollbook_state::command::Subject;
 use tollbook_state::limits;
 
 use super::claims::UserClaims;
-use super::client::{AuthorizationAttempt, ClientSettings, GroupsSource, IssuerClient, Tokens};
-use super::connector::takes_secret_in_body;
-use super::discovery::{self, IssuerMetadata, is_same_issuer, lists};
-use super::error::OAuthError;
-use super::fetch::Fetcher;
 use super::id_token::{self, Claims, GOOGLE};
 use super::rules::{ExchangeForm, MissingGroups, Rules};
+use tollbook_oauth::client::{
+    AuthorizationAttempt, ClientSettings, GroupsSource, IssuerClient, Tokens,
+};
+use tollbook_oauth::connector::takes_secret_in_body;
+use tollbook_oauth::discovery::{self, IssuerMetadata, is_same_issuer, lists};
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::fetch::Fetcher;
 
 /// How long metadata and keys are cached.
 const BELIEVED_FOR: Duration = Duration::from_hours(1);

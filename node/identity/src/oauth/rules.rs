@@ -14,10 +14,10 @@ use tollbook_control::config::read_duration;
 use tollbook_state::command::{CHANGE_SETS, IDENTITY, OAUTH, OAUTH_OPTIONS, StaffRole};
 use tollbook_upstream::secret::Reference;
 
-use super::client::check_parameters;
-use super::discovery::lists;
-use super::fetch::is_network;
 use super::redirects;
+use tollbook_oauth::client::check_parameters;
+use tollbook_oauth::discovery::lists;
+use tollbook_oauth::fetch::is_network;
 
 /// A validated SSO rules document.
 #[derive(Debug, Deserialize)]

@@ -15,8 +15,8 @@ use tollbook_state::{
 };
 use tollbook_upstream::secret::Reference;
 
-use super::client::Tokens;
-use super::error::OAuthError;
+use tollbook_oauth::client::Tokens;
+use tollbook_oauth::error::OAuthError;
 
 /// The timeout for one commit; longer than an election.
 const COMMIT_WITHIN: Duration = Duration::from_secs(5);

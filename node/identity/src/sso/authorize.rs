@@ -18,8 +18,8 @@ use super::flow::{BuiltinClient, Flow, FlowStep, WaitingClient, lost};
 use super::proofs::bound_challenge;
 use super::rejected::Rejected;
 use super::{AuthorizationServer, SsoRouteResult, page, servers_in_scope};
-use crate::oauth::client::AuthorizationAttempt;
-use crate::oauth::form::Parameters;
+use tollbook_oauth::client::AuthorizationAttempt;
+use tollbook_oauth::form::Parameters;
 
 /// A placeholder until the user has chosen a server. No server has this ID.
 const NO_SERVER: ServerId = ServerId([0; 16]);

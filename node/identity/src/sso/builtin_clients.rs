@@ -18,10 +18,10 @@ use super::clients::{is_loopback, not_allowed};
 use super::flow::{BuiltinClient, Flow, FlowStep, WaitingClient, lost};
 use super::rejected::Rejected;
 use super::{AuthorizationServer, SsoRouteResult, page};
-use crate::oauth::client::AuthorizationAttempt;
-use crate::oauth::form::Parameters;
 use crate::oauth::provider::{IdentifiedUser, Provider};
 use crate::tickets::TicketPurpose;
+use tollbook_oauth::client::AuthorizationAttempt;
+use tollbook_oauth::form::Parameters;
 
 pub(super) const CODE_WITHIN: Duration = Duration::from_secs(60);
 /// A user may have to copy the code to another machine.

@@ -17,11 +17,11 @@ use super::flow::{Flow, FlowStep, STEP_WITHIN, lost};
 use super::rejected::Rejected;
 use super::token::{proof, random_id};
 use super::{AuthorizationServer, SsoRouteResult, page};
-use crate::oauth::error::OAuthError;
-use crate::oauth::form::Parameters;
 use crate::oauth::provider::{IdentifiedUser, Provider};
-use crate::oauth::random::random_text;
 use crate::oauth::store::TokenSlot;
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::form::Parameters;
+use tollbook_oauth::random::random_text;
 
 /// The lifetime of an authorization code.
 const CODE_WITHIN: Duration = Duration::from_secs(60);

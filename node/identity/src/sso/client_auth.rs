@@ -17,9 +17,9 @@ use tollbook_tokens::fault::JwtFault;
 use super::AuthorizationServer;
 use super::clients::invalid;
 use super::rejected::Rejected;
-use crate::oauth::form::Parameters;
 use crate::oauth::id_token::{Claims, signed_claims};
 use crate::oauth::store::is_applied;
+use tollbook_oauth::form::Parameters;
 
 const ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 /// A used assertion is remembered until it expires.

@@ -15,10 +15,10 @@ use tollbook_tokens::client_token::ClientToken;
 use super::clients::invalid;
 use super::rejected::{Rejected, json};
 use super::{AuthorizationServer, SsoRouteResult, scopes, servers_in_scope};
-use crate::oauth::error::OAuthError;
-use crate::oauth::form::Parameters;
-use crate::oauth::random::random_text;
 use crate::oauth::store::is_applied;
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::form::Parameters;
+use tollbook_oauth::random::random_text;
 
 /// The lifetime of an access token, unless `sso.access_max` or the grant's is shorter.
 const ACCESS_FOR: Duration = Duration::from_mins(15);

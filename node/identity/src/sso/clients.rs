@@ -11,9 +11,9 @@ use url::Url;
 
 use super::rejected::{Rejected, json};
 use super::{AuthorizationServer, SsoRouteResult};
-use crate::oauth::error::shown;
 use crate::oauth::redirects::allows;
 use crate::oauth::rules::Rules;
+use tollbook_oauth::error::shown;
 
 const ID_PREFIX: &str = "tbc_";
 const ID_BYTES_MAX: usize = 4096;

@@ -15,8 +15,8 @@ use tollbook_state::command::{ServerId, SignInId, TokenHash};
 
 use super::rejected::Rejected;
 use super::{AuthorizationServer, SsoRouteResult, page};
-use crate::oauth::client::AuthorizationAttempt;
-use crate::oauth::form::Parameters;
+use tollbook_oauth::client::AuthorizationAttempt;
+use tollbook_oauth::form::Parameters;
 
 /// The timeout for each step.
 pub(super) const STEP_WITHIN: Duration = Duration::from_mins(10);

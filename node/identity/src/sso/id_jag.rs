@@ -22,12 +22,12 @@ use super::rejected::{Rejected, json};
 use super::token::random_id;
 use super::{AuthorizationServer, SCOPE, SsoRouteResult, servers_in_scope};
 use crate::oauth::asserted::AssertedAccount;
-use crate::oauth::discovery::is_same_issuer;
-use crate::oauth::error::OAuthError;
-use crate::oauth::form::Parameters;
 use crate::oauth::provider::Provider;
-use crate::oauth::random::random_text;
 use crate::oauth::store::is_applied;
+use tollbook_oauth::discovery::is_same_issuer;
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::form::Parameters;
+use tollbook_oauth::random::random_text;
 
 /// In place of a code or a refresh token. Nothing hashes to it.
 const NO_TOKEN: TokenHash = TokenHash([0; 32]);

@@ -3,9 +3,10 @@
 use base64ct::{Base64UrlUnpadded, Encoding as _};
 use http::{HeaderMap, Method};
 
-use tollbook_gate::sender::{DPOP, SenderFault, VerifiedProof};
+use tollbook_gate::sender::{SenderFault, VerifiedProof};
 use tollbook_state::CommandResult;
 use tollbook_state::command::{SenderCommand, SignInId};
+use tollbook_upstream::headers::DPOP;
 
 use super::AuthorizationServer;
 use super::rejected::Rejected;
@@ -44,11 +45,12 @@ impl AuthorizationServer {
             let missing = Rejected::bad(error, SenderFault::ProofMissing.advice());
             return if is_required { Err(missing) } else { Ok(None) };
         }
-        let target = (&Method::POST, &*self.broker.url("/token"));
-        let checked = dpop::verify(headers, target, None, replica.now()).and_then(|proof| {
-            let is_its = bound.is_none_or(|key| key == proof.key);
-            is_its.then_some(proof).ok_or(SenderFault::ProofKey)
-        });
+        let url = self.broker.url("/token");
+        let checked =
+            dpop::verify(headers, &Method::POST, &url, None, replica.now()).and_then(|proof| {
+                let is_its = bound.is_none_or(|key| key == proof.key);
+                is_its.then_some(proof).ok_or(SenderFault::ProofKey)
+            });
         let VerifiedProof { key, used } = checked.map_err(|fault| self.reject(fault))?;
         let result = self.broker.store.commit(SenderCommand::UseProof(used)).await?;
         if let CommandResult::Conflict { .. } = result {

@@ -17,11 +17,11 @@ use super::builtin_clients::CODE_WITHIN;
 use super::flow::{Flow, FlowStep, STEP_WITHIN, WaitingClient, lost};
 use super::rejected::{Rejected, json};
 use super::{AuthorizationServer, SsoRouteResult};
-use crate::oauth::client::AuthorizationAttempt;
-use crate::oauth::error::OAuthError;
-use crate::oauth::form::Parameters;
-use crate::oauth::random::random_text;
 use crate::tickets::TicketPurpose;
+use tollbook_oauth::client::AuthorizationAttempt;
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::form::Parameters;
+use tollbook_oauth::random::random_text;
 
 /// How far `auth_time` may be in the future, in seconds.
 const AHEAD_S_MAX: u64 = 60;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tollbook_upstream::headers::JSON;
 
 use super::page;
-use crate::oauth::error::OAuthError;
+use tollbook_oauth::error::OAuthError;
 
 #[derive(Debug)]
 pub(super) struct Rejected {

@@ -26,10 +26,10 @@ use super::proofs::bound_challenge;
 use super::rejected::{Rejected, json};
 use super::{AuthorizationServer, CLIENT_CREDENTIALS, JWT_BEARER, SsoRouteResult, scopes};
 use crate::oauth::broker::Admission;
-use crate::oauth::error::OAuthError;
-use crate::oauth::form::Parameters;
-use crate::oauth::random::random_text;
 use crate::oauth::store::is_applied;
+use tollbook_oauth::error::OAuthError;
+use tollbook_oauth::form::Parameters;
+use tollbook_oauth::random::random_text;
 
 /// Attempts to issue tokens despite concurrent refreshes and changes of the rules.
 const TRIES: usize = 4;

@@ -8,7 +8,7 @@ use http::header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use tollbook_api::{PENDING_HEADER, Problem};
 use tollbook_control::log_key_store::LogKeyError;
 use tollbook_gate::known::ValueKeyError;
-use tollbook_identity::oauth::error::OAuthError;
+use tollbook_oauth::error::OAuthError;
 use tollbook_raft::{ChangeError, CommitError};
 use tollbook_state::ApprovalFailure;
 use tollbook_upstream::with_causes;

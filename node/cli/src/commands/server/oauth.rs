@@ -6,8 +6,8 @@ use clap::Args;
 use http::{Method, Uri};
 
 use tollbook_api::{self as api, BrowserAnswer, ConnectBegun, Disconnected};
-use tollbook_identity::oauth::connector::ConnectOptions;
-use tollbook_identity::oauth::fetch::is_network;
+use tollbook_oauth::connector::ConnectOptions;
+use tollbook_oauth::fetch::is_network;
 use tollbook_upstream::Target;
 
 use super::ServerNameArgs;

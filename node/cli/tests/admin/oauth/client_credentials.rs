@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use tollbook_base::clock::Clock;
-use tollbook_identity::oauth::random::random_text;
 use tollbook_kit::browser::encoded;
 use tollbook_kit::issuer::{with, word};
 use tollbook_kit::mock::{self, RESULT};
 use tollbook_kit::{Node, assert_has, eventually, http};
+use tollbook_oauth::random::random_text;
 use tollbook_upstream::jws::JwsKey;
 
 use super::dpop::{CALL, new_key, proof};

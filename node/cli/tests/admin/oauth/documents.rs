@@ -6,9 +6,9 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use tollbook_base::clock::Clock;
-use tollbook_identity::oauth::random::random_text;
 use tollbook_kit::issuer::{with, word};
 use tollbook_kit::{assert_has, http, mock};
+use tollbook_oauth::random::random_text;
 use tollbook_upstream::jws::JwsKey;
 
 use super::dpop::new_key;

@@ -4,11 +4,11 @@ use ::http::Method;
 use serde_json::{Value, json};
 
 use tollbook_base::clock::Clock;
-use tollbook_identity::oauth::dpop::prove;
 use tollbook_kit::browser::{encoded, query};
 use tollbook_kit::issuer::word;
 use tollbook_kit::mock::RESULT;
 use tollbook_kit::{assert_has, eventually, http};
+use tollbook_oauth::dpop::prove;
 use tollbook_upstream::jws::JwsKey;
 
 use super::fixture::{CALLBACK, SsoFixture, VERIFIER};
@@ -23,7 +23,7 @@ pub(super) fn new_key() -> JwsKey {
 /// The header line.
 pub(super) fn proof(fixture: &SsoFixture, key: &JwsKey, path: &str, token: Option<&str>) -> String {
     let url = format!("{}{path}", fixture.sso_urls[0]);
-    let proof = prove(key, (&Method::POST, &url), token, Clock::default().wall());
+    let proof = prove(key, &Method::POST, &url, token, Clock::default().wall());
     format!("DPoP: {}\r\n", proof.unwrap().to_str().unwrap())
 }
 

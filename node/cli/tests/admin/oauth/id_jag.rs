@@ -5,10 +5,10 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value, json};
 
-use tollbook_identity::oauth::random::random_text;
 use tollbook_kit::issuer::{with, word};
 use tollbook_kit::mock::{self, RESULT};
 use tollbook_kit::{assert_has, http};
+use tollbook_oauth::random::random_text;
 use tollbook_upstream::jws::JwsKey;
 
 use super::client_credentials::{

@@ -11,8 +11,8 @@ use tollbook_upstream::secret::{
 };
 
 use super::{TOKENS_WITHIN, TokenBroker};
-use crate::oauth::error::OAuthError;
 use crate::oauth::store::{StoredTokens, TokenSlot};
+use tollbook_oauth::error::OAuthError;
 
 /// How long a call waits for a renewal while the current token is still usable.
 const EARLY_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -36,14 +36,10 @@ fn late() -> NoToken {
     no_token("the token for the server could not be renewed; try again later")
 }
 
-impl From<OAuthError> for NoToken {
-    fn from(error: OAuthError) -> Self {
-        tracing::warn!(
-            error = error.explained(),
-            "cannot get an OAuth token for a call to a server"
-        );
-        no_token("this node cannot decrypt the token for the server")
-    }
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn undecryptable(error: OAuthError) -> NoToken {
+    tracing::warn!(error = error.explained(), "cannot get an OAuth token for a call to a server");
+    no_token("this node cannot decrypt the token for the server")
 }
 
 impl TokenRequester {
@@ -103,11 +99,15 @@ impl TokenBroker {
     /// Returns unexpired tokens, after renewing them if that was due.
     async fn current(&self, slot: &TokenSlot, server: &ServerId) -> Result<StoredTokens, NoToken> {
         let (signed_out, clock) = (|| self.signed_out(slot, server), self.fetcher.clock);
-        let mut stored = self.store.tokens(slot)?.ok_or_else(signed_out)?;
+        let mut stored = self.store.tokens(slot).map_err(undecryptable)?.ok_or_else(signed_out)?;
         if stored.tokens.is_due(clock.wall()) {
             let would_do = stored.tokens.left(clock.wall()) > 2 * EARLY_WAIT_MAX;
             let within = if would_do { EARLY_WAIT_MAX } else { TOKENS_WITHIN };
-            stored = self.renew(slot, stored, false, within).await?.ok_or_else(signed_out)?;
+            stored = self
+                .renew(slot, stored, false, within)
+                .await
+                .map_err(undecryptable)?
+                .ok_or_else(signed_out)?;
         }
         match (stored.tokens.left(clock.wall()).is_zero(), stored.tokens.can_renew()) {
             (false, _) => Ok(stored),
@@ -165,8 +165,11 @@ impl Broker for TokenBroker {
     fn bearer(&self, grant: GrantId, url: &str) -> Result<StoredCredential, NoToken> {
         let borrower = self.borrower(grant, Some(url))?;
         let slot = borrower.slot()?;
-        let stored =
-            self.store.tokens(&slot)?.ok_or_else(|| self.signed_out(&slot, &borrower.server))?;
+        let stored = self
+            .store
+            .tokens(&slot)
+            .map_err(undecryptable)?
+            .ok_or_else(|| self.signed_out(&slot, &borrower.server))?;
         // If the connector was replaced meanwhile, the tokens may be for another URL.
         if self.borrower(grant, Some(url))? != borrower {
             return Err(late());
@@ -183,7 +186,7 @@ impl Broker for TokenBroker {
             let borrower = self.borrower(grant, None)?;
             let slot = borrower.slot()?;
             let signed_out = || self.signed_out(&slot, &borrower.server);
-            let stored = self.store.tokens(&slot)?.ok_or_else(signed_out)?;
+            let stored = self.store.tokens(&slot).map_err(undecryptable)?.ok_or_else(signed_out)?;
             let (tokens, at, now) = (&stored.tokens, stored.at, self.fetcher.clock.wall());
             if tokens.header("Bearer ") != refused.value {
                 return Ok(true);
@@ -195,7 +198,8 @@ impl Broker for TokenBroker {
             if is_early && tokens.after_refusal && tokens.age(now) < REFUSED_AGAIN_WITHIN {
                 return Ok(false);
             }
-            let renewed = self.renew(&slot, stored, is_early, TOKENS_WITHIN).await?;
+            let renewed =
+                self.renew(&slot, stored, is_early, TOKENS_WITHIN).await.map_err(undecryptable)?;
             if renewed.ok_or_else(signed_out)?.at == at { Err(late()) } else { Ok(true) }
         })
     }

@@ -8,11 +8,11 @@ use tollbook_state::command::{OAuthCommand, ServerId, SignInEnd, SignInId, Subje
 use tollbook_state::{GATEWAY_ACTOR, Micros, SignIn, limits};
 
 use super::{TOKENS_WITHIN, TokenBroker};
-use crate::oauth::client::Tokens;
-use crate::oauth::discovery::is_same_issuer;
-use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
 use crate::oauth::store::TokenSlot;
+use tollbook_oauth::client::Tokens;
+use tollbook_oauth::discovery::is_same_issuer;
+use tollbook_oauth::error::OAuthError;
 
 /// The lifetime of a sign-in that cannot be rechecked, because the provider gave no refresh token.
 const UNASKED_FOR: Duration = Duration::from_hours(12);

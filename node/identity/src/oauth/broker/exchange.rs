@@ -13,9 +13,9 @@ use tollbook_state::command::{CredentialId, GrantId};
 use tollbook_upstream::secret::StoredCredential;
 
 use super::TokenBroker;
-use crate::oauth::client::Tokens;
-use crate::oauth::error::OAuthError;
 use crate::oauth::store::StoredTokens;
+use tollbook_oauth::client::Tokens;
+use tollbook_oauth::error::OAuthError;
 
 /// The cache size. When it is reached, tokens due for renewal are evicted, and all tokens if that
 /// does not free enough.

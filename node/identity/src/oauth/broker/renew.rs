@@ -18,10 +18,10 @@ use tollbook_state::CommandResult;
 use tollbook_state::command::{CredentialVersion, OAuthCommand, SsoUser};
 
 use super::{TOKENS_WITHIN, TokenBroker};
-use crate::oauth::client::{GroupsSource, IssuerClient, Tokens};
-use crate::oauth::error::OAuthError;
 use crate::oauth::provider::{Provider, RefreshedGroups};
 use crate::oauth::store::{StoredTokens, TokenSlot, is_applied};
+use tollbook_oauth::client::{GroupsSource, IssuerClient, Tokens};
+use tollbook_oauth::error::OAuthError;
 
 /// The timeout for the issuer's response, counted from before the lease is proposed.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);

@@ -11,10 +11,10 @@ use tollbook_state::command::ServerId;
 use tollbook_state::server_tokens;
 
 use super::TokenBroker;
-use crate::oauth::client::{IssuerClient, Tokens};
-use crate::oauth::error::OAuthError;
 use crate::oauth::provider::Provider;
 use crate::oauth::store::TokenSlot;
+use tollbook_oauth::client::{IssuerClient, Tokens};
+use tollbook_oauth::error::OAuthError;
 
 /// The timeout for all requests together, because an administrator is waiting.
 const REVOKED_WITHIN: Duration = Duration::from_secs(20);

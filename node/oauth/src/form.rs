@@ -19,7 +19,7 @@ impl Parameters {
     }
 
     /// Like [`Self::parse`], for a request body, which some clients send as a JSON object.
-    pub(crate) fn parse_body(bytes: &[u8]) -> Option<Self> {
+    pub fn parse_body(bytes: &[u8]) -> Option<Self> {
         let Ok(all) = serde_json::from_slice::<BTreeMap<String, Value>>(bytes) else {
             return Self::parse(bytes);
         };

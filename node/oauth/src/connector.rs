@@ -9,11 +9,11 @@ use url::Url;
 
 use tollbook_upstream::Target;
 
-use super::client::{ClientSettings, IssuerClient, check_parameters};
-use super::discovery::{self, IssuerMetadata, ResourceMetadata, is_same_issuer, lists};
-use super::error::{OAuthError, shown};
-use super::fetch::Fetcher;
-use super::registration::{IN_HEADER, register};
+use crate::client::{ClientSettings, IssuerClient, check_parameters};
+use crate::discovery::{self, IssuerMetadata, ResourceMetadata, is_same_issuer, lists};
+use crate::error::{OAuthError, shown};
+use crate::fetch::Fetcher;
+use crate::registration::{IN_HEADER, register};
 
 /// Upstream OAuth options for a server. Omitted values are found by discovery.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -65,14 +65,15 @@ pub struct KnownClients {
 impl ClientSettings {
     /// Whether both clients have the same issuer, so that one's secrets may be sent to the other's.
     pub fn has_issuer_of(&self, other: &Self) -> bool {
-        let (ours, theirs) = (&self.metadata, &other.metadata);
+        let ours = &self.metadata;
+        let theirs = &other.metadata;
         is_same_issuer(&ours.issuer, &theirs.issuer) && ours.token_endpoint == theirs.token_endpoint
     }
 }
 
 /// Whether the metadata says that the issuer does not accept the secret in `Authorization`, which
 /// is the default.
-pub(super) fn takes_secret_in_body(metadata: &IssuerMetadata) -> bool {
+pub fn takes_secret_in_body(metadata: &IssuerMetadata) -> bool {
     lists(metadata.token_endpoint_auth_methods_supported.as_deref(), IN_HEADER) == Some(false)
 }
 

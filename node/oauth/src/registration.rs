@@ -3,13 +3,13 @@
 use oauth2::ClientSecret;
 use serde_json::{Value, json};
 
-use tollbook_control::oauth_expiry::ConnectionExpiry;
+use crate::expiry::ConnectionExpiry;
 use tollbook_upstream::headers::JSON;
 
-use super::client::{IssuerClient, seconds};
-use super::discovery::lists;
-use super::error::OAuthError;
-use super::fetch::post;
+use crate::client::{IssuerClient, seconds};
+use crate::discovery::lists;
+use crate::error::OAuthError;
+use crate::fetch::post;
 
 const IN_BODY: &str = "client_secret_post";
 pub(super) const IN_HEADER: &str = "client_secret_basic";
@@ -54,7 +54,8 @@ async fn register_for(mut client: IssuerClient, method: &str) -> Result<IssuerCl
     if let Some(wish) = wish.as_object_mut().filter(|_| !settings.scopes.is_empty()) {
         wish.insert("scope".to_owned(), settings.scopes.join(" ").into());
     }
-    let (target, wish) = (client.fetcher.target(url)?, post(JSON, wish.to_string()));
+    let target = client.fetcher.target(url)?;
+    let wish = post(JSON, wish.to_string());
     let made = match client.fetcher.json(&target, wish).await {
         Err(error @ (OAuthError::Refused { .. } | OAuthError::Status { status: 400..429, .. })) => {
             return Err(OAuthError::NoClient(Some(error.into())));

@@ -18,9 +18,9 @@ use tollbook_upstream::{
     Target, text_files,
 };
 
-use super::error::{OAuthError, shown};
-use super::freshness::cache_lifetime;
-use super::reason::{IssuerReason, secrets};
+use crate::error::{OAuthError, shown};
+use crate::freshness::cache_lifetime;
+use crate::reason::{IssuerReason, secrets};
 
 /// A provider may put all of a user's groups into each of three tokens.
 const ANSWER_BYTES_MAX: usize = 512 << 10;
@@ -32,7 +32,7 @@ const THIS_MACHINE: [IpAddr; 2] =
 #[derive(Clone, Debug)]
 pub struct Fetcher {
     pool: Pool,
-    pub(super) clock: Clock,
+    pub clock: Clock,
     networks: Vec<IpNet>,
     deadline: Option<Moment>,
     /// URLs with this server's host and port are verified with its private CA.
@@ -69,12 +69,12 @@ impl Fetcher {
     }
 
     /// A copy that sends nothing and accepts no response after `deadline`.
-    pub(super) fn until(&self, deadline: Moment) -> Self {
+    pub fn until(&self, deadline: Moment) -> Self {
         Self { deadline: Some(deadline), ..self.clone() }
     }
 
     /// Parses a URL, and checks that it may be requested or that a browser may be sent to it.
-    pub(super) fn target(&self, url: &str) -> Result<Target, OAuthError> {
+    pub fn target(&self, url: &str) -> Result<Target, OAuthError> {
         let refused = || OAuthError::Address { url: shown(url) };
         let target = Target::parse(url).map_err(|_| refused())?;
         let target = match &self.server {
@@ -104,7 +104,8 @@ impl Fetcher {
         target: &Target,
         mut outgoing: Outgoing,
     ) -> Result<Response<ReplyBody>, OAuthError> {
-        let (deadline, url) = (self.deadline(), shown(&target.to_string()));
+        let deadline = self.deadline();
+        let url = shown(&target.to_string());
         outgoing.headers.entry(ACCEPT).or_insert(JSON);
         outgoing.headers.insert(USER_AGENT, HeaderValue::from_static("tollbook"));
         match Box::pin(self.pool.send(target, outgoing, deadline)).await {
@@ -132,10 +133,12 @@ impl Fetcher {
         target: &Target,
         outgoing: Outgoing,
     ) -> Result<(Value, HeaderMap), OAuthError> {
-        let (deadline, url) = (self.deadline(), shown(&target.to_string()));
+        let deadline = self.deadline();
+        let url = shown(&target.to_string());
         let secrets = secrets(&outgoing);
         let (head, body) = self.until(deadline).send(target, outgoing).await?.into_parts();
-        let (status, body) = (head.status.as_u16(), body.whole(ANSWER_BYTES_MAX, deadline).await);
+        let status = head.status.as_u16();
+        let body = body.whole(ANSWER_BYTES_MAX, deadline).await;
         let json: Value = match body {
             Ok(body) => read_body(&text_files::plain(&body)),
             Err(source) if status < 300 => return Err(OAuthError::Broken { url, source }),
@@ -160,21 +163,14 @@ impl Fetcher {
 
     /// The JSON at a URL, and how long its headers allow caching it. `None` if there is no
     /// document.
-    pub(crate) async fn document(
-        &self,
-        url: &str,
-    ) -> Result<Option<(Value, Duration)>, OAuthError> {
+    pub async fn document(&self, url: &str) -> Result<Option<(Value, Duration)>, OAuthError> {
         let target = self.target(url)?;
         let found = if_present(self.json_with_headers(&target, get(HeaderMap::new())).await)?;
         Ok(found.map(|(json, headers)| (json, cache_lifetime(&headers, self.clock.wall()))))
     }
 
     /// Sends a GET, and returns the JSON of a successful response.
-    pub(super) async fn get(
-        &self,
-        target: &Target,
-        headers: HeaderMap,
-    ) -> Result<Value, OAuthError> {
+    pub async fn get(&self, target: &Target, headers: HeaderMap) -> Result<Value, OAuthError> {
         self.json(target, get(headers)).await
     }
 

@@ -57,7 +57,8 @@ impl IssuerReason {
             hide(secret.len().min(PIECE_CHARS), &|part| secret.contains(part));
         }
         hide(TOKEN_CHARS_MIN, &|part| part.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-        let (mut shown, mut was_hidden) = (String::new(), false);
+        let mut shown = String::new();
+        let mut was_hidden = false;
         for (at, c) in text.char_indices().take(REASON_CHARS_MAX) {
             let is_hidden = hidden.get(at) == Some(&true);
             if !is_hidden {
@@ -91,7 +92,7 @@ impl IssuerReason {
 }
 
 /// The secrets that a request carries, both as they are sent and decoded.
-pub(super) fn secrets(request: &Outgoing) -> Vec<String> {
+pub fn secrets(request: &Outgoing) -> Vec<String> {
     let form = parse(&request.body).filter(|(name, _)| SECRET_PARAMETERS.contains(&&**name));
     let mut all: Vec<String> = form.map(|(_, value)| value.into_owned()).collect();
     let header = request.headers.get(AUTHORIZATION);

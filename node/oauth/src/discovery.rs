@@ -10,8 +10,8 @@ use url::Url;
 use tollbook_upstream::Target;
 use tollbook_upstream::headers::{BOTH_FORMS, JSON, challenge_parameter};
 
-use super::error::{OAuthError, shown};
-use super::fetch::{Fetcher, post};
+use crate::error::{OAuthError, shown};
+use crate::fetch::{Fetcher, post};
 
 /// The fields of an issuer's metadata that the gateway uses. Connectors store them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -19,15 +19,15 @@ pub struct IssuerMetadata {
     pub issuer: String,
     /// Empty if the issuer serves only service accounts.
     #[serde(default)]
-    pub(super) authorization_endpoint: String,
+    pub authorization_endpoint: String,
     pub(super) token_endpoint: String,
     pub(super) registration_endpoint: Option<String>,
     pub(super) revocation_endpoint: Option<String>,
-    pub(super) userinfo_endpoint: Option<String>,
-    pub(super) jwks_uri: Option<String>,
-    pub(super) scopes_supported: Option<Vec<String>>,
+    pub userinfo_endpoint: Option<String>,
+    pub jwks_uri: Option<String>,
+    pub scopes_supported: Option<Vec<String>>,
     pub(super) grant_types_supported: Option<Vec<String>>,
-    pub(super) code_challenge_methods_supported: Option<Vec<String>>,
+    pub code_challenge_methods_supported: Option<Vec<String>>,
     pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,
     pub(super) authorization_response_iss_parameter_supported: Option<bool>,
     pub(super) client_id_metadata_document_supported: Option<bool>,
@@ -36,13 +36,13 @@ pub struct IssuerMetadata {
 }
 
 /// Whether a metadata list contains this word; `None` if the list is absent.
-pub(super) fn lists(list: Option<&[String]>, word: &str) -> Option<bool> {
+pub fn lists(list: Option<&[String]>, word: &str) -> Option<bool> {
     list.map(|list| list.iter().any(|listed| listed == word))
 }
 
 /// Whether two names identify the same issuer. A trailing slash is ignored: both forms have their
 /// metadata at the same URLs, so one party controls both.
-pub(crate) fn is_same_issuer(one: &str, other: &str) -> bool {
+pub fn is_same_issuer(one: &str, other: &str) -> bool {
     let normal = |name| Some(Url::parse(name).ok()?.as_str().trim_end_matches('/').to_owned());
     normal(one).is_some_and(|one| Some(one) == normal(other))
 }
@@ -67,10 +67,10 @@ fn normalized(mut metadata: Value) -> Value {
 /// A server's protected resource metadata.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct ResourceMetadata {
-    pub(super) resource: Option<String>,
+    pub resource: Option<String>,
     pub(super) authorization_servers: Option<Vec<String>>,
     /// The scopes in the server's 401 response take precedence.
-    pub(super) scopes_supported: Option<Vec<String>>,
+    pub scopes_supported: Option<Vec<String>>,
 }
 
 /// Fetches a server's resource metadata, following its 401 to a request without a token. Empty if
@@ -135,10 +135,11 @@ async fn refusal(fetcher: &Fetcher, server: &Target) -> Result<HeaderMap, OAuthE
 
 /// The candidate URLs of an issuer's metadata, in the order that MCP specifies. The `OpenID` URL is
 /// last.
-pub(super) fn places(fetcher: &Fetcher, issuer: &str) -> Result<Vec<String>, OAuthError> {
+pub fn places(fetcher: &Fetcher, issuer: &str) -> Result<Vec<String>, OAuthError> {
     fetcher.target(issuer)?;
     let url = Url::parse(issuer).map_err(|_| OAuthError::Address { url: shown(issuer) })?;
-    let (origin, path) = (url.origin().ascii_serialization(), url.path().trim_end_matches('/'));
+    let origin = url.origin().ascii_serialization();
+    let path = url.path().trim_end_matches('/');
     let mut places = vec![
         format!("{origin}/.well-known/oauth-authorization-server{path}"),
         format!("{origin}/.well-known/openid-configuration{path}"),
@@ -149,12 +150,13 @@ pub(super) fn places(fetcher: &Fetcher, issuer: &str) -> Result<Vec<String>, OAu
 }
 
 /// The first metadata document at these URLs that names this issuer.
-pub(super) async fn issuer(
+pub async fn issuer(
     fetcher: &Fetcher,
     places: &[String],
     name: &str,
 ) -> Result<IssuerMetadata, OAuthError> {
-    let (mut other_name, mut refusal) = (None, None);
+    let mut other_name = None;
+    let mut refusal = None;
     for place in places {
         let json = match fetcher.get(&fetcher.target(place)?, HeaderMap::new()).await {
             Ok(json) => json,

@@ -4,12 +4,12 @@ use futures_util::future::BoxFuture;
 use http::header::{ACCEPT, HeaderMap, HeaderValue};
 use serde_json::Value;
 
-use tollbook_state::command::IssuerSettings;
+use tollbook_commands::command::IssuerSettings;
 use tollbook_tokens::keys::KeyFetcher;
 use tollbook_upstream::tls::PrivateCa;
 
-use super::error::OAuthError;
-use super::fetch::Fetcher;
+use crate::error::OAuthError;
+use crate::fetch::Fetcher;
 
 /// A Kubernetes API server serves its keys only as a JWK set, and its discovery document as JSON.
 const JSON_OR_KEYS: HeaderValue =

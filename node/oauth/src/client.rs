@@ -14,19 +14,19 @@ use serde_json::Value;
 use url::Url;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
-use tollbook_control::oauth_expiry::ConnectionExpiry;
-use tollbook_gate::sender::DPOP;
-use tollbook_state::Micros;
+use crate::expiry::ConnectionExpiry;
+use tollbook_commands::command::Micros;
 use tollbook_upstream::Outgoing;
+use tollbook_upstream::headers::DPOP;
 use tollbook_upstream::jws::JwsKey;
 
-use super::discovery::{IssuerMetadata, lists};
-use super::dpop;
-use super::error::OAuthError;
-use super::fetch::{Fetcher, post};
-use super::form::Parameters;
-use super::random::random_text;
-use super::reason::IssuerReason;
+use crate::discovery::{IssuerMetadata, lists};
+use crate::dpop;
+use crate::error::OAuthError;
+use crate::fetch::{Fetcher, post};
+use crate::form::Parameters;
+use crate::random::random_text;
+use crate::reason::IssuerReason;
 
 /// A token is renewed at most this long before it expires.
 const RENEW_AHEAD_MAX: Duration = Duration::from_secs(60);
@@ -72,19 +72,19 @@ pub struct ClientSettings {
     pub metadata: IssuerMetadata,
     pub client_id: String,
     /// The secret goes into the body, and not into `Authorization`.
-    pub(super) secret_in_body: bool,
+    pub secret_in_body: bool,
     /// The gateway registered this client dynamically, for `redirect` only.
-    pub(super) registered: bool,
+    pub registered: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiry: Option<ConnectionExpiry>,
     /// Uses the client credentials grant (RFC 6749, section 4.4).
     #[serde(default)]
     pub client_credentials: bool,
-    pub(super) redirect: String,
-    pub(super) resource: Option<String>,
+    pub redirect: String,
+    pub resource: Option<String>,
     pub scopes: Vec<String>,
-    pub(crate) parameters: BTreeMap<String, String>,
-    pub(super) networks: Vec<String>,
+    pub parameters: BTreeMap<String, String>,
+    pub networks: Vec<String>,
 }
 
 /// An OAuth client of one issuer.
@@ -93,7 +93,7 @@ pub struct IssuerClient {
     /// The settings that are not secret.
     pub settings: ClientSettings,
     pub secret: Option<ClientSecret>,
-    pub(super) fetcher: Fetcher,
+    pub fetcher: Fetcher,
     /// Proves possession in token requests (RFC 9449).
     pub proof_key: Option<Arc<JwsKey>>,
 }
@@ -103,7 +103,7 @@ pub struct IssuerClient {
 pub struct AuthorizationAttempt {
     /// The value that the authorization response must echo.
     pub state: String,
-    pub(super) nonce: String,
+    pub nonce: String,
     pub verifier: PkceCodeVerifier,
 }
 
@@ -111,41 +111,41 @@ pub struct AuthorizationAttempt {
 /// changed.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Tokens {
-    pub(super) access: String,
-    pub(super) refresh: Option<String>,
+    pub access: String,
+    pub refresh: Option<String>,
     /// When they were requested, in microseconds since 1970.
-    pub(super) obtained_us: u64,
+    pub obtained_us: u64,
     /// The access token's lifetime in seconds. If `None`, it is used until a server rejects it.
-    pub(super) life_s: Option<u64>,
+    pub life_s: Option<u64>,
     /// These tokens replace ones that a server rejected before they were due for renewal.
-    pub(super) after_refusal: bool,
+    pub after_refusal: bool,
     /// These tokens come from the client credentials grant, and are renewed without a refresh
     /// token.
     #[serde(default)]
-    pub(super) of_client: bool,
+    pub of_client: bool,
     /// Only for the identity provider's tokens. `None` if an earlier release stored them.
-    pub(super) groups_source: Option<GroupsSource>,
+    pub groups_source: Option<GroupsSource>,
     /// The claims that `provider.claims` names, from the identity provider's last ID token.
     #[serde(default, skip_serializing_if = "serde_json::Map::is_empty")]
-    pub(super) claims: serde_json::Map<String, Value>,
+    pub claims: serde_json::Map<String, Value>,
     /// They work only with a proof of possession.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_bound: bool,
     #[serde(skip)]
-    pub(super) id_token: Option<String>,
+    pub id_token: Option<String>,
 }
 
 /// Where the groups that are stored for a user came from.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct GroupsSource {
+pub struct GroupsSource {
     /// The claim's name; empty if the rules named none.
-    pub(super) claim: String,
+    pub claim: String,
     /// The provider is known to return the claim without a browser sign-in, too. So if it is
     /// missing after a refresh, the user has left their last group.
-    pub(super) is_renewed: bool,
+    pub is_renewed: bool,
     /// The groups came from an ID token, so a refresh without an ID token says nothing about them.
     #[serde(default)]
-    pub(super) in_id_token: bool,
+    pub in_id_token: bool,
 }
 
 impl fmt::Debug for Tokens {
@@ -172,7 +172,8 @@ impl Tokens {
         if !is_bound && !matches!(kind.as_deref(), None | Some("bearer" | "bot" | "user")) {
             return Err(OAuthError::TokenType);
         }
-        let (access, refresh) = (text("access_token").ok_or(UNREADABLE)?, text("refresh_token"));
+        let access = text("access_token").ok_or(UNREADABLE)?;
+        let refresh = text("refresh_token");
         let is_plain = |text: &String| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         if !is_plain(&access) || !refresh.iter().all(is_plain) {
             return Err(UNREADABLE);
@@ -197,12 +198,12 @@ impl Tokens {
     }
 
     /// Whether the groups that are stored with these tokens are those of this claim.
-    pub(super) fn has_groups_of(&self, claim: &str) -> bool {
+    pub fn has_groups_of(&self, claim: &str) -> bool {
         self.groups_source.as_ref().is_none_or(|source| source.claim == claim)
     }
 
     /// Whether the tokens can be renewed without a browser.
-    pub(super) const fn can_renew(&self) -> bool {
+    pub const fn can_renew(&self) -> bool {
         self.of_client || self.refresh.is_some()
     }
 
@@ -213,12 +214,12 @@ impl Tokens {
         Some(ConnectionExpiry::AccessToken(end))
     }
 
-    pub(super) fn age(&self, now: Micros) -> Duration {
+    pub fn age(&self, now: Micros) -> Duration {
         Duration::from_micros(now.0.saturating_sub(self.obtained_us))
     }
 
     /// How long the access token still lasts.
-    pub(super) fn left(&self, now: Micros) -> Duration {
+    pub fn left(&self, now: Micros) -> Duration {
         self.life_s.map_or(Duration::MAX, Duration::from_secs).saturating_sub(self.age(now))
     }
 
@@ -231,7 +232,7 @@ impl Tokens {
 }
 
 /// Parses a number of seconds, which may be a string and may have a fraction. `None` for zero.
-pub(super) fn seconds(value: &Value) -> Option<u64> {
+pub fn seconds(value: &Value) -> Option<u64> {
     let text = value.to_string();
     let whole = text.trim_matches('"').split('.').next()?;
     whole.parse().ok().filter(|seconds| *seconds > 0)
@@ -252,7 +253,7 @@ impl AuthorizationAttempt {
 }
 
 /// Rejects parameters that the gateway itself sets in the authorization URL.
-pub(super) fn check_parameters(parameters: &BTreeMap<String, String>) -> Result<(), OAuthError> {
+pub fn check_parameters(parameters: &BTreeMap<String, String>) -> Result<(), OAuthError> {
     match OURS.into_iter().find(|name| parameters.contains_key(*name)) {
         Some(name) => Err(OAuthError::Parameter { name: name.to_owned() }),
         None => Ok(()),
@@ -293,7 +294,8 @@ impl IssuerClient {
 
     /// The authorization URL that the browser is sent to.
     pub fn address(&self, attempt: &AuthorizationAttempt) -> Result<String, OAuthError> {
-        let (settings, what) = (&self.settings, "issuer's metadata");
+        let settings = &self.settings;
+        let what = "issuer's metadata";
         let mut url = Url::parse(&settings.metadata.authorization_endpoint)
             .map_err(|_| OAuthError::Unreadable { what })?;
         let challenge = PkceCodeChallenge::from_code_verifier_sha256(&attempt.verifier);
@@ -403,14 +405,15 @@ impl IssuerClient {
     }
 
     /// Sends a token request with any grant type.
-    pub(super) async fn ask_for_tokens(&self, form: &[(&str, &str)]) -> Result<Tokens, OAuthError> {
-        let (url, asked) = (&self.settings.metadata.token_endpoint, self.fetcher.clock.wall());
+    pub async fn ask_for_tokens(&self, form: &[(&str, &str)]) -> Result<Tokens, OAuthError> {
+        let url = &self.settings.metadata.token_endpoint;
+        let asked = self.fetcher.clock.wall();
         let form: Vec<_> = form.iter().copied().chain(self.resource()).collect();
         Tokens::read(&Box::pin(self.post(url, &form)).await?, asked, self.proof_key.is_some())
     }
 
     /// Revokes these tokens (RFC 7009). Returns false if the issuer has no revocation endpoint.
-    pub(super) async fn revoke(&self, tokens: &Tokens) -> Result<bool, OAuthError> {
+    pub async fn revoke(&self, tokens: &Tokens) -> Result<bool, OAuthError> {
         let Some(url) = &self.settings.metadata.revocation_endpoint else {
             return Ok(false);
         };
@@ -429,9 +432,10 @@ impl IssuerClient {
     async fn post(&self, url: &str, form: &[(&str, &str)]) -> Result<Value, OAuthError> {
         let target = self.fetcher.target(url)?;
         let send = |place| {
-            let (mut outgoing, now) = (self.signed(form, place), self.fetcher.clock.wall());
+            let mut outgoing = self.signed(form, place);
+            let now = self.fetcher.clock.wall();
             let key = self.proof_key.as_ref();
-            let proof = key.and_then(|key| dpop::prove(key, (&Method::POST, url), None, now));
+            let proof = key.and_then(|key| dpop::prove(key, &Method::POST, url, None, now));
             outgoing.headers.extend(proof.map(|proof| (DPOP, proof)));
             self.fetcher.json(&target, outgoing)
         };

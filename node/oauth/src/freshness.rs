@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::header::{AGE, CACHE_CONTROL, DATE, EXPIRES};
 use http::{HeaderMap, HeaderValue};
 
-use tollbook_state::Micros;
+use tollbook_commands::command::Micros;
 use tollbook_upstream::http_time::parse_date;
 
 /// Also the lifetime of a response whose headers give none.

@@ -5,13 +5,12 @@ use std::error::Error as _;
 
 use thiserror::Error;
 
-use tollbook_raft::CommitError;
-use tollbook_state::{Bound, Rejection};
+use tollbook_commands::errors::{Bound, CommitError, Rejection};
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::vault::VaultError;
 use tollbook_upstream::{NotSent, ResponseReadError};
 
-use super::reason::IssuerReason;
+use crate::reason::IssuerReason;
 
 /// After this many consecutive failures, an ambiguous rejection is treated as final.
 const UNCLEAR_REFUSALS_MAX: u64 = 3;
@@ -184,7 +183,7 @@ impl OAuthError {
     /// Whether this rejection of a renewal is final. Issuers use many codes for that (Dex uses
     /// `invalid_request`), so every rejection counts unless it is known to be temporary. `failures`
     /// is the number of consecutive failed renewals, including this one.
-    pub(super) fn ends_tokens(&self, of_provider: bool, failures: u64) -> bool {
+    pub fn ends_tokens(&self, of_provider: bool, failures: u64) -> bool {
         let is_repeated = failures >= UNCLEAR_REFUSALS_MAX;
         if let Self::Refused { code, reason } = self {
             let names_secret =
@@ -268,7 +267,7 @@ const fn redirect_note(status: u16) -> &'static str {
 }
 
 /// Makes an untrusted URL safe to display: removes user info, query and non-printable characters.
-pub(crate) fn shown(url: &str) -> String {
+pub fn shown(url: &str) -> String {
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));

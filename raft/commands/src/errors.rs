@@ -1,0 +1,205 @@
+//! Why a command is not committed, or not applied.
+
+use core::fmt;
+
+use thiserror::Error;
+
+use crate::codec::CodecError;
+use crate::limits;
+
+/// Why a command has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum CommitError {
+    /// No leader was found in time. The command was not proposed.
+    #[error("the cluster has no leader")]
+    NoLeader,
+    /// Too many commands are waiting. The command was not proposed.
+    #[error("too many commands are waiting to be committed")]
+    QueueFull,
+    /// The node is stopping. The command was not proposed.
+    #[error("the node is stopping")]
+    Stopping,
+    /// The command does not fit in an entry. It was not proposed.
+    #[error("the command is {bytes} bytes long; the limit is {limit}")]
+    TooLarge { bytes: usize, limit: usize },
+    /// The command was proposed, but it is unknown whether it committed. Assume that it did.
+    #[error("the outcome of the commit is unknown: it may have been applied")]
+    Unknown,
+}
+
+/// The system limit that a command has reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bound {
+    /// `limits::COUNTERS`.
+    Counters,
+    /// `limits::CREDENTIALS`.
+    Credentials,
+    /// `limits::CREDENTIALS_BYTES`.
+    CredentialsBytes,
+    /// `limits::DAY_KEYS`.
+    DayKeys,
+    /// `limits::DESTINATIONS`.
+    Destinations,
+    /// `limits::LEGAL_HOLDS`.
+    LegalHolds,
+    /// `limits::GRANT_SERVERS`.
+    GrantServers,
+    /// `limits::GRANTS`.
+    Grants,
+    /// `limits::JOIN_TOKENS`.
+    JoinTokens,
+    /// `limits::STARTS`, or no node id is left.
+    Nodes,
+    /// `limits::OPEN`, or its value in this cluster version.
+    Open(usize),
+    /// `limits::OPEN_PER_GRANT`, or its value in this cluster version.
+    OpenPerGrant(usize),
+    /// `limits::OWNER_LABELS`.
+    OwnerLabels,
+    /// Users with label counters: at most `limits::GRANTS`.
+    OwnersWithSums,
+    /// `limits::CHANGES`.
+    Changes,
+    /// `limits::TICKETS`.
+    Tickets,
+    /// `limits::STAFF`.
+    Staff,
+    /// `limits::POLICIES`.
+    Policies,
+    /// `limits::SERVERS`.
+    Servers,
+    /// `limits::ALL_GROUPS_BYTES`.
+    Groups,
+    /// `limits::SSO_USERS`.
+    SsoUsers,
+    /// `limits::SIGN_INS`.
+    SignIns,
+    /// `limits::TOKEN_ROWS`.
+    TokenRows,
+    /// `limits::TOKEN_ROWS_BYTES`.
+    TokenRowsBytes,
+    /// `limits::USED_PROOFS`.
+    UsedProofs,
+    /// `limits::LOCKS`.
+    Locks,
+    /// `limits::KNOWN_VALUES`.
+    KnownValues,
+    /// `limits::SET_VALUES`.
+    SetValues,
+    /// `limits::ISSUERS`.
+    Issuers,
+}
+
+/// Formats the limit with its unit: `262144 grants`.
+impl fmt::Display for Bound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (limit, what) = self.limit();
+        write!(f, "{limit} {what}")
+    }
+}
+
+impl Bound {
+    /// The limit's value, and the name of what it counts.
+    pub fn limit(self) -> (usize, &'static str) {
+        match self {
+            Self::Counters => (limits::COUNTERS, "quota counters"),
+            Self::Credentials => (limits::CREDENTIALS, "credentials"),
+            Self::CredentialsBytes => (limits::CREDENTIALS_BYTES, "bytes of encrypted credentials"),
+            Self::DayKeys => (limits::DAY_KEYS, "day keys"),
+            Self::Destinations => (limits::DESTINATIONS, "destinations"),
+            Self::LegalHolds => (limits::LEGAL_HOLDS, "legal holds"),
+            Self::Issuers => (limits::ISSUERS, "trusted issuers"),
+            Self::Locks => (limits::LOCKS, "locks"),
+            Self::KnownValues => (limits::KNOWN_VALUES, "known values"),
+            Self::SetValues => (limits::SET_VALUES, "values of one set"),
+            Self::GrantServers => (limits::GRANT_SERVERS, "servers of one grant"),
+            Self::Grants => (limits::GRANTS, "grants"),
+            Self::JoinTokens => (limits::JOIN_TOKENS, "join tokens"),
+            Self::Nodes => (limits::STARTS, "nodes"),
+            Self::Open(limit) => (limit, "open calls"),
+            Self::OpenPerGrant(limit) => (limit, "open calls of one grant"),
+            Self::OwnerLabels => (limits::OWNER_LABELS, "labels of one owner"),
+            Self::OwnersWithSums => (limits::GRANTS, "users with label counters"),
+            Self::Changes => (limits::CHANGES, "changes pending two-person approval"),
+            Self::Tickets => (limits::TICKETS, "open links and sessions"),
+            Self::Staff => (limits::STAFF, "users with roles"),
+            Self::Policies => (limits::POLICIES, "policies"),
+            Self::Servers => (limits::SERVERS, "servers"),
+            Self::Groups => (limits::ALL_GROUPS_BYTES, "bytes of SSO group names"),
+            Self::SsoUsers => (limits::SSO_USERS, "SSO users"),
+            Self::SignIns => (limits::SIGN_INS, "sign-ins"),
+            Self::UsedProofs => (limits::USED_PROOFS, "recent DPoP proofs"),
+            Self::TokenRows => (limits::TOKEN_ROWS, "sets of OAuth tokens"),
+            Self::TokenRowsBytes => (limits::TOKEN_ROWS_BYTES, "bytes of OAuth tokens"),
+        }
+    }
+}
+
+/// What is wrong with a batch or a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Rejection {
+    /// A change set contains a command that is unknown, or is not an administrator's change.
+    #[error("the change set contains a command that it cannot have")]
+    ChangeSet,
+    /// The decision is impossible under the grant's policy: an allow without a policy, or
+    /// `no_policy` with one.
+    #[error("the decision does not match the policy that it names")]
+    Decision,
+    #[error("the call id is in use")]
+    DuplicateCall,
+    #[error("the intent has no elements")]
+    Empty,
+    /// The token would expire at once, or too far in the future.
+    #[error("the token's expiry is in the past or too far in the future")]
+    Expires,
+    /// A second genesis command.
+    #[error("the audit log is already initialized")]
+    Genesis,
+    /// The command would delete data that a legal hold covers.
+    #[error("a legal hold covers these records; see `tollbook audit hold list`")]
+    Held,
+    /// The command would delete records that an export still needs.
+    #[error("an export has not received these records yet; see `tollbook destination list`")]
+    NotExported,
+    /// A text that must be one line is empty or holds a control character.
+    #[error("a single-line text is empty or contains a control character")]
+    Line,
+    /// A limit's `max`, or an imported counter, is over `limits::AMOUNT_MAX`.
+    #[error("a limit's max is over {}", limits::AMOUNT_MAX)]
+    Max,
+    /// A command before the genesis command.
+    #[error("the audit log is not initialized yet")]
+    NoGenesis,
+    /// A row that the policy's tables do not have.
+    #[error("row {row} is not in the policy's tables")]
+    Row { row: u32 },
+    /// Sequence numbers begin at 1.
+    #[error("the batch has the number 0; the first of a node is 1")]
+    Sequence,
+    /// The node's binary does not support the cluster's version.
+    #[error("the cluster is at version {cluster}, which this binary does not support")]
+    Speaks { cluster: u16 },
+    /// Starts are counted from 1.
+    #[error("the node counts this start as 0; its first is 1")]
+    Start,
+    /// A count or size exceeds its limit.
+    #[error("`{what}` is over its limit of {limit}")]
+    TooLarge {
+        /// The name of the oversized field.
+        what: &'static str,
+        limit: usize,
+    },
+    #[error("the batch cannot be read")]
+    Undecodable(#[source] CodecError),
+    /// The command is newer than the cluster version. The whole batch is skipped, because a member
+    /// that does not know the command cannot decode any of it.
+    #[error(
+        "the command requires cluster version {command}, but the cluster is at version {cluster}"
+    )]
+    Version {
+        /// The command's version.
+        command: u16,
+        /// The cluster's version.
+        cluster: u16,
+    },
+}
