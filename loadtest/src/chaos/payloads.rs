@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use tollbook::client::{AdminClient, ClientError, NodeLocation};
+use tollbook::client::ClientError;
+use tollbook::location::NodeLocation;
 use tollbook_audit::payload::{PayloadFiles, reference_in};
 
 use super::audit_log::{self, AuditRecords};
@@ -84,14 +85,14 @@ fn read(node: &Node, token_file: &Path) -> Result<HashMap<u64, String>, HarnessE
         ..NodeLocation::default()
     };
     let mut shown = HashMap::new();
-    let asked = AdminClient::find(&location, |_| None).and_then(|client| {
-        client.post_lines(&["audit", "payloads"], &json!({}), |line: &[u8]| {
-            let line: Value = serde_json::from_slice(line).unwrap_or_default();
-            let text = line.get("value").or_else(|| line.get("missing"));
-            let text = text.and_then(Value::as_str).map(str::to_owned);
-            shown.extend(line.get("index").and_then(Value::as_u64).zip(text));
-            Ok::<_, ClientError>(())
-        })
+    let client = location.client(|_| None);
+    let client = client.map_err(|error| HarnessError::new(format!("{}: {error}", node.name)))?;
+    let asked = client.post_lines(&["audit", "payloads"], &json!({}), |line: &[u8]| {
+        let line: Value = serde_json::from_slice(line).unwrap_or_default();
+        let text = line.get("value").or_else(|| line.get("missing"));
+        let text = text.and_then(Value::as_str).map(str::to_owned);
+        shown.extend(line.get("index").and_then(Value::as_u64).zip(text));
+        Ok::<_, ClientError>(())
     });
     asked.map_err(|error| HarnessError::new(format!("{}: {error}", node.name)))?;
     Ok(shown)

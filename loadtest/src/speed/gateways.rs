@@ -2,7 +2,8 @@
 
 use tempfile::TempDir;
 
-use tollbook::client::{AdminClient, NodeLocation};
+use tollbook::client::AdminClient;
+use tollbook::location::NodeLocation;
 
 use crate::cluster::client::GrantAccess;
 use crate::cluster::nodes::{self, Node, Ports};
@@ -63,7 +64,7 @@ impl Gateways {
     pub(super) fn admin_clients(&self) -> Result<Vec<AdminClient>, HarnessError> {
         let client = |node: &Node| {
             let place = NodeLocation { dir: Some(node.dir.clone()), ..NodeLocation::default() };
-            AdminClient::find(&place, |_| None).map_err(HarnessError::of)
+            place.client(|_| None).map_err(HarnessError::of)
         };
         self.nodes.iter().map(client).collect()
     }

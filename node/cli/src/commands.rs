@@ -12,7 +12,8 @@ use tollbook_control::dir::Dir;
 use tollbook_control::version::{COMMIT, SOFTWARE, VERSION, VERSION_AND_COMMIT};
 use tollbook_verify::out::Output;
 
-use crate::client::{AdminClient, ClientError, NodeLocation};
+use crate::client::{AdminClient, ClientError};
+use crate::location::NodeLocation;
 
 mod access;
 mod approval;
@@ -251,7 +252,7 @@ impl NodeArgs {
     }
 
     fn client(self) -> Result<AdminClient, Failure> {
-        Ok(AdminClient::find(&self.location(), |name| std::env::var_os(name))?)
+        self.location().client(|name| std::env::var_os(name))
     }
 
     /// The node's data directory, unless the node is named by its address.

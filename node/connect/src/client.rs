@@ -1,6 +1,5 @@
 //! The CLI's HTTP/1.1 client for the admin API.
 
-use std::ffi::OsString;
 use std::fmt;
 use std::time::Duration;
 
@@ -19,17 +18,13 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 use url::Url;
 
-pub use self::location::NodeLocation;
 pub use self::saved_login::SavedLogins;
+pub use self::tls::NodeTrust;
 use tollbook_api::{PENDING_HEADER, PendingChange, Problem};
-use tollbook_control::dir::{DirError, read_token};
-use tollbook_gate::token::{Token, TokenClass};
+use tollbook_tokens::token::Token;
 use tollbook_upstream::tls::{PrivateCa, TlsFileError, explain_handshake};
 
-use self::tls::NodeTrust;
-
 mod lines;
-mod location;
 mod saved_login;
 mod tls;
 
@@ -62,9 +57,6 @@ pub enum ClientError {
     /// The connection could not be opened.
     #[error("cannot connect to a node at {url}; start it with `tollbook serve --dir DIR`")]
     Connect { url: Url, source: std::io::Error },
-    /// The data directory is invalid or unreadable.
-    #[error(transparent)]
-    Dir(#[from] DirError),
     /// Neither a data directory nor an address was given.
     #[error("no node specified; pass `--dir DIR`, or `--addr URL --token-file FILE`")]
     NoNode,
@@ -105,6 +97,12 @@ pub enum ClientError {
 }
 
 impl AdminClient {
+    /// A client for the admin listener at `base`, without a token.
+    pub fn new(base: Url, known: NodeTrust) -> Result<Self, ClientError> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        Ok(Self { base, known, token: None, runtime: runtime.map_err(ClientError::Runtime)? })
+    }
+
     /// The node's address, as a browser on this machine reaches it.
     pub fn origin(&self) -> String {
         self.base
@@ -114,35 +112,10 @@ impl AdminClient {
             .replace("//[::]", "//[::1]")
     }
 
-    /// Finds the node and its token. See [`NodeLocation::completed`].
-    pub fn find(
-        flags: &NodeLocation,
-        variable: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Self, ClientError> {
-        let mut client = Self::anonymous(flags, &variable)?;
-        let saved = || Some(SavedLogins::find(&variable)?.token_file(&client.base));
-        let file = flags.completed(&variable).token_file;
-        let file = file.or_else(|| saved().filter(|file| file.exists()));
-        let file = file.ok_or(ClientError::NoToken)?;
-        client.token = Some(read_token(&file, TokenClass::Admin)?);
-        Ok(client)
-    }
-
-    /// Finds the node, for requests without a token. The default is the node of the latest
-    /// `tollbook login`.
-    pub fn anonymous(
-        flags: &NodeLocation,
-        variable: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Self, ClientError> {
-        let mut place = flags.completed(&variable);
-        // Never send an explicitly given token to the saved login's address.
-        if place.addr.is_none() && place.dir.is_none() && place.token_file.is_none() {
-            place.addr = SavedLogins::find(variable).and_then(|saved| saved.latest_address());
-        }
-        let (base, known) = place.base()?;
-        let runtime =
-            Builder::new_current_thread().enable_all().build().map_err(ClientError::Runtime)?;
-        Ok(Self { base, known, token: None, runtime })
+    /// Sends this token with each request.
+    #[must_use]
+    pub fn with_token(self, token: Token) -> Self {
+        Self { token: Some(token), ..self }
     }
 
     /// The URL of the admin listener.
@@ -367,7 +340,6 @@ impl ClientError {
             Self::Answer { .. } => "TB-CLIENT-ANSWER",
             Self::Broken { .. } => "TB-CLIENT-BROKEN",
             Self::Connect { .. } => "TB-CLIENT-CONNECT",
-            Self::Dir(error) => error.code(),
             Self::NoNode => "TB-CLIENT-NO-NODE",
             Self::NotJoined { .. } | Self::NotRunning { .. } => "TB-CLIENT-NOT-RUNNING",
             Self::NoToken => "TB-CLIENT-NO-TOKEN",
@@ -408,7 +380,7 @@ pub fn exchange_trusting(
     request: request::Builder,
     body: Bytes,
 ) -> Result<(StatusCode, Bytes), ClientError> {
-    let known = ca.map_or_else(|| NodeTrust::Exactly(Vec::new()), NodeTrust::Ca);
+    let known = ca.map_or(NodeTrust::Nobody, NodeTrust::Ca);
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.map_err(ClientError::Runtime)?.block_on(async {
         let response = send(url, &known, request, body).await?;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use tollbook_control::dir::{DirError, read_value};
+use tollbook_tokens::files::{SecretFileError, read_value};
 use tollbook_tokens::jwt;
 use tollbook_tokens::token::{Token, TokenClass, TokenError};
 
@@ -19,6 +19,7 @@ pub fn parse(text: &str) -> Result<Zeroizing<String>, TokenError> {
 
 /// Reads the token in a file. Symbolic links are followed each time, because Kubernetes rotates a
 /// projected token by replacing one.
-pub fn read(path: &Path) -> Result<Zeroizing<String>, DirError> {
-    parse(&read_value(path)?).map_err(|source| DirError::Token { path: path.to_owned(), source })
+pub fn read(path: &Path) -> Result<Zeroizing<String>, SecretFileError> {
+    parse(&read_value(path)?)
+        .map_err(|source| SecretFileError::Token { path: path.to_owned(), source })
 }

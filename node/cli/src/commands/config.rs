@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use tollbook_control::reload::settings_in_use;
 use tollbook_api::{DiagnosisLevel, Reloaded, SettingsInUse};
 use tollbook_base::text::shown;
 use tollbook_control::config::{ConfigLayers, current_name};
 use tollbook_control::dir::Dir;
 use tollbook_control::doctor::{check_bootstrap, check_config};
+use tollbook_control::reload::settings_in_use;
 
 use super::{Exit, Failure, NodeArgs, Output, doctor, note, out, warn};
 use crate::client::ClientError;

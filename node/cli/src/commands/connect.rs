@@ -7,6 +7,7 @@ use tokio::io::{stdin, stdout};
 
 use tollbook_base::clock::Clock;
 use tollbook_control::client_certificates::check_dates;
+use tollbook_control::dir::DirError;
 use tollbook_upstream::Target;
 use tollbook_upstream::tls::{ClientIdentity, PrivateCa, TlsFileError};
 
@@ -47,7 +48,7 @@ pub(super) struct Connect {
 
 pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
     let token = asked.token_file.as_deref().map(GatewayAccess::from_file);
-    let token = token.transpose()?;
+    let token = token.transpose().map_err(DirError::File)?;
     let target = Target::parse(&asked.url);
     let target = target.map_err(|error| failure("TB-CONNECT-URL", Exit::Usage, error))?;
     let ca = asked.ca_file.as_deref().map(PrivateCa::read).transpose();

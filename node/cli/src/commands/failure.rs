@@ -173,7 +173,6 @@ fn of_client(error: &ClientError) -> Exit {
         | ClientError::Timeout { .. }
         | ClientError::Tls { .. } => Exit::Failed,
         ClientError::Pending(_) => Exit::Temporary,
-        ClientError::Dir(error) => of_dir(error),
         ClientError::Problem(problem) => {
             of_status(StatusCode::from_u16(problem.status).unwrap_or_default())
         }

@@ -72,7 +72,7 @@ fn saved_logins() -> Result<SavedLogins, LoginError> {
 
 pub(super) fn login(asked: &LoginArgs, output: Output) -> Result<Exit, Failure> {
     let saved = saved_logins()?;
-    let client = AdminClient::anonymous(&asked.node.location(), |name| std::env::var_os(name))?;
+    let client = asked.node.location().anonymous_client(|name| std::env::var_os(name))?;
     let ways: SignInWays = client.get(&["session"])?;
     let sso = ways.sso.filter(|_| ways.has_provider);
     let (sso, verifier) = (sso.ok_or(LoginError::NoSso)?, random_text());
@@ -135,7 +135,7 @@ fn pasted_code(sso: &str, verifier: &str) -> Result<String, LoginError> {
 }
 
 pub(super) fn logout(mut asked: LogoutArgs) -> Result<Exit, Failure> {
-    let node = AdminClient::anonymous(&asked.node.location(), |name| std::env::var_os(name))?;
+    let node = asked.node.location().anonymous_client(|name| std::env::var_os(name))?;
     let path = saved_logins()?.token_file(node.base());
     if !path.exists() {
         return Err(LoginError::NotSignedIn.into());

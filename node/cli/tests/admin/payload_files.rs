@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use tollbook::client::{AdminClient, ClientError, NodeLocation};
+use tollbook::client::{AdminClient, ClientError};
+use tollbook::location::NodeLocation;
 use tollbook_audit::layout::payload_name;
 use tollbook_audit::payload::payload_files;
 use tollbook_kit::{Node, http, mock, text, tollbook};
@@ -155,7 +156,7 @@ fn a_deleted_file_comes_back_from_a_peer_and_is_never_served_to_readers() {
         token_file: Some(token_file),
         ..NodeLocation::default()
     };
-    let (client, mut shown) = (AdminClient::find(&location, |_| None).unwrap(), Vec::new());
+    let (client, mut shown) = (location.client(|_| None).unwrap(), Vec::new());
     let read = client.post_lines(&["audit", "payloads"], &json!({}), |line: &[u8]| {
         shown.push(serde_json::from_slice::<Value>(line).unwrap()["value"].clone());
         Ok::<_, ClientError>(())

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_base::clock::Clock;
-use tollbook_control::dir::{DirError, write_atomically};
-use tollbook_identity::oauth::dpop;
 use tollbook_oauth::client::{AuthorizationAttempt, ClientSettings, IssuerClient, Tokens};
 use tollbook_oauth::connector::{ConnectOptions, KnownClients, discover};
+use tollbook_oauth::dpop;
 use tollbook_oauth::error::OAuthError;
 use tollbook_oauth::fetch::Fetcher;
 use tollbook_oauth::form::Parameters;
+use tollbook_tokens::files::{SecretFileError, write_atomically};
 use tollbook_upstream::headers::DPOP;
 use tollbook_upstream::jws::JwsKey;
 use tollbook_upstream::{ConnectRules, Target, trust};
@@ -37,7 +37,7 @@ pub enum SignInError {
     #[error(transparent)]
     Gateway(#[from] OAuthError),
     #[error(transparent)]
-    Write(#[from] DirError),
+    Write(#[from] SecretFileError),
 }
 
 /// The contents of the token file.
@@ -73,7 +73,7 @@ impl GatewayAccess {
     ///
     /// # Panics
     /// Never: a token has only characters that a header may have.
-    pub fn from_file(path: &Path) -> Result<Self, DirError> {
+    pub fn from_file(path: &Path) -> Result<Self, SecretFileError> {
         let bearer = HeaderValue::try_from(format!("Bearer {}", *token_file::read(path)?));
         let mut authorization = bearer.expect("a token has only visible ASCII characters");
         authorization.set_sensitive(true);

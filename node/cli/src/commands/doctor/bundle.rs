@@ -9,11 +9,11 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
 
-use tollbook_control::reload::settings_in_use;
 use tollbook_api::{Diagnosis, SettingsInUse};
 use tollbook_base::clock::Clock;
 use tollbook_control::dir::{Dir, write_atomically};
 use tollbook_control::process_log::without_secrets;
+use tollbook_control::reload::settings_in_use;
 use tollbook_control::version::SOFTWARE;
 
 use crate::client::AdminClient;

@@ -1,15 +1,20 @@
 //! Finds the node that a command talks to, its admin token, and how its certificate is checked.
 
 use std::ffi::OsString;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use rustls::{CertificateError, ClientConfig};
 use url::Url;
 
-use tollbook_control::dir::Dir;
+use tollbook_control::dir::{Dir, read_token};
+use tollbook_raft::callback_verifier;
+use tollbook_tokens::token::TokenClass;
 use tollbook_upstream::tls::{PrivateCa, read_certificates};
 
-use super::ClientError;
-use super::tls::NodeTrust;
+use crate::client::{AdminClient, ClientError, NodeTrust, SavedLogins};
+use crate::commands::Failure;
 
 /// The data directory of a node that was installed from a package.
 const PACKAGED_DIR: &str = "/var/lib/tollbook";
@@ -28,6 +33,34 @@ pub struct NodeLocation {
 }
 
 impl NodeLocation {
+    /// Finds the node and its token. See [`Self::completed`].
+    pub fn client(
+        &self,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<AdminClient, Failure> {
+        let client = self.anonymous_client(&variable)?;
+        let saved = || Some(SavedLogins::find(&variable)?.token_file(client.base()));
+        let file = self.completed(&variable).token_file;
+        let file = file.or_else(|| saved().filter(|file| file.exists()));
+        let token = read_token(&file.ok_or(ClientError::NoToken)?, TokenClass::Admin)?;
+        Ok(client.with_token(token))
+    }
+
+    /// Finds the node, for requests without a token. The default is the node of the latest
+    /// `tollbook login`.
+    pub fn anonymous_client(
+        &self,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<AdminClient, Failure> {
+        let mut place = self.completed(&variable);
+        // Never send an explicitly given token to the saved login's address.
+        if place.addr.is_none() && place.dir.is_none() && place.token_file.is_none() {
+            place.addr = SavedLogins::find(variable).and_then(|saved| saved.latest_address());
+        }
+        let (base, trust) = place.base()?;
+        Ok(AdminClient::new(base, trust)?)
+    }
+
     /// Adds the environment (`TOLLBOOK_ADDR`, `TOLLBOOK_DIR`, `TOLLBOOK_TOKEN_FILE`,
     /// `TOLLBOOK_CA_FILE`). A flag overrides a variable, and an address overrides a directory. The
     /// default is the packaged node, unless `TOLLBOOK_DIR` is set and empty.
@@ -53,33 +86,33 @@ impl NodeLocation {
     }
 
     /// The URL of the admin listener, and how its certificate is verified.
-    pub(super) fn base(&self) -> Result<(Url, NodeTrust), ClientError> {
+    fn base(&self) -> Result<(Url, NodeTrust), Failure> {
         let Some(addr) = &self.addr else {
             return base_of(&Dir::at(self.dir.as_ref().ok_or(ClientError::NoNode)?));
         };
         let url = base(addr)?;
         let file = self.ca_file.as_deref().filter(|_| url.scheme() == "https");
-        let ca = file.map(PrivateCa::read).transpose()?;
+        let ca = file.map(PrivateCa::read).transpose().map_err(ClientError::TlsFile)?;
         Ok((url, ca.map_or(NodeTrust::System, NodeTrust::Ca)))
     }
 }
 
 /// The admin address of the running node in a data directory, or else the configured address.
-fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), ClientError> {
+fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), Failure> {
     let not_running = || ClientError::NotRunning { dir: dir.root().display().to_string() };
     let url = match dir.run()? {
         // After a crash another process may own that port, and must not receive the token.
-        Some(run) if !run.is_alive() => return Err(not_running()),
+        Some(run) if !run.is_alive() => return Err(not_running().into()),
         Some(run) => base(&run.admin)?,
         None if dir.is_joining() => {
             let dir = dir.root().display().to_string();
-            return Err(ClientError::NotJoined { dir });
+            return Err(ClientError::NotJoined { dir }.into());
         }
         None => {
             let config = dir.config()?;
             let admin = &config.listen.admin;
             if admin.port() == 0 {
-                return Err(not_running());
+                return Err(not_running().into());
             }
             let scheme = if config.tls.admin { "https" } else { "http" };
             base(&format!("{scheme}://{admin}"))?
@@ -92,10 +125,11 @@ fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), ClientError> {
     if known.is_empty()
         && let Some(file) = dir.config()?.tls.certificate
     {
-        let chain = read_certificates(file.as_ref())?;
+        let chain = read_certificates(file.as_ref()).map_err(ClientError::TlsFile)?;
         known.extend(chain.first().map(|leaf| leaf.to_vec()));
     }
-    Ok((url, NodeTrust::Exactly(known)))
+    let config = pinned_to(known).map_err(|error| ClientError::Tls { url: url.clone(), error })?;
+    Ok((url, NodeTrust::Custom(config)))
 }
 
 fn base(addr: &str) -> Result<Url, ClientError> {
@@ -104,4 +138,23 @@ fn base(addr: &str) -> Result<Url, ClientError> {
     let bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
     let good = ["http", "https"].contains(&url.scheme()) && bare && url.username().is_empty();
     if good && url.password().is_none() { Ok(url) } else { Err(wrong()) }
+}
+
+/// Accepts exactly these DER certificates, whatever their names and dates.
+fn pinned_to(known: Vec<Vec<u8>>) -> io::Result<Arc<ClientConfig>> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = callback_verifier(&provider, move |shown, _, _| {
+        if known.iter().any(|der| **der == **shown) {
+            Ok(())
+        } else {
+            Err(CertificateError::ApplicationVerificationFailure)
+        }
+    });
+    let config = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_no_client_auth();
+    Ok(Arc::new(config))
 }
