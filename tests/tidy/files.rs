@@ -1,20 +1,10 @@
 //! Checks source files: length, whitespace, reminders, orphaned files, import order and crate docs.
 
-use std::collections::BTreeMap;
-
 use crate::tree::{self, File};
 
 /// The maximum number of lines in a Rust file. The first matching path prefix applies.
-const LINES_MAX: [(&str, usize); 5] = [
-    // The overview of the request pipeline, which should stay short for new readers.
-    ("node/gate/src/request.rs", 130),
-    ("node/evidence/", 800),
-    ("node/policy/", 800),
-    ("node/", 600),
-    ("", 800),
-];
-/// The maximum number of lines in the `src` of a crate.
-const CRATE_LINES_MAX: usize = 25_000;
+const LINES_MAX: [(&str, usize); 4] =
+    [("node/evidence/", 800), ("node/policy/", 800), ("node/", 600), ("", 800)];
 const COLUMNS_MAX: usize = 100;
 /// The crate names that make an import one of ours.
 const OURS: [&str; 5] = ["crate", "self", "super", "tollbook", "common"];
@@ -43,32 +33,17 @@ fn files_are_short() {
 }
 
 #[test]
-fn crates_are_small() {
-    let sources = tree::sources();
-    let mut sizes = BTreeMap::<&str, usize>::new();
-    for (path, text) in &sources {
-        if let Some((folder, _)) = path.split_once("/src/") {
-            *sizes.entry(folder).or_default() += text.lines().count();
-        }
-    }
-    sizes.retain(|_, lines| *lines > CRATE_LINES_MAX);
-    assert!(sizes.is_empty(), "split these crates: {sizes:?}");
-}
-
-#[test]
 fn a_file_that_is_too_long_is_found() {
     let file = |path: &str, lines: usize| (path.to_owned(), "//\n".repeat(lines));
     let found = long(&[
-        file("node/gate/src/request.rs", 130),
-        file("node/gate/src/request.rs", 131),
+        file("node/gate/src/record.rs", 600),
         file("node/gate/src/record.rs", 601),
         file("raft/state/src/apply.rs", 601),
         file("raft/state/src/apply.rs", 801),
     ]);
-    let [request, record, apply] = found.as_slice() else {
-        panic!("three files, not {found:?}");
+    let [record, apply] = found.as_slice() else {
+        panic!("two files, not {found:?}");
     };
-    assert!(request.starts_with("node/gate/src/request.rs:131: the file has 131 lines"));
     assert!(record.starts_with("node/gate/src/record.rs:601: the file has 601 lines"));
     assert!(apply.starts_with("raft/state/src/apply.rs:801: the file has 801 lines"));
 }

@@ -25,7 +25,8 @@ pub(crate) fn presented(inbound: &Inbound) -> Option<(&str, &str)> {
 
 /// The client that a token stands for. Its expiry, issuer and grant are checked with the grant.
 pub(crate) fn verify(
-    (replica, key): (&Replica, &ClientTokenKey),
+    replica: &Replica,
+    key: &ClientTokenKey,
     inbound: &Inbound,
     (scheme, text): (&str, &str),
 ) -> Result<Arc<VerifiedJwt>, Unauthenticated> {

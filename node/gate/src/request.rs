@@ -11,17 +11,24 @@ mod stream;
 
 use std::sync::Arc;
 
+use http::{Method, StatusCode};
+
 pub use self::enter::gateway;
 
-use crate::answer::refusal::Refusal;
+use crate::answer::receipt::{RECEIPT, ReceiptDraft};
+use crate::answer::refusal::{Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::{Call, CallKind};
+use crate::forward::{self, opens_notices, reopen};
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
-use crate::read::{self, Received};
+use crate::limits::Share;
+use crate::read::{self, Received, RejectedMessage};
 use crate::record::ledger::{AdmissionError, Admitted, Reserved};
-use crate::{forward, session_routing::pass_on, session_routing::whose};
+use crate::session_routing::{self, pass_on, whose};
+use crate::trace::OpenTrace;
+use crate::{client_tokens, outage_check};
 
 /// Handles one request. Every exit path sends a response that gives its reason.
 pub(crate) async fn handle(
@@ -29,7 +36,7 @@ pub(crate) async fn handle(
     mut inbound: Inbound,
     mut answer: ResponseSender,
 ) {
-    let (grant, _share) = match enter::identify(gateway, &mut inbound, &mut answer).await {
+    let (grant, _share) = match identify(gateway, &mut inbound, &mut answer).await {
         Ok(identified) => identified,
         Err(rejection) => return answer.finish(rejection).await,
     };
@@ -37,13 +44,13 @@ pub(crate) async fn handle(
         return Box::pin(hook::handle(gateway, &grant, client, inbound, answer)).await;
     }
     if let Some(other) = whose(gateway, &grant, &inbound).await {
-        return Box::pin(pass_on(gateway, (&grant, other), inbound, answer)).await;
+        return Box::pin(pass_on(gateway, &grant, other, inbound, answer)).await;
     }
     let reply = match read::read(gateway, &grant, &mut inbound).await {
         Ok(received) if inbound.aggregate.is_some() => {
             enter::rewrite(gateway, grant, received, &mut inbound, &mut answer).await
         }
-        Ok(Received::Call(call)) => enter::respond(gateway, &grant, *call, &mut answer).await,
+        Ok(Received::Call(call)) => respond(gateway, &grant, *call, &mut answer).await,
         Ok(Received::Batch(calls)) => batch::respond(gateway, &grant, calls, &mut answer).await,
         Err(unread) => Box::pin(unread.reply(gateway, &grant, &mut inbound)).await,
     };
@@ -51,6 +58,97 @@ pub(crate) async fn handle(
     drop(tokio::time::timeout(gateway.deadlines().body, answer.finish(reply)).await);
 }
 
+/// Authenticates a request, and counts it in its user's share of the node.
+async fn identify(
+    gateway: &Gateway,
+    inbound: &mut Inbound,
+    answer: &mut ResponseSender,
+) -> Result<(Grant, Share), Reply> {
+    let authenticated = authenticate(gateway, inbound, answer).await;
+    let grant = authenticated.map_err(|refusal| {
+        gateway.note_unauthenticated(inbound.from().or(inbound.source), &refusal);
+        refusal.reply(&RequesterInfo::UNREAD)
+    })?;
+    let capacity = &gateway.places.capacity;
+    let user = grant.party;
+    let share = capacity.count(user);
+    // A stream at `/mcp/` keeps its slot without a call.
+    let has_room = match inbound.method {
+        Method::GET => capacity.has_room_for(user),
+        _ => capacity.may_read(user),
+    };
+    // A hook may report a call that has run.
+    if has_room && (inbound.hook.is_some() || !capacity.is_flooding(user)) {
+        return Ok((grant, share));
+    }
+    let rejected = RejectedMessage::from(Refusal::Busy);
+    Err(Box::pin(rejected.reply(gateway, &grant, inbound)).await)
+}
+
+/// Finds the request's grant, uses up its proof of possession, and begins its receipt.
+async fn authenticate(
+    gateway: &Gateway,
+    inbound: &mut Inbound,
+    answer: &mut ResponseSender,
+) -> Result<Grant, Refusal> {
+    let mut verified = None;
+    if let Some(jwt) = grants::bearer_jwt(inbound) {
+        let rejected = |fault| Refusal::Unauthenticated(Unauthenticated::Jwt(fault));
+        verified = Some(match gateway.issuers.cached(jwt) {
+            Some(cached) => cached,
+            None => Box::pin(gateway.issuers.verify_bearer(jwt)).await.map_err(rejected)?,
+        });
+    } else if let Some(token) = client_tokens::presented(inbound) {
+        let key = gateway.sessions.key.for_client_tokens();
+        let client = client_tokens::verify(&gateway.replica, key, inbound, token);
+        verified = Some(client.map_err(Refusal::Unauthenticated)?);
+    }
+    let grant = grants::authenticate(&gateway.replica, inbound, verified)?;
+    if let Ok(Some(proof)) = inbound.proof {
+        Box::pin(gateway.ledger.use_proof(&grant, proof)).await?;
+    }
+    if inbound.header(&RECEIPT).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        let signer = gateway.signer();
+        let key = Box::pin(signer.active()).await.ok_or(Refusal::NoSigningKey)?;
+        let draft = ReceiptDraft::new(key, Arc::clone(&signer.issuer), signer.seconds());
+        inbound.receipt = Some(Arc::new(draft));
+        answer.receipt.clone_from(&inbound.receipt);
+    }
+    Ok(grant)
+}
+
+/// Runs a call, and returns its response, or the end of it if a stream has begun.
+async fn respond(
+    gateway: &Arc<Gateway>,
+    grant: &Grant,
+    mut call: Call,
+    answer: &mut ResponseSender,
+) -> Reply {
+    let asker = call.asker();
+    if call.kind() == CallKind::Listen && Box::pin(opens_notices(gateway, grant, &call)).await {
+        call.pass_unrecorded();
+    }
+    prepare_session(gateway, grant, &mut call).await;
+    let is_evaluated = call.kind() == CallKind::Evaluated;
+    call.receipt = answer.receipt.clone().filter(|draft| is_evaluated && draft.take());
+    let trace = OpenTrace::begin(gateway, grant, &call);
+    // Boxed, because the future of the whole pipeline is large.
+    let reply = Box::pin(carry_out(gateway, grant, call, answer)).await;
+    conclude(gateway, grant, &asker, trace, reply, answer)
+}
+
+/// Starts the server of a session again if it runs on this node, and has ended.
+async fn prepare_session(gateway: &Arc<Gateway>, grant: &Grant, call: &mut Call) {
+    if call.session().is_some_and(|session| session.owner.is_some())
+        && call.kind() != CallKind::Dropped
+        && call.method() != "initialize"
+        && let Err(refusal) = Box::pin(reopen(gateway, grant, call)).await
+    {
+        call.unsendable = Some(Box::new(refusal));
+    }
+}
+
+/// Takes a message through the steps that its kind needs.
 async fn carry_out(
     gateway: &Arc<Gateway>,
     grant: &Grant,
@@ -60,13 +158,13 @@ async fn carry_out(
     let _share = gateway.share_for(grant, &call)?;
     match call.kind() {
         CallKind::Evaluated | CallKind::Listen => match admit(gateway, grant, &[&call]).await {
-            Ok((grant, all)) => run(gateway, &grant, enter::only(all)?, call, answer).await,
+            Ok((grant, all)) => run(gateway, &grant, only(all)?, call, answer).await,
             Err(error) if !hold::applies(&error, &call) => Err(error.into()),
             Err(error) => Box::pin(hold::carry_out(gateway, grant, call, error, answer)).await,
         },
         CallKind::List => Box::pin(list::carry_out(gateway, grant, call)).await,
-        CallKind::Passing => Box::pin(enter::pass(gateway, grant, call, answer)).await,
-        CallKind::Dropped => Ok(Reply::empty(http::StatusCode::ACCEPTED)),
+        CallKind::Passing => Box::pin(pass(gateway, grant, call, answer)).await,
+        CallKind::Dropped => Ok(Reply::empty(StatusCode::ACCEPTED)),
     }
 }
 
@@ -87,9 +185,9 @@ async fn admit(
             // Waiting for a token to be renewed does not count against the deadline.
             admit_by = admit_by.after(forward::credentials_for(gateway, &grant, calls).await?);
         }
-        let (ledger, policies) = (&gateway.ledger, &gateway.policies);
-        let owned = ledger.check_handle_ownership(&grant, calls, &decided);
-        owned.await?;
+        let ledger = &gateway.ledger;
+        let policies = &gateway.policies;
+        ledger.check_handle_ownership(&grant, calls, &decided).await?;
         policies.find_tasks(&grant, calls, &mut decided).await?;
         policies.look_up_values(&grant, calls, &mut decided)?;
         if policies.any_learns_values() && decided.allows_all() {
@@ -115,7 +213,6 @@ async fn run(
     call: Call,
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
-    let ledger = &gateway.ledger;
     if let Some(identity) = &call.hook {
         return Box::pin(hook::release(gateway, grant, admitted, &call, identity)).await;
     }
@@ -124,7 +221,58 @@ async fn run(
     }
     let mut ended = forward::forward(gateway, grant, &admitted, call, answer).await;
     ended.inspect(gateway, &admitted, answer).await;
-    let recorded = ledger.record_outcome(grant, admitted, &mut ended.outcome);
-    let recorded = recorded.await;
+    let recorded = gateway.ledger.record_outcome(grant, admitted, &mut ended.outcome).await;
     ended.release(recorded)
+}
+
+/// Forwards a message that needs no decision and no record.
+async fn pass(
+    gateway: &Arc<Gateway>,
+    grant: &Grant,
+    call: Call,
+    answer: &mut ResponseSender,
+) -> Result<Reply, Refusal> {
+    let cancelled = session_routing::cancel_waiting(gateway, grant, &call);
+    let passed = async {
+        // Reading the body took time, so reload the grant and its server.
+        let grant = grants::refresh(&gateway.replica, grant)?;
+        gateway.health.check_quorum()?;
+        Box::pin(forward::pass(gateway, &grant, call, answer)).await
+    };
+    tokio::join!(passed, cancelled).0
+}
+
+/// Ends a call's trace, counts a rejection, and turns it into the client's error.
+fn conclude(
+    gateway: &Gateway,
+    grant: &Grant,
+    asker: &RequesterInfo,
+    trace: Option<Box<OpenTrace>>,
+    reply: Result<Reply, Refusal>,
+    answer: &mut ResponseSender,
+) -> Reply {
+    if let Some(mut trace) = trace {
+        if let Some(attempt) = &answer.attempt {
+            trace.restart(**attempt);
+        }
+        trace.end(gateway, answer.upstream, reply.as_ref().err());
+    }
+    reply.unwrap_or_else(|refusal| {
+        gateway.note_refusal(grant, &refusal);
+        if answer.upstream.is_none() {
+            outage_check::note_rejected(gateway, grant, &refusal);
+        }
+        answer.shape(refusal.reply(asker))
+    })
+}
+
+/// The proof for a call that was admitted alone.
+fn only(admitted: Vec<Admitted>) -> Result<Admitted, Refusal> {
+    let admitted = admitted.into_iter().next();
+    admitted.ok_or_else(|| {
+        tracing::error!(
+            "a call was admitted without proof that its intent is recorded; it is not sent"
+        );
+        Refusal::PastAdmit
+    })
 }

@@ -263,7 +263,8 @@ fn answer(gateway: &Gateway, message: &[u8]) -> &'static [u8] {
 /// Forwards a request to its owner, and relays the response.
 pub(crate) async fn pass_on(
     gateway: &Arc<Gateway>,
-    (grant, owner): (&Grant, u32),
+    grant: &Grant,
+    owner: u32,
     inbound: Inbound,
     mut answer: ResponseSender,
 ) {

@@ -15,7 +15,6 @@ use http_body_util::BodyExt as _;
 use tollbook_mcp::{MalformedKind, sse};
 use tollbook_upstream::headers::is_event_stream;
 
-use super::enter;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::{Call, CallKind};
@@ -41,7 +40,7 @@ pub(super) async fn respond(
         return refuse(Refusal::Malformed(MalformedKind::Batch.at(0)));
     }
     if let Some(first) = calls.iter_mut().find(|call| is_evaluated(call)) {
-        enter::prepare_session(gateway, grant, first).await;
+        super::prepare_session(gateway, grant, first).await;
     }
     let evaluated: Vec<&Call> = calls.iter().filter(|call| is_evaluated(call)).collect();
     let share = evaluated.first().map(|call| gateway.share_for(grant, call));
@@ -126,9 +125,9 @@ async fn one(
             Some(admitted) => {
                 let trace = OpenTrace::begin(gateway, grant, &call);
                 let ran = super::run(gateway, grant, admitted, call, &mut own).await;
-                enter::conclude(gateway, grant, (&asker, trace), ran, &mut own)
+                super::conclude(gateway, grant, &asker, trace, ran, &mut own)
             }
-            None => enter::respond(gateway, grant, call, &mut own).await,
+            None => super::respond(gateway, grant, call, &mut own).await,
         };
         own.finish(reply).await;
     };

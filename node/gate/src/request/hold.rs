@@ -15,7 +15,7 @@ use tollbook_state::{ApprovalStatus, DenialHint, DeniedBy, State};
 use tollbook_upstream::headers::AcceptedFormats;
 
 use self::notices::WaitNotices;
-use super::{admit, enter, run};
+use super::{admit, run};
 use crate::answer::denial::{DUPLICATE, VOID};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
@@ -78,7 +78,7 @@ pub(super) async fn carry_out(
     if notices::answers_elicitation(&call) {
         notices::remove_answer(gateway, &mut call)?;
         match admit(gateway, grant, &[&call]).await {
-            Ok((grant, all)) => return run(gateway, &grant, enter::only(all)?, call, answer).await,
+            Ok((grant, all)) => return run(gateway, &grant, super::only(all)?, call, answer).await,
             Err(again) => error = again,
         }
     }
@@ -207,17 +207,17 @@ impl<'a> HeldCall<'a> {
         call.renew(gateway.clock.moment());
         answer.receipt.clone_from(&call.receipt);
         answer.attempt = Some(Box::new((call.id(), call.received())));
-        enter::prepare_session(gateway, self.grant, call).await;
+        super::prepare_session(gateway, self.grant, call).await;
         let admitted = admit(gateway, self.grant, &[call]).await;
         // Meanwhile the client may have left, or an identical call on another node may have taken
         // the approval. If that approval remembered its values, this call passes without one.
         let Err(end) = self.check(call.id(), answer) else {
             let (grant, all) = admitted?;
-            return Ok((grant, enter::only(all)?));
+            return Ok((grant, super::only(all)?));
         };
         if let Ok((grant, all)) = admitted {
             let mut outcome = CallOutcome::new(Status::NotSent, "wait_ended");
-            let recorded = gateway.ledger.record_outcome(&grant, enter::only(all)?, &mut outcome);
+            let recorded = gateway.ledger.record_outcome(&grant, super::only(all)?, &mut outcome);
             // Nothing was sent, whether or not that can be recorded.
             drop(recorded.await);
         }

@@ -10,7 +10,6 @@ use tollbook_audit::commitment::commit;
 use tollbook_hooks::{HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER};
 use tollbook_state::command::{HookFact, HookFactKind, HookKey, SetHolder, Status};
 
-use super::enter;
 use crate::answer::hook::pass;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{Reply, ResponseSender};
@@ -105,7 +104,7 @@ impl HookRequest<'_> {
                     return Ok(pass());
                 }
                 call.hook = Some(Box::new(identity));
-                return Ok(enter::respond(gateway, grant, call, answer).await);
+                return Ok(super::respond(gateway, grant, call, answer).await);
             }
             HookPhase::After(status) => {
                 let status = match status {
