@@ -16,7 +16,7 @@ type Imports = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Folders that still have a cycle. The list may only get shorter.
 const TANGLED: &[&str] = &[
-    "node/cli/src/commands",
+    "node/subcommands/src/commands",
     "node/control/src/config",
     "node/control/src/vault",
     "node/gate/src/forward",

@@ -1,4 +1,7 @@
-//! Entry point of the `tollbook` binary. All logic is in the library.
+//! Entry point of the `tollbook` binary. All logic is in `tollbook-subcommands`.
+//!
+//! They are two packages because the commands are optimised for size, and link-time optimisation
+//! would apply the level of the binary's package to the path of a call too.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! The `tollbook` binary's commands, demo, sample server and load generator. The node itself is
-//! implemented in the other crates.
+//! The commands of the `tollbook` binary, and its demo. The node itself is implemented in the other
+//! crates.
 
 pub mod backup;
 mod call_details;
