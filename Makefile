@@ -17,8 +17,9 @@ BUILD = $(if $(filter release,$(PROFILE)),$(RELEASE),$(CARGO)) build --locked --
 ALL_PROGRAMS = $(BUILD) --workspace --bins
 # The end-to-end tests start this binary in place of the debug build.
 END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --workspace
-# The releases that users may still run: 0.1.0 and 0.7.0. Never remove one to make an upgrade pass.
-UPGRADE_FROM ?= 280aea7 8f446683
+# The releases that users may still run: 0.1.0, 0.7.0 and 1.0.0. Never remove one to make an upgrade
+# pass.
+UPGRADE_FROM ?= 280aea7 8f446683 2846b456
 PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
 .PHONY: help setup build install packages demo test lint peers bench comparison instructions \
