@@ -12,5 +12,10 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
+    // The text can be replaced after linking, so the compiler must not compute anything from it.
+    let stamp = std::hint::black_box(env!("TOLLBOOK_COMMIT_STAMP"));
+    if let Some((_, commit)) = stamp.split_once('=') {
+        tollbook_control::version::set_commit(commit.trim_end_matches('.'));
+    }
     tollbook::commands::main(std::env::args_os())
 }

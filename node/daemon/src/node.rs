@@ -43,7 +43,7 @@ use tollbook_control::reload::Reloader;
 use tollbook_control::replay::arguments::{self, LegacyArgumentStore};
 use tollbook_control::software;
 use tollbook_control::vault::{self, Vault};
-use tollbook_control::version::SOFTWARE;
+use tollbook_control::version;
 use tollbook_gate::gateway::Gateway;
 use tollbook_gate::listen::{self, ConnectionThread, SsoEndpoint};
 use tollbook_gate::sessions::session::SessionKey;
@@ -211,7 +211,7 @@ impl ServingNode {
         // gone.
         membership::resign(&node.probe).await;
         node.gateway.end().await;
-        let stop = Command::NodeStop { software: SOFTWARE.to_owned() };
+        let stop = Command::NodeStop { software: version::software() };
         match tokio::time::timeout(STOP_RECORDED_WITHIN, node.cluster.commit(&stop)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the stop was not recorded"),

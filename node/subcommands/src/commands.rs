@@ -9,7 +9,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, V
 use serde_json::json;
 
 use tollbook_control::dir::Dir;
-use tollbook_control::version::{COMMIT, SOFTWARE, VERSION, VERSION_AND_COMMIT};
+use tollbook_control::version::{self, VERSION};
 use tollbook_verify::out::Output;
 
 use crate::client::{AdminClient, ClientError};
@@ -77,7 +77,7 @@ pub use tollbook_verify::out::{note, warn};
 #[derive(Debug, Parser)]
 #[command(
     name = "tollbook",
-    version = VERSION_AND_COMMIT,
+    version = version::version_and_commit(),
     max_term_width = 100,
     subcommand_required = true
 )]
@@ -364,9 +364,10 @@ fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Fail
 
 fn version(output: Output) -> Result<Exit, Failure> {
     match output {
-        Output::Table => out::line(SOFTWARE)?,
+        Output::Table => out::line(&version::software())?,
         Output::Json | Output::Jsonl => {
-            let about = json!({ "name": "tollbook", "version": VERSION, "commit": COMMIT });
+            let about =
+                json!({ "name": "tollbook", "version": VERSION, "commit": version::commit() });
             out::json(&about)?;
         }
     }

@@ -19,6 +19,11 @@ pub fn binary() -> PathBuf {
     named.map_or_else(built, PathBuf::from)
 }
 
+/// The commit that [`binary`] must report: `TOLLBOOK_TEST_COMMIT`, or that of a debug build.
+pub fn commit() -> String {
+    env::var("TOLLBOOK_TEST_COMMIT").unwrap_or_else(|_| "dev".to_owned())
+}
+
 /// A command for the binary, with an empty standard input and no node named by the environment.
 pub fn tollbook() -> Command {
     let mut command = Command::new(binary());

@@ -19,8 +19,8 @@ mod node;
 mod wait;
 
 pub use command::{
-    Process, assert_has, assert_refused, binary, code, output_of, output_with, policy, repository,
-    run, run_with, stderr, stdout, text, tollbook,
+    Process, assert_has, assert_refused, binary, code, commit, output_of, output_with, policy,
+    repository, run, run_with, stderr, stdout, text, tollbook,
 };
 pub use node::{Node, NodeBuilder};
 pub use wait::{eventually, retry};

@@ -30,7 +30,7 @@ fn the_status_of_a_single_node_cluster_describes_its_node() {
     }
     assert!(one["applied"].as_u64().unwrap() > 1, "{status}");
     assert!(one["data"].as_str().unwrap().starts_with("http://127.0.0.1:"));
-    let version = tollbook_control::version::SOFTWARE;
+    let version = format!("tollbook {} ({})", env!("CARGO_PKG_VERSION"), tollbook_kit::commit());
     assert_eq!(one["version"], version);
     let sync = |name: &str| one["sync"][name].as_u64().unwrap();
     assert!(0 < sync("p50_us") && sync("p50_us") <= sync("p99_us"));
@@ -47,7 +47,7 @@ fn the_status_of_a_single_node_cluster_describes_its_node() {
     for head in ["ID", "NAME", "ROLE", "APPLIED", "LAG", "CLOCK", "AUDIT LOG"] {
         assert!(lines[0].contains(head), "{table}");
     }
-    for cell in ["leader", "yes", "complete", version] {
+    for cell in ["leader", "yes", "complete", &version] {
         assert!(lines[1].contains(cell), "{table}");
     }
     assert!(text(&shown.stderr).contains(origin), "{shown:?}");

@@ -4,6 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::process::Stdio;
 
 use serde_json::{Value, json};
@@ -128,12 +129,28 @@ fn help_and_version_are_printed_to_stdout() {
     }
     let json: Value =
         serde_json::from_slice(&run(&["version", "--output", "json"]).stdout).unwrap();
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), tollbook_control::version::COMMIT);
+    let version = env!("CARGO_PKG_VERSION");
+    let commit = tollbook_kit::commit();
     let expected = json!({ "name": "tollbook", "version": version, "commit": commit });
     assert_eq!(json, expected);
     for arguments in [["version"], ["--version"]] {
         let expected = format!("tollbook {version} ({commit})\n");
         assert_eq!(stdout(&run(&arguments)), expected);
+    }
+}
+
+#[test]
+fn a_linked_binary_reports_the_commit_that_is_stamped_into_it() {
+    let space = TempDir::new().unwrap();
+    let copy = space.path().join("tollbook");
+    // Another process copies it, so that no child of this one inherits the file open for writing.
+    assert!(Command::new("cp").arg(tollbook_kit::binary()).arg(&copy).status().unwrap().success());
+    let full_hash = "0123456789abcdef0123456789abcdef01234567";
+    for (given, reported) in [(full_hash, "0123456789ab"), ("1a2b3c4-dirty", "1a2b3c4")] {
+        let mut stamp = Command::new(tollbook_kit::repository().join("deploy/packages/stamp"));
+        assert!(stamp.arg(&copy).env("TOLLBOOK_COMMIT", given).status().unwrap().success());
+        let expected = format!("tollbook {} ({reported})\n", env!("CARGO_PKG_VERSION"));
+        assert_eq!(stdout(&Command::new(&copy).arg("version").output().unwrap()), expected);
     }
 }
 

@@ -19,7 +19,7 @@ use tollbook_raft::{Cluster, CommitError, NodeId, PeerRequestHandler, Stats};
 use crate::config::Config;
 use crate::deliveries::UploadProgress;
 use crate::identity::Identity;
-use crate::version::SOFTWARE;
+use crate::version;
 
 /// The first byte of status requests, which selects their handler.
 pub const ASK: u8 = 2;
@@ -140,7 +140,7 @@ impl NodeStatusProbe {
             applied: status.applied.unwrap_or(0),
             last_log: status.last_log.unwrap_or(0),
             matched: matched.collect(),
-            software: SOFTWARE.to_owned(),
+            software: version::software(),
             data: self.gateway.door.base_url.clone(),
             sync: sync_times(&self.cluster.stats()),
             audit_log: AuditLogReach {

@@ -20,7 +20,7 @@ use tollbook_state::{ApprovalStatus, State};
 use super::{Senders, peers};
 use crate::audit_log::AuditLog;
 use crate::oauth_expiry::connection_expiry;
-use crate::version::{COMMIT, VERSION};
+use crate::version::{self, VERSION};
 
 /// Syncs faster than 2^7 µs share the first bucket.
 const SYNC_BUCKET_FIRST: usize = 7;
@@ -172,7 +172,7 @@ fn time_of_record(audit_log: &AuditLog, index: u64) -> Option<Micros> {
 }
 
 fn process(audit_log: &AuditLog, scrape: &mut Scrape) {
-    scrape.flag(&table::BUILD_INFO, &[VERSION, COMMIT], true);
+    scrape.flag(&table::BUILD_INFO, &[VERSION, version::commit()], true);
     if let Ok(cpu) = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)) {
         scrape.number(&table::CPU_SECONDS, &[], cpu.as_secs_f64());
     }

@@ -12,7 +12,7 @@ use super::day_key_encryption;
 use crate::cluster::membership;
 use crate::config::Config;
 use crate::vault::{RotateError, Vault};
-use crate::version::SOFTWARE;
+use crate::version;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
@@ -113,7 +113,8 @@ fn for_replay(retention: Duration) -> CaptureSetting {
 /// Whether this release created the cluster, and not from a backup.
 fn began_here(state: &State) -> bool {
     let genesis = state.genesis();
-    genesis.is_some_and(|genesis| genesis.software == SOFTWARE && genesis.prior.is_none())
+    genesis
+        .is_some_and(|genesis| genesis.software == version::software() && genesis.prior.is_none())
 }
 
 /// Whether the cluster is neither upgraded nor restored. Also true if the first start was

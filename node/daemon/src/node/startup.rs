@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tollbook_control::cluster::membership;
 use tollbook_control::identity::Identity;
-use tollbook_control::version::SOFTWARE;
+use tollbook_control::version;
 use tollbook_raft::{Cluster, CommitError};
 use tollbook_state::command::{Command, Genesis, MAX_CLUSTER_VERSION, Micros};
 use tollbook_state::{CommandResult, Rejection};
@@ -54,7 +54,7 @@ impl StartupSequence<'_> {
                 origin: configured,
                 members: vec![(self.identity.config.node.id, node_key)],
                 log_key: self.identity.dir.log_key()?.verifier().to_string(),
-                software: SOFTWARE.to_owned(),
+                software: version::software(),
                 prior: None,
             };
             self.first(Command::Genesis(genesis)).await?;
@@ -64,7 +64,7 @@ impl StartupSequence<'_> {
             self.first(Command::ClockAccept { actor: "start".to_owned() }).await?;
         }
         self.first(Command::NodeStart {
-            software: SOFTWARE.to_owned(),
+            software: version::software(),
             start: self.started,
             speaks: MAX_CLUSTER_VERSION,
         })

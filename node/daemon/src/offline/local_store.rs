@@ -7,7 +7,7 @@ use tollbook_base::clock::Timestamper;
 use tollbook_control::cluster::membership;
 use tollbook_control::config::Config;
 use tollbook_control::dir::{Dir, Lock};
-use tollbook_control::version::SOFTWARE;
+use tollbook_control::version;
 use tollbook_raft::{Cluster, Committing};
 use tollbook_state::command::{
     Command, LOCKS, LockCommand, LockId, LockSource, LockTarget, LockTerms, MAX_CLUSTER_VERSION,
@@ -94,7 +94,8 @@ impl OfflineCluster {
         let lock = LockCommand::Add { actor: actor.to_owned(), terms };
         // The lost nodes may have kept the cluster at a version without locks.
         if self.cluster.read(State::version) < LOCKS {
-            let (software, version) = (SOFTWARE.to_owned(), MAX_CLUSTER_VERSION);
+            let software = version::software();
+            let version = MAX_CLUSTER_VERSION;
             let start = Command::NodeStart { software, start: self.started, speaks: version };
             self.commit(&[start, Command::Version { version }]).await?;
         }

@@ -12,7 +12,7 @@ use thiserror::Error;
 use tollbook_base::clock::Clock;
 use tollbook_control::config::Config;
 use tollbook_control::dir::{ClusterKeys, DataDirBuilder, DirError};
-use tollbook_control::version::SOFTWARE;
+use tollbook_control::version;
 use tollbook_state::command::{
     Command, Genesis, GrantId, MAX_CLUSTER_VERSION, Micros, SealedDayKey, SenderCommand, SetHolder,
 };
@@ -131,7 +131,7 @@ pub async fn restore(
         origin: config.cluster.origin.clone(),
         log_key: keys.log_verifier(),
         members: vec![(config.node.id, dir.node_key()?.verifier().to_string())],
-        software: SOFTWARE.to_owned(),
+        software: version::software(),
         prior: Some(prior),
     };
     let alone = OfflineCluster::start(dir, config, storage(dir)?, tell).await?;
@@ -156,7 +156,7 @@ async fn take_over(
     now: Micros,
 ) -> Result<Restored, RestoreError> {
     let (grants, has_key) = (choices.grants, choices.key.is_some());
-    let software = || SOFTWARE.to_owned();
+    let software = version::software;
     let begin = [
         Command::Genesis(genesis),
         Command::NodeStart {

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use tollbook_control::version::{COMMIT, SOFTWARE, VERSION};
+use tollbook_control::version::VERSION;
 use tollbook_kit::{assert_has, code, output_of, stderr, stdout};
 
 use super::fixture::{PackagedNode, SECRET, free_ports, tollbook};
@@ -86,11 +86,13 @@ fn init_takes_a_new_volume_and_never_a_directory_with_other_content() {
 #[test]
 fn the_metrics_and_the_audit_log_name_version_and_commit() {
     let node = PackagedNode::serving("");
-    assert_has(&stdout(&node.run("audit search --kind node --output jsonl")), SOFTWARE);
+    let commit = tollbook_kit::commit();
+    let software = format!("tollbook {VERSION} ({commit})");
+    assert_has(&stdout(&node.run("audit search --kind node --output jsonl")), &software);
     let token = fs::read_to_string(node.path("data/admin.token")).unwrap();
     let mut curl = std::process::Command::new("curl");
     curl.args(["-sS", "--oauth2-bearer", token.trim(), &(node.url("admin") + "/metrics")]);
-    let expected = format!("tollbook_build_info{{version=\"{VERSION}\",commit=\"{COMMIT}\"}} 1");
+    let expected = format!("tollbook_build_info{{version=\"{VERSION}\",commit=\"{commit}\"}} 1");
     assert_has(&stdout(&output_of(&mut curl)), &expected);
 }
 

@@ -14,7 +14,7 @@ use tollbook_base::clock::Clock;
 use tollbook_control::dir::{Dir, write_atomically};
 use tollbook_control::process_log::without_secrets;
 use tollbook_control::reload::settings_in_use;
-use tollbook_control::version::SOFTWARE;
+use tollbook_control::version;
 
 use crate::client::AdminClient;
 use crate::commands::Failure;
@@ -38,7 +38,7 @@ pub(super) fn write(
     dir: Option<&Dir>,
 ) -> Result<(), Failure> {
     let mut parts = vec![
-        ("version.txt", Ok(format!("{SOFTWARE}\n").into_bytes())),
+        ("version.txt", Ok(format!("{}\n", version::software()).into_bytes())),
         ("findings.json", json(&findings)),
     ];
     if let Some(client) = client {

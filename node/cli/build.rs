@@ -1,5 +1,9 @@
-//! Records the commit that is being built. `TOLLBOOK_COMMIT` names it where there is no git
-//! history.
+//! Chooses the commit that the binary reports.
+//!
+//! Watching git's `HEAD` links the binary again after every commit, so only a release build by
+//! Cargo alone does that, such as `cargo install`. Debug builds report `dev`. `make` sets
+//! `TOLLBOOK_COMMIT` to `dev` too, and writes the commit into the linked binary with
+//! `deploy/packages/stamp`. Set that variable yourself where there is no git history.
 
 use std::path::Path;
 use std::process::Command;
@@ -29,9 +33,11 @@ fn main() {
     println!("cargo::rerun-if-env-changed=TOLLBOOK_COMMIT");
     let given = std::env::var("TOLLBOOK_COMMIT").ok();
     let commit = given.filter(|given| !given.is_empty());
-    let commit = commit.or_else(commit_from_git);
+    let is_release = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let commit = commit.or_else(|| if is_release { commit_from_git() } else { Some("dev".into()) });
     let commit = commit.as_deref().unwrap_or("unknown");
     let short = commit.chars().take_while(char::is_ascii_alphanumeric);
     let short: String = short.take(12).collect();
-    println!("cargo::rustc-env=TOLLBOOK_BUILD_COMMIT={short}");
+    // The padding leaves room for `deploy/packages/stamp`.
+    println!("cargo::rustc-env=TOLLBOOK_COMMIT_STAMP=tollbook-commit={short:.<12}");
 }
