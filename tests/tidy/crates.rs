@@ -246,3 +246,48 @@ fn the_pure_crates_have_small_trees() {
     }
     tree::none(&findings);
 }
+
+/// Finds tests and examples that would never run, because their library has switched its test
+/// binary or its doctests off. Each of those costs build time, even if it is empty.
+fn switched_off(manifests: &[File], sources: &[File]) -> Vec<String> {
+    let mut findings = Vec::new();
+    for (manifest, text) in manifests {
+        let library = text.split_once("[lib]\n").and_then(|(_, rest)| rest.split("\n\n").next());
+        let folder = manifest.replace("Cargo.toml", "src/");
+        let is_off = |key| library.is_some_and(|library| library.lines().any(|line| line == key));
+        for (path, source) in sources.iter().filter(|(path, _)| path.starts_with(&folder)) {
+            let has_test = source.contains("#[test]") || source.contains("#[tokio::test");
+            let found = [("test = false", has_test), ("doctest = false", has_doctest(source))];
+            for (key, _) in found.into_iter().filter(|(key, has_any)| *has_any && is_off(*key)) {
+                findings
+                    .push(format!("{path}: its tests do not run; remove `{key}` from {manifest}"));
+            }
+        }
+    }
+    findings
+}
+
+fn has_doctest(source: &str) -> bool {
+    let lines = source.lines().map(str::trim_start);
+    let fences = lines
+        .filter_map(|line| line.strip_prefix("/// ```").or_else(|| line.strip_prefix("//! ```")));
+    // Every second fence closes a block.
+    fences.step_by(2).any(|language| language != "text")
+}
+
+#[test]
+fn no_test_is_switched_off() {
+    let manifests = tree::texts(|path| path.ends_with("Cargo.toml"));
+    tree::none(&switched_off(&manifests, &tree::sources()));
+}
+
+#[test]
+fn a_test_that_would_not_run_is_found() {
+    let manifest =
+        [("a/Cargo.toml".to_owned(), "[lib]\ntest = false\ndoctest = false\n".to_owned())];
+    let found =
+        |source: &str| switched_off(&manifest, &[("a/src/lib.rs".to_owned(), source.to_owned())]);
+    assert_eq!(found("#[test]\nfn works() {}\n").len(), 1);
+    assert_eq!(found("/// ```\n/// works();\n/// ```\n").len(), 1);
+    tree::none(&found("/// ```text\n/// a layout\n/// ```\n"));
+}

@@ -3,7 +3,7 @@
 
 #![expect(clippy::print_stdout, reason = "the figures are this program's product")]
 
-#[path = "../../../node/evidence/tests/recheck/signed_log.rs"]
+#[path = "../../../node/evidence/tests/evidence/recheck/signed_log.rs"]
 mod signed_log;
 
 use std::error::Error;

@@ -12,9 +12,8 @@ struct StoredExpiry {
     expiry: Option<ConnectionExpiry>,
 }
 
-    /// When a server's connection expires, if that is known.
-    pub fn connection_expiry(state: &State, server: &ServerId) -> Option<ConnectionExpiry> {
-        let settings = &state.connector(server)?.settings;
-        serde_json::from_str::<StoredExpiry>(settings).ok()?.expiry
-    }
-
+/// When a server's connection expires, if that is known.
+pub fn connection_expiry(state: &State, server: &ServerId) -> Option<ConnectionExpiry> {
+    let settings = &state.connector(server)?.settings;
+    serde_json::from_str::<StoredExpiry>(settings).ok()?.expiry
+}

@@ -26,7 +26,8 @@ pub struct ProofClaims {
 /// Creates a proof for one request. `None` if the URL is invalid, or the system has no randomness.
 pub fn prove(
     key: &JwsKey,
-    method: &Method, url: &str,
+    method: &Method,
+    url: &str,
     token: Option<&str>,
     now: Micros,
 ) -> Option<HeaderValue> {
@@ -47,4 +48,3 @@ pub fn without_query(url: &str) -> Option<Url> {
     url.set_fragment(None);
     Some(url)
 }
-

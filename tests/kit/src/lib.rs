@@ -14,6 +14,7 @@ pub mod browser;
 mod command;
 pub mod http;
 pub mod issuer;
+pub mod manual;
 pub mod mock;
 mod node;
 mod wait;

@@ -1,21 +1,16 @@
-//! Checks the manual against the binary: runs its examples, and evaluates the example policies.
-//! `reference` checks the reference pages.
+//! Checks the manual against the binary, and evaluates its example policies. `reference` checks the
+//! reference pages. The test binary `manual` runs each page's commands.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use tempfile::TempDir;
 
+use tollbook_kit::manual::{NEEDS_NPM, run_page};
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Counters, Pin, Policy, check};
 
 mod reference;
-
-/// The timeout for one page's commands, so that a hang fails the test.
-const SECONDS: &str = "240";
-/// The page that only `make peers` runs.
-const NEEDS_NPM: &str = "docs/tutorials/protect-a-server.md";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -23,23 +18,6 @@ fn root() -> PathBuf {
 
 fn page(name: &str) -> String {
     fs::read_to_string(root().join(name)).expect("each page is a file of this tree")
-}
-
-/// The Markdown files in a folder and below it, as paths from the root.
-fn pages(folder: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(root().join(folder)).expect("the folder exists") {
-        let path = entry.expect("the folder can be listed").path();
-        let name = path.file_name().expect("an entry has a name");
-        let name = format!("{folder}/{}", name.display());
-        if path.is_dir() {
-            found.extend(pages(&name));
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            found.push(name);
-        }
-    }
-    found.sort();
-    found
 }
 
 /// The fenced blocks of a page: the words after the fence, and the text.
@@ -58,55 +36,16 @@ fn blocks(text: &str) -> Vec<(String, String)> {
     blocks
 }
 
-/// Runs the examples of a page. The error says which one failed, and what it printed.
-fn run(page: &Path) -> Result<(), String> {
-    let binary = tollbook_kit::binary();
-    let folder = binary.parent().expect("the binary is in a directory");
-    let path = std::env::var("PATH").unwrap_or_default();
-    let done = Command::new("timeout")
-        .args([SECONDS, "bash"])
-        .arg(root().join("node/cli/tests/docs/run-page.sh"))
-        .arg(page)
-        .env("PATH", format!("{}:{path}", folder.display()))
-        .output()
-        .expect("`timeout` and `bash` are installed");
-    let errors = String::from_utf8_lossy(&done.stderr).into_owned();
-    done.status.success().then_some(()).ok_or(errors)
-}
-
-/// Runs every page that has examples, and reports all failures together.
-fn run_all(pages: &[String]) {
-    let has_examples = |name: &&String| *name != NEEDS_NPM && page(name).contains("```sh run");
-    let tested: Vec<&String> = pages.iter().filter(has_examples).collect();
-    assert!(!tested.is_empty(), "{pages:?} have no examples");
-    let results = tested.iter().map(|name| run(&root().join(name)));
-    let failures: Vec<String> = results.filter_map(Result::err).collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-#[test]
-fn the_examples_of_the_how_to_guides_work() {
-    run_all(&pages("docs/how-to"));
-}
-
-#[test]
-fn the_examples_of_the_other_pages_work() {
-    let mut pages = pages("docs");
-    pages.retain(|name| !name.starts_with("docs/how-to/"));
-    pages.push("README.md".to_owned());
-    run_all(&pages);
-}
-
 #[test]
 fn a_real_log_has_readable_changes_and_passes_the_recheck() {
     let script = root().join("node/cli/tests/docs/honest-log.md");
-    run(&script).unwrap_or_else(|errors| panic!("{errors}"));
+    run_page(&script).unwrap_or_else(|errors| panic!("{errors}"));
 }
 
 #[test]
 #[ignore = "needs Node.js and npm packages in TOLLBOOK_PEERS; `make peers` runs it"]
 fn the_tutorial_reaches_a_real_server_with_a_real_client() {
-    run(&root().join(NEEDS_NPM)).unwrap_or_else(|errors| panic!("{errors}"));
+    run_page(&root().join(NEEDS_NPM)).unwrap_or_else(|errors| panic!("{errors}"));
 }
 
 #[test]
@@ -124,7 +63,7 @@ fn a_wrong_example_fails_at_its_line() {
         ("<!-- test: expect three -->\n", Some(4)),
     ] {
         fs::write(&file, [printed, rest].concat()).unwrap();
-        match (run(&file), line) {
+        match (run_page(&file), line) {
             (Ok(()), None) => {}
             (Err(errors), Some(line)) if errors.contains(&format!("page.md:{line}:")) => {}
             (result, _) => panic!("{rest}: {result:?}"),

@@ -147,7 +147,7 @@ fn a_linked_binary_reports_the_commit_that_is_stamped_into_it() {
     assert!(Command::new("cp").arg(tollbook_kit::binary()).arg(&copy).status().unwrap().success());
     let full_hash = "0123456789abcdef0123456789abcdef01234567";
     for (given, reported) in [(full_hash, "0123456789ab"), ("1a2b3c4-dirty", "1a2b3c4")] {
-        let mut stamp = Command::new(tollbook_kit::repository().join("deploy/packages/stamp"));
+        let mut stamp = Command::new(tollbook_kit::repository("deploy/packages/stamp"));
         assert!(stamp.arg(&copy).env("TOLLBOOK_COMMIT", given).status().unwrap().success());
         let expected = format!("tollbook {} ({reported})\n", env!("CARGO_PKG_VERSION"));
         assert_eq!(stdout(&Command::new(&copy).arg("version").output().unwrap()), expected);

@@ -20,7 +20,11 @@ mod digests;
 #[cfg(test)]
 mod documents;
 #[cfg(test)]
+mod fast;
+#[cfg(test)]
 mod finding_locations;
+#[cfg(test)]
+mod goregex;
 #[cfg(test)]
 mod inputs;
 #[cfg(test)]

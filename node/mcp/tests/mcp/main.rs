@@ -1,0 +1,9 @@
+//! Tests of parsing, writing and rewriting MCP messages.
+#![cfg(test)]
+
+mod blocks;
+mod links;
+mod messages;
+mod properties;
+mod simd_json;
+mod vectors;
