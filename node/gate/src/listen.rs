@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::BoxFuture;
 use http::header::{ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -80,9 +81,22 @@ pub struct ConnectionPlacement {
     pub elsewhere: Handle,
 }
 
-/// Accepts connections until the node stops. Each connection is a task of the node. `people` is set
+/// Accepts connections until the node stops. Each connection is a task of the node. `sso` is set
 /// for the SSO listener.
-pub async fn run(
+///
+/// Boxed, because an `async fn` is compiled in the crate that polls it. That would compile the
+/// whole pipeline again, in a crate that is optimised for size.
+#[must_use]
+pub fn run(
+    gateway: Arc<Gateway>,
+    listener: std::net::TcpListener,
+    spread: ConnectionPlacement,
+    sso: Option<Arc<SsoEndpoint>>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(accept_until_stopped(gateway, listener, spread, sso))
+}
+
+async fn accept_until_stopped(
     gateway: Arc<Gateway>,
     listener: std::net::TcpListener,
     spread: ConnectionPlacement,
@@ -131,7 +145,8 @@ impl ConnectionSlots {
             gateway.metrics.connections_refused.inc();
             return;
         };
-        let (of_task, sso) = (Arc::clone(gateway), self.sso.clone());
+        let of_task = Arc::clone(gateway);
+        let sso = self.sso.clone();
         if let Ok(here) = Arc::clone(&self.stay).try_acquire_owned() {
             gateway.tasks.spawn(async move {
                 serve(of_task, stream, source, sso).await;
@@ -219,10 +234,12 @@ pub(crate) async fn speak<S>(
     let told = Arc::new(AtomicBool::new(false));
     let findings = Arc::<ConnectionFacts>::default();
     let service = {
-        let (gateway, told) = (Arc::clone(&gateway), Arc::clone(&told));
+        let gateway = Arc::clone(&gateway);
+        let told = Arc::clone(&told);
         let findings = Arc::clone(&findings);
         service_fn(move |mut request: Request<Incoming>| {
-            let (gateway, told) = (Arc::clone(&gateway), Arc::clone(&told));
+            let gateway = Arc::clone(&gateway);
+            let told = Arc::clone(&told);
             if findings.serve() {
                 request.extensions_mut().insert(AmbiguousLength);
             }
@@ -301,7 +318,8 @@ async fn answer(
     let mut response = match accepted {
         Ok(inbound) => begin(Arc::clone(gateway), inbound).await,
         Err(mut unaccepted) => {
-            let (refusal, head) = (&unaccepted.refusal, &unaccepted.head);
+            let refusal = &unaccepted.refusal;
+            let head = &unaccepted.head;
             let is_of_path =
                 matches!(refusal, Refusal::MethodNotAllowed { .. } | Refusal::PathUnknown);
             if is_of_path && page.is_some() && cors::is_preflight(head) {

@@ -95,7 +95,16 @@ pub(crate) struct ToolPollOptions {
 
 /// Polls a server for its tools, unless its lists differ by user. Returns whether it was polled. An
 /// error is a label for the failure, whose cause is stored in the node's health.
-pub async fn survey(gateway: &Arc<Gateway>, server: ServerId) -> Result<bool, &'static str> {
+///
+/// Boxed, so that forwarding is compiled in this crate and not again in each that calls this.
+pub fn survey(
+    gateway: &Arc<Gateway>,
+    server: ServerId,
+) -> BoxFuture<'_, Result<bool, &'static str>> {
+    Box::pin(poll_shared_list(gateway, server))
+}
+
+async fn poll_shared_list(gateway: &Arc<Gateway>, server: ServerId) -> Result<bool, &'static str> {
     let grant = gateway.replica.read(|state| {
         grants::own(state, server)
             .filter(|_| state.version() >= TOOL_CONTROL && !inventory::is_personal(state, server))

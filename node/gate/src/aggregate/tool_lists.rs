@@ -138,7 +138,7 @@ async fn fetch(gateway: Arc<Gateway>, key: CatalogKey, terms: ToolPollOptions) {
     let is_first =
         gateway.replica.read(|state| state.inventory(key.server).first_list_ends.is_none());
     if is_first && terms.caller.is_some() && terms.grant.is_own() {
-        let _listed = Box::pin(tool_poll::survey(&gateway, key.server)).await;
+        let _listed = tool_poll::survey(&gateway, key.server).await;
     }
     let result = match Box::pin(tool_poll::fetch(&gateway, terms)).await {
         Ok(surveyed) if surveyed.is_whole => Ok(stored(surveyed)),
