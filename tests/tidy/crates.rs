@@ -1,60 +1,64 @@
 //! Checks the dependencies between our crates, and which crates use each heavy library.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use crate::tree::{self, File};
 
 /// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
 /// boundary hides something on purpose, so a new edge is a design change.
-const EDGES: [(&str, &str); 32] = [
+const EDGES: [(&str, &str); 34] = [
     (
         "admin",
-        "api audit authoring base clients control evidence export gate hooks identity \
-         policy raft state tokens upstream",
+        "api audit authoring base clients control evidence export gate hooks identity oauth \
+         policy raft report state tokens upstream",
     ),
-    ("api", "authoring base control policy state"),
+    ("api", "authoring base commands policy"),
     ("archive", "audit state"),
     ("audit", ""),
     ("authoring", "policy"),
     ("base", "audit"),
     ("clients", "hooks policy"),
     ("commands", "audit"),
-    ("connect", "api audit base control gate identity mcp raft tokens upstream"),
+    ("connect", "api audit base mcp oauth tokens upstream"),
     (
         "control",
-        "archive audit base evidence export gate inventory policy raft state storage upstream",
+        "api archive audit base evidence export gate inventory oauth policy raft state storage \
+         tokens upstream",
     ),
     (
         "daemon",
-        "admin archive audit base control export gate identity raft scim state storage \
-         tokens upstream",
+        "admin archive audit base control export gate identity oauth raft scim state storage \
+         upstream",
     ),
-    ("evidence", "archive audit mcp policy state"),
+    ("evidence", "archive audit mcp policy report state"),
     ("export", "archive audit base state upstream"),
-    ("gate", "audit base export hooks limits mcp policy raft state tokens upstream"),
+    ("gate", "audit base export hooks mcp policy raft state tokens upstream"),
     ("goregex", ""),
     ("hooks", "policy"),
-    ("identity", "base control gate raft state tokens upstream"),
+    ("identity", "base control gate oauth raft state tokens upstream"),
     ("inventory", "base"),
-    ("limits", "commands"),
-    ("load", "base gate mcp upstream"),
+    ("load", "base mcp upstream"),
     ("mcp", "policy"),
+    ("oauth", "base commands tokens upstream"),
     ("policy", "goregex shell sql"),
     ("raft", "audit state storage"),
+    ("report", "audit"),
     ("scim", "base control raft state tokens"),
     ("shell", ""),
     ("sql", ""),
     ("state", "audit commands"),
     ("storage", "audit"),
     (
-        "tollbook",
+        "subcommands",
         "api archive audit authoring base clients connect control daemon evidence export gate \
-         hooks identity inventory load mcp policy raft state storage upstream verify",
+         hooks identity inventory load mcp oauth policy raft report state storage tokens \
+         upstream verify",
     ),
-    ("tokens", "base raft state"),
-    ("upstream", "audit base mcp state"),
-    ("verify", "archive audit evidence"),
+    ("tokens", "audit base commands"),
+    ("tollbook", "control subcommands"),
+    ("upstream", "audit base commands mcp"),
+    ("verify", "archive audit evidence report"),
 ];
 
 /// Crates that may use anything and that no shipped code uses.
@@ -74,7 +78,7 @@ const LEAVES: [&str; 9] = [
 const HEAVY: [(&str, &[&str]); 14] = [
     ("axum", &["tollbook-admin", "tollbook-daemon", "tollbook-identity"]),
     ("brush-parser", &["tollbook-shell"]),
-    ("clap", &["tollbook", "tollbook-verify"]),
+    ("clap", &["tollbook-subcommands", "tollbook-verify"]),
     ("ed25519-dalek", &["tollbook-audit"]),
     (
         "hyper",
@@ -90,7 +94,7 @@ const HEAVY: [(&str, &[&str]); 14] = [
     ),
     ("jsonwebtoken", &["tollbook-identity", "tollbook-tokens"]),
     ("landlock", &["tollbook-upstream"]),
-    ("oauth2", &["tollbook-identity"]),
+    ("oauth2", &["tollbook-oauth"]),
     ("openraft", &["tollbook-raft"]),
     ("quinn", &["tollbook-raft"]),
     ("regex-automata", &["tollbook-goregex", "tollbook-policy"]),
@@ -109,6 +113,9 @@ const SMALL: [(&str, usize); 4] = [
 
 /// Libraries that no crate in `SMALL` may depend on.
 const NEVER: [&str; 3] = ["openraft", "rocksdb", "tokio"];
+
+/// Crates that a client on a laptop needs, or that must build beside the node's crates.
+const OUTSIDE_A_NODE: [&str; 4] = ["api", "base", "connect", "load"];
 
 /// Finds dependencies that the tables do not allow. Dev-dependencies are not checked.
 fn forbidden(manifests: &[File]) -> Vec<String> {
@@ -180,6 +187,52 @@ fn dependencies(manifest: &str) -> Vec<(usize, &str)> {
 #[test]
 fn crates_only_have_allowed_dependencies() {
     tree::none(&forbidden(&tree::texts(|path| path.ends_with("Cargo.toml"))));
+}
+
+/// The crates that `name` uses, directly or through others.
+fn reachable<'a>(edges: &BTreeMap<&'a str, Vec<&'a str>>, name: &str) -> BTreeSet<&'a str> {
+    let direct = edges.get(name).into_iter().flatten().copied();
+    direct.flat_map(|used| reachable(edges, used).into_iter().chain([used])).collect()
+}
+
+/// Each shipped crate with the crates of ours that its manifest names.
+fn declared(manifests: &[File]) -> BTreeMap<&str, Vec<&str>> {
+    let named = manifests.iter().filter_map(|(_, text)| Some((name_of(text)?, text)));
+    let ours = |text| {
+        let all = dependencies(text).into_iter();
+        all.filter_map(|(_, used)| used.strip_prefix("tollbook-")).collect()
+    };
+    let shipped = named.filter(|(name, _)| !LEAVES.contains(name));
+    shipped.map(|(name, text)| (short(name), ours(text))).collect()
+}
+
+#[test]
+fn clients_depend_on_nothing_of_a_node() {
+    let manifests = tree::texts(|path| path.ends_with("Cargo.toml"));
+    let edges = declared(&manifests);
+    for name in OUTSIDE_A_NODE {
+        let used = reachable(&edges, name);
+        assert!(!used.is_empty(), "`{name}` is not a crate");
+        for part in ["gate", "raft", "state", "storage"] {
+            assert!(!used.contains(part), "`{name}` depends on `{part}`");
+        }
+    }
+}
+
+#[test]
+fn the_architecture_draws_the_real_graph() {
+    let page = tree::read("ARCHITECTURE.md");
+    let arrows = page.lines().filter_map(|line| line.split_once("─▶"));
+    let drawn: BTreeMap<&str, Vec<&str>> = arrows
+        .filter_map(|(from, to)| {
+            Some((from.split_whitespace().last()?, to.split(',').map(str::trim).collect()))
+        })
+        .collect();
+    let manifests = tree::texts(|path| path.ends_with("Cargo.toml"));
+    let real = declared(&manifests);
+    for name in real.keys() {
+        assert_eq!(reachable(&drawn, name), reachable(&real, name), "what `{name}` uses");
+    }
 }
 
 /// A manifest of this name with two dependencies, one of them for tests.

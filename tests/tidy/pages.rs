@@ -149,7 +149,7 @@ fn the_tests_of_known_attacks_exist() {
 #[test]
 fn every_limit_is_in_the_page_of_settings() {
     let page = tree::read("docs/reference/configuration.md");
-    let limits = tree::read("node/limits/src/lib.rs");
+    let limits = tree::read("node/gate/src/limits.rs");
     let mut findings = Vec::new();
     for line in limits.lines().filter(|line| line.starts_with("    pub ")) {
         let name = line.trim_start_matches("    pub ").split(':').next().unwrap_or_default();
