@@ -122,7 +122,8 @@ impl IssuerVerifier {
     /// Verifies a workload's bearer token, and remembers the result.
     pub async fn verify_bearer(&self, token: &[u8]) -> Result<Arc<VerifiedJwt>, JwtFault> {
         let verified = Arc::new(self.verify(token, IssuerUse::Workload).await?);
-        let (now, mut all) = (self.replica.now(), self.verified.write());
+        let now = self.replica.now();
+        let mut all = self.verified.write();
         if all.len() >= CACHED_TOKENS_MAX {
             all.retain(|_, cached| now < cached.until);
             // Leave room for many more, so that the next tokens cause no scan each.
@@ -153,7 +154,8 @@ impl IssuerVerifier {
     /// The state of an issuer's keys on this node.
     pub fn status(&self, issuer: &Arc<TrustedIssuer>) -> KeyStatus {
         if let IssuerKeys::Inline(keys) = &issuer.settings.keys {
-            let (keys, error) = (keys.len(), None);
+            let keys = keys.len();
+            let error = None;
             return KeyStatus { keys, error };
         }
         self.keys_of(issuer).status()

@@ -17,7 +17,7 @@ pub mod health;
 pub mod inbound;
 pub mod ingress;
 mod inspect;
-mod inventory;
+pub mod inventory;
 pub mod issuers;
 pub mod known;
 pub mod limits;

@@ -298,8 +298,7 @@ impl ScenarioGateway {
             ruled.controls().message = Some(message);
         }
         let call = CallId(u128::from(self.entries).to_be_bytes());
-        let fields =
-            self.intent_fields((grant.id, call), (&policy, tool), arguments, &mut ruled)?;
+        let fields = self.intent_fields(grant.id, call, &policy, tool, arguments, &mut ruled)?;
         let element = Element {
             call,
             method: "tools/call".into(),
@@ -326,7 +325,7 @@ impl ScenarioGateway {
             Some(CommandResult::Admitted(_)) => {
                 let response = format!(r#"{{"result":{result}}}"#);
                 let delivery = self.answer(call, policy.inspection(Some(tool)), &response);
-                self.learn((grant.id, call), (&policy, tool), response, &delivery);
+                self.learn(grant.id, call, &policy, tool, response, &delivery);
                 Some(ScenarioCallResult::Allowed(delivery))
             }
             Some(CommandResult::Denied(mut all)) => match all.pop()? {
@@ -340,8 +339,10 @@ impl ScenarioGateway {
 
     fn intent_fields(
         &mut self,
-        (grant, call): (GrantId, CallId),
-        (policy, tool): (&Policy, &str),
+        grant: GrantId,
+        call: CallId,
+        policy: &Policy,
+        tool: &str,
         arguments: Option<Value<'_>>,
         ruled: &mut CallDecision,
     ) -> Option<Vec<IntentField>> {

@@ -122,7 +122,7 @@ pub(crate) async fn report(
         let compiled = tollbook_policy::load(&shadow.text);
         let compiled =
             compiled.map_err(|_| std::io::Error::other("the shadow does not compile"))?;
-        compare(&audit_log, (&shadow, &compiled), since, &abandoned)
+        compare(&audit_log, &shadow, &compiled, since, &abandoned)
     });
     respond::object(StatusCode::OK, &report.await.flatten().map_err(respond::unreadable)?, None)
 }

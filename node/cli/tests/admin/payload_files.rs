@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use tollbook::client::{AdminClient, ClientError};
+use tollbook::client::ClientError;
 use tollbook::location::NodeLocation;
 use tollbook_audit::layout::payload_name;
 use tollbook_audit::payload::payload_files;
@@ -141,7 +141,8 @@ fn a_deleted_file_comes_back_from_a_peer_and_is_never_served_to_readers() {
     let node = &gateway.node;
     gateway.call(3);
     let peer = Node::serve(&node.join("peer"));
-    let (path, whole) = (file(&node.dir), fs::read(file(&node.dir)).unwrap());
+    let path = file(&node.dir);
+    let whole = fs::read(file(&node.dir)).unwrap();
     let on_peer = peer.dir.join(path.strip_prefix(&node.dir).unwrap());
     let is_whole = |path: &Path| fs::read(path).is_ok_and(|bytes| bytes == whole);
     eventually(node, || is_whole(&on_peer));
@@ -156,7 +157,8 @@ fn a_deleted_file_comes_back_from_a_peer_and_is_never_served_to_readers() {
         token_file: Some(token_file),
         ..NodeLocation::default()
     };
-    let (client, mut shown) = (location.client(|_| None).unwrap(), Vec::new());
+    let client = location.client(|_| None).unwrap();
+    let mut shown = Vec::new();
     let read = client.post_lines(&["audit", "payloads"], &json!({}), |line: &[u8]| {
         shown.push(serde_json::from_slice::<Value>(line).unwrap()["value"].clone());
         Ok::<_, ClientError>(())

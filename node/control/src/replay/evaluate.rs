@@ -140,7 +140,8 @@ impl<'p> Replayer<'p> {
 
     /// Evaluates the next call. `kept` has its arguments, if they match its commitment.
     pub(super) fn evaluate(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftDecision {
-        let (draft, tool) = (self.draft, call.tool.as_deref().unwrap_or_default());
+        let draft = self.draft;
+        let tool = call.tool.as_deref().unwrap_or_default();
         if let Some(rule) = self.locks.denies(draft, call) {
             return DraftDecision::Denied(rule);
         }
@@ -205,7 +206,8 @@ impl<'p> Replayer<'p> {
             self.locks.count(self.draft, call);
         }
         let charges = call.tool.as_deref().map(|tool| self.draft.possible_charges(tool));
-        let (charges, decision) = (charges.unwrap_or_default(), call.shadow.as_deref());
+        let charges = charges.unwrap_or_default();
+        let decision = call.shadow.as_deref();
         if decision != Some("allow") {
             if decision != Some("deny") {
                 self.recount.charge(call, &charges, false);
@@ -236,7 +238,8 @@ impl<'p> Replayer<'p> {
         tool: &str,
         kept: Option<String>,
     ) -> Result<Verdict, &'static str> {
-        let (draft, is_cut) = (self.draft, |text: &str| text.ends_with('…'));
+        let draft = self.draft;
+        let is_cut = |text: &str| text.ends_with('…');
         if is_cut(tool) {
             return Err("the tool name is truncated in the audit log");
         }

@@ -24,12 +24,15 @@ const OTHER_TOOLS: &str = "(other tools)";
 /// Reads the audit log from the shadow's own record on, or from `since` if that is later. Blocks.
 pub fn compare(
     audit_log: &AuditLog,
-    (shadow, compiled): (&ShadowPolicy, &Policy),
+    shadow: &ShadowPolicy,
+    compiled: &Policy,
     since: Micros,
     abandoned: &CancellationToken,
 ) -> io::Result<ShadowReport> {
-    let (replica, clock) = (&audit_log.gateway.replica, &audit_log.identity.clock);
-    let (since, end) = (since.max(shadow.applied), clock.moment().after(super::REPLAY_DONE_WITHIN));
+    let replica = &audit_log.gateway.replica;
+    let clock = &audit_log.identity.clock;
+    let since = since.max(shadow.applied);
+    let end = clock.moment().after(super::REPLAY_DONE_WITHIN);
     let size = replica.read(|state| state.head().map_or(0, Head::size));
     let mut counter = Replayer::new(compiled, audit_log.gateway.value_keys().clone());
     let begins = counter.begins(since).max(shadow.applied);
@@ -55,7 +58,8 @@ pub fn compare(
             counter.observe(&call);
             continue;
         }
-        let (active, shadowed) = (call.decision(), counter.shadowed(&call));
+        let active = call.decision();
+        let shadowed = counter.shadowed(&call);
         report.until = call.t.max(since.0);
         match shadowed {
             _ if call.t < since.0 => {}

@@ -64,7 +64,8 @@ pub(super) async fn respond(
         let head = Reply::empty(StatusCode::OK).with(CONTENT_TYPE, kind);
         answer.begin(head.with(CACHE_CONTROL, fresh));
     }
-    let (mut admitted, answer) = (admitted.into_iter(), &*answer);
+    let mut admitted = admitted.into_iter();
+    let answer = &*answer;
     let all: FuturesUnordered<_> = calls
         .into_iter()
         .map(|call| {

@@ -15,7 +15,7 @@ use tollbook_oauth::random::random_text;
 use super::run::{failure, runtime};
 use super::{Exit, Failure, NodeArgs, Output, note, out};
 use crate::browser::{self, Callback};
-use crate::client::{AdminClient, SavedLogins};
+use crate::client::SavedLogins;
 
 /// Bytes of a pasted code that are read.
 const CODE_BYTES_MAX: u64 = 1024;

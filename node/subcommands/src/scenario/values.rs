@@ -72,8 +72,10 @@ impl ScenarioGateway {
 
     pub(super) fn learn(
         &mut self,
-        (grant, call): (GrantId, CallId),
-        (policy, tool): (&Arc<Policy>, &str),
+        grant: GrantId,
+        call: CallId,
+        policy: &Arc<Policy>,
+        tool: &str,
         response: String,
         delivery: &Delivery,
     ) -> Option<()> {

@@ -87,7 +87,8 @@ impl WaitNotices {
             return;
         };
         self.reported = left;
-        let (method, message) = ("notifications/progress", quoted(message));
+        let method = "notifications/progress";
+        let message = quoted(message);
         let params = format!(r#""progressToken":{token},"progress":-{left},"message":{message}"#);
         let message = format!(r#"{{"jsonrpc":"2.0","method":"{method}","params":{{{params}}}}}"#);
         let event = sse::frame(message.as_bytes());

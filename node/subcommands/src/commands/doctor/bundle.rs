@@ -9,7 +9,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
 
-use tollbook_api::{Diagnosis, SettingsInUse};
+use tollbook_api::Diagnosis;
 use tollbook_base::clock::Clock;
 use tollbook_control::dir::{Dir, write_atomically};
 use tollbook_control::process_log::without_secrets;
