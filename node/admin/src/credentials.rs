@@ -9,7 +9,6 @@ use tollbook_state::command::Permission::{Administer, Read};
 
 use crate::web::route::{AdminRoute, delete, get, post, put};
 
-#[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("seal", Read, seal::status, "Get the status of credential encryption")

@@ -16,7 +16,6 @@ use tollbook_state::command::Permission::{Administer, Read};
 
 use crate::web::route::{AdminRoute, delete, get, patch, post, put};
 
-#[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         put(

@@ -25,7 +25,7 @@ impl ParamHeaders {
             path.push(key.as_str().unwrap_or_default().into_owned());
             match property.get("x-mcp-header").and_then(Value::as_str) {
                 Some(name) => {
-                    self.0.push((format!("mcp-param-{name}").to_ascii_lowercase(), path.clone()))
+                    self.0.push((format!("mcp-param-{name}").to_ascii_lowercase(), path.clone()));
                 }
                 None => self.add(property, path),
             }

@@ -201,7 +201,7 @@ pub(crate) fn value_test(
             for_each_value(element, steps, &mut |value| test.add(value));
         }),
         None => {
-            for_each_value(root(arguments), &condition.path.steps, &mut |value| test.add(value))
+            for_each_value(root(arguments), &condition.path.steps, &mut |value| test.add(value));
         }
     }
     Some(test)

@@ -151,7 +151,7 @@ impl SetSnapshot {
                 Ok(normal) => drop(values.insert(normal)),
                 Err(_) if errors.len() == ERRORS_MAX => break,
                 Err(why) => {
-                    errors.push(error_at("value", &["values", &at.to_string()], why.to_string()))
+                    errors.push(error_at("value", &["values", &at.to_string()], why.to_string()));
                 }
             }
         }

@@ -134,7 +134,7 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
             Some(rules) => drop(tools.insert(tool.to_owned(), rules)),
             None if others.is_false() => {}
             None => {
-                drop(tools.insert(tool.to_owned(), json!({"deny": "This tool is not permitted."})))
+                drop(tools.insert(tool.to_owned(), json!({"deny": "This tool is not permitted."})));
             }
         }
     }

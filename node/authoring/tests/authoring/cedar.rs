@@ -22,7 +22,6 @@ fn exported(policy: &str) -> CedarExport {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn imported_conditions_decide_as_cedar_does() {
     let forbid =
         |clauses: &str| permit("t", "") + &permit("t", clauses).replace("permit", "forbid");

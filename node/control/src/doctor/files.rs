@@ -70,7 +70,7 @@ pub fn check_config(config: &Config) -> Vec<Diagnosis> {
     let mut found = Vec::new();
     match Certificates::read(config) {
         Ok(read) => {
-            found.extend(read.own.and_then(|tls| check_dates(&tls, Clock::default().wall())))
+            found.extend(read.own.and_then(|tls| check_dates(&tls, Clock::default().wall())));
         }
         Err(error) => found.push(Diagnosis::error("certificate", error.to_string())),
     }

@@ -101,7 +101,7 @@ fn matches(finder: &Finder, text: &str, steps: &mut usize) -> Option<Vec<Range<u
     if decoded.has_escapes() {
         *steps += STEPS_PER_BYTE * text.len();
         decoded.search(|text, show| searched = finder.each(text, steps, show), &mut |one| {
-            found.push(one)
+            found.push(one);
         });
         merge(&mut found);
     }

@@ -219,7 +219,7 @@ fn record_completion(client: &AdminClient) {
         // An older node has no such route.
         Err(ClientError::Problem(problem)) if problem.status == 404 => {}
         Err(error) => {
-            warn(&format!("the backup is complete, but the node could not record it: {error}"))
+            warn(&format!("the backup is complete, but the node could not record it: {error}"));
         }
     }
 }

@@ -129,7 +129,7 @@ pub(super) fn run(command: SetSubcommand, output: Output) -> Result<Exit, Failur
             list(&holder.send(Method::GET, &["sets"], String::new())?, output)?;
         }
         SetSubcommand::Show { name, holder } => {
-            show(&holder.send(Method::GET, &["sets", &name], String::new())?, output)?
+            show(&holder.send(Method::GET, &["sets", &name], String::new())?, output)?;
         }
         SetSubcommand::Add(args) => add(args, output)?,
         SetSubcommand::Remove { name, values, all, holder } => {

@@ -269,7 +269,7 @@ async fn a_reply_over_its_limit_is_refused_declared_or_not() {
             match fits {
                 true => assert_eq!(result.expect("whole"), "eleven byte"),
                 false => {
-                    assert!(matches!(result, Err(ResponseReadError::TooLarge { limit: 10, .. })))
+                    assert!(matches!(result, Err(ResponseReadError::TooLarge { limit: 10, .. })));
                 }
             }
         }

@@ -87,7 +87,6 @@ impl State {
     }
 
     /// Describes at most one object, and returns the next cursor.
-    #[expect(clippy::too_many_lines, reason = "an arm for each kind of object")]
     fn baseline_step(&self, entry: &mut Entry, cursor: BaselineCursor) -> Option<BaselineCursor> {
         use BaselineCursor::{
             Begin, End, EndedGrant, Grant, Issuer, Lock, Policy, Role, Server, Suspension, Tool,

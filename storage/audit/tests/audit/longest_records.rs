@@ -73,7 +73,6 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
 }
 
 /// The records that hold lists or many texts, all too long.
-#[expect(clippy::too_many_lines, reason = "it sets every field")]
 fn longest_lists(long: &str) -> [String; 5] {
     let reservation = Reservation {
         counter: long,
@@ -141,7 +140,6 @@ fn longest_lists(long: &str) -> [String; 5] {
 }
 
 /// The other kinds of record, with all fields too long.
-#[expect(clippy::too_many_lines, reason = "a literal for each kind of record")]
 fn longest_plain(long: &str) -> [String; 8] {
     let (some, count) = (Some(long), u64::MAX);
     let admin = Record::Admin(AdminRecord {

@@ -58,7 +58,6 @@ async fn of_200_calls_at_once_on_a_limit_of_50_exactly_50_reach_the_server() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[expect(clippy::too_many_lines, reason = "one story, told in order")]
 async fn after_a_revocation_is_acknowledged_no_intent_of_its_grant_commits() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("node");

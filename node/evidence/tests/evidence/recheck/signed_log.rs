@@ -218,7 +218,6 @@ impl SignedLog {
     }
 
     /// Writes an intent, and returns its call's ID.
-    #[expect(clippy::too_many_lines, reason = "it sets every field")]
     pub(crate) fn intent(&mut self, call: TestCall<'_>) -> String {
         let index = self.head.size() + self.pending.len() as u64;
         let id = format!("019a5d2c-0000-7000-8000-{index:012x}");

@@ -82,7 +82,7 @@ pub(super) fn export(asked: &PolicyExportArgs, output: Output) -> Result<Exit, F
     let (policies, schema, notes) = (&exported.policies, &exported.schema, &exported.notes);
     match (&asked.out, output) {
         (Some(dir), _) => {
-            write(dir, [("policies.cedar", policies), ("schema.cedarschema", schema)])?
+            write(dir, [("policies.cedar", policies), ("schema.cedarschema", schema)])?;
         }
         (None, Output::Table) => out::text(policies)?,
         (None, Output::Json | Output::Jsonl) => {

@@ -73,7 +73,7 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
             None => out::warn(&format!("the policy has no set `{name}`")),
             Some(set) if trial.counters.add_known(set, value) => {}
             Some(set) => {
-                out::warn(&format!("`{shown}` is left out: expected {}", set.kind.expected()))
+                out::warn(&format!("`{shown}` is left out: expected {}", set.kind.expected()));
             }
         }
     }

@@ -104,7 +104,7 @@ pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
     }
     match output {
         Output::Table => {
-            out::text(&format!("{}\n", shadow.text.trim_start_matches('\u{feff}').trim_end()))?
+            out::text(&format!("{}\n", shadow.text.trim_start_matches('\u{feff}').trim_end()))?;
         }
         Output::Json | Output::Jsonl => out::json(&shadow)?,
     }
@@ -136,7 +136,7 @@ fn report(
     match output {
         Output::Table => table(&report)?,
         Output::Json | Output::Jsonl => {
-            out::json(&ReportedShadow { name, digest, report: &report })?
+            out::json(&ReportedShadow { name, digest, report: &report })?;
         }
     }
     if report.changes.is_empty() && report.unchanged == 0 {
