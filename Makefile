@@ -6,15 +6,20 @@ export CARGO_TARGET_DIR ?= $(HOME)/.cache/tollbook/target
 CARGO ?= cargo
 export PREFIX ?= /usr/local
 
-# Cargo for release builds: with the fully optimised RocksDB, and with line tables.
-RELEASE = rocksdb=$$(.ci/rocksdb --release) && \
-	env $${rocksdb:+ROCKSDB_LIB_DIR="$$rocksdb" ROCKSDB_STATIC=1} \
+# The slow suites run the profile `fast`, which compiles incrementally. PROFILE=test reuses what
+# `make test` compiled. Benchmarks run `release`, unless PROFILE=fast is given while tuning.
+PROFILE ?= fast
+export PROGRAMS = $(CARGO_TARGET_DIR)/$(if $(filter test,$(PROFILE)),debug,$(PROFILE))
+# Only a release build may replace the manual's figures.
+if_release = $(if $(filter release,$(PROFILE)),$1)
+# Cargo for optimised builds: with the fully optimised RocksDB, and with a placeholder for the commit.
+OPTIMISED = rocksdb=$$(.ci/rocksdb --release) && \
+	env $${rocksdb:+ROCKSDB_LIB_DIR="$$rocksdb" ROCKSDB_STATIC=1} TOLLBOOK_COMMIT=dev \
 	CARGO_PROFILE_RELEASE_DEBUG=line-tables-only $(CARGO)
-# The long suites run release binaries. With PROFILE=test they reuse what `make test` compiled.
-PROFILE ?= release
-export PROGRAMS := $(CARGO_TARGET_DIR)/$(if $(filter release,$(PROFILE)),release,debug)
-BUILD = $(if $(filter release,$(PROFILE)),$(RELEASE),$(CARGO)) build --locked --profile $(PROFILE)
-ALL_PROGRAMS = $(BUILD) --workspace --bins
+BUILD = $(if $(filter test,$(PROFILE)),.ci/rocksdb && $(CARGO),$(OPTIMISED)) build --locked \
+	--profile $(PROFILE)
+# Builds the binaries $1. With `--workspace`, every choice of them shares the libraries' features.
+programs = $(BUILD) --workspace $(addprefix --bin ,$1)
 # The end-to-end tests start this binary in place of the debug build.
 END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --workspace
 # The releases that users may still run: 0.1.0, 0.7.0 and 1.0.0. Never remove one to make an upgrade
@@ -22,7 +27,8 @@ END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --
 UPGRADE_FROM ?= 280aea7 8f446683 2846b456
 PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
-.PHONY: help setup build install packages demo test lint peers bench comparison instructions \
+.PHONY: help toolchain setup build programs install packages demo test workspace-tests doctests \
+	outside-data check lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
@@ -44,48 +50,78 @@ endef
 # Some systems have a NAME in their environment.
 name = $(if $(filter command line,$(origin NAME)),$(NAME))
 
+gateways all-benchmarks agentdojo hook stdio-start archive speed: PROFILE = release
+# These are about the binary that ships.
+build end-to-end instructions decisions: override PROFILE = release
+
 help:
 	@$(call list,#)
 
 # Installs what a build needs and this machine lacks.
-setup:
+toolchain:
 	@bash .ci/setup
 
-build: setup ## Release builds of `tollbook` and `tollbook-verify`
-	$(RELEASE) build --locked --release -p tollbook -p tollbook-verify --bins
+# The same, and RocksDB for debug builds.
+setup: toolchain
+	@.ci/rocksdb
+
+build: toolchain ## Release builds of `tollbook` and `tollbook-verify`
+	$(call programs,tollbook tollbook-verify)
+	deploy/packages/stamp $(PROGRAMS)/tollbook
+
+programs: toolchain ## An optimised `tollbook`, or the binaries in ONLY, quickly again after an edit
+	$(call programs,$(or $(ONLY),tollbook))
+	@echo 'the binaries are in $(PROGRAMS)'
 
 install: build ## Install both binaries, man pages and completions under PREFIX (/usr/local)
 	bash deploy/packages/install $(CARGO_TARGET_DIR)/release
 
-packages: setup ## Fill dist/: Debian package, tarball, OCI image, verifiers, SBOM, checksums
+packages: toolchain ## Fill dist/: Debian package, tarball, OCI image, verifiers, SBOM, checksums
 	bash deploy/packages/build
 
-verifier: setup ## For an auditor's laptop: `tollbook-verify` as one static file, and `verify.html`
+verifier: toolchain ## For an auditor's laptop: `tollbook-verify` as one static file, and `verify.html`
 	mkdir -p $(CARGO_TARGET_DIR) && bash node/admin/console/verify.sh > $(CARGO_TARGET_DIR)/verify.html
 	host=$$(rustc -vV | sed -n 's/^host: //p') && \
 	RUSTFLAGS=-Ctarget-feature=+crt-static $(CARGO) build --locked --profile verifier \
 		-p tollbook-verify --bin tollbook-verify --target "$$host" && \
 	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify" $(CARGO_TARGET_DIR)/verify.html
 
-# The demo makes 21 calls, so it is built for the shortest compile time.
+# The demo makes 21 calls, so it is built for the shortest compile time. `make test` reuses RocksDB
+# and every library. It compiles our crates again, because it optimises some of them: that would make
+# the first demo a quarter slower, and without it the tests run half as fast.
 demo: setup ## An agent's calls through the gateway, each decision, and the audit log verified
 	@echo 'building Tollbook: a few minutes the first time, then seconds'
 	CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 $(CARGO) build --locked --workspace --bin tollbook
 	$(CARGO_TARGET_DIR)/debug/tollbook demo
 
-test: setup ## All tests that need no other program
-	@echo 'building and running all tests: half an hour or more on two cores'
-	$(CARGO) test --locked --workspace
+test: setup ## All tests that need no other program, or those with ONLY in their name
+	@$(MAKE) --no-print-directory --keep-going --assume-old=setup \
+		workspace-tests $(if $(ONLY),,doctests outside-data)
+
+workspace-tests: setup
+	tests/run $(ONLY)
+
+# nextest does not run these.
+doctests: setup
+	$(CARGO) test --locked --workspace --no-fail-fast --doc
+
+outside-data: setup
 	suite=$$(bash .ci/schema-suite) && TOLLBOOK_SCHEMA_SUITE="$$suite" \
 		$(CARGO) test --locked --workspace --test policy -- --ignored public_suite
 ifdef TOLLBOOK_TOOL_LISTS
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
-		$(CARGO) test --locked --workspace --test authoring --test admin -- --ignored
+		$(CARGO) test --locked --workspace --no-fail-fast --test authoring --test admin -- --ignored
 endif
 ifdef TOLLBOOK_GO_REGEXP
 	corpus=$$(realpath -e "$$TOLLBOOK_GO_REGEXP") && TOLLBOOK_GO_REGEXP="$$corpus" \
 		$(CARGO) test --locked --workspace --test goregex -- --ignored
 endif
+
+# Clippy itself checks only what has changed since its last run, and the crates that use it.
+check: setup ## Lint and test the crates that changed since BASE, and the crates that use them
+	$(CARGO) fmt --all --check
+	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	tests/run --changed $(ONLY)
 
 lint: setup ## Check formatting, lints, licences, scripts, workflows and the manual's terms
 	python3 -B tests/docs/terms.py
@@ -114,48 +150,49 @@ suite: ## Run the slow test suite NAME=...; without NAME, list the suites
 bench: ## Run the benchmarks, or only NAME=...; NAME=list lists them
 	+@$(call run_named,bench,$(or $(name),all-benchmarks))
 
-end-to-end: setup #suite The tests that start `tollbook`, against the release binary
-	$(ALL_PROGRAMS)
-	$(END_TO_END) --test offline --test gateway --test admin --test docs
+end-to-end: setup build #suite The tests that start `tollbook`, against the release binary
+	TOLLBOOK_TEST_COMMIT=$$(git rev-parse HEAD | cut -c 1-12) $(END_TO_END) --no-fail-fast \
+		--test offline --test gateway --test admin --test docs --test manual
 
 deploy-test: packages #suite Install and run what is in dist/: systemd, image, Helm chart; needs root
 	bash tests/deploy/run
 
 test-packages: setup #suite Package the test binaries, and run the deployment SUITES on them; needs root
-	$(CARGO) build --locked --profile test --workspace --bins
+	$(CARGO) build --locked --profile test --workspace --bin tollbook --bin tollbook-verify
 	tests/deploy/package-test-binaries $(CARGO_TARGET_DIR)/debug $(or $(SUITES),files image chart)
 
 interop: setup #suite Real MCP clients and servers through the gateway (installs them first)
-	$(ALL_PROGRAMS) --examples
+	$(call programs,tollbook tollbook-verify audit_log) --example documents
 	bash tests/interop/run
 
 # The former name.
 peers: interop
 
-clients: setup #suite Claude Code, Codex, Gemini CLI and opencode, or the clients and checks in ONLY
-	$(ALL_PROGRAMS)
+clients: toolchain #suite Claude Code, Codex, Gemini CLI and opencode, or the clients and checks in ONLY
+	$(call programs,tollbook)
 	bash tests/clients/run $(ONLY)
 
 console: setup #suite The console in Chromium, and its verifier compared with `tollbook-verify`
-	$(ALL_PROGRAMS)
+	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/console/run
 
-gateways: setup #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 15 minutes
+gateways: toolchain #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 15 minutes
 	bash .ci/mcp-proxy
-	$(ALL_PROGRAMS)
+	$(call programs,tollbook loadtest recheck)
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
 		loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
-		$(or $(GATEWAYS),--figures docs/figures)
+		$(or $(GATEWAYS),$(call if_release,--figures docs/figures))
 
-slow-disk: setup #suite Nodes under load must respond in time while their syncs are slow or stall
-	$(ALL_PROGRAMS)
+slow-disk: toolchain #suite Nodes under load must respond in time while their syncs are slow or stall
+	$(call programs,tollbook loadtest)
 	loadtest/gateways/run slow-disk --tollbook $(PROGRAMS)/tollbook
 
 all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and every microbenchmark
 	.ci/install valgrind valgrind
-	$(ALL_PROGRAMS)
+	$(call programs,tollbook loadtest decision tools parsers allocations calls recheck records \
+		learn signing audit_log)
 	$(PROGRAMS)/loadtest targets
-	$(PROGRAMS)/loadtest speed curves --figures docs/figures
+	$(PROGRAMS)/loadtest speed curves $(call if_release,--figures docs/figures)
 	bench/instructions
 	bench/instructions --locks
 	bench/instructions --values
@@ -171,83 +208,85 @@ all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and eve
 	$(PROGRAMS)/audit_log
 
 # Cedar has a target folder of its own: it builds some of the same crates with other features.
-agentdojo: setup #bench Tasks that need no human, and prompt injections that succeed, on AgentDojo
-	$(ALL_PROGRAMS)
-	bench/agentdojo/run $(PROGRAMS)/tollbook $(or $(AGENTDOJO),--chart docs/figures/agentdojo.svg)
+agentdojo: toolchain #bench Tasks that need no human, and prompt injections that succeed, on AgentDojo
+	$(call programs,tollbook)
+	bench/agentdojo/run $(PROGRAMS)/tollbook \
+		$(or $(AGENTDOJO),$(call if_release,--chart docs/figures/agentdojo.svg))
 
-hook: setup #bench The time that `tollbook hook` adds to a built-in tool's call
-	$(ALL_PROGRAMS)
+hook: toolchain #bench The time that `tollbook hook` adds to a built-in tool's call
+	$(call programs,tollbook)
 	bench/hook $(PROGRAMS)/tollbook
 
-stdio-start: setup #bench The time that the sandbox adds to a stdio server's start
-	$(ALL_PROGRAMS)
+stdio-start: toolchain #bench The time that the sandbox adds to a stdio server's start
+	$(call programs,tollbook)
 	bench/stdio-start $(PROGRAMS)/tollbook
 
-archive: setup #bench The bytes of a call in the archive, and what archiving to MinIO costs
-	$(ALL_PROGRAMS)
+archive: toolchain #bench The bytes of a call in the archive, and what archiving to MinIO costs
+	$(call programs,tollbook loadtest)
 	. deploy/packages/tools && minio_tools && bench/archive $(PROGRAMS)
 
-comparison: setup #bench A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
+comparison: toolchain #bench A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
 	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
 		$(CARGO) run --locked --release
 
-cedar: setup #suite Random translations to and from Cedar, checked against the `cedar-policy` crate
+cedar: toolchain #suite Random translations to and from Cedar, checked against the `cedar-policy` crate
 	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
-		$(CARGO) run --locked --profile $(PROFILE) --bin translation -- 200000 $(or $(PROPTEST_RNG_SEED),1)
+		$(CARGO) run --locked --profile $(if $(filter test,$(PROFILE)),test,release) \
+		--bin translation -- 200000 $(or $(PROPTEST_RNG_SEED),1)
 
-instructions: setup #bench Instructions of one decision and one call, by valgrind; fails if they rise
+instructions: toolchain #bench Instructions of one decision and one call, by valgrind; fails if they rise
 	.ci/install valgrind valgrind
-	$(RELEASE) build --locked --release --workspace --bins
+	$(call programs,tollbook loadtest decision)
 	bench/instructions
 
-decisions: setup #bench The same for decisions only, which needs no release build of the gateway
+decisions: toolchain #bench The same for decisions only, which needs no release build of the gateway
 	.ci/install valgrind valgrind
-	$(CARGO) build --locked --release -p tollbook-bench --bin decision
+	$(CARGO) build --locked --profile $(PROFILE) -p tollbook-bench --no-default-features --bin decision
 	bench/instructions --decisions
 
-openapi: setup #suite Generated requests to every admin route, checked against openapi.json
-	$(ALL_PROGRAMS)
+openapi: toolchain #suite Generated requests to every admin route, checked against openapi.json
+	$(call programs,tollbook)
 	bash tests/openapi/run
 
-monitoring: setup #suite Alerts, exports, notifications and traces, with Prometheus, rsyslog and SDKs
-	$(ALL_PROGRAMS)
+monitoring: toolchain #suite Alerts, exports, notifications and traces, with Prometheus, rsyslog and SDKs
+	$(call programs,tollbook)
 	bash tests/monitoring/run
 
-sql: setup #suite Generated statements under the `sql` condition, checked against real databases
+sql: toolchain #suite Generated statements under the `sql` condition, checked against real databases
 	bash tests/sql/run
 
-shell: setup #suite Generated command lines under the `shell` condition, checked against real bash
+shell: toolchain #suite Generated command lines under the `shell` condition, checked against real bash
 	bash tests/shell/run
 
-sandbox: setup #suite Attempts to leave the sandbox, and published stdio servers in it, or the parts in ONLY
-	$(ALL_PROGRAMS)
+sandbox: toolchain #suite Attempts to leave the sandbox, and published stdio servers in it, or the parts in ONLY
+	$(call programs,tollbook)
 	bash tests/sandbox/run $(ONLY)
 
-scim: setup #suite SCIM conformance with scim2-tester, and an initial sync under load
-	$(ALL_PROGRAMS)
+scim: toolchain #suite SCIM conformance with scim2-tester, and an initial sync under load
+	$(call programs,tollbook)
 	bash tests/scim/run
 
-workloads: setup #suite Service account tokens of a real Kubernetes API server, through three nodes
-	$(ALL_PROGRAMS)
+workloads: toolchain #suite Service account tokens of a real Kubernetes API server, through three nodes
+	$(call programs,tollbook)
 	bash tests/workloads/run
 
-custody: setup #suite The archive in MinIO under faults, and the log's key in SoftHSM, or the parts in ONLY
-	$(ALL_PROGRAMS)
+custody: toolchain #suite The archive in MinIO under faults, and the log's key in SoftHSM, or the parts in ONLY
+	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
 
-fuzz: setup #suite Run each fuzz target for FUZZ_SECONDS (60)
+fuzz: toolchain #suite Run each fuzz target for FUZZ_SECONDS (60)
 	bash tests/fuzz/run
 
-sim: setup #suite Simulated clusters under faults, of SEEDS (0..600)
-	$(ALL_PROGRAMS)
+sim: toolchain #suite Simulated clusters under faults, of SEEDS (0..600)
+	$(call programs,tollbook-sim)
 	$(PROGRAMS)/tollbook-sim --seeds $(or $(SEEDS),0..600)
 
-planted: setup #suite Bugs planted one at a time, and the seeds that find each
-	$(CARGO) run --locked --release -p tollbook-sim --features planted -- --planted
+planted: toolchain #suite Bugs planted one at a time, and the seeds that find each
+	$(CARGO) run --locked --profile $(PROFILE) -p tollbook-sim --features planted -- --planted
 
 # The first part of `chaos`, which `.ci/run` runs alone.
 cluster-faults: setup
-	$(ALL_PROGRAMS)
+	$(call programs,tollbook loadtest)
 	$(PROGRAMS)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 
 chaos: cluster-faults #suite Three real nodes under the faults of SEED (1), for CHAOS_SECONDS (60)
@@ -255,22 +294,22 @@ chaos: cluster-faults #suite Three real nodes under the faults of SEED (1), for 
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test admin ::chaos -- --nocapture --test-threads 1
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gateway aggregate:: -- --nocapture
 
-crashes: setup #suite A real node killed at every kind of write it makes, KILLS (50) times; needs root
-	$(ALL_PROGRAMS)
+crashes: toolchain #suite A real node killed at every kind of write it makes, KILLS (50) times; needs root
+	$(call programs,tollbook tollbook-verify)
 	python3 tests/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
 
 # The earlier releases are built first, because each build overwrites `tollbook` in the target folder.
 upgrade: setup #suite Three nodes of each release in UPGRADE_FROM, upgraded one by one under load
 	for commit in $(UPGRADE_FROM); do $(PREVIOUS) $$commit || exit; done
-	$(ALL_PROGRAMS)
+	$(call programs,tollbook loadtest)
 	for commit in $(UPGRADE_FROM); do \
 		previous=$$($(PREVIOUS) $$commit) && $(PROGRAMS)/loadtest upgrade --from "$$previous" || exit; \
 	done
 
-speed: setup #bench Three nodes' times under load, compared with etcd: half an hour, or what SPEED says
+speed: toolchain #bench Three nodes' times under load, compared with etcd: half an hour, or what SPEED says
 	bash .ci/unpack etcd-server etcd
-	$(ALL_PROGRAMS)
-	$(PROGRAMS)/loadtest speed $(or $(SPEED),--figures docs/figures)
+	$(call programs,tollbook loadtest)
+	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads custody fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
