@@ -221,14 +221,18 @@ fn clients_depend_on_nothing_of_a_node() {
 
 #[test]
 fn the_architecture_draws_the_real_graph() {
-    let page = tree::read("ARCHITECTURE.md");
-    let arrows = page.lines().filter_map(|line| line.split_once("─▶"));
-    let drawn: BTreeMap<&str, Vec<&str>> = arrows
-        .filter_map(|(from, to)| {
-            Some((from.split_whitespace().last()?, to.split(',').map(str::trim).collect()))
-        })
-        .collect();
     let manifests = tree::texts(|path| path.ends_with("Cargo.toml"));
+    let crate_in = |folder: &str| {
+        let path = format!("{}/Cargo.toml", folder.trim());
+        let manifest = manifests.iter().find(|(found, _)| *found == path);
+        manifest.and_then(|(_, text)| name_of(text)).map(short).expect(&path)
+    };
+    let page = tree::read("ARCHITECTURE.md");
+    let mut drawn = BTreeMap::new();
+    for (from, to) in page.lines().filter_map(|line| line.split_once("─▶")) {
+        let folder = from.split_whitespace().last().expect("an arrow begins at a folder");
+        drawn.insert(crate_in(folder), to.split(',').map(crate_in).collect());
+    }
     let real = declared(&manifests);
     for name in real.keys() {
         assert_eq!(reachable(&drawn, name), reachable(&real, name), "what `{name}` uses");

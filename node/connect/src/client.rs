@@ -380,7 +380,7 @@ pub fn exchange_trusting(
     request: request::Builder,
     body: Bytes,
 ) -> Result<(StatusCode, Bytes), ClientError> {
-    let known = ca.map_or(NodeTrust::Nobody, NodeTrust::Ca);
+    let known = ca.map_or(NodeTrust::NoCertificate, NodeTrust::Ca);
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.map_err(ClientError::Runtime)?.block_on(async {
         let response = send(url, &known, request, body).await?;
