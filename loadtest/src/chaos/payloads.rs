@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use tollbook::client::ClientError;
-use tollbook::location::NodeLocation;
+use tollbook::commands::NodeLocation;
 use tollbook_audit::payload::{PayloadFiles, reference_in};
 
 use super::audit_log::{self, AuditRecords};

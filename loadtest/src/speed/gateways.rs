@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 
 use tollbook::client::AdminClient;
-use tollbook::location::NodeLocation;
+use tollbook::commands::NodeLocation;
 
 use crate::cluster::client::GrantAccess;
 use crate::cluster::nodes::{self, Node, Ports};

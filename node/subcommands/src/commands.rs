@@ -13,7 +13,6 @@ use tollbook_control::version::{self, VERSION};
 use tollbook_verify::out::Output;
 
 use crate::client::{AdminClient, ClientError};
-use crate::location::NodeLocation;
 
 mod access;
 mod approval;
@@ -38,6 +37,7 @@ mod issuer;
 mod join;
 mod keys;
 mod load;
+mod location;
 mod lock;
 mod login;
 mod manual;
@@ -61,6 +61,7 @@ mod tests;
 mod usage;
 
 pub use failure::Failure;
+pub use location::NodeLocation;
 pub use tollbook_verify::failure::Exit;
 pub use tollbook_verify::out::{note, warn};
 

@@ -7,7 +7,6 @@ pub mod commands;
 pub mod demo;
 pub mod dev;
 pub mod dev_gateway;
-pub mod location;
 mod sample_workload;
 pub mod scenario;
 pub mod serve;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use tollbook::client::ClientError;
-use tollbook::location::NodeLocation;
+use tollbook::commands::NodeLocation;
 use tollbook_audit::layout::payload_name;
 use tollbook_audit::payload::payload_files;
 use tollbook_kit::{Node, http, mock, text, tollbook};

@@ -13,8 +13,8 @@ use tollbook_raft::callback_verifier;
 use tollbook_tokens::token::TokenClass;
 use tollbook_upstream::tls::{PrivateCa, read_certificates};
 
+use super::failure::Failure;
 use crate::client::{AdminClient, ClientError, NodeTrust, SavedLogins};
-use crate::commands::Failure;
 
 /// The data directory of a node that was installed from a package.
 const PACKAGED_DIR: &str = "/var/lib/tollbook";
