@@ -87,8 +87,8 @@ verifier: toolchain ## For an auditor's laptop: `tollbook-verify` as one static 
 	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify" $(CARGO_TARGET_DIR)/verify.html
 
 # The demo makes 21 calls, so it is built for the shortest compile time. `make test` reuses RocksDB
-# and every library. It compiles our crates again, because it optimises some of them: that would make
-# the first demo a quarter slower, and without it the tests run half as fast.
+# and every library. It compiles our crates again, because it optimises some of them. That would slow
+# the first demo down, and without it some tests take over ten minutes each.
 demo: setup ## An agent's calls through the gateway, each decision, and the audit log verified
 	@echo 'building Tollbook: a few minutes the first time, then seconds'
 	CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 $(CARGO) build --locked --workspace --bin tollbook
@@ -118,7 +118,7 @@ ifdef TOLLBOOK_GO_REGEXP
 endif
 
 # Clippy itself checks only what has changed since its last run, and the crates that use it.
-check: setup ## Lint and test the crates that changed since BASE, and the crates that use them
+check: setup ## Lint, and test the crates that changed since BASE and the crates that use them
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	tests/run --changed $(ONLY)
