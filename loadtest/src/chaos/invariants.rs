@@ -74,7 +74,7 @@ pub(super) fn nothing_twice(run: &Run) -> Vec<String> {
     let again = run.seen.iter().filter(|seen| !before.insert(seen.number));
     let sent = again.map(|seen| format!("call {} reached the server twice", seen.number));
     let twice = run.audit_log.twice.iter();
-    let admitted = twice.map(|number| format!("call {number} has two intents in the book"));
+    let admitted = twice.map(|number| format!("call {number} has two intents in the log"));
     sent.chain(admitted).collect()
 }
 
@@ -118,10 +118,10 @@ pub(super) fn every_answer_is_on_record(run: &Run) -> Vec<String> {
             }
             CallAnswer::Done if outcome.is_none_or(|outcome| outcome.0 != "ok") => {
                 let has = outcome.map_or("no outcome", |outcome| outcome.0.as_str());
-                Some(format!("call {number} was answered; the book has {has}"))
+                Some(format!("call {number} was answered; the audit log has {has}"))
             }
             CallAnswer::Denied if intent.is_none_or(|intent| intent.allowed) => {
-                Some(format!("call {number} was denied; the book does not say so"))
+                Some(format!("call {number} was denied; the audit log does not say so"))
             }
             CallAnswer::Done
             | CallAnswer::Denied

@@ -251,10 +251,10 @@ async fn an_edit_of_the_policy_resets_no_counter() {
     let gateway = Gateway::start().await;
     let grant = gateway.grant(ONCE).await;
     assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
-    let edited = ONCE.replace("Spent.", "Spent anew.");
+    let edited = ONCE.replace("Spent.", "Spent again.");
     gateway.trial.apply("policy-0", &edited).await.unwrap();
     let response = gateway.ask(&echo(&grant)).await;
-    assert_eq!(response.seen(), "[POLICY DENIED] Spent anew.");
+    assert_eq!(response.seen(), "[POLICY DENIED] Spent again.");
     // Raising the limit by one allows one more call. Removing and restoring it resets nothing.
     let raised = edited.replace("\"max\":1", "\"max\":2");
     gateway.trial.apply("policy-0", &raised).await.unwrap();
@@ -262,7 +262,7 @@ async fn an_edit_of_the_policy_resets_no_counter() {
     gateway.trial.apply("policy-0", ALLOW).await.unwrap();
     assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
     gateway.trial.apply("policy-0", &raised).await.unwrap();
-    assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "[POLICY DENIED] Spent anew.");
+    assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "[POLICY DENIED] Spent again.");
     let revisions: Vec<_> = gateway
         .records("intent")
         .iter()

@@ -116,7 +116,7 @@ async fn no_result_is_released_before_its_outcome_is_recorded() {
         let answer = if streamed { chunk(&event(FINAL)) } else { json(FINAL) };
         fed.feed(answer).await;
         barrier.holds().await;
-        assert!(fed.client.is_silent_for(MOMENT).await, "released before it is in the book");
+        assert!(fed.client.is_silent_for(MOMENT).await, "released before it is recorded");
         barrier.open();
         if !streamed {
             assert_eq!(fed.client.head().await.expect("an answer").status, 200);

@@ -263,7 +263,7 @@ fn time_and_windows_never_go_back_across_leaders() {
         }
     }
     assert!(admitted.values().all(|count| *count == 2), "{admitted:?}");
-    assert_eq!(admitted.len(), 3, "now, 90 s on, an hour on: the slow ones opened none anew");
+    assert_eq!(admitted.len(), 3, "now, 90 s on, an hour on: the slow ones opened no others");
     let times: Vec<u64> = world.records().iter().map(|r| r["t"].as_u64().unwrap()).collect();
     assert!(times.is_sorted());
     let leaders = world.of_kind("node").len();

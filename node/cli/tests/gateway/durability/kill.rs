@@ -180,7 +180,7 @@ fn account_for(dir: &Path, frames: &Path, witness: &Witness, answered: &BTreeMap
     }
     let mut statuses = BTreeSet::new();
     for (trace, denied) in answered {
-        let intent = intents.get(&traceparent(*trace)).expect("an answered call is in the book");
+        let intent = intents.get(&traceparent(*trace)).expect("an answered call is recorded");
         let call = intent["call"].as_str().unwrap();
         if *denied {
             assert_eq!(intent["verdict"], "deny");
