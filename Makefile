@@ -173,7 +173,7 @@ clients: toolchain #suite Claude Code, Codex, Gemini CLI and opencode, or the cl
 	bash tests/clients/run $(ONLY)
 
 console: setup #suite The console in Chromium, and its verifier compared with `tollbook-verify`
-	$(call programs,tollbook tollbook-verify loadtest)
+	$(call programs,tollbook tollbook-verify loadtest audit_log)
 	bash tests/console/run
 
 gateways: toolchain #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 15 minutes
