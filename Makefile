@@ -313,8 +313,8 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads custody fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
-	TOLLBOOK_ORACLE_DECISIONS=1000000 $(CARGO) test --locked --workspace --test policy \
-		oracle -- --nocapture
+	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
+		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
 .PHONY: seed
 seed:

@@ -7,6 +7,7 @@ use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use self::recorded::{newly_recorded, reads_same_of_caller};
 use self::rules::{RuleStep, compare_limits, compare_rules};
 use crate::digest::{DocumentPart, digest_of};
 use crate::finding::{escaped, push_index, push_token};
@@ -15,6 +16,7 @@ use crate::json::Value;
 mod capture;
 mod control;
 mod known;
+mod recorded;
 mod rules;
 
 /// How a change affects decisions, assuming that the counters and everything else are equal.
@@ -88,6 +90,10 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     changes.auto_locks(old, new);
     changes.sets(old, new);
     changes.time_zone(old, new);
+    for (tool, what) in newly_recorded(old, new) {
+        let text = format!("the audit log now records {what} in plain text");
+        changes.add(Direction::Neutral, Some(&tool), (None, Some(pointer(&tool, "/limits"))), text);
+    }
     for (name, part, text) in [
         ("audit", DocumentPart::Audit, "the audit settings for arguments change"),
         ("description", DocumentPart::Other, "the description changes"),
@@ -108,17 +114,23 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     changes.all
 }
 
-/// Whether `new` provably takes access away from `old`, gives none, and records the same.
+/// Whether `new` provably takes access away from `old`, gives none, and records no more.
+pub fn is_stricter<'d>(old: Value<'d>, new: Value<'d>) -> bool {
+    let directions = BTreeSet::from_iter(diff(old, new).iter().map(|change| change.direction));
+    let audit = |root: Value<'_>| root.get("audit").map(|it| digest_of(DocumentPart::Audit, it));
+    directions.contains(&Direction::Tightens)
+        && !directions.contains(&Direction::Loosens)
+        && !directions.contains(&Direction::Changes)
+        && audit(old) == audit(new)
+        && newly_recorded(old, new).is_empty()
+        && reads_same_of_caller(old, new)
+}
+
+/// Like [`is_stricter`], and `new` shows no more tools.
 ///
 /// A policy that names a tool lets it be called even if its server does not list it. So if the
 /// result is `Some`, it holds only while the servers list the returned tools.
 pub fn only_restricts<'d>(old: Value<'d>, new: Value<'d>) -> Option<Vec<String>> {
-    let directions = BTreeSet::from_iter(diff(old, new).iter().map(|change| change.direction));
-    let audit = |root: Value<'_>| root.get("audit").map(|it| digest_of(DocumentPart::Audit, it));
-    let is_stricter = directions.contains(&Direction::Tightens)
-        && !directions.contains(&Direction::Loosens)
-        && !directions.contains(&Direction::Changes)
-        && audit(old) == audit(new);
     let names = |root| {
         let tools = Value::get(root, "tools").into_iter().flat_map(Value::entries);
         tools.filter_map(|(name, rules)| Some((name.as_str()?.into_owned(), rules)))
@@ -135,7 +147,7 @@ pub fn only_restricts<'d>(old: Value<'d>, new: Value<'d>) -> Option<Vec<String>>
     let named = names(new).filter(|(name, rules)| {
         name != "*" && !known.contains(name) && rules.get("deny").is_none()
     });
-    (is_stricter && !appears).then(|| named.map(|(name, _)| name).collect())
+    (is_stricter(old, new) && !appears).then(|| named.map(|(name, _)| name).collect())
 }
 
 /// A list of names whose order does not matter.
@@ -296,11 +308,7 @@ impl Changes {
         let hidden = |root| HIDE.of(root).into_iter().map(|(_, name)| name);
         let (before, after): (BTreeSet<_>, BTreeSet<_>) =
             (hidden(old).collect(), hidden(new).collect());
-        let tools = |root: Value<'_>| -> Vec<String> {
-            let tools = root.get("tools").into_iter().flat_map(Value::entries);
-            tools.filter_map(|(name, _)| name.as_str().map(Cow::into_owned)).collect()
-        };
-        let names: BTreeSet<String> = tools(old).into_iter().chain(tools(new)).collect();
+        let names: BTreeSet<String> = tool_names(old).chain(tool_names(new)).collect();
         for name in &names {
             let tool =
                 |root: Value<'_>| root.get("tools").is_some_and(|all| all.get(name).is_some());
@@ -438,6 +446,11 @@ impl Changes {
 /// Whether the policy's `default` is `allow`.
 fn allows(root: Value<'_>) -> bool {
     root.get("default").is_some_and(|default| default.is_str("allow"))
+}
+
+fn tool_names(root: Value<'_>) -> impl Iterator<Item = String> {
+    let tools = root.get("tools").into_iter().flat_map(Value::entries);
+    tools.filter_map(|(name, _)| name.as_str().map(Cow::into_owned))
 }
 
 /// A tool's entry, or the named field of it.

@@ -55,7 +55,7 @@ pub use self::counters::Counters;
 pub use self::decide::Truth;
 pub use self::definition::ToolDefinition;
 pub use self::detect::Detector;
-pub use self::diff::{Change, Direction, diff, only_restricts};
+pub use self::diff::{Change, Direction, diff, is_stricter, only_restricts};
 pub use self::digest::call_digest;
 pub use self::explain::{Explanation, LimitCause, without_policy};
 pub use self::finding::{Finding, Severity, codes, pointer_of};

@@ -6,7 +6,7 @@ use tollbook_api::{Finding, PolicyDifference};
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
-use tollbook_policy::{Direction, LanguageVersion, Policy, check_among, diff, only_restricts};
+use tollbook_policy::{LanguageVersion, Policy, check_among, diff, is_stricter, only_restricts};
 use tollbook_state::State;
 use tollbook_state::command::{
     ChangeKind, Command, ConsoleCommand, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS,
@@ -89,12 +89,7 @@ pub(crate) fn compare(
     let [old, new] = [old.as_deref().unwrap_or(NOTHING_ALLOWED), draft].map(parsed);
     let both = old.as_ref().zip(new.as_ref());
     let changes = both.map_or_else(Vec::new, |(old, new)| diff(old.root(), new.root()));
-    let mut directions = changes.iter().map(|one| one.direction);
-    let is_stricter = directions.any(|one| one == Direction::Tightens)
-        && changes.iter().all(|one| {
-            matches!(one.direction, Direction::Tightens | Direction::Neutral)
-                && one.new.as_deref().or(one.old.as_deref()) != Some("/audit")
-        });
+    let is_stricter = both.is_some_and(|(old, new)| is_stricter(old.root(), new.root()));
     let shown = changes.into_iter().map(|one| PolicyDifference {
         direction: one.direction.name().to_owned(),
         tool: one.tool,

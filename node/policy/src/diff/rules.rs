@@ -141,7 +141,7 @@ pub(super) fn compare_rules(
     changes
 }
 
-fn conditions_of(rule: Value<'_>) -> impl Iterator<Item = Value<'_>> {
+pub(super) fn conditions_of(rule: Value<'_>) -> impl Iterator<Item = Value<'_>> {
     rule.get("conditions").into_iter().flat_map(Value::elements)
 }
 
@@ -173,17 +173,30 @@ fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, S
     paired.pair(asks);
     let mut direction = Direction::Neutral;
     let mut told = Vec::new();
+    // An indeterminate rule denies a call that a matching rule only holds for approval. So an edit
+    // that makes such a rule indeterminate more or less often works in both directions.
+    let both_ask = one.get("ask").is_some() && two.get("ask").is_some();
+    let unless_asking = |direction| match direction {
+        Direction::Loosens | Direction::Tightens if both_ask => Direction::Changes,
+        Direction::Loosens | Direction::Tightens | Direction::Changes | Direction::Neutral => {
+            direction
+        }
+    };
     for ((_, one), (_, two)) in &paired.pairs {
-        direction = direction.and(compare_value(step, *one, *two));
+        let towards = compare_value(step, *one, *two);
+        // One element that is true outweighs another that is indeterminate.
+        let path = one.get("path").and_then(Value::as_str).unwrap_or_default();
+        direction =
+            direction.and(if path.contains("[*]") { unless_asking(towards) } else { towards });
         told.push(change_text(*one, *two));
     }
     // With one condition fewer, the others together are true more often.
     for (_, condition) in &paired.old {
-        direction = direction.and(step.grown());
+        direction = direction.and(unless_asking(step.grown()));
         told.push(format!("without {}", condition_text(*condition)));
     }
     for (_, condition) in &paired.new {
-        direction = direction.and(step.grown().reversed());
+        direction = direction.and(unless_asking(step.grown().reversed()));
         told.push(format!("with {}", condition_text(*condition)));
     }
     if one.get("each").map(digest) != two.get("each").map(digest) {

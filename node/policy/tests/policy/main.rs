@@ -57,3 +57,5 @@ mod sql;
 mod strategies;
 #[cfg(test)]
 mod traces;
+#[cfg(test)]
+mod widening;
