@@ -1,6 +1,6 @@
 //! The SQL condition, in every dialect.
 
-use tollbook_sql::{SqlDialect, SqlNames, SqlRule, SqlStatementKind};
+use tollbook_sql::{SqlDialect, SqlEdition, SqlNames, SqlRule, SqlStatementKind};
 
 /// Checks any text against a narrow and a wide rule.
 ///
@@ -14,6 +14,7 @@ pub fn sql(data: &[u8]) {
         let mut tables = SqlNames::default();
         assert!(tables.add("t", dialect));
         let narrow = SqlRule {
+            edition: SqlEdition::default(),
             dialect,
             statements: vec![SqlStatementKind::Select],
             tables: Some(tables),
