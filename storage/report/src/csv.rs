@@ -70,7 +70,8 @@ fn line(out: &mut dyn Write, cells: &[(&str, Cell<'_>)]) -> io::Result<()> {
 
 /// Always quotes the text, so that another locale's separator, such as `;`, does not split it.
 fn quoted(out: &mut dyn Write, text: &str) -> io::Result<()> {
-    let guard = if text.starts_with(FORMULA) { "'" } else { "" };
+    let is_formula = text.starts_with(FORMULA) || text.trim_start().starts_with(FORMULA);
+    let guard = if is_formula { "'" } else { "" };
     let text = clean(text);
     let text = if text.contains('"') { Cow::Owned(text.replace('"', "\"\"")) } else { text };
     write!(out, "\"{guard}{text}\"")

@@ -1,10 +1,12 @@
 //! The events that an auditor must know of before signing, because they can lose, stop or remove
-//! evidence, or change who vouches for it: recoveries, restores, locks, key changes and erasures.
+//! evidence, or change who vouches for it: recoveries, restores, locks, key changes, erasures and
+//! shorter retention.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::actors::{ActorNames, is_automatic};
+use super::retention;
 use super::show::{count, minute, plural, shortened};
 use tollbook_audit::ARCHIVE_ACTOR;
 use tollbook_audit::quoting::ReportJson;
@@ -46,7 +48,7 @@ impl EventGroup {
             Self::Recoveries => "Recoveries, restores",
             Self::Locks => "Locks",
             Self::KeyChanges => "Key changes",
-            Self::Erasures => "Erasures, pruning",
+            Self::Erasures => "Erasures, retention",
         }
     }
 }
@@ -63,10 +65,13 @@ pub(super) enum NotableKind {
     AdminToken,
     Erasure,
     Prune,
+    /// A change after which less is stored, or for less time.
+    Retention,
+    HoldRelease,
 }
 
 impl NotableKind {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Recovery,
         Self::Restore,
         Self::Lock,
@@ -76,6 +81,8 @@ impl NotableKind {
         Self::AdminToken,
         Self::Erasure,
         Self::Prune,
+        Self::Retention,
+        Self::HoldRelease,
     ];
 
     /// The name in JSON.
@@ -90,6 +97,8 @@ impl NotableKind {
             Self::AdminToken => "admin_token",
             Self::Erasure => "erasure",
             Self::Prune => "prune",
+            Self::Retention => "retention",
+            Self::HoldRelease => "hold_release",
         }
     }
 
@@ -100,13 +109,15 @@ impl NotableKind {
             Self::LogKey | Self::DataKey | Self::SigningKey | Self::AdminToken => {
                 EventGroup::KeyChanges
             }
-            Self::Erasure | Self::Prune => EventGroup::Erasures,
+            Self::Erasure | Self::Prune | Self::Retention | Self::HoldRelease => {
+                EventGroup::Erasures
+            }
         }
     }
 
     /// Whether it concerns every grant, so that a report on one grant has it too.
     pub(super) const fn concerns_all(self) -> bool {
-        !matches!(self, Self::Lock | Self::Erasure)
+        !matches!(self, Self::Lock | Self::Erasure | Self::HoldRelease)
     }
 }
 
@@ -220,7 +231,8 @@ fn action(fields: &Fields<'_>) -> Option<(NotableKind, String)> {
             let keys = plural(value("keys").parse().unwrap_or(0), "day key");
             (NotableKind::Erasure, format!("erased {keys} of {name}"))
         }
-        _ => return None,
+        "hold_remove" => (NotableKind::HoldRelease, format!("released the legal hold {name}")),
+        _ => (NotableKind::Retention, retention::loss(&action, fields)?),
     })
 }
 

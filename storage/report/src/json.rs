@@ -50,6 +50,9 @@ fn oversight(totals: &OversightTotals) -> String {
     json.integer("automatic_changes", totals.automatic_changes);
     json.integer("calls_approved", totals.calls.approved);
     json.integer("calls_rejected", totals.calls.rejected);
+    json.integer("calls_confirmed_by_owner", totals.confirmations);
+    json.integer("changes_by_admin_token_alone", totals.by_token.unapproved);
+    json.raw("two_person", &totals.two_person.to_json());
     json.integer("changes_approved", totals.proposals.approved);
     json.integer("changes_rejected", totals.proposals.rejected);
     json.integer("break_glass", totals.break_glass);

@@ -11,6 +11,7 @@
 mod actors;
 mod approvers;
 mod basis;
+mod control;
 mod csv;
 mod events;
 mod export;
@@ -19,6 +20,7 @@ mod json;
 mod order;
 mod partial;
 mod recheck;
+mod retention;
 mod review;
 mod row;
 mod scope;

@@ -24,7 +24,7 @@ pub(super) struct EvidenceScope {
     pub(super) note: Option<String>,
     pub(super) ambiguity: Option<AmbiguousUser>,
     from: Micros,
-    until: Micros,
+    pub(super) until: Micros,
 }
 
 impl EvidenceScope {

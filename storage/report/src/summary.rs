@@ -2,6 +2,7 @@
 //! limit, so that the summary fits on one printed page.
 
 use super::actors::{ActorNames, is_automatic};
+use super::control::{TokenChanges, TwoPersonPeriods};
 use super::events::{EventGroup, NotableEvent, NotableEvents, NotableKind, SIGNING_KEY_PREFIX};
 use super::review::LastReview;
 use super::show::{count, minute, plural, shortened};
@@ -20,7 +21,7 @@ const BREAK_GLASS_MAX: usize = 3;
 const NAME_CHARS_MAX: usize = 40;
 const REASON_CHARS_MAX: usize = 70;
 /// The most time between two records of one admin request.
-const ONE_REQUEST_US: u64 = 5_000_000;
+pub(super) const ONE_REQUEST_US: u64 = 5_000_000;
 /// The categories of changes, each with its action prefixes.
 const CHANGED: [(&str, &[&str]); 8] = [
     ("grants", &["grant_"]),
@@ -57,6 +58,12 @@ pub(super) struct OversightTotals {
     changes: [u64; CHANGED.len()],
     pub(super) calls: ReviewCounts,
     pub(super) proposals: ReviewCounts,
+    /// Calls that their grant's owner confirmed. They are not among the approvals in `calls`.
+    pub(super) confirmations: u64,
+    /// Whether the next `approval` record is an owner's confirmation.
+    is_confirming: bool,
+    pub(super) two_person: TwoPersonPeriods,
+    pub(super) by_token: TokenChanges,
     pub(super) break_glass: u64,
     pub(super) review: LastReview,
     pub(super) events: NotableEvents,
@@ -80,7 +87,25 @@ pub(super) struct ReviewCounts {
 }
 
 impl OversightTotals {
-    pub(super) fn add(&mut self, index: u64, view: &RecordView<'_>, record: &str) {
+    pub(super) fn add(
+        &mut self,
+        index: u64,
+        view: &RecordView<'_>,
+        record: &str,
+        actors: &ActorNames,
+    ) {
+        let changes_before = self.changes();
+        self.count(index, view, record);
+        if matches!(view.kind, RecordKind::Admin | RecordKind::Key) {
+            let fields = Fields::of(record);
+            let [actor, action] =
+                ["actor", "action"].map(|name| fields.text(name).map_or("", RecordText::raw));
+            let is_change = self.changes() > changes_before;
+            self.by_token.add(view.t, action, actors.type_of(actor, action), is_change);
+        }
+    }
+
+    fn count(&mut self, index: u64, view: &RecordView<'_>, record: &str) {
         if let Some(event) = NotableEvent::of(view, record) {
             let is_of_key = event.kind.group() == EventGroup::KeyChanges;
             if is_of_key && is_automatic(&event.actor, "") {
@@ -93,7 +118,9 @@ impl OversightTotals {
                 return;
             }
         }
-        if view.kind == RecordKind::Approval {
+        if view.kind == RecordKind::Approval && std::mem::take(&mut self.is_confirming) {
+            self.confirmations += 1;
+        } else if view.kind == RecordKind::Approval {
             let decision = Fields::of(record).text("decision").map(RecordText::raw);
             self.calls.approved += u64::from(decision == Some("approve"));
             self.calls.rejected += u64::from(decision != Some("approve"));
@@ -109,7 +136,8 @@ impl OversightTotals {
             self.add_break_glass(view.t, &fields);
         }
         // An owner's confirmation is counted by the `approval` record that follows it.
-        if action != "owner_confirm"
+        self.is_confirming = action == "owner_confirm";
+        if !self.is_confirming
             && (!action.starts_with("set_") || self.begins_set_change(view.t, &fields))
         {
             self.add_change(view.t, action, &fields);
@@ -192,7 +220,7 @@ impl SummaryPage {
         let mut oversight = Vec::from([
             ("Policy recheck", rechecked),
             ("Changes", changes(totals)),
-            ("Approvals", approvals(totals, is_filtered)),
+            ("Approvals", approvals(evidence)),
             ("Break-glass events", break_glass(totals, actors, is_filtered)),
         ]);
         oversight.extend(EventGroup::ALL.map(|group| (group.heading(), events(evidence, group))));
@@ -294,6 +322,7 @@ fn changes(totals: &OversightTotals) -> Vec<String> {
         0 => "No change by a user is recorded.".to_owned(),
         changes => format!("{}: {}.", plural(changes, "change"), groups.join(", ")),
     }]);
+    lines.extend(totals.by_token.line());
     if totals.automatic_changes > 0 {
         let changes = plural(totals.automatic_changes, "automatic change");
         lines.push(format!("Not counted: {changes} by the gateway, SCIM or a restore."));
@@ -301,7 +330,8 @@ fn changes(totals: &OversightTotals) -> Vec<String> {
     lines
 }
 
-fn approvals(totals: &OversightTotals, is_filtered: bool) -> Vec<String> {
+fn approvals(evidence: &Evidence) -> Vec<String> {
+    let totals = &evidence.tally.oversight;
     let line = |counts: ReviewCounts, what: &str| {
         (counts.approved + counts.rejected > 0).then(|| {
             let approvals = plural(counts.approved, "approval");
@@ -312,8 +342,15 @@ fn approvals(totals: &OversightTotals, is_filtered: bool) -> Vec<String> {
     let lines = [line(totals.calls, "calls"), line(totals.proposals, "changes")];
     let mut lines: Vec<String> = lines.into_iter().flatten().collect();
     if lines.is_empty() {
-        let what = if is_filtered { "" } else { " or change" };
+        let what = if evidence.wanted.is_filtered() { "" } else { " or change" };
         lines.push(format!("No approver's decision on a call{what} is recorded."));
+    }
+    if totals.confirmations > 0 {
+        let calls = plural(totals.confirmations, "call");
+        lines.push(format!("Users confirmed {calls} of their own, without a second person."));
+    }
+    if evidence.report.partial.is_none() {
+        lines.push(totals.two_person.line());
     }
     lines
 }
@@ -357,6 +394,7 @@ fn not_checked(evidence: &Evidence) -> Vec<&'static str> {
             evidence.recheck.is_none(),
             "Whether each decision followed the policy. `tollbook audit recheck` tests that.",
         ),
+        (evidence.recheck.is_some(), "Whether results were filtered as the policy says."),
         (true, "Calls that did not pass through the gateway."),
         (
             partial.is_some(),

@@ -212,6 +212,9 @@ impl EvidenceTotals {
     ) {
         let answers = view.kind == RecordKind::Outcome && self.end(index, record, view);
         self.actors.add(view, record);
+        if view.t < scope.until {
+            self.oversight.two_person.add(view, record, scope.is_in_time(view.t));
+        }
         match (evicted_before(view, record), view.pruned) {
             (Some(before), _) => self.earlier.evicted = self.earlier.evicted.max(before),
             (None, before) => self.earlier.deleted = self.earlier.deleted.max(before.unwrap_or(0)),
@@ -234,7 +237,7 @@ impl EvidenceTotals {
         }
         self.sum.update(record.as_bytes());
         self.rows += 1;
-        self.oversight.add(index, view, record);
+        self.oversight.add(index, view, record, &self.actors);
         if view.kind == RecordKind::Intent {
             self.intent(index, record, view);
         }

@@ -146,6 +146,54 @@ fn only_what_users_did_counts_as_a_change() {
     );
 }
 
+#[test]
+fn the_page_names_each_setting_that_loses_evidence_and_none_that_keeps_more() {
+    let retention = |before, after| [("retention_seconds", before, after)];
+    for (action, fields, text) in [
+        ("capture_set", retention("7776000", "1"), "results older than 1 second"),
+        ("capture_set", [("level", "all", "none")], "capture level from `all` to `none`"),
+        ("capture_set", [("limit_bytes", "65536", "10")], "payloads over 10 bytes"),
+        ("retention_set", retention("", "86400"), "retention of records to 1 day"),
+        ("retention_override", [("exports", "", "siem")], "had not received: siem"),
+        ("hold_remove", [("reason", "audit", "")], "released the legal hold"),
+        ("clock_accept", [("clock", "", "2099-01-01")], "jump of the clock to 2099-01-01"),
+    ] {
+        let mut log = log();
+        act(&mut log, ["anna", "capture_set", "all"], 0, &retention("1", "2"));
+        act(&mut log, ["anna", "retention_set", ""], 0, &retention("86400", ""));
+        act(&mut log, ["anna", action, "x"], 0, &fields);
+        let folder = signed("page-losses", &mut log);
+        let evidence = report(&folder, &EvidenceQuery::default());
+        assert_on_page(&evidence, &[text]);
+        assert_eq!(
+            written(&evidence, Format::Json).matches(r#""actor_type":"user","detail""#).count(),
+            1
+        );
+    }
+}
+
+#[test]
+fn the_page_says_when_two_person_approval_was_on_and_what_was_done_alone() {
+    let mut log = log();
+    act(&mut log, [TOKEN, "policy_put", "a"], 1, &[]);
+    act(&mut log, ["anna", "second_person", "everything"], 0, &[("mode", "never", "everything")]);
+    act(&mut log, [TOKEN, "change_use", "r1"], 0, &[]);
+    act(&mut log, [TOKEN, "vault_rotate", ""], 2, &[]);
+    act(&mut log, ["ben", "owner_confirm", "r2"], 0, &[("authentication", "", "fresh")]);
+    decide(&mut log, 1, "r2", "ben", "approve");
+    let folder = signed("page-control", &mut log);
+    let evidence = report(&folder, &EvidenceQuery::default());
+    assert_on_page(
+        &evidence,
+        &[
+            "made 1 of them alone.",
+            "Two-person approval: off at first; mode ",
+            "Users confirmed 1 call of their own",
+        ],
+    );
+    assert!(!written(&evidence, Format::Text).contains("Approvers gave"));
+}
+
 fn eventful() -> AuditLog {
     let mut log = log();
     for actor in ["anna", "tollbook archive"] {
@@ -189,7 +237,8 @@ fn the_page_shows_each_kind_of_event_and_says_when_there_are_more() {
     let json = written(&evidence, Format::Json);
     let counts = concat!(
         r#""counts":{"recovery":1,"restore":0,"lock":5,"log_key":0,"data_key":1,"#,
-        r#""signing_key":1,"admin_token":0,"erasure":2,"prune":1}"#
+        r#""signing_key":1,"admin_token":0,"erasure":2,"prune":1,"retention":0,"#,
+        r#""hold_release":0}"#
     );
     assert!(json.contains(counts), "{json}");
     // A recovery can lose any grant's records, but a lock can name another user.
