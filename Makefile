@@ -31,7 +31,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	outside-data check lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
-	suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
+	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
@@ -187,7 +187,15 @@ slow-disk: toolchain #suite Nodes under load must respond in time while their sy
 	$(call programs,tollbook loadtest)
 	loadtest/gateways/run slow-disk --tollbook $(PROGRAMS)/tollbook
 
-all-benchmarks: gateways #bench Without NAME: gateways, the speed curves and every microbenchmark
+stalls: toolchain #suite Three nodes must stay responsive while clients send the worst known inputs
+	$(call programs,tollbook)
+	python3 -B bench/worst-inputs/stalls.py $(PROGRAMS)/tollbook
+
+worst-inputs: toolchain #bench The costliest known input of each operator and filter; SEARCH=1 looks for worse
+	$(call programs,worst_inputs)
+	$(PROGRAMS)/worst_inputs $(if $(SEARCH),--search)
+
+all-benchmarks: gateways worst-inputs #bench Without NAME: gateways, the speed curves and every microbenchmark
 	.ci/install valgrind valgrind
 	$(call programs,tollbook loadtest decision tools parsers allocations calls recheck records \
 		learn signing audit_log)
@@ -274,8 +282,8 @@ custody: toolchain #suite The archive in MinIO under faults, and the log's key i
 	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
 
-fuzz: toolchain #suite Run each fuzz target for FUZZ_SECONDS (60)
-	bash tests/fuzz/run
+fuzz: toolchain #suite Run each fuzz target, or those in ONLY, for FUZZ_SECONDS (60)
+	bash tests/fuzz/run $(ONLY)
 
 sim: toolchain #suite Simulated clusters under faults, of SEEDS (0..600)
 	$(call programs,tollbook-sim)
@@ -312,7 +320,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads custody fuzz crashes chaos slow-disk deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads custody fuzz crashes chaos slow-disk stalls deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
