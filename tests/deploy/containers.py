@@ -102,7 +102,7 @@ class Network:
 
 @dataclass
 class Container:
-    """Always has a read-only root, no capabilities and the default seccomp profile."""
+    """Always has a read-only root and no capabilities."""
 
     name: str
     bundle: Path
@@ -114,6 +114,7 @@ class Container:
     environment: dict[str, str] = field(default_factory=dict)
     read_only: dict[str, Path] = field(default_factory=dict)
     writable: dict[str, Path] = field(default_factory=dict)
+    seccomp: dict[str, Any] = field(default_factory=default_seccomp)
     address: str = field(init=False)
     namespace: str = field(init=False)
     process: subprocess.Popen[bytes] = field(init=False)
@@ -137,7 +138,7 @@ class Container:
                 spec["mounts"].append({"destination": target, "source": str(source), "options": ["bind", access]})
         spec["linux"]["namespaces"] = [{"type": kind} for kind in ("pid", "ipc", "uts", "mount")]
         spec["linux"]["namespaces"].append({"type": "network", "path": self.namespace})
-        spec["linux"]["seccomp"] = default_seccomp()
+        spec["linux"]["seccomp"] = self.seccomp
         return spec
 
     def start(self) -> None:

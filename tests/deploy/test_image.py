@@ -28,10 +28,9 @@ def set_up_compose() -> Path:
     return Path("compose").resolve()
 
 
-def check_serves(bundle: Path) -> str:
+def check_serves(bundle: Path, network: Network) -> str:
     """Runs the image's own command, with TLS on both sides of the gateway."""
     secrets = set_up_compose() / "secrets"
-    network = Network()
     node = Container("node-1", bundle, network, writable={DATA: named_volume(bundle, "data")})
     node.environment = {
         "TOLLBOOK_LISTEN_DATA": "0.0.0.0:7300",
@@ -66,6 +65,30 @@ def check_serves(bundle: Path) -> str:
     return f"serves as user 65532 with a read-only root, healthy after {seconds:.1f} s, and keeps its data"
 
 
+def check_stdio_limits(bundle: Path, network: Network) -> str:
+    """The image has no interpreter, so the server runs on the host's Perl and its libraries."""
+    machine = os.uname().machine
+    libraries = Path(f"/usr/lib/{machine}-linux-gnu")
+    loader = next(libraries.glob("ld-linux-*")).name
+    perl = [f"/opt/lib/{loader}", "--library-path", "/opt/lib", "/opt/perl", "-I/opt/lib/perl-base", "/opt/server.pl"]
+    server = ["--stdio", "--network=none", "--read=/opt", "--home-per-user", "--", *perl]
+    shipped = json.loads((REPOSITORY / "deploy/container/seccomp-stdio.json").read_text())
+    node = Container("stdio", bundle, network, writable={DATA: named_volume(bundle, "stdio")}, seccomp=shipped)
+    node.environment = {"TOLLBOOK_LISTEN_DATA": "0.0.0.0:7300", "TOLLBOOK_STDIO_MODE": "confined"}
+    node.environment |= {"TOLLBOOK_STDIO_STRICT": "true", "TOLLBOOK_HTTP_PUBLIC_URL": "http://stdio:7300"}
+    node.environment["TOLLBOOK_HTTP_ALLOW_PLAIN_HTTP_FROM_OTHER_MACHINES"] = "true"
+    node.read_only = {
+        "/opt/lib": libraries,
+        "/opt/perl": Path("/usr/bin/perl"),
+        "/opt/server.pl": REPOSITORY / "tests/deploy/stdio-server.pl",
+    }
+    node.start()
+    wait_until("the node is healthy", node.is_healthy)
+    answer = connect(node.tollbook, *server).refund(5, address=f"{node.address}:7300")
+    assert "the token is hidden" in answer, answer
+    return "with `seccomp-stdio.json`, a stdio server runs under `strict`"
+
+
 def image() -> Results:
     archive = released("*.oci.tar")
     assert json.loads(run("skopeo", "inspect", f"oci-archive:{archive}"))["Labels"]
@@ -79,7 +102,9 @@ def image() -> Results:
     assert not list(bundle.glob("rootfs/**/bin/*sh"))
     yield f"it has {len(trusted)} CA certificates and no shell"
 
-    yield check_serves(bundle)
+    network = Network()
+    yield check_serves(bundle, network)
+    yield check_stdio_limits(bundle, network)
 
 
 def containerfile() -> Results:
@@ -98,7 +123,7 @@ def containerfile() -> Results:
     for key in ("User", "Entrypoint", "Cmd", "ExposedPorts", "Volumes", "StopSignal"):
         assert built[key] == official[key], (key, built[key], official[key])
     yield "Buildah builds it on Debian 12, with the same settings as the released image"
-    yield check_serves(unpack("oci:built:test"))
+    yield check_serves(unpack("oci:built:test"), Network())
 
 
 def service_container(project: dict[str, Any], name: str, bundle: Path, network: Network) -> Container:

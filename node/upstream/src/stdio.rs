@@ -40,6 +40,7 @@ pub use self::launch::SecretFiles;
 pub use self::legacy_sse::Events;
 pub use self::sandbox::{
     LimitExceeded, NetworkSpec, SandboxError, SandboxSpec, SandboxTask, check_landlock, sandbox,
+    sandbox_gap,
 };
 pub use self::settings::{StdioMode, StdioSettings};
 pub use self::transport::one_line;

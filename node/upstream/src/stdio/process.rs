@@ -11,7 +11,10 @@ use crate::mask::SecretMask;
 
 /// How many of the last stderr lines are retained, and the size limit for one.
 const LAST_WORDS: usize = 8;
-const WORDS_BYTES_MAX: usize = 512;
+const WORDS_BYTES_MAX: usize = 1024;
+/// A longer line is skipped. It cannot be cut while it is read, because that could cut a credential
+/// in two before it is hidden.
+const READ_LINE_BYTES_MAX: usize = 256 << 10;
 /// Replaces a credential in a server's stderr.
 const HIDDEN: &str = "***";
 
@@ -44,7 +47,7 @@ pub(super) async fn retain_last_lines(
     (mask, secrets): (Option<&SecretMask>, &[String]),
     words: &mut VecDeque<String>,
 ) {
-    let mut lines = split(stderr, WORDS_BYTES_MAX);
+    let mut lines = split(stderr, READ_LINE_BYTES_MAX);
     loop {
         match lines.next().await {
             Some(Ok(line)) => {
@@ -58,7 +61,7 @@ pub(super) async fn retain_last_lines(
                 if words.len() >= LAST_WORDS {
                     words.pop_front();
                 }
-                words.push_back(line);
+                words.push_back(shortened(line));
             }
             Some(Err(AnyDelimiterCodecError::MaxChunkLengthExceeded)) => {
                 drop(lines.next().await);
@@ -68,10 +71,34 @@ pub(super) async fn retain_last_lines(
     }
 }
 
+/// Leaves out the middle of a long line. Programs name the cause at its start or at its end.
+fn shortened(mut line: String) -> String {
+    if line.len() > WORDS_BYTES_MAX {
+        let start = line.floor_char_boundary(WORDS_BYTES_MAX / 2);
+        let end = line.ceil_char_boundary(line.len() - WORDS_BYTES_MAX / 2);
+        line.replace_range(start..end, " … ");
+    }
+    line
+}
+
 pub(super) fn split<R: AsyncRead + Unpin>(
     from: R,
     bytes: usize,
 ) -> FramedRead<R, AnyDelimiterCodec> {
     let codec = AnyDelimiterCodec::new_with_max_length(b"\n".to_vec(), b"\n".to_vec(), bytes);
     FramedRead::new(from, codec)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_line_keeps_its_ends_and_no_part_of_a_credential() {
+        let secret = "s3cret".repeat(20);
+        let line = format!("cause {}{secret}{} advice", "é".repeat(240), "é".repeat(5000));
+        let shown = last_lines(line.as_bytes(), &[secret]).await;
+        assert!(shown.starts_with("cause é") && shown.ends_with("é advice"), "{shown}");
+        assert!(shown.len() < 2 * WORDS_BYTES_MAX && !shown.contains("s3"), "{shown}");
+    }
 }

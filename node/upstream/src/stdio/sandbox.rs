@@ -11,6 +11,7 @@ mod code;
 mod files;
 mod mounts;
 mod network;
+mod scratch;
 mod supervise;
 mod syscalls;
 
@@ -18,10 +19,10 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use landlock::RulesetError;
+use landlock::{AccessFs, RulesetError};
 use rustix::process::{Pid, Resource, Rlimit, getpid, getppid, set_child_subreaper, setrlimit};
 
 pub(super) use self::files::shared_folder;
@@ -29,6 +30,8 @@ pub use self::supervise::LimitExceeded;
 pub(super) use self::supervise::descendants;
 
 use self::files::FileAccess;
+use self::scratch::ScratchSpace;
+use super::folders::TEMPORARY;
 use super::install::{InstallError, InstalledCommand};
 
 /// The most files that the server may have open.
@@ -38,6 +41,10 @@ const FILE_BYTES_MAX: u64 = 4 << 30;
 /// The supervisor receives the server's variables with this prefix. Otherwise a variable such as
 /// `LD_PRELOAD` would take effect before the sandbox does.
 pub(super) const VARIABLE_PREFIX: &str = "TOLLBOOK_SERVER_";
+const NO_RENAMES: &str = "before Linux 5.19, a sandboxed server cannot move files between \
+    directories, which `uvx` and other installers need; upgrade the kernel";
+/// Git fails if it may not read this file, which can hold credentials.
+const GIT_SETTINGS: &str = "/etc/gitconfig";
 
 /// A stdio server's command and its sandbox settings.
 #[derive(Debug, Default)]
@@ -95,6 +102,9 @@ pub enum SandboxError {
          later), or set `[stdio] mode = \"unconfined\"`"
     )]
     Kernel(#[source] RulesetError),
+    /// The server failed, on a kernel on which many do.
+    #[error("the stdio server failed; {NO_RENAMES}")]
+    OldKernel,
     /// A writable folder would expose the data directory.
     #[error(
         "`{}` contains the node's data directory or is inside it; choose another path",
@@ -113,7 +123,8 @@ pub enum SandboxError {
     /// The network namespace cannot be set up.
     #[error(
         "this system cannot limit the server's network; allow user, mount and network namespaces \
-         and netlink sockets in the service unit or the container's security profile"
+         and netlink sockets, as the systemd drop-in and the AppArmor and seccomp profiles in \
+         `share/doc/tollbook/examples` do"
     )]
     Network(#[source] io::Error),
     /// The seccomp filter cannot be installed.
@@ -148,7 +159,7 @@ struct SandboxedCommand {
 /// Runs and supervises the server until it ends. Returns whether it exited successfully.
 pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
     let node = getppid();
-    let command = server_command(spec)?;
+    let mut command = server_command(spec)?;
     set_child_subreaper(Some(getpid())).map_err(io::Error::from)?;
     for (resource, most) in
         [(Resource::Core, 0), (Resource::Nofile, FILES_MAX), (Resource::Fsize, FILE_BYTES_MAX)]
@@ -157,13 +168,14 @@ pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
         let limit = Rlimit { current: Some(most), maximum: Some(most) };
         setrlimit(resource, limit).unwrap_or_default();
     }
-    match spec.task {
+    let scratch = match spec.task {
         SandboxTask::Run => restrict(spec, &command)?,
-        SandboxTask::RunUnconfined => {}
+        SandboxTask::RunUnconfined => ScratchSpace::without_mounts(),
         SandboxTask::Check | SandboxTask::CheckHiding => {
-            return restrict(spec, &command).map(|()| true);
+            return restrict(spec, &command).map(|_| true);
         }
-    }
+    };
+    adapt_environment(spec, scratch.temporary, &mut command.environment);
     let child = Command::new(&command.executable)
         .args(&command.arguments)
         .env_clear()
@@ -173,7 +185,32 @@ pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
         child.map_err(|source| SandboxError::Command { command: command.executable, source })?;
     let child = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let child = child.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
-    Ok(supervise::supervise(child, node, (spec.memory, &spec.own))?)
+    let succeeded = supervise::supervise(child, node, (spec.memory, &spec.own))?;
+    if !succeeded && spec.task == SandboxTask::Run && sandbox_gap().is_some() {
+        return Err(SandboxError::OldKernel);
+    }
+    Ok(succeeded)
+}
+
+/// Values that the server's definition sets stay as they are.
+fn adapt_environment(
+    spec: &SandboxSpec,
+    temporary: PathBuf,
+    environment: &mut BTreeMap<OsString, OsString>,
+) {
+    let default = spec.own.join(TEMPORARY);
+    if let Some(path) = environment.get_mut(OsStr::new("TMPDIR")).filter(|path| **path == default) {
+        *path = temporary.into();
+    }
+    let has_git_settings = |folder: &PathBuf| Path::new(GIT_SETTINGS).starts_with(folder);
+    if spec.reads.as_ref().is_some_and(|reads| !reads.iter().any(has_git_settings)) {
+        environment.entry("GIT_CONFIG_NOSYSTEM".into()).or_insert_with(|| "1".into());
+    }
+}
+
+/// What ordinary servers cannot do in the sandbox of this kernel, if it has one.
+pub fn sandbox_gap() -> Option<&'static str> {
+    (files::check().is_ok() && !files::controls(AccessFs::Refer)).then_some(NO_RENAMES)
 }
 
 /// Checks that this kernel can sandbox stdio servers. Restricts nothing.
@@ -215,7 +252,7 @@ fn server_command(spec: &SandboxSpec) -> Result<SandboxedCommand, SandboxError> 
 }
 
 /// Restricts this process and its future descendants. A limit that cannot be enforced is an error.
-fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<(), SandboxError> {
+fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<ScratchSpace, SandboxError> {
     let is_limited = spec.reads.is_some() || spec.network.is_some();
     let mut writes = vec![spec.own.clone()];
     for path in &spec.writes {
@@ -239,11 +276,13 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<(), Sandbo
         }
     }
     let mut visible = Vec::new();
+    let mut scratch = ScratchSpace::without_mounts();
     match mounts::enter(&spec.private) {
         Ok(data) => {
             mounts::hide_secrets(&secrets, &writes)?;
             data.hide_except(package.iter().chain([&spec.own]))?;
             package.iter().try_for_each(|it| mounts::make_read_only(it))?;
+            scratch = ScratchSpace::mount(spec);
         }
         Err(error) if spec.network.is_some() => return Err(SandboxError::Network(error)),
         Err(error) if spec.task == SandboxTask::CheckHiding => {
@@ -259,10 +298,14 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<(), Sandbo
     if let Some(network) = &spec.network {
         network::isolate(network, &spec.private).map_err(SandboxError::Network)?;
     }
+    writes.append(&mut scratch.writes);
     let access = FileAccess { reads, package, writes, denied: visible };
     access.enforce().map_err(SandboxError::Kernel)?;
     if is_limited {
         syscalls::restrict().map_err(SandboxError::Syscalls)?;
     }
-    Ok(())
+    if !files::controls(AccessFs::Truncate) {
+        syscalls::deny_truncation().map_err(SandboxError::Syscalls)?;
+    }
+    Ok(scratch)
 }

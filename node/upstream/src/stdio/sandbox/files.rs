@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use landlock::{
-    ABI, Access as _, AccessFs, CompatLevel, Compatible as _, PathBeneath, PathFd, Ruleset,
-    RulesetAttr as _, RulesetCreatedAttr as _, RulesetError, Scope,
+    ABI, Access as _, AccessFs, BitFlags, CompatLevel, Compatible as _, PathBeneath, PathFd,
+    Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError, Scope,
 };
 
 /// The devices that every server may write to.
@@ -28,12 +28,13 @@ impl FileAccess {
     pub(super) fn enforce(self) -> Result<(), RulesetError> {
         // Request the newest restrictions. Older kernels apply those that they support.
         let newest = ABI::V6;
-        let rules = required_rules()?
-            .set_compatibility(CompatLevel::BestEffort)
-            .handle_access(AccessFs::from_all(newest))?
-            .scope(Scope::Signal)?
-            .scope(Scope::AbstractUnixSocket)?
-            .create()?;
+        let with_scopes = |scopes: BitFlags<Scope>| {
+            let rules = required_rules()?.set_compatibility(CompatLevel::BestEffort);
+            rules.handle_access(AccessFs::from_all(newest))?.scope(scopes)?.create()
+        };
+        // Some kernels of RHEL 9 report version 6, and reject its scope for signals.
+        let rules = with_scopes(Scope::Signal | Scope::AbstractUnixSocket)
+            .or_else(|_| with_scopes(Scope::AbstractUnixSocket.into()))?;
         let reads = self.reads.iter().filter_map(|it| it.canonicalize().ok());
         let reads = reads.flat_map(|path| except(path, &self.denied));
         let reads = reads.chain(self.package);
@@ -55,6 +56,11 @@ impl FileAccess {
 /// Checks that this kernel has Landlock.
 pub(super) fn check() -> Result<(), RulesetError> {
     required_rules().and_then(Ruleset::create).map(drop)
+}
+
+/// Whether this kernel's Landlock can allow or deny this kind of access.
+pub(super) fn controls(access: AccessFs) -> bool {
+    required_rules().and_then(|rules| rules.handle_access(access)).is_ok()
 }
 
 fn required_rules() -> Result<Ruleset, RulesetError> {

@@ -36,6 +36,8 @@ pub(super) fn enter(private: &Path) -> io::Result<CoveredFolder<'_>> {
     let (user, group) = (getuid(), getgid());
     if user.is_root() {
         unshare(UnshareFlags::NEWNS)?;
+    } else if is_restricted_by_apparmor() {
+        return Err(io::ErrorKind::PermissionDenied.into());
     } else {
         // The user namespace maps this user and group to themselves.
         unshare(UnshareFlags::NEWUSER | UnshareFlags::NEWNS)?;
@@ -47,6 +49,14 @@ pub(super) fn enter(private: &Path) -> io::Result<CoveredFolder<'_>> {
     let flags = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
     mount_change("/", flags)?;
     CoveredFolder::cover(private)
+}
+
+/// Ubuntu lets a program without a profile enter a user namespace, and then denies it everything
+/// there. The server would be left without its user ID.
+fn is_restricted_by_apparmor() -> bool {
+    let has = |file, value| fs::read_to_string(file).is_ok_and(|text| text.trim() == value);
+    has("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1")
+        && has("/proc/self/attr/current", "unconfined")
 }
 
 impl<'a> CoveredFolder<'a> {

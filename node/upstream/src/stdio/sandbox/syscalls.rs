@@ -1,5 +1,5 @@
 //! Removes the capabilities and system calls that no stdio server needs, and that could lead around
-//! its network or read limit.
+//! its network or read limit. On older kernels, it also closes a gap of Landlock for every server.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -90,13 +90,47 @@ pub(super) fn restrict() -> io::Result<()> {
         inheritable: CapabilitySet::empty(),
     };
     set_capabilities(None, none)?;
-    for filter in [denied().map_err(io::Error::other)?, missing()] {
-        apply_filter(&filter).map_err(io::Error::other)?;
-    }
-    Ok(())
+    apply(&[denied().map_err(io::Error::other)?, missing(MISSING)])
 }
 
-/// This filter also kills a process that uses the calls of another architecture.
+/// Denies every way to truncate a file without opening it for writing, which Landlock does check.
+/// Before Linux 6.2, a server could otherwise empty any file of the node's user.
+pub(super) fn deny_truncation() -> io::Result<()> {
+    // The flags of `openat2` are behind a pointer, where a filter cannot read them.
+    let unseen = [libc::SYS_openat2, libc::SYS_io_uring_setup];
+    apply(&[truncations().map_err(io::Error::other)?, missing(unseen)])
+}
+
+fn apply(filters: &[Vec<sock_filter>]) -> io::Result<()> {
+    filters.iter().try_for_each(|filter| apply_filter(filter).map_err(io::Error::other))
+}
+
+fn truncations() -> Result<Vec<sock_filter>, BackendError> {
+    let number = |value: libc::c_int| u64::from(value.unsigned_abs());
+    let without_writing = |flags_index| {
+        // The access mode 3 asks for neither reading nor writing.
+        let rules = [libc::O_RDONLY, libc::O_ACCMODE].map(|mode| {
+            let mask = MaskedEq(number(libc::O_ACCMODE | libc::O_TRUNC));
+            let flags = number(mode | libc::O_TRUNC);
+            SeccompRule::new(vec![SeccompCondition::new(
+                flags_index,
+                SeccompCmpArgLen::Dword,
+                mask,
+                flags,
+            )?])
+        });
+        rules.into_iter().collect::<Result<Vec<_>, _>>()
+    };
+    let rules = BTreeMap::from([
+        (libc::SYS_truncate, Vec::new()),
+        #[cfg(target_arch = "x86_64")]
+        (libc::SYS_open, without_writing(1)?),
+        (libc::SYS_openat, without_writing(2)?),
+        (libc::SYS_open_by_handle_at, without_writing(2)?),
+    ]);
+    refusing(rules)
+}
+
 fn denied() -> Result<Vec<sock_filter>, BackendError> {
     let number = |value: libc::c_int| u64::from(value.unsigned_abs());
     let argument = |index, operator: SeccompCmpOp, value| {
@@ -119,16 +153,22 @@ fn denied() -> Result<Vec<sock_filter>, BackendError> {
     rules.insert(libc::SYS_clone, namespaces.into_iter().collect::<Result<_, _>>()?);
     let typing = TERMINAL_INPUT.map(|request| when(1, Eq, request));
     rules.insert(libc::SYS_ioctl, typing.into_iter().collect::<Result<_, _>>()?);
+    refusing(rules)
+}
 
+/// The filter also kills a process that uses the calls of another architecture.
+fn refusing(
+    rules: BTreeMap<libc::c_long, Vec<SeccompRule>>,
+) -> Result<Vec<sock_filter>, BackendError> {
     let refuse = SeccompAction::Errno(libc::EPERM.unsigned_abs());
     let architecture = std::env::consts::ARCH.try_into()?;
     SeccompFilter::new(rules, SeccompAction::Allow, refuse, architecture)?.try_into()
 }
 
 /// Written by hand, because the compiler has no rule for a range of calls.
-fn missing() -> Vec<sock_filter> {
+fn missing(calls: [libc::c_long; 2]) -> Vec<sock_filter> {
     let step = |code, jt, k| sock_filter { code, jt, jf: 0, k };
-    let [first, second] = MISSING.map(|call| u32::try_from(call).unwrap_or(FIRST_UNKNOWN));
+    let [first, second] = calls.map(|call| u32::try_from(call).unwrap_or(FIRST_UNKNOWN));
     vec![
         // Load the call's number, and jump to the last step if it is at least or equal to `k`.
         step(0x20, 0, 0),
