@@ -21,6 +21,8 @@ const FLAGS = {
   unused: "Unused",
   ownerless: "No owner",
   suspended: "Suspended",
+  not_provisioned: "Not in SCIM",
+  scim_refused: "SCIM write refused",
   not_revoked: "Not revoked",
 };
 
@@ -61,7 +63,11 @@ const COLUMNS = [
   [
     "Owner",
     ({ owner, issuer }) => owner ?? issuer,
-    ({ owner, issuer }) => [foreign(owner), issuer && box("faint", "Issuer ", foreign(issuer))],
+    ({ owner, issuer, members }) => [
+      foreign(owner),
+      issuer && box("faint", "Issuer ", foreign(issuer)),
+      members && box("faint", foreign(members.join(", "))),
+    ],
   ],
   ["Server", ({ server }) => server],
   ["Policy or role", ({ policy, role }) => policy ?? role],

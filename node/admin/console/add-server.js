@@ -1,7 +1,7 @@
 // The guided flow for a new server: connect it, choose its policy, and connect a client.
 
 import { action, filters, leave } from "./actions.js";
-import { api, ifMissing, may, path } from "./api.js";
+import { api, ifMissing, may, Pending, path } from "./api.js";
 import {
   address,
   checkbox,
@@ -55,7 +55,13 @@ function connection() {
     fields: [nameField, serverFields()],
     words: (values) => serverWords(values, added),
     run: async (values) => {
-      added = await saveServer(values, added);
+      try {
+        added = await saveServer(values, added);
+      } catch (error) {
+        // A pending credential has its own instructions, because the server is not saved yet.
+        if (!(error instanceof Pending) || error.isPreparation) throw error;
+        return pendingServer(values.name, error.change.request);
+      }
       const { name, tools, warnings = [] } = added;
       nameField.querySelector("input")?.setAttribute("readonly", "");
       if (added.hooks) return leave("Hooks server added.", "add-server", { name });
@@ -82,6 +88,16 @@ function connection() {
   form.className = "narrow";
   return section("Connect the server", form);
 }
+
+/** @type {(name: string, request: string) => Child} */
+const pendingServer = (name, request) =>
+  notice(
+    "unsure",
+    link("The server is pending approval.", "approvals", { id: request }),
+    " Once it is approved, ",
+    link("choose its policy", "add-server", { name }),
+    ".",
+  );
 
 /** @type {(query: View["query"]) => Promise<Child>} */
 async function policyStep({ name, read_only }) {

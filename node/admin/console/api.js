@@ -17,6 +17,9 @@ export class Refusal extends Error {
 
 /** The change waits for two-person approval. A new token or link is shown only now. */
 export class Pending extends Error {
+  /** Whether the change only prepares the one that the user asked for. */
+  isPreparation = false;
+
   /** @param {Api["PendingChange"]} change */
   constructor(change) {
     super(`${change.detail[0].toUpperCase()}${change.detail.slice(1)}.`);

@@ -3,7 +3,7 @@
 import { copyable, flags, shownOnce } from "./actions.js";
 import { api, path } from "./api.js";
 import { clientConfiguration } from "./clients.js";
-import { field, line } from "./dom.js";
+import { field, line, prose } from "./dom.js";
 import { later, notice } from "./layout.js";
 
 /** @type {(...more: Child[]) => Child} */
@@ -37,8 +37,10 @@ export async function issueGrant(values) {
     return notice("allow", `Grant ${made.name} created. Add a rule for it under Settings.`);
   return [
     notice("allow", `Grant ${made.name} created.`),
+    made.warnings?.map((one) => notice("unsure", prose(one))),
     made.hooks &&
       !made.owner &&
+      !made.warnings &&
       notice("unsure", "It has no user, so it shares no data labels with an MCP grant."),
     made.link
       ? [

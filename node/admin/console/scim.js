@@ -10,7 +10,7 @@ import { dataTable } from "./table.js";
 export async function scimCard(me) {
   /** @type {Api["ScimStatus"]} */
   const status = await api("scim");
-  const { enabled, groups } = status;
+  const { enabled, groups, refused = [], not_provisioned = [] } = status;
   const buttons = [enabled && [tokenButton(), disableButton(status)], editButton(status)];
   return card(
     "SCIM provisioning",
@@ -38,6 +38,23 @@ export async function scimCard(me) {
           ],
         ],
         "No group is mapped, so users keep the groups from their sign-in.",
+      ),
+    refused.length > 0 &&
+      dataTable(
+        refused,
+        [
+          ["Refused write", (write) => write.request],
+          ["User or group", (write) => write.name, (write) => foreign(write.name)],
+          ["Reason", (write) => write.reason, (write) => foreign(write.reason)],
+          ["Time", (write) => write.time],
+        ],
+        "",
+      ),
+    not_provisioned.length > 0 &&
+      dataTable(
+        not_provisioned,
+        [["Has access, and is not provisioned", (user) => user, (user) => foreign(user)]],
+        "",
       ),
   );
 }

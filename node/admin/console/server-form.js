@@ -146,6 +146,7 @@ async function storeSecret(server, value) {
     await api(path("credentials", name), { method: "PUT", body: { value } }).catch((error) => {
       if (error instanceof Pending) {
         stored = { server, value, reference };
+        error.isPreparation = true;
         error.message = `Storing the credential needs approval, and the server is not saved yet. Once it is approved, submit this form again, or enter Authorization:${reference} under Other headers.`;
       }
       throw error;

@@ -129,6 +129,9 @@ pub struct GrantMade {
     /// The URL that serves all of its servers.
     #[serde(default)]
     pub address: String,
+    /// What may not work as intended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A request to rotate a grant's token.

@@ -36,7 +36,7 @@ pub struct IssuerConfig {
     /// The private networks from which keys may be fetched, such as `10.0.0.0/8`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<String>,
-    /// The longest time from `iat` to `exp`, at most `24h`. The default is `1h`.
+    /// The longest time from `iat` to `exp`, at most `25h`. The default is `1h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_lifetime: Option<String>,
     /// The first rule that matches gives the grant. A JWT that matches none is rejected.

@@ -25,6 +25,9 @@ pub struct ReviewRow {
     pub name: String,
     /// The user, or for a rule the groups and users that it names.
     pub owner: Option<String>,
+    /// For a rule that gives a role: the users whom it matched at their last sign-in.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<String>,
     /// The trusted issuer whose JWTs use the grant.
     pub issuer: Option<String>,
     /// The server, or the servers to which an approver is limited.
@@ -37,7 +40,7 @@ pub struct ReviewRow {
     pub last_used: String,
     /// The access is known to have had no call since this time.
     pub idle_since: Option<String>,
-    /// `unused`, `ownerless`, `suspended` and `not_revoked`.
+    /// `unused`, `ownerless`, `suspended`, `not_provisioned`, `scim_refused` and `not_revoked`.
     pub flags: Vec<String>,
     /// The latest decision. A `keep` is shown only while the terms are unchanged.
     pub last_decision: Option<PastDecision>,

@@ -35,6 +35,26 @@ pub struct ScimStatus {
     pub provisioned_groups: usize,
     /// The mapped groups.
     pub groups: Vec<ScimMappedGroup>,
+    /// The provider's refused writes of the last 30 days, newest first. A later successful write
+    /// for the same user or group removes one.
+    #[serde(default)]
+    pub refused: Vec<ScimRefusedWrite>,
+    /// The users with an active grant or role whom the provider has not sent, and cannot suspend.
+    #[serde(default)]
+    pub not_provisioned: Vec<String>,
+}
+
+/// A request of the provider that got an error. A deactivation or removal in it applied anyway.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ScimRefusedWrite {
+    /// When it arrived.
+    pub time: String,
+    /// The method and the endpoint, such as `PATCH /Users`.
+    pub request: String,
+    /// The name of the user or group; empty if it is not known.
+    pub name: String,
+    /// The status and the error that the provider got.
+    pub reason: String,
 }
 
 /// A group that counts in rules.

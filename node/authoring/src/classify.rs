@@ -23,6 +23,7 @@ use self::arguments::ToolArguments;
 pub(crate) use self::destinations::{ArgumentRole, Destinations, is_recipient};
 use self::vocabulary as known;
 pub(crate) use self::words::SplitWords;
+use crate::labels::{PRIVATE, SENSITIVE, UNTRUSTED};
 use crate::tools::DescribedTool;
 
 /// What a tool can do. Every tool has either `read` or `write`.
@@ -92,6 +93,13 @@ impl ClassifiedTool {
     #[must_use]
     pub fn is(&self, class: ToolClass) -> bool {
         self.classes.contains(&class)
+    }
+
+    /// The data labels of its results.
+    pub(crate) fn labels(&self) -> impl Iterator<Item = &'static str> {
+        let all =
+            [(PRIVATE, self.private), (UNTRUSTED, self.untrusted), (SENSITIVE, self.sensitive)];
+        all.into_iter().filter_map(|(label, applies)| applies.then_some(label))
     }
 
     /// Adds a class. If the tool already has it, the first reason is retained.

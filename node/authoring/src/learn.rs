@@ -20,7 +20,7 @@ use tollbook_policy::json::{Kind, Value};
 use self::argument::{LearningBudget, SeenArgument};
 use self::rates::PeakRates;
 use self::rules::LearnedRuleOptions;
-use crate::classify::{ToolClass, classify};
+use crate::classify::{ClassifiedTool, ToolClass, classify};
 use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
 use crate::library::rule::ASK_WITHIN;
 use crate::sets::GeneratedSets;
@@ -219,9 +219,14 @@ impl Learner {
     }
 
     fn entry(&self, name: &str, tool: &SeenTool, margin_percent: u32) -> (JsonValue, LearnedTool) {
-        let options =
-            LearnedRuleOptions { margin_percent, asks: self.asks, sends: self.sends(name, tool) };
+        let classified = self.classified(name, tool);
+        let sends = classified.is(ToolClass::Send) || classified.is(ToolClass::Money);
+        let options = LearnedRuleOptions { margin_percent, asks: self.asks, sends };
         let (mut entry, arguments) = rules::of(&tool.arguments, tool.names.as_ref(), options);
+        // The policies of the user's other servers test these labels.
+        for label in classified.labels() {
+            push(&mut entry, "labels", label.into());
+        }
         let widened = |peak: u64| peak + (peak * u64::from(margin_percent)).div_ceil(100);
         let limits = self.rates.peaks(tool.number).map(|peaks| peaks.map(widened));
         for (window, max) in ["minute", "day"].into_iter().zip(limits.into_iter().flatten()) {
@@ -237,14 +242,17 @@ impl Learner {
         (entry, learned)
     }
 
-    /// Whether the tool sends data or money, going by its definition and by the names in its calls.
-    fn sends(&self, name: &str, tool: &SeenTool) -> bool {
+    /// What the tool does, going by its definition and by the names in its calls.
+    fn classified(&self, name: &str, tool: &SeenTool) -> ClassifiedTool {
         let names = tool.names.iter().flatten();
         let properties = Map::from_iter(names.map(|it| (it.clone(), json!({}))));
         let seen =
             DescribedTool::new(json!({"name": name, "inputSchema": {"properties": properties}}));
-        let mut all = seen.iter().chain(self.definitions.get(name)).map(classify);
-        all.any(|it| it.is(ToolClass::Send) || it.is(ToolClass::Money))
+        let mut merged = ClassifiedTool::default();
+        for described in seen.iter().chain(self.definitions.get(name)) {
+            merged.merge(&classify(described));
+        }
+        merged
     }
 }
 

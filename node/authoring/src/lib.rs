@@ -5,6 +5,7 @@
 pub mod cedar;
 pub mod classify;
 mod document;
+mod labels;
 pub mod learn;
 pub mod library;
 pub mod recommend;

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send};
 use crate::classify::{ClassifiedTool, Destinations, classify};
 use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
-use crate::library::rule::{ASK_WITHIN, PRIVATE, SENSITIVE, UNTRUSTED};
+use crate::library::rule::ASK_WITHIN;
 use crate::library::{AgentPolicy, KnownTool, LibraryEntry, LibraryMatch};
 use crate::sets::GeneratedSets;
 use crate::tools::DescribedTool;
@@ -299,12 +299,8 @@ fn rules_of(shown: &mut RecommendedTool, extra: &[Value]) -> Value {
     push(&mut entry, "limits", limit);
     let article = if window == "hour" { "an" } else { "a" };
     shown.limit = Some(format!("{max} {article} {window}"));
-    for (label, applies) in
-        [(PRIVATE, tool.private), (UNTRUSTED, tool.untrusted), (SENSITIVE, tool.sensitive)]
-    {
-        if applies {
-            push(&mut entry, "labels", label.into());
-        }
+    for label in tool.labels() {
+        push(&mut entry, "labels", label.into());
     }
     if !extra.is_empty() {
         shown.why += "; its arguments are checked";

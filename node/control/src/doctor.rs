@@ -5,6 +5,8 @@ mod cluster;
 mod disk;
 mod expiry;
 mod files;
+mod policies;
+mod scim;
 mod servers;
 mod users;
 
@@ -60,7 +62,9 @@ async fn check_log_key(probe: &NodeStatusProbe) -> Option<Diagnosis> {
 pub async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<Diagnosis> {
     let reports = probe.ask_all().await;
     let mut found = quick(probe, &reports);
-    found.extend(probe.gateway.replica.read(users::check));
+    for check in [users::check, scim::check, policies::check] {
+        found.extend(probe.gateway.replica.read(check));
+    }
     found.extend(expiry::check(&probe.gateway));
     let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();
     let reloader = Arc::clone(reloader);

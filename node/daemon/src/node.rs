@@ -45,7 +45,7 @@ use tollbook_control::software;
 use tollbook_control::vault::{self, Vault};
 use tollbook_control::version;
 use tollbook_gate::gateway::Gateway;
-use tollbook_gate::listen::{self, ConnectionThread, SsoEndpoint};
+use tollbook_gate::listen::{self, CallThreads, SsoEndpoint};
 use tollbook_gate::sessions::session::SessionKey;
 use tollbook_gate::token::TokenClass;
 use tollbook_gate::{maintenance, session_routing};
@@ -107,7 +107,7 @@ pub struct ServingNode {
     /// The UDP address for peers.
     pub peer: SocketAddr,
     background: TaskTracker,
-    _lane: ConnectionThread,
+    _call_threads: CallThreads,
     _lock: Lock,
 }
 
@@ -170,15 +170,16 @@ impl ServingNode {
         let kept = (&identity, &vault, sso);
         let arguments = LegacyArgumentStore::new(Arc::clone(&identity));
         let keys = (door, session_key, &certificates);
-        let (gateway, broker, receivers) = gateway(&cluster, kept, &stamps, keys, own_ports);
+        let threads = CallThreads::start().map_err(NodeError::Threads)?;
+        let (gateway, broker, receivers) =
+            gateway(&cluster, kept, &stamps, keys, own_ports, &threads);
         let reloader = Reloader::new(identity, gateway, certificates, data_at);
         let node = Node::new((cluster, vault), reloader, asks, signed, (arguments, receivers));
         let (node, background) = (Arc::new(node), TaskTracker::new());
         let (listeners, service) = node.listeners(data, sso_listener, &broker, &start)?;
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
-        let consensus = (&*node.cluster, &start);
-        let lane = take_calls(&node.gateway, listeners, consensus, &background)?;
+        take_calls(&node.gateway, listeners, (&node.cluster, &start), &background, &threads)?;
         let capture = CaptureSetup::new(&node.vault, &node.gateway, &node.identity.config);
         node.look_after(&stamps, &background);
         watchers::raise_version(&node.gateway).await;
@@ -192,7 +193,7 @@ impl ServingNode {
             admin: admin_at,
             peer: peer_at,
             background,
-            _lane: lane,
+            _call_threads: threads,
             _lock: lock,
         })
     }

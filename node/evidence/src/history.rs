@@ -83,6 +83,13 @@ pub(crate) enum ObjectKind {
     Tool,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct VersionRise {
+    t: u64,
+    from: u16,
+    to: u16,
+}
+
 /// An object that exists.
 #[derive(Debug)]
 pub(crate) struct ObjectFields {
@@ -172,6 +179,8 @@ pub struct History {
     baseline: BaselineProgress,
     /// The index at which the cluster was upgraded to version 14; `None` if no record says so.
     upgraded_at: Option<u64>,
+    /// Each rise of the cluster version, in order.
+    versions: Vec<VersionRise>,
     is_partial: bool,
     bytes: usize,
 }
@@ -283,6 +292,11 @@ impl History {
         if change.action == "version" && change.fields.iter().any(rises) {
             self.upgraded_at = Some(change.index);
         }
+        if change.action == "version" {
+            let from = change.fields.first().and_then(|field| field.before.parse().ok());
+            let to = u16::try_from(change.revision).unwrap_or(u16::MAX);
+            self.versions.push(VersionRise { t: change.t, from: from.unwrap_or(0), to });
+        }
         let kind = match change.object {
             "grant" => ObjectKind::Grant,
             "lock" => ObjectKind::Lock,
@@ -376,6 +390,12 @@ impl History {
     /// Whether the record at this index was written before the cluster reached version 14.
     pub(crate) fn is_before_upgrade(&self, index: u64) -> bool {
         self.upgraded_at.is_some_and(|upgrade| index < upgrade)
+    }
+
+    /// The cluster version at a time. `None` if the records do not show it.
+    pub(crate) fn cluster_version(&self, t: u64) -> Option<u16> {
+        let next = self.versions.iter().find(|rise| t < rise.t);
+        next.map(|rise| rise.from).or_else(|| Some(self.versions.last()?.to))
     }
 
     fn steps(&self, kind: ObjectKind, key: &str) -> &[ObjectStep] {

@@ -1,6 +1,5 @@
 //! Sends batches of events to a receiver, and reports which of them the receiver has confirmed.
 
-mod cookies;
 mod file;
 mod splunk;
 mod syslog;

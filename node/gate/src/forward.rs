@@ -332,6 +332,7 @@ fn seal(
     let session = Session {
         upstream_id: head.session.unwrap_or_default(),
         protocol: protocol.unwrap_or_default(),
+        cookies: head.cookies,
         owner: grant.is_served_here().then_some(gateway.sessions.node),
     };
     if session.owner.is_some() {

@@ -110,6 +110,8 @@ pub struct GatewayParts {
     pub clock: Clock,
     /// The tasks that a shutdown waits for.
     pub tasks: TaskTracker,
+    /// The runtime for calls that would delay others on the consensus thread.
+    pub call_threads: Handle,
     /// The log ID, if clients are told their calls' positions in the audit log.
     pub told: Option<Arc<str>>,
     /// The public URL of the SSO listener, at which users confirm their agents' calls.
@@ -152,10 +154,10 @@ pub(crate) struct CallSlots {
 }
 
 impl CallSlots {
-    fn new(limits: &Limits, deadlines: SharedDeadlines) -> Self {
+    fn new(limits: &Limits, deadlines: SharedDeadlines, elsewhere: Handle) -> Self {
         Self {
             capacity: Capacity::new(limits),
-            elsewhere: Handle::current(),
+            elsewhere,
             answers: Arc::new(Semaphore::new(SERVER_ANSWERS)),
             passed_on: Arc::new(Semaphore::new(PASSED_ON)),
             cancellations: Semaphore::new(CANCELLATIONS),
@@ -198,6 +200,7 @@ impl Gateway {
             deadlines,
             clock,
             tasks,
+            call_threads,
             told,
             sso_url,
             sealer,
@@ -225,7 +228,7 @@ impl Gateway {
 
             readers: Readers::new(&limits),
             metrics: Metrics::new(traces),
-            places: CallSlots::new(&limits, deadlines),
+            places: CallSlots::new(&limits, deadlines, call_threads),
             replica,
             members,
             health,

@@ -18,6 +18,7 @@ use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels}
 
 use crate::answer::refusal::RequesterInfo;
 use crate::known::learn::TrustedResponse;
+use crate::limits::INLINE_COST_MAX;
 
 /// A larger message is inspected on another thread, because consensus shares this one.
 const INLINE_BYTES_MAX: usize = 16 << 10;
@@ -101,8 +102,10 @@ impl Inspector {
         message: &Bytes,
         limit: Option<u64>,
     ) -> (Delivery, Option<LabelsInsertionPoint>) {
-        let examined = if message.len() <= INLINE_BYTES_MAX {
-            let inspection = self.policy.inspection(self.tool.as_deref());
+        let inspection = self.policy.inspection(self.tool.as_deref());
+        let is_cheap =
+            message.len() <= INLINE_BYTES_MAX && inspection.cost(message.len()) <= INLINE_COST_MAX;
+        let examined = if is_cheap {
             Ok(READER.with_borrow_mut(|reader| inspection.examine_in(message, reader)))
         } else {
             let (policy, tool) = (Arc::clone(&self.policy), self.tool.clone());

@@ -35,6 +35,20 @@ pub struct VerifiedJwt {
     pub claims: Arc<Claims>,
 }
 
+/// Why a JWT is rejected, and whose it is if its issuer has signed it.
+#[derive(Clone, Debug)]
+pub struct JwtRejection {
+    pub fault: JwtFault,
+    /// The issuer's name, and the subject.
+    pub(crate) caller: Option<(String, String)>,
+}
+
+impl From<JwtFault> for JwtRejection {
+    fn from(fault: JwtFault) -> Self {
+        Self { fault, caller: None }
+    }
+}
+
 /// Verifies the JWTs of all trusted issuers on one node.
 pub struct IssuerVerifier {
     replica: Replica,
@@ -67,8 +81,12 @@ impl IssuerVerifier {
     /// Verifies a JWT of an issuer with this use: its type, audience, signature, times and rule.
     /// Does not detect a replay, and does not check the grant's expiry or binding. Waits for the
     /// issuer's keys if the token's key is unknown.
-    pub async fn verify(&self, token: &[u8], usage: IssuerUse) -> Result<VerifiedJwt, JwtFault> {
-        let jwt = UnverifiedJwt::parse(token)?;
+    pub async fn verify(
+        &self,
+        token: &[u8],
+        usage: IssuerUse,
+    ) -> Result<VerifiedJwt, JwtRejection> {
+        let jwt = UnverifiedJwt::of_issuer(token)?;
         jwt.check_type(usage)?;
         let issuer = self.replica.read(|state| issuer_of(state, &jwt, usage))?;
         let settings = &issuer.settings;
@@ -79,6 +97,29 @@ impl IssuerVerifier {
             let keys = self.keys_of(&issuer);
             keys.check_signature(&jwt, &*self.fetcher).await?;
         }
+        let subject = jwt.text("sub").map(str::to_owned);
+        self.check_claims(jwt, &issuer).map_err(|fault| {
+            let name = &issuer.name;
+            // A workload's subject goes into the audit log.
+            if usage != IssuerUse::Workload {
+                tracing::warn!(
+                    issuer = name,
+                    subject,
+                    reason = fault.reason(),
+                    "a correctly signed JWT was rejected"
+                );
+            }
+            JwtRejection { fault, caller: subject.map(|subject| (name.clone(), subject)) }
+        })
+    }
+
+    fn check_claims(
+        &self,
+        jwt: UnverifiedJwt<'_>,
+        issuer: &TrustedIssuer,
+    ) -> Result<VerifiedJwt, JwtFault> {
+        let settings = &issuer.settings;
+        let usage = settings.usage;
         let now = self.replica.now().max(self.replica.read(State::now));
         let until = jwt.check_times(settings, now)?;
         let subject = jwt.text("sub").filter(|subject| !subject.is_empty());
@@ -120,7 +161,7 @@ impl IssuerVerifier {
     }
 
     /// Verifies a workload's bearer token, and remembers the result.
-    pub async fn verify_bearer(&self, token: &[u8]) -> Result<Arc<VerifiedJwt>, JwtFault> {
+    pub async fn verify_bearer(&self, token: &[u8]) -> Result<Arc<VerifiedJwt>, JwtRejection> {
         let verified = Arc::new(self.verify(token, IssuerUse::Workload).await?);
         let now = self.replica.now();
         let mut all = self.verified.write();
@@ -190,7 +231,8 @@ fn issuer_of(
     jwt: &UnverifiedJwt<'_>,
     usage: IssuerUse,
 ) -> Result<Arc<TrustedIssuer>, JwtFault> {
-    let named = jwt.text("iss").ok_or(JwtFault::Issuer)?;
+    let named = if usage == IssuerUse::Workload { jwt.issuer() } else { jwt.text("iss") };
+    let named = named.ok_or(JwtFault::Issuer)?;
     let issuers = state.issuers();
     let mut issuers = issuers
         .filter(|one| one.settings.usage == usage && one.settings.issuer == named)

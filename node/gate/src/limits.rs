@@ -4,6 +4,7 @@
 
 mod bodies;
 mod capacity;
+mod costly;
 mod resources;
 mod shares;
 
@@ -14,6 +15,7 @@ use arc_swap::ArcSwap;
 
 pub use self::bodies::BodyMemory;
 pub use self::capacity::Capacity;
+pub(crate) use self::costly::{CostlyWork, INLINE_COST_MAX};
 use self::resources::NodeResources;
 pub use self::shares::{Party, Share};
 

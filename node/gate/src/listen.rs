@@ -14,7 +14,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioTimer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 
@@ -33,7 +32,7 @@ use self::detach::carry;
 use self::shutdown::ShutdownSocket;
 use self::socket::{ConnectionFacts, WatchedStream};
 pub use self::sso::{ALL_SERVERS, ProofCheck, Routes, SsoEndpoint};
-pub use self::worker::ConnectionThread;
+pub use self::worker::CallThreads;
 use crate::answer::hook;
 use crate::answer::refusal::{self, Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{AnswerBody, Reply, ResponseSender};
@@ -71,18 +70,9 @@ pub async fn bind(address: &str) -> std::io::Result<TcpListener> {
 /// The body size above which a call does not run on the thread of its connection.
 const SHORT_BODY_BYTES: u64 = 16 << 10;
 
-/// How connections are distributed over threads. The [`ConnectionThread`] has the lowest cost per
-/// call, but with more connections the other cores do better, if there are any.
-#[derive(Debug)]
-pub struct ConnectionPlacement {
-    /// How many connections stay on that thread.
-    pub stay: usize,
-    /// The runtime for all other connections.
-    pub elsewhere: Handle,
-}
-
 /// Accepts connections until the node stops. Each connection is a task of the node. `sso` is set
-/// for the SSO listener.
+/// for the SSO listener. The first `staying` connections are served on the caller's thread, which
+/// has the lowest cost per call, and the others on the [`CallThreads`].
 ///
 /// Boxed, because an `async fn` is compiled in the crate that polls it. That would compile the
 /// whole pipeline again, in a crate that is optimised for size.
@@ -90,16 +80,16 @@ pub struct ConnectionPlacement {
 pub fn run(
     gateway: Arc<Gateway>,
     listener: std::net::TcpListener,
-    spread: ConnectionPlacement,
+    staying: usize,
     sso: Option<Arc<SsoEndpoint>>,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(accept_until_stopped(gateway, listener, spread, sso))
+    Box::pin(accept_until_stopped(gateway, listener, staying, sso))
 }
 
 async fn accept_until_stopped(
     gateway: Arc<Gateway>,
     listener: std::net::TcpListener,
-    spread: ConnectionPlacement,
+    staying: usize,
     sso: Option<Arc<SsoEndpoint>>,
 ) {
     let listener = match TcpListener::from_std(listener) {
@@ -107,8 +97,8 @@ async fn accept_until_stopped(
         Err(error) => return gateway.health.fail(&error),
     };
     let free = Arc::new(Semaphore::new(gateway.limits.connections));
-    let stay = Arc::new(Semaphore::new(spread.stay));
-    let places = ConnectionSlots { free, stay, elsewhere: spread.elsewhere, sso };
+    let stay = Arc::new(Semaphore::new(staying));
+    let places = ConnectionSlots { free, stay, sso };
     let stopping = &gateway.health.stopping;
     while let Some((stream, peer)) = stopping.run_until_cancelled(next_connection(&listener)).await
     {
@@ -132,7 +122,6 @@ struct ConnectionSlots {
     free: Arc<Semaphore>,
     /// Slots for connections on this thread.
     stay: Arc<Semaphore>,
-    elsewhere: Handle,
     sso: Option<Arc<SsoEndpoint>>,
 }
 
@@ -163,7 +152,7 @@ impl ConnectionSlots {
             }
             drop(place);
         };
-        gateway.tasks.spawn_on(served, &self.elsewhere);
+        gateway.tasks.spawn_on(served, &gateway.places.elsewhere);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Applies locks to what admission does not see: unrecorded requests, streams, calls in flight and
 //! stdio processes. The state machine decides on new calls.
 
+use smol_str::SmolStr;
 use tokio::sync::watch;
 
 use tollbook_raft::Replica;
@@ -30,7 +31,16 @@ impl Grant {
         replica.read(State::has_locks)
             && calls
                 .iter()
-                .any(|call| self.is_locked(replica, call.tool().as_ref().map(|tool| &*tool.name)))
+                .any(|call| self.is_locked(replica, self.locked_tool(replica, call).as_deref()))
+    }
+
+    /// The tool whose lock stops a request: the one that it calls, or that started its task.
+    /// A locked tool's task can still be cancelled.
+    pub(crate) fn locked_tool(&self, replica: &Replica, call: &Call) -> Option<SmolStr> {
+        call.tool().map(|tool| SmolStr::new(tool.name)).or_else(|| {
+            let task = call.task().filter(|_| call.method() != "tasks/cancel")?;
+            replica.read(|state| state.tool_of_task(self.id, task).map(SmolStr::new))
+        })
     }
 
     /// Whether a lock stops this grant's requests, or its calls of `tool`.

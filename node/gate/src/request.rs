@@ -23,6 +23,7 @@ use crate::forward::{self, opens_notices, reopen};
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
+use crate::issuers::JwtRejection;
 use crate::limits::Share;
 use crate::read::{self, Received, RejectedMessage};
 use crate::record::ledger::{AdmissionError, Admitted, Reserved};
@@ -93,7 +94,9 @@ async fn authenticate(
 ) -> Result<Grant, Refusal> {
     let mut verified = None;
     if let Some(jwt) = grants::bearer_jwt(inbound) {
-        let rejected = |fault| Refusal::Unauthenticated(Unauthenticated::Jwt(fault));
+        let rejected = |JwtRejection { fault, caller }| {
+            Refusal::Unauthenticated(Unauthenticated::Jwt(fault, caller.map(Box::new)))
+        };
         verified = Some(match gateway.issuers.cached(jwt) {
             Some(cached) => cached,
             None => Box::pin(gateway.issuers.verify_bearer(jwt)).await.map_err(rejected)?,
@@ -180,7 +183,8 @@ async fn admit(
     // Evaluate again if the grant, policy or server has changed meanwhile.
     for _ in 0..gateway.limits.decisions {
         let grant = grants::refresh(&gateway.replica, grant)?;
-        let mut decided = gateway.policies.decide(&grant, calls).await?;
+        let left = admit_by.left(gateway.clock.moment());
+        let mut decided = gateway.policies.decide(&grant, calls, left).await?;
         if decided.allows_all() && !grant.upstream.is_hooks() {
             // Waiting for a token to be renewed does not count against the deadline.
             admit_by = admit_by.after(forward::credentials_for(gateway, &grant, calls).await?);

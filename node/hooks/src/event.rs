@@ -7,10 +7,11 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-use tollbook_policy::json::{self, Json, Kind, ParseError, ProfileLimits, Value};
+use tollbook_policy::json::{
+    self, Json, Kind, ParseError, ProfileLimits, Value, without_lone_surrogates,
+};
 
 use crate::client::HookClient;
-use crate::repair::without_lone_surrogates;
 use crate::tools::{BuiltInCall, ToolUse};
 use crate::{MAX_MESSAGE_BYTES, paths};
 

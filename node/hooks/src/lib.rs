@@ -6,7 +6,6 @@
 mod client;
 mod event;
 mod paths;
-mod repair;
 mod tools;
 
 use std::time::Duration;

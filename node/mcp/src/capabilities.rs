@@ -6,6 +6,12 @@ use serde_json::{Value, json};
 const APPS: &str = "io.modelcontextprotocol/ui";
 const TASKS: &str = "io.modelcontextprotocol/tasks";
 
+/// Whether a server may declare this extension through the gateway. MCP's other extensions need
+/// methods that no policy can allow. Of a vendor's extension, that cannot be known.
+pub(crate) fn can_pass(extension: &str) -> bool {
+    matches!(extension, APPS | TASKS) || !extension.starts_with("io.modelcontextprotocol/")
+}
+
 /// A set of capabilities. There are few such sets, so clients with equal ones can share a list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientCapabilities(u8);

@@ -429,6 +429,13 @@ impl<'m> RawFields<'m> {
         members.filter_map(move |(name, value)| alike(name).then_some(*value))
     }
 
+    /// Serializes the object with only these fields. `None` if that would be all of them.
+    pub(crate) fn only(&self, is_kept: impl Fn(&str) -> bool) -> Option<String> {
+        let kept = self.0.iter().filter(|(name, _)| is_kept(name));
+        let kept = Vec::from_iter(kept.map(|(name, value)| format!("{}:{value}", quoted(name))));
+        (kept.len() < self.0.len()).then(|| format!("{{{}}}", kept.join(",")))
+    }
+
     /// Serializes the object with `key` set to `value`, replacing any field of that name.
     pub(crate) fn with(&self, key: &str, value: &str) -> String {
         let others = self.0.iter().filter(|(name, _)| name != key);

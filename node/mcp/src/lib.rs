@@ -42,7 +42,7 @@ pub use crate::id::Id;
 pub use crate::limits::MessageLimits;
 pub use crate::malformed::{INVALID_REQUEST, Malformed, MalformedKind, PARSE_ERROR, RejectedBody};
 pub use crate::message::{ArgumentKeys, Message, MessageHead, Reader, ToolCall, is_traceparent};
-pub use crate::meta::{with_changing_tools, with_meta, with_notice};
+pub use crate::meta::{with_changing_tools, with_meta, with_notice, without_blocked_extensions};
 pub use crate::params::ParamHeaders;
 pub use crate::parse::Parser;
 pub use crate::peek_id::RequestIdScanner;

@@ -1,5 +1,6 @@
 //! Adds the gateway's own fields to a server's result.
 
+use crate::capabilities::can_pass;
 use crate::fold::{ENVELOPE, RESULT};
 use crate::inspect::RawFields;
 use crate::reply::quoted;
@@ -70,5 +71,17 @@ pub fn with_changing_tools(response: &[u8]) -> Option<Vec<u8>> {
     }
     let capabilities = capabilities.with("tools", &tools.with("listChanged", "true"));
     let result = result.with("capabilities", &capabilities);
+    Some(envelope.with("result", &result).into_bytes())
+}
+
+/// Removes the extensions that cannot pass the gateway from the response to `initialize` or
+/// `server/discover`. Returns `None` if it declares none of them.
+pub fn without_blocked_extensions(response: &[u8]) -> Option<Vec<u8>> {
+    let text = str::from_utf8(response).ok()?;
+    let envelope = RawFields::read(text, ENVELOPE).ok()?;
+    let result = RawFields::read(envelope.get("result")?, RESULT).ok()?;
+    let capabilities = RawFields::read(result.get("capabilities")?, &["extensions"]).ok()?;
+    let extensions = RawFields::read(capabilities.get("extensions")?, &[]).ok()?.only(can_pass)?;
+    let result = result.with("capabilities", &capabilities.with("extensions", &extensions));
     Some(envelope.with("result", &result).into_bytes())
 }

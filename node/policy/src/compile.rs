@@ -7,11 +7,13 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
+use core::time::Duration;
 
 use jiff::tz::TimeZone;
 
 use crate::audit::{AuditFields, AuditLevel, AuditSection, Capture, CaptureRule};
 use crate::auto_lock::AutoLock;
+use crate::cost::PlanCost;
 use crate::finding::{Finding, push_token};
 use crate::json::Value;
 use crate::known::{SetDefinition, ValueKind};
@@ -41,10 +43,19 @@ pub struct Policy {
     warnings: Vec<Finding>,
     /// The policy's text, retained only if [`Self::controls_tools`].
     source: Option<Box<str>>,
-    inspects_named_tools: bool,
+    pub(crate) needs: PolicyNeeds,
     learned_kinds: BTreeSet<ValueKind>,
     language: LanguageVersion,
     pub(crate) time_zone: Option<TimeZone>,
+}
+
+/// What the policy's rules need from a gateway, computed once because every call asks.
+#[derive(Debug)]
+pub(crate) struct PolicyNeeds {
+    /// The results of single tools, and not only those of `*`.
+    named_results: bool,
+    /// The caller or the time.
+    pub(crate) inputs: bool,
 }
 
 /// A part of the policy that can deny a call. A denial refers to it by row index.
@@ -96,6 +107,7 @@ pub(crate) struct Plan {
     pub(crate) labels: Vec<String>,
     pub(crate) wrap: Option<bool>,
     pub(crate) remember: Vec<TrustedField>,
+    pub(crate) cost: PlanCost,
 }
 
 impl Plan {
@@ -253,9 +265,16 @@ impl Policy {
         self.source.as_deref()
     }
 
+    /// A pessimistic estimate of the time that evaluating arguments of this size takes. It only
+    /// tells a gateway where to evaluate them, and never affects a decision.
+    pub fn call_cost(&self, tool: &str, bytes: usize) -> Duration {
+        let plans = self.plan(tool).into_iter().chain([&self.star]);
+        plans.map(|plan| plan.cost.of_call(bytes)).sum()
+    }
+
     /// Whether a tool has `results` or `labels` of its own.
     pub fn inspects_named_tools(&self) -> bool {
-        self.inspects_named_tools
+        self.needs.named_results
     }
 
     /// Whether a call of this tool must fit its schema.
@@ -266,6 +285,11 @@ impl Policy {
     /// Whether any rule requires approval.
     pub fn asks(&self) -> bool {
         self.plans().flat_map(|plan| &plan.deferred).any(|rule| rule.ask.is_some())
+    }
+
+    /// Whether a rule depends on the labelled data that the user has read.
+    pub fn tests_labels(&self) -> bool {
+        self.plans().flat_map(|plan| &plan.deferred).any(|rule| !rule.seen.is_empty())
     }
 
     /// The labels of all tools.
@@ -332,12 +356,18 @@ pub(crate) fn compile(
         }
     }
     plans.sort_unstable_by(|(one, _), (two, _)| by_length(one, two));
+    let has_input_rules = time_zone.is_some()
+        || (plans.iter().map(|(_, plan)| plan).chain([&star]).flat_map(Plan::conditions))
+            .any(|condition| condition.input_test().is_some());
     Policy {
         default,
         source: controls_tools.then(|| text.into()),
         language,
         time_zone,
-        inspects_named_tools: plans.iter().any(|(_, plan)| plan.inspects()),
+        needs: PolicyNeeds {
+            named_results: plans.iter().any(|(_, plan)| plan.inspects()),
+            inputs: has_input_rules,
+        },
         learned_kinds: plans
             .iter()
             .flat_map(|(_, plan)| &plan.remember)
@@ -410,7 +440,9 @@ impl RowTables {
             rule.name = format!("{shown}/results/{index}");
         }
 
+        let rules = require.iter().chain(&deny_if).chain(&deferred);
         Plan {
+            cost: PlanCost::of(rules.flat_map(|rule| &rule.conditions), schema.is_some(), &results),
             deny,
             only,
             require,

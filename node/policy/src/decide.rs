@@ -11,7 +11,7 @@ use regex_automata::util::lazy::Lazy;
 
 use crate::compile::{LimitPlan, OnlyPlan, Plan, Policy, RulePlan};
 use crate::constant::has_only_exact_numbers;
-use crate::inputs::CallInputs;
+use crate::inputs::{CallInputs, ConditionEdition};
 use crate::json::{Json, Kind, ProfileLimits, Value, parse};
 use crate::known::ValueTest;
 use crate::methods::MethodDecision;
@@ -454,6 +454,9 @@ pub(crate) fn evaluate(test: &Predicate, found: Found<'_>, inputs: &CallInputs) 
         // Records do not tell absent arguments from empty ones, so both must decide alike.
         (Predicate::Parsed(test), Found::Absent) if test.is_on_root => Truth::Indeterminate,
         (_, Found::Absent) => Truth::False,
+        (Predicate::Parsed(test), Found::Value(value)) => {
+            test.holds(value, inputs.edition).map_or(Truth::Indeterminate, Truth::from)
+        }
         (_, Found::Value(value)) => {
             evaluate_value(test, value).map_or(Truth::Indeterminate, Truth::from)
         }
@@ -489,7 +492,7 @@ pub(crate) fn evaluate_value(test: &Predicate, value: Value<'_>) -> Option<bool>
             let text = value.as_str()?;
             (text.len() <= limits::URL_OR_PATH_BYTES).then(|| directories.have(&text))
         }
-        Predicate::Parsed(test) => test.holds(value),
+        Predicate::Parsed(test) => test.holds(value, ConditionEdition::default()),
         Predicate::Has(detector) => Some(detector.is_in(value)),
         Predicate::Seen(_) | Predicate::NotKnown(_) => Some(true),
         Predicate::Exists(_) | Predicate::Input(_) => None,

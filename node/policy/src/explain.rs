@@ -221,11 +221,16 @@ fn objection_of(
         ));
     }
     let Some(steps) = steps_in_element(rule, condition) else {
-        return first_objection(test, Found::Value(or_empty(arguments)), &condition.path.steps);
+        return first_objection(
+            test,
+            Found::Value(or_empty(arguments)),
+            &condition.path.steps,
+            inputs,
+        );
     };
     let mut first = None;
     matching_elements(rule, arguments, inputs, &mut |element, _| {
-        first = first.take().or_else(|| first_objection(test, element, steps));
+        first = first.take().or_else(|| first_objection(test, element, steps, inputs));
     });
     first
 }
@@ -235,11 +240,12 @@ pub(crate) fn first_objection(
     test: &ParsedTest,
     from: Found<'_>,
     steps: &[PathStep],
+    inputs: &CallInputs,
 ) -> Option<String> {
     let mut first = None;
     _ = for_each(from, steps, &mut |end| {
         if let PathEnd::At(Found::Value(value)) = end
-            && let Err(objection) = test.check(value)
+            && let Err(objection) = test.check(value, inputs.edition)
         {
             first = Some(escaped(&objection.message));
             return ControlFlow::Break(());

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::compile::Policy;
 use crate::inputs::{CallInputs, CallerClaims, LocalTime};
 use crate::json::{Kind, Value};
-use crate::model::{Condition, Input, LanguageVersion};
+use crate::model::{Condition, Input};
 
 /// The inputs that the rules of one tool read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct NeededInputs<'p> {
 impl Policy {
     /// Whether any rule reads the caller or the time.
     pub fn reads_inputs(&self) -> bool {
-        self.language() >= LanguageVersion::Inputs
+        self.needs.inputs
     }
 
     /// Whether any rule reads a claim.

@@ -24,6 +24,27 @@ pub struct CallInputs {
     pub groups: Option<Vec<String>>,
     pub claims: Option<CallerClaims>,
     pub time: Option<LocalTime>,
+    /// Depends on the cluster's version at the time of the call.
+    pub edition: ConditionEdition,
+}
+
+/// The meaning of `sql` and `shell` conditions. A correction makes a new edition, because audits
+/// repeat old decisions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ConditionEdition {
+    /// Up to release 1.0.0.
+    First,
+    #[default]
+    Second,
+}
+
+impl ConditionEdition {
+    /// The first cluster version that evaluates by the second edition.
+    pub const SECOND_FROM: u16 = 28;
+
+    pub const fn of_cluster_version(version: u16) -> Self {
+        if version < Self::SECOND_FROM { Self::First } else { Self::Second }
+    }
 }
 
 /// Claims about the caller, as a JSON object.
@@ -77,5 +98,18 @@ impl CallerClaims {
 
 impl CallInputs {
     /// No input is known.
-    pub const UNKNOWN: &'static Self = &Self { name: None, groups: None, claims: None, time: None };
+    pub const UNKNOWN: &'static Self = Self::unknown(ConditionEdition::Second);
+
+    /// Nothing is known about the caller or the time.
+    pub const fn unknown(edition: ConditionEdition) -> &'static Self {
+        const fn only(edition: ConditionEdition) -> CallInputs {
+            CallInputs { name: None, groups: None, claims: None, time: None, edition }
+        }
+        static FIRST: CallInputs = only(ConditionEdition::First);
+        static SECOND: CallInputs = only(ConditionEdition::Second);
+        match edition {
+            ConditionEdition::First => &FIRST,
+            ConditionEdition::Second => &SECOND,
+        }
+    }
 }

@@ -45,6 +45,8 @@ pub enum LanguageVersion {
     ParsedConditions,
     /// `time_zone`, `value_from`, and paths that begin with `user` or `time`.
     Inputs,
+    /// The language of release 1.1.0: `<modifies-cwd>` in a `shell` condition.
+    Release1_1,
 }
 
 /// The whole document.

@@ -7,6 +7,7 @@ use alloc::string::String;
 
 use self::shell::ShellCondition;
 use self::sql::SqlCondition;
+use crate::inputs::ConditionEdition;
 use crate::json::{Kind, Value};
 use crate::path::{Found, PathStep, read_step};
 
@@ -38,18 +39,22 @@ pub(crate) struct ParsedTest {
 }
 
 impl ParsedTest {
-    pub(crate) fn check(&self, value: Value<'_>) -> Result<(), Objection> {
+    pub(crate) fn check(
+        &self,
+        value: Value<'_>,
+        edition: ConditionEdition,
+    ) -> Result<(), Objection> {
         match &self.language {
-            ParsedLanguage::Shell(condition) => condition.check(value),
-            ParsedLanguage::Sql(condition) => condition.check(value),
+            ParsedLanguage::Shell(condition) => condition.check(value, edition),
+            ParsedLanguage::Sql(condition) => condition.check(value, edition),
         }
     }
 
     /// `None` means indeterminate. Not inlined, so that the other operators do not pay for it.
     #[cold]
     #[inline(never)]
-    pub(crate) fn holds(&self, value: Value<'_>) -> Option<bool> {
-        match self.check(value) {
+    pub(crate) fn holds(&self, value: Value<'_>, edition: ConditionEdition) -> Option<bool> {
+        match self.check(value, edition) {
             Ok(()) => Some(!self.is_negated),
             Err(objection) if !objection.is_indeterminate => Some(self.is_negated),
             Err(_) => (self.asks && self.has_one_text(value)).then_some(true),

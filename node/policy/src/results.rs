@@ -9,6 +9,7 @@ mod texts;
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 pub use self::labels::{LABELS_KEY, LabelsInsertionPoint, write_labels};
 pub use self::reader::ResultReader;
@@ -90,6 +91,11 @@ impl<'p> Inspection<'p> {
             if let Find::Size(most) = rule.find { Some(most) } else { None }
         };
         rules.filter_map(size).min()
+    }
+
+    /// Like [`Policy::call_cost`], for filtering a message of this size.
+    pub fn cost(self, bytes: usize) -> Duration {
+        self.plans().map(|plan| plan.cost.of_result(bytes)).sum()
     }
 
     fn plans(self) -> impl Iterator<Item = &'p Plan> {

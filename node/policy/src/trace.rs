@@ -483,7 +483,9 @@ fn look<'p, 'd>(
         }
     });
     let objection = match (condition.parsed(), reading.seen) {
-        (Some(test), TracedValue::Value(value)) => first_objection(test, Found::Value(value), &[]),
+        (Some(test), TracedValue::Value(value)) => {
+            first_objection(test, Found::Value(value), &[], inputs)
+        }
         _ => None,
     };
     TracedCondition {

@@ -12,7 +12,7 @@ const QUOTED_CHARS_MAX: usize = 80;
 pub(crate) struct ScimError {
     pub(crate) status: StatusCode,
     scim_type: Option<&'static str>,
-    detail: String,
+    pub(crate) detail: String,
 }
 
 pub(crate) type ScimResult<T> = Result<T, ScimError>;

@@ -50,7 +50,11 @@ fn apply(change: &mut ScimGroupChange, operation: &PatchOperation<'_>) -> ScimRe
     Ok(())
 }
 
-fn change_members(change: &mut ScimGroupChange, operation: &PatchOperation<'_>) -> ScimResult<()> {
+/// A member that is not an ID is an error, after the others have been added to the change.
+pub(crate) fn change_members(
+    change: &mut ScimGroupChange,
+    operation: &PatchOperation<'_>,
+) -> ScimResult<()> {
     let adds = operation.verb != PatchVerb::Remove;
     if operation.path.sub.is_some() || (adds && operation.filter.is_some()) {
         let detail = "a member cannot be edited; remove it and add another";
@@ -67,14 +71,15 @@ fn change_members(change: &mut ScimGroupChange, operation: &PatchOperation<'_>) 
         change.replaces_members = true;
         change.members.clear();
     }
+    let mut result = Ok(());
     for text in named {
         match ScimId::parse(text) {
             Some(id) => drop(change.members.insert(id, adds)),
-            None if adds => return Err(unknown_member(text)),
+            None if adds => result = result.and_then(|()| Err(unknown_member(text))),
             None => {}
         }
     }
-    Ok(())
+    result
 }
 
 fn selected(filter: &ScimFilter) -> ScimResult<Vec<&str>> {

@@ -7,6 +7,7 @@ mod filter;
 mod groups;
 mod patch;
 mod query;
+mod removals;
 mod schema;
 mod service;
 mod users;

@@ -37,15 +37,8 @@ pub(crate) fn operations(
     let given = field(request, "Operations")?.as_array();
     let mut all = Vec::new();
     for operation in given.filter(|it| !it.is_empty()).ok_or_else(shape)? {
-        let operation = operation.as_object().ok_or_else(shape)?;
-        let verb = verb(field(operation, "op")?)?;
-        let has_value = operation.keys().any(|it| it.eq_ignore_ascii_case("value"));
-        if verb != PatchVerb::Remove && !has_value {
-            return Err(ScimError::value("`add` and `replace` need a `value`"));
-        }
-        let (path, value) = (field(operation, "path")?, field(operation, "value")?);
-        for (path, value) in targets(kind, verb, path, value)? {
-            all.extend(on_attribute(kind, verb, path, value)?);
+        for part in parts(kind, operation.as_object().ok_or_else(shape)?)? {
+            all.push(part?);
         }
         if all.len() > OPERATIONS_MAX {
             let detail = format!("a request has at most {OPERATIONS_MAX} operations");
@@ -53,6 +46,21 @@ pub(crate) fn operations(
         }
     }
     Ok(all)
+}
+
+/// One operation of the request, for each stored attribute that it changes.
+pub(crate) fn parts(
+    kind: ScimResourceKind,
+    operation: &ScimObject,
+) -> ScimResult<Vec<ScimResult<PatchOperation<'_>>>> {
+    let verb = verb(field(operation, "op")?)?;
+    let has_value = operation.keys().any(|it| it.eq_ignore_ascii_case("value"));
+    if verb != PatchVerb::Remove && !has_value {
+        return Err(ScimError::value("`add` and `replace` need a `value`"));
+    }
+    let targets = targets(kind, verb, field(operation, "path")?, field(operation, "value")?)?;
+    let parts = targets.into_iter().map(|(path, value)| on_attribute(kind, verb, path, value));
+    Ok(parts.filter_map(Result::transpose).collect())
 }
 
 fn verb(op: &Value) -> ScimResult<PatchVerb> {

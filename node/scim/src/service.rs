@@ -1,6 +1,9 @@
 //! Authenticates and routes requests. Each one first catches up with the leader, so it sees every
-//! acknowledged change, and then commits at most one command.
+//! acknowledged change, and then commits one command. A refused write may commit two.
 
+mod refused;
+
+use std::borrow::Cow;
 use std::error::Error;
 use std::sync::Arc;
 
@@ -107,7 +110,12 @@ impl ScimService {
         })?;
         self.probe.catch_up().await?;
         self.authenticate(&head.headers)?;
-        self.route(head, &body.to_bytes()).await
+        let body = body.to_bytes();
+        let response = self.route(head, &body).await;
+        if let Err(error) = &response {
+            Box::pin(self.after_refusal(head, &body, error)).await?;
+        }
+        response
     }
 
     fn authenticate(&self, headers: &HeaderMap) -> ScimResult<()> {
@@ -126,8 +134,7 @@ impl ScimService {
     }
 
     async fn route(&self, head: &Parts, body: &[u8]) -> ScimResult<Response<Bytes>> {
-        let path = head.uri.path().strip_prefix(BASE_PATH).unwrap_or_default();
-        let path = percent_decode_str(path).decode_utf8_lossy();
+        let path = path_of(head);
         let path = Vec::from_iter(path.split('/').filter(|it| !it.is_empty()));
         let method = head.method.as_str();
         if let Some(document) = discovery::document(&self.reader.url, &path) {
@@ -335,6 +342,11 @@ impl<'a> ScimRequest<'a> {
         };
         Ok(Self { method, query: ScimQuery::parse(&parameters)?, body })
     }
+}
+
+fn path_of(head: &Parts) -> Cow<'_, str> {
+    let path = head.uri.path().strip_prefix(BASE_PATH).unwrap_or_default();
+    percent_decode_str(path).decode_utf8_lossy()
 }
 
 fn respond(status: StatusCode, document: Option<&Value>) -> Response<Bytes> {

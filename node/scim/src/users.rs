@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use tollbook_state::command::ScimProfile;
+use tollbook_state::limits::SCIM_USER_BYTES;
 
 use crate::error::{ScimError, ScimResult};
 use crate::patch::{PatchOperation, PatchVerb};
@@ -23,6 +24,15 @@ pub(crate) fn profile(given: &ScimObject, old: Option<&ScimProfile>) -> ScimResu
         is_active: is_active.unwrap_or_else(|| old.is_none_or(|old| old.is_active)),
         attributes: Value::Object(stored).to_string(),
     })
+}
+
+pub(crate) fn deactivated(old: &ScimProfile) -> ScimProfile {
+    let mut user = attributes(old);
+    user.insert("active".to_owned(), false.into());
+    // A profile at its size limit may have no room for the attribute.
+    let text = Value::Object(user).to_string();
+    let attributes = if text.len() <= SCIM_USER_BYTES { text } else { old.attributes.clone() };
+    ScimProfile { is_active: false, attributes, ..old.clone() }
 }
 
 pub(crate) fn attributes(profile: &ScimProfile) -> ScimObject {

@@ -19,6 +19,8 @@ pub(crate) struct ArgumentBinding<'a> {
     pub(crate) empty_paths: Option<&'a ArgumentSlot>,
     /// How many subcommands matched.
     pub(crate) subcommands: usize,
+    /// Whether a word after the program was taken by a placeholder before a subcommand.
+    pub(crate) has_placeholder_in_head: bool,
     pub(crate) short_flags: usize,
 }
 
@@ -30,6 +32,7 @@ impl<'a> ArgumentBinding<'a> {
             values: Vec::new(),
             empty_paths: None,
             subcommands: 0,
+            has_placeholder_in_head: false,
             short_flags: 0,
         }
     }
@@ -48,6 +51,7 @@ impl<'a> ArgumentBinding<'a> {
             } else if matches!(slot.kind, SlotKind::OneOf(_)) {
                 return Err(self.mismatch("is not an allowed command"));
             } else {
+                self.has_placeholder_in_head |= self.subcommands > 0;
                 self.values.push((slot, word));
             }
         }

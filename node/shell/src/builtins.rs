@@ -1,6 +1,7 @@
 //! Commands that are indeterminate whatever the rule says, because they evaluate their arguments,
 //! change how later commands are read, or take further commands from a terminal.
 
+use crate::edition::ShellEdition;
 use crate::objection::{ShellResult, unknown};
 use crate::syntax::is_reserved;
 use crate::word::{ShellWord, joined};
@@ -42,6 +43,8 @@ const OPAQUE: [&str; 33] = [
     "zstyle",
 ];
 const SHELLS: [&str; 9] = ["ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh"];
+/// zsh evaluates their argument as arithmetic, which runs the command in `path[$(command)]`.
+const TAKE_ARITHMETIC: [&str; 6] = ["break", "bye", "continue", "exit", "logout", "return"];
 
 pub(crate) fn is_opaque(executable: &str) -> bool {
     // Shells read `a+=b` as an assignment, `%1` as a job, and zsh reads `{a}` as a group.
@@ -52,7 +55,7 @@ pub(crate) fn is_opaque(executable: &str) -> bool {
 }
 
 /// Checks a command, and returns its program.
-pub(crate) fn check<'a>(words: &[ShellWord<'a>]) -> ShellResult<&'a str> {
+pub(crate) fn check<'a>(words: &[ShellWord<'a>], edition: ShellEdition) -> ShellResult<&'a str> {
     let Some((executable, arguments)) = words.split_first() else {
         return Err(unknown("", "is not a command"));
     };
@@ -65,9 +68,28 @@ pub(crate) fn check<'a>(words: &[ShellWord<'a>]) -> ShellResult<&'a str> {
         }
         "printf" if printf_evaluates(arguments) => "could assign a variable",
         "test" | "[" if may_test_variable(arguments) => "could evaluate an argument",
+        _ if edition == ShellEdition::First => return Ok(executable),
+        "jobs" if may_have_flag(arguments, 'x') => "could run a command",
+        "wait" if may_have_flag(arguments, 'p') => "could assign a variable",
+        "complete" if may_have_flag(arguments, 'C') => "could run a command",
+        _ if TAKE_ARITHMETIC.contains(&executable) && !arguments.iter().all(is_number) => {
+            "could evaluate an argument"
+        }
         _ => return Ok(executable),
     };
     Err(unknown(&joined(words), reason))
+}
+
+fn is_number(word: &ShellWord<'_>) -> bool {
+    matches!(word.source, "$?" | "$!")
+        || (word.is_literal() && word.text.bytes().all(|it| it.is_ascii_digit() || it == b'-'))
+}
+
+fn may_have_flag(arguments: &[ShellWord<'_>], letter: char) -> bool {
+    arguments.iter().any(|word| match word.is_literal() {
+        true => word.text.starts_with('-') && word.text.contains(letter),
+        false => !is_number(word),
+    })
 }
 
 /// Whether a shell may read commands from its input.

@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 use alloc::format;
 
 use crate::binding::ArgumentBinding;
-use crate::objection::{ShellResult, forbidden, over_limit, quoted, unknown};
+use crate::objection::{ShellObjection, ShellResult, forbidden, over_limit, quoted, unknown};
 use crate::paths::WorkingDirectories;
 use crate::rule::{PathAccess, ShellCheck};
 use crate::synopsis::{ArgumentSlot, SlotKind, Synopsis};
@@ -30,9 +30,10 @@ impl ShellCheck<'_> {
         if call.depth > limits::DEPTH {
             return Err(over_limit(limits::DEPTH, "levels of nesting"));
         }
-        let executable = builtins::check(call.words)?;
+        let executable = builtins::check(call.words, self.edition)?;
         let bytes: usize = call.words.iter().map(|word| word.text.len()).sum();
         let mut closest = (None, forbidden(executable, "is not an allowed program"));
+        let mut clearest = (None, closest.1.message.clone());
         self.spend(self.rule.commands.len())?;
         for synopsis in &self.rule.commands {
             let Some((_, slot)) = synopsis.head.first() else {
@@ -52,13 +53,20 @@ impl ShellCheck<'_> {
             let Err((stage, objection)) = result else {
                 return Ok(());
             };
-            let progress =
-                Some((binding.subcommands, stage, call.words.len() - binding.rest.len()));
+            let words_read = call.words.len() - binding.rest.len();
+            // A placeholder takes any word. So `git <text> --help` reads further into
+            // `git push -u` than `git status` does, although `push` is what the rule lacks.
+            let has_skipped = stage == 0 && binding.has_placeholder_in_head;
+            let clarity = Some((binding.subcommands, stage, !has_skipped, words_read));
+            if clarity > clearest.0 {
+                clearest = (clarity, objection.message.clone());
+            }
+            let progress = Some((binding.subcommands, stage, words_read));
             if progress > closest.0 {
                 closest = (progress, objection);
             }
         }
-        Err(closest.1)
+        Err(ShellObjection { message: clearest.1, ..closest.1 })
     }
 
     fn values(
@@ -84,6 +92,17 @@ impl ShellCheck<'_> {
         }
         if let Some(slot) = binding.empty_paths {
             self.value(slot, ShellWord::of("."), &directories, depth)?;
+        }
+        if synopsis.modifies_cwd {
+            self.path(ShellWord::of("."), PathAccess::Write, &directories).map_err(
+                |objection| {
+                    let reason = "changes a directory that may not be written";
+                    ShellObjection {
+                        message: format!("{} {reason}", quoted(&joined(call.words))),
+                        ..objection
+                    }
+                },
+            )?;
         }
         if let Some(slot) = &synopsis.stdin {
             let missing = || unknown(&joined(call.words), "reads input that cannot be seen");

@@ -5,7 +5,7 @@
 //! simple command with the directories in which it may run, `binding` matches its arguments to a
 //! [`Synopsis`], and `paths` checks the paths among them.
 //!
-//! Audits repeat old decisions, so no verdict may change in a later release. The corpus in
+//! Audits repeat old decisions, so no verdict of a [`ShellEdition`] may change. The corpus in
 //! `node/policy/tests/corpus/shell.txt` records them.
 #![no_std]
 
@@ -13,6 +13,7 @@ extern crate alloc;
 
 mod binding;
 mod builtins;
+mod edition;
 mod invocation;
 pub mod limits;
 mod names;
@@ -24,6 +25,7 @@ mod syntax;
 mod walk;
 mod word;
 
+pub use self::edition::ShellEdition;
 pub use self::names::NameList;
 pub use self::objection::ShellObjection;
 pub use self::rule::{PathAccess, ShellMatchers, ShellRule, ShellStart};

@@ -14,3 +14,7 @@ pub const DIRECTORIES: usize = 32;
 pub const PATH_BYTES: usize = 4_096;
 /// The work of matching. A step is about one byte read, or one comparison with a listed entry.
 pub const STEPS: usize = 2 << 20;
+/// From the second edition on, a short line has fewer steps: these, and some for each of its bytes.
+pub const BASE_STEPS: usize = 256 << 10;
+/// See [`BASE_STEPS`].
+pub const STEPS_PER_BYTE: usize = 1 << 10;

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::edition::ShellEdition;
 use crate::limits;
 use crate::names::SegmentShape;
 use crate::objection::{ShellResult, forbidden, over_limit, quoted, unknown};
@@ -95,6 +96,13 @@ impl ShellCheck<'_> {
         let relative = self.in_workspace(&path);
         let names = segments(relative.as_ref().unwrap_or(&path)).map(SegmentShape::exact);
         self.names(word, access, &names.chain(wild).collect::<Vec<_>>())?;
+        // Git reads `HEAD:.env` as that file in a revision, and `scp` as one on a host.
+        if let Some((_, inner)) = word.text.rsplit_once(':')
+            && self.edition > ShellEdition::First
+        {
+            let shape = if word.is_literal() { SegmentShape::exact } else { SegmentShape::glob };
+            self.names(word, access, &Vec::from_iter(segments(inner).map(shape)))?;
+        }
         Ok(path)
     }
 

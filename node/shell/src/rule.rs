@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::Cell;
 
-use crate::limits;
+use crate::edition::ShellEdition;
 use crate::names::NameList;
 use crate::objection::{ShellResult, over_limit};
 use crate::synopsis::Synopsis;
@@ -52,17 +52,19 @@ pub struct ShellStart<'a> {
 /// One check of a command line.
 pub(crate) struct ShellCheck<'a> {
     pub(crate) rule: &'a ShellRule,
+    pub(crate) edition: ShellEdition,
     pub(crate) matchers: &'a dyn ShellMatchers,
     pub(crate) workspace: Option<&'a str>,
     pub(crate) tokens: Cell<usize>,
     pub(crate) steps: Cell<usize>,
+    pub(crate) steps_max: usize,
 }
 
 impl ShellCheck<'_> {
     pub(crate) fn spend(&self, steps: usize) -> ShellResult {
         self.steps.set(self.steps.get().saturating_add(steps));
-        match self.steps.get() > limits::STEPS {
-            true => Err(over_limit(limits::STEPS, "steps")),
+        match self.steps.get() > self.steps_max {
+            true => Err(over_limit(self.steps_max, "steps")),
             false => Ok(()),
         }
     }

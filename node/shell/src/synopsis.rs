@@ -18,7 +18,11 @@ pub struct Synopsis {
     pub(crate) flags: FlagList,
     pub(crate) operands: Vec<ArgumentSlot>,
     pub(crate) stdin: Option<ArgumentSlot>,
+    pub(crate) modifies_cwd: bool,
 }
+
+/// Marks a command that changes its working directory's content without naming it.
+const MODIFIES_CWD: &str = "<modifies-cwd>";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ArgumentSlot {
@@ -71,6 +75,10 @@ impl Synopsis {
         executable.check_as_executable()?;
         synopsis.head.push((FlagList::default(), executable));
         while let Some(word) = words.next() {
+            if word == MODIFIES_CWD {
+                synopsis.modifies_cwd = true;
+                continue;
+            }
             if let Some(mut flag) = word.strip_prefix('[') {
                 synopsis.extend_head()?;
                 while !flag.ends_with(']') {
@@ -95,6 +103,11 @@ impl Synopsis {
         }
         synopsis.check_operands()?;
         Ok(synopsis)
+    }
+
+    /// Whether the command may run only in a directory that may be written.
+    pub const fn modifies_cwd(&self) -> bool {
+        self.modifies_cwd
     }
 
     /// Gives the operands so far fixed positions, because a subcommand or flags follow them.

@@ -6,6 +6,7 @@ use core::cell::Cell;
 
 use brush_parser::ast;
 
+use crate::edition::ShellEdition;
 use crate::invocation::ExecutableCall;
 use crate::limits;
 use crate::objection::{ShellObjection, ShellResult, over_limit, unknown};
@@ -20,12 +21,21 @@ pub fn check(
     start: ShellStart<'_>,
     rule: &ShellRule,
     matchers: &dyn ShellMatchers,
+    edition: ShellEdition,
 ) -> Result<(), ShellObjection> {
     if [start.cwd, start.workspace].iter().flatten().any(|path| path.len() > limits::PATH_BYTES) {
         return Err(over_limit(limits::PATH_BYTES, "bytes in a path"));
     }
+    let in_proportion = command.len().saturating_mul(limits::STEPS_PER_BYTE);
     let check = ShellCheck {
         rule,
+        edition,
+        steps_max: match edition {
+            ShellEdition::First => limits::STEPS,
+            ShellEdition::Second => {
+                limits::STEPS.min(in_proportion.saturating_add(limits::BASE_STEPS))
+            }
+        },
         matchers,
         workspace: start.workspace,
         tokens: Cell::new(0),

@@ -7,7 +7,7 @@ use std::error::Error;
 use std::io::{self, BufWriter, Write as _};
 
 use tollbook_sql::SqlStatementKind::{Explain, Select, Show};
-use tollbook_sql::{SqlDialect, SqlNames, SqlRule};
+use tollbook_sql::{SqlDialect, SqlEdition, SqlNames, SqlRule};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let named = SqlDialect::NAMED.into_iter().find(|(name, _)| *name == wanted);
     let (_, dialect) = named.ok_or("usage: read_only DIALECT [TABLE]...")?;
     let mut rule = SqlRule {
+        edition: SqlEdition::default(),
         dialect,
         statements: vec![Select, Explain, Show],
         tables: None,

@@ -15,6 +15,26 @@ pub(crate) const SCHEMA_PRAGMAS: [&str; 7] = [
     "table_xinfo",
 ];
 
+/// The pragmas that return a setting or a fact about the database. An argument would set some.
+pub(crate) const VALUE_PRAGMAS: [&str; 16] = [
+    "application_id",
+    "auto_vacuum",
+    "collation_list",
+    "compile_options",
+    "data_version",
+    "database_list",
+    "encoding",
+    "foreign_keys",
+    "freelist_count",
+    "function_list",
+    "journal_mode",
+    "module_list",
+    "page_count",
+    "page_size",
+    "schema_version",
+    "user_version",
+];
+
 pub(crate) fn is_harmless(name: &str, dialect: SqlDialect) -> bool {
     let specific = match dialect {
         SqlDialect::Postgres => POSTGRES,

@@ -6,8 +6,9 @@
 //! 3. `parser` has `sqlparser` build the tree of a query or a change, with bounded work and stack.
 //! 4. `tree` compares every node with the rule.
 //!
-//! Recorded decisions are repeated years later, so a decision must never change. That includes the
-//! limits and the lists of keywords and functions. `tests/sql/decisions.txt` has examples.
+//! Recorded decisions are repeated years later, so the decisions of a [`SqlEdition`] must never
+//! change. That includes the limits and the lists of keywords and functions.
+//! `tests/sql/decisions.txt` has examples.
 #![no_std]
 
 extern crate alloc;
@@ -28,4 +29,4 @@ mod tree;
 pub use self::dialect::SqlDialect;
 pub use self::names::SqlNames;
 pub use self::objection::SqlObjection;
-pub use self::rule::{SqlRule, SqlStatementKind};
+pub use self::rule::{SqlEdition, SqlRule, SqlStatementKind};

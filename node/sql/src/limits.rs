@@ -14,6 +14,13 @@ pub(crate) const POSTGRES_NAME_BYTES: usize = 63;
 pub(crate) const NESTING: usize = 50;
 /// How often the parser may begin an expression at one token, which bounds backtracking.
 pub(crate) const ATTEMPTS: u8 = 16;
+/// From the second edition on: how often it may do so in one statement, for each of its tokens.
+pub(crate) const ATTEMPTS_PER_TOKEN: usize = 1;
+/// The attempts that every statement has in addition.
+pub(crate) const BASE_ATTEMPTS: usize = 512;
+/// The most joins in a statement that may have the form `a JOIN b JOIN c ON … ON …`. The parser
+/// recurses for each of them, without a limit of its own.
+pub(crate) const NESTED_JOINS: usize = 32;
 const OPERATORS: usize = 4_000;
 /// The separate stack for parsing, whose pages are allocated only when used. Unoptimised, the
 /// parser takes up to 170 KiB for a level, so a thread's 2 MiB cannot hold some ordinary queries.

@@ -17,15 +17,21 @@ use crate::keywords::{is_reserved, keyword_of};
 use crate::lexer::unexpected;
 use crate::limits;
 use crate::objection::SqlObjection;
+use crate::rule::{SqlEdition, SqlRule};
 
 /// Parses all the tokens as one query, `INSERT`, `UPDATE`, `DELETE` or `MERGE`.
 pub(crate) fn parse(
     text: &str,
     tokens: Vec<TokenWithSpan>,
-    dialect: SqlDialect,
+    rule: &SqlRule,
 ) -> Result<Box<Query>, SqlObjection> {
+    let joins = tokens.iter().filter(|each| keyword_of(&each.token) == Keyword::JOIN).count();
+    let is_corrected = rule.edition > SqlEdition::First;
+    let budget = limits::BASE_ATTEMPTS + limits::ATTEMPTS_PER_TOKEN * tokens.len();
     let grammar = SqlGrammar {
-        dialect,
+        dialect: rule.dialect,
+        nests_joins: is_corrected && rule.dialect != Sqlite && joins <= limits::NESTED_JOINS,
+        attempts_left: Cell::new(if is_corrected { budget } else { usize::MAX }),
         attempts: vec![Cell::new(0); tokens.len()],
         is_exhausted: Cell::new(false),
     };
@@ -59,6 +65,9 @@ fn location(message: &str) -> Option<Location> {
 #[derive(Debug)]
 struct SqlGrammar {
     dialect: SqlDialect,
+    nests_joins: bool,
+    /// How many more expressions may begin, at any token.
+    attempts_left: Cell<usize>,
     /// How often an expression has begun at each token.
     attempts: Vec<Cell<u8>>,
     is_exhausted: Cell<bool>,
@@ -90,7 +99,11 @@ impl Dialect for SqlGrammar {
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         let attempts = self.attempts.get(parser.index())?;
-        if self.is_exhausted.get() || attempts.replace(attempts.get() + 1) == limits::ATTEMPTS {
+        let left = self.attempts_left.replace(self.attempts_left.get().saturating_sub(1));
+        if self.is_exhausted.get()
+            || left == 0
+            || attempts.replace(attempts.get() + 1) == limits::ATTEMPTS
+        {
             self.is_exhausted.set(true);
             return Some(Err(ParserError::RecursionLimitExceeded));
         }
@@ -104,6 +117,10 @@ impl Dialect for SqlGrammar {
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
         // A colon separates the bounds of a slice, and is not an operator.
         (parser.peek_token_ref().token == Token::Colon).then_some(Ok(self.prec_unknown()))
+    }
+
+    fn supports_left_associative_joins_without_parens(&self) -> bool {
+        !self.nests_joins
     }
 
     fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::dialect::SqlDialect;
-use crate::functions::{SCHEMA_PRAGMAS, is_harmless};
+use crate::functions::{SCHEMA_PRAGMAS, VALUE_PRAGMAS, is_harmless};
 use crate::names::SqlNames;
 use crate::objection::SqlObjection;
 
@@ -34,9 +34,19 @@ impl SqlStatementKind {
     ];
 }
 
+/// The meaning of a rule. A correction makes a new edition, because audits repeat old decisions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SqlEdition {
+    /// Up to release 1.0.0.
+    First,
+    #[default]
+    Second,
+}
+
 /// What a text may do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SqlRule {
+    pub edition: SqlEdition,
     pub dialect: SqlDialect,
     pub statements: Vec<SqlStatementKind>,
     /// `None` allows every table.
@@ -81,13 +91,33 @@ impl SqlRule {
                 let name = name.to_ascii_lowercase();
                 is_harmless(&name, self.dialect) || self.functions.contains(&[name])
             }
-            (_, [name]) => is_harmless(name, self.dialect),
+            (_, [name]) => self.allows_built_in(name),
             (SqlDialect::Postgres, [schema, name]) => {
-                schema == "pg_catalog" && is_harmless(name, self.dialect)
+                schema == "pg_catalog" && self.allows_built_in(name)
             }
             _ => false,
         };
         allow_if(is_harmless || self.functions.contains(name), "function", name)
+    }
+
+    fn allows_built_in(&self, name: &str) -> bool {
+        let is_corrected = self.dialect == SqlDialect::Postgres && self.edition > SqlEdition::First;
+        match name {
+            "pg_options_to_table" => is_corrected,
+            "pg_get_functiondef" => is_corrected && self.may_read_schema(),
+            // Settings can hold secrets, so this needs what `SHOW` needs.
+            "current_setting" => is_corrected && self.statements.contains(&SqlStatementKind::Show),
+            _ => is_harmless(name, self.dialect),
+        }
+    }
+
+    fn may_read_schema(&self) -> bool {
+        self.tables.is_none() || self.statements.contains(&SqlStatementKind::Show)
+    }
+
+    /// Whether the pragma only returns a value, provided that it gets no argument.
+    pub(crate) fn is_value_pragma(&self, name: &str) -> bool {
+        self.edition > SqlEdition::First && VALUE_PRAGMAS.contains(&name)
     }
 
     pub(crate) fn check_table_function(&self, name: &[String]) -> Result<(), SqlObjection> {
@@ -95,10 +125,10 @@ impl SqlRule {
             (SqlDialect::Postgres, _) => return self.check_function(name),
             // SQLite looks these up among tables: `FROM log()` reads the table `log`.
             (SqlDialect::Sqlite, [name]) => match name.strip_prefix("pragma_") {
+                // As a function, a pragma takes no argument that would set its value.
                 Some(pragma) => {
-                    SCHEMA_PRAGMAS.contains(&pragma)
-                        && (self.tables.is_none()
-                            || self.statements.contains(&SqlStatementKind::Show))
+                    (SCHEMA_PRAGMAS.contains(&pragma) || self.is_value_pragma(pragma))
+                        && self.may_read_schema()
                 }
                 None => matches!(&**name, "generate_series" | "json_each" | "json_tree"),
             },

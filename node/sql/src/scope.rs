@@ -3,10 +3,11 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
-use sqlparser::ast::{Query, SetExpr};
+use sqlparser::ast::{Expr, LimitClause, Query, SetExpr};
 
 use crate::dialect::SqlDialect;
 use crate::names::fold;
+use crate::rule::{SqlEdition, SqlRule};
 
 #[derive(Default)]
 pub(crate) struct QueryScope {
@@ -43,13 +44,33 @@ pub(crate) fn is_cte(scopes: &[QueryScope], name: &str, dialect: SqlDialect) -> 
     false
 }
 
+/// Whether `sqlite` may rewrite the query so that a part of it reads a table in place of a CTE. It
+/// drops the `WITH` before the `VALUES` of an insert. It also moves a compound query that has
+/// `ORDER BY … COLLATE` into a subquery, and leaves the `LIMIT` outside.
+fn may_lose_ctes(query: &Query) -> bool {
+    let is_literal = |value: &Expr| matches!(value, Expr::Value(_));
+    let has_plain_limit = query.limit_clause.as_ref().is_none_or(|clause| match clause {
+        LimitClause::LimitOffset { limit, offset, .. } => {
+            limit.iter().chain(offset.iter().map(|offset| &offset.value)).all(is_literal)
+        }
+        LimitClause::OffsetCommaLimit { offset, limit } => is_literal(offset) && is_literal(limit),
+    });
+    let is_compound = matches!(*query.body, SetExpr::SetOperation { .. });
+    matches!(*query.body, SetExpr::Values(_))
+        || (is_compound && query.order_by.is_some() && !has_plain_limit)
+}
+
 impl QueryScope {
-    pub(crate) fn new(query: &Query, dialect: SqlDialect) -> Self {
+    pub(crate) fn new(query: &Query, rule: &SqlRule) -> Self {
         let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
-        let names = ctes.map(|cte| &cte.alias.name);
+        let names =
+            ctes.map(|cte| fold(&cte.alias.name.value, cte.alias.name.quote_style, rule.dialect));
+        let hides_nothing = rule.dialect == SqlDialect::Sqlite
+            && rule.edition > SqlEdition::First
+            && may_lose_ctes(query);
         Self {
-            cte_count: names.clone().count(),
-            ctes: names.map(|name| fold(&name.value, name.quote_style, dialect)).zip(0..).collect(),
+            cte_count: query.with.as_ref().map_or(0, |with| with.cte_tables.len()),
+            ctes: names.zip(0..).filter(|_| !hides_nothing).collect(),
             is_recursive: query.with.as_ref().is_some_and(|with| with.recursive),
             is_wrapper: matches!(*query.body, SetExpr::Query(_)),
             ..Self::default()

@@ -10,7 +10,7 @@ use crate::functions::SCHEMA_PRAGMAS;
 use crate::lexer::{tokenize, unexpected};
 use crate::objection::SqlObjection;
 use crate::parser::parse;
-use crate::rule::{SqlRule, SqlStatementKind};
+use crate::rule::{SqlEdition, SqlRule, SqlStatementKind};
 use crate::{limits, tree};
 
 /// The first words of statements that no rule can allow. Unknown words are indeterminate.
@@ -24,6 +24,9 @@ const EXPLAIN_OPTIONS: &str = "ANALYZE BUFFERS COSTS EXTENDED FALSE FORMAT GENER
     YAML";
 const MYSQL_SHOW_SUBJECTS: &str =
     "COLUMNS DATABASES FIELDS INDEX INDEXES KEYS SCHEMAS STATUS TABLE TABLES VARIABLES VIEW";
+/// The subjects that the second edition adds.
+const MORE_MYSQL_SHOW_SUBJECTS: &str = "CHARACTER CHARSET COLLATION DATABASE ENGINES ERRORS EVENT \
+    EVENTS FUNCTION PROCEDURE SCHEMA TRIGGER TRIGGERS WARNINGS";
 
 impl SqlRule {
     /// Checks every statement of the text, and returns the first objection.
@@ -54,14 +57,18 @@ impl SqlRule {
             ("SHOW", Postgres) => is_plain(rest),
             ("SHOW", MySql) => {
                 let subject = skip_while(rest, |each| is_among(each, "CREATE FULL GLOBAL SESSION"));
-                is_plain(rest)
-                    && subject.first().is_some_and(|each| is_among(each, MYSQL_SHOW_SUBJECTS))
+                let is_listed = |word| {
+                    is_among(word, MYSQL_SHOW_SUBJECTS)
+                        || (self.edition > SqlEdition::First
+                            && is_among(word, MORE_MYSQL_SHOW_SUBJECTS))
+                };
+                is_plain(rest) && subject.first().is_some_and(is_listed)
             }
             ("DESC" | "DESCRIBE", MySql) => matches!(
                 *bare(rest),
                 [Token::Word(_)] | [Token::Word(_), Token::Period, Token::Word(_)]
             ),
-            ("PRAGMA", Sqlite) => is_schema_pragma(rest)?,
+            ("PRAGMA", Sqlite) => is_schema_pragma(self, rest)?,
             _ => return self.query(text, tokens),
         };
         self.check_statement(SqlStatementKind::Show, &first)?;
@@ -84,7 +91,7 @@ impl SqlRule {
             }
             Some(_) | None => {}
         }
-        tree::check(self, text, &*parse(text, tokens, self.dialect)?)
+        tree::check(self, text, &*parse(text, tokens, self)?)
     }
 }
 
@@ -104,14 +111,16 @@ fn skip_explain_options(tokens: &[TokenWithSpan], dialect: SqlDialect) -> &[Toke
 
 /// Whether the tokens after `PRAGMA` have the form `[schema.]name[(argument)]`. Fails if the pragma
 /// does anything but describe the schema.
-fn is_schema_pragma(tokens: &[TokenWithSpan]) -> Result<bool, SqlObjection> {
+fn is_schema_pragma(rule: &SqlRule, tokens: &[TokenWithSpan]) -> Result<bool, SqlObjection> {
     let tokens = bare(tokens);
     let ([Token::Word(_), Token::Period, Token::Word(name), argument @ ..]
     | [Token::Word(name), argument @ ..]) = &*tokens
     else {
         return Ok(false);
     };
-    if !SCHEMA_PRAGMAS.contains(&&*name.value.to_ascii_lowercase()) {
+    let folded = name.value.to_ascii_lowercase();
+    let only_reads = argument.is_empty() && rule.is_value_pragma(&folded);
+    if !only_reads && !SCHEMA_PRAGMAS.contains(&&*folded) {
         return Err(SqlObjection::forbidden("the pragma", &name.value));
     }
     Ok(matches!(argument, [] | [Token::LParen, _, Token::RParen]))

@@ -70,7 +70,7 @@ impl Visitor for SqlVisitor<'_> {
     type Break = ();
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
-        self.scopes.push(QueryScope::new(query, self.rule.dialect));
+        self.scopes.push(QueryScope::new(query, self.rule));
         self.step(|this| this.query(query))
     }
 

@@ -65,7 +65,8 @@ impl JwtFault {
                  see `tollbook issuer show`"
             }
             Self::Issuer => {
-                "the JWT's issuer is not trusted for this use; see `tollbook issuer list`"
+                "the JWT's issuer is not trusted for this use, or it has no `iss`; see `tollbook \
+                 issuer list`"
             }
             Self::KeyHeader => {
                 "the JWT brings its own key in `jku`, `x5u` or `jwk`; only the issuer's \
@@ -77,7 +78,7 @@ impl JwtFault {
             }
             Self::Lifetime => {
                 "the JWT is valid for longer than the issuer's `max_lifetime`; request a shorter \
-                 one"
+                 one, or raise that limit"
             }
             Self::Malformed => "the token is not a signed JWT of at most 16 KiB",
             Self::NoRule => {

@@ -36,7 +36,7 @@ pub enum SecretFileError {
         source: io::Error,
     },
     /// `admin.token`, or a file given instead, does not hold a valid token.
-    #[error("`{path}` does not hold an admin token")]
+    #[error("`{path}` does not hold a valid token")]
     Token { path: PathBuf, source: TokenError },
 }
 

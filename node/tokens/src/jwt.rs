@@ -1,4 +1,5 @@
 //! Parses a JWT, and checks it against an issuer's keys, limits and rules (RFC 7519, RFC 8725).
+//! Workloads' tokens, ID tokens, client assertions and proofs of possession all go through here.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::signature;
 /// The claims of a JWT.
 pub type Claims = Map<String, Value>;
 
-/// The size limit of a JWT.
+/// The size limit of a trusted issuer's JWT.
 pub const JWT_BYTES_MAX: usize = 16 << 10;
 /// How far an issuer's clock may be ahead. `exp` has no such allowance.
 const CLOCK_SKEW_US: u64 = 60_000_000;
@@ -49,9 +50,19 @@ impl fmt::Debug for UnverifiedJwt<'_> {
 }
 
 impl<'t> UnverifiedJwt<'t> {
+    /// Parses a JWT of a trusted issuer, which must not point to keys of its own.
+    pub fn of_issuer(token: &'t [u8]) -> Result<Self, JwtFault> {
+        if token.len() > JWT_BYTES_MAX {
+            return Err(JwtFault::Malformed);
+        }
+        let jwt = Self::parse(token)?;
+        let brings_key = ["jku", "x5u", "jwk"].iter().any(|name| jwt.header.contains_key(*name));
+        if brings_key { Err(JwtFault::KeyHeader) } else { Ok(jwt) }
+    }
+
+    /// The caller limits the token's size.
     pub fn parse(token: &'t [u8]) -> Result<Self, JwtFault> {
         let text = str::from_utf8(token).ok();
-        let text = text.filter(|text| text.len() <= JWT_BYTES_MAX);
         let parts = text.and_then(|text| text.rsplit_once('.'));
         let (message, signature) = parts.ok_or(JwtFault::Malformed)?;
         let (header, claims) = message.split_once('.').ok_or(JwtFault::Malformed)?;
@@ -59,11 +70,7 @@ impl<'t> UnverifiedJwt<'t> {
         let algorithm = header.get("alg").and_then(Value::as_str);
         let algorithm = algorithm.and_then(signature::algorithm);
         let algorithm = algorithm.ok_or(JwtFault::Algorithm)?;
-        let has = |name: &str| header.contains_key(name);
-        if has("jku") || has("x5u") || has("jwk") {
-            return Err(JwtFault::KeyHeader);
-        }
-        if has("crit") {
+        if header.contains_key("crit") {
             return Err(JwtFault::Critical);
         }
         Ok(Self {
@@ -77,6 +84,21 @@ impl<'t> UnverifiedJwt<'t> {
 
     pub fn text(&self, claim: &str) -> Option<&str> {
         self.claims.get(claim)?.as_str()
+    }
+
+    pub fn header(&self, name: &str) -> Option<&Value> {
+        self.header.get(name)
+    }
+
+    /// The `iss`. A JWT-SVID needs none, and its issuer is then the trust domain of its subject.
+    pub fn issuer(&self) -> Option<&str> {
+        const SPIFFE: &str = "spiffe://";
+        if self.claims.contains_key("iss") {
+            return self.text("iss");
+        }
+        let subject = self.text("sub")?;
+        let domain = subject.strip_prefix(SPIFFE)?.split('/').next()?;
+        subject.get(..SPIFFE.len() + domain.len())
     }
 
     pub fn is_for(&self, audience: &str) -> bool {
@@ -133,6 +155,18 @@ impl<'t> UnverifiedJwt<'t> {
             Err(JwtFault::Lifetime)
         } else {
             Ok(Micros(expires))
+        }
+    }
+
+    /// Checks `exp` and `nbf`, for a signer whose clock may differ by `leeway` in either direction.
+    pub fn check_period(&self, now: Micros, leeway: Duration) -> Result<(), JwtFault> {
+        let leeway = u64::try_from(leeway.as_micros()).unwrap_or(u64::MAX);
+        if self.time("exp")?.ok_or(JwtFault::Claims)?.saturating_add(leeway) < now.0 {
+            Err(JwtFault::Expired)
+        } else if self.time("nbf")? > Some(now.0.saturating_add(leeway)) {
+            Err(JwtFault::NotYet)
+        } else {
+            Ok(())
         }
     }
 

@@ -196,7 +196,12 @@ async fn discover(settings: &IssuerSettings, fetcher: &dyn KeyFetcher) -> Result
     let document = fetcher.fetch(settings, &url).await?;
     let text = |name: &str| document.get(name).and_then(Value::as_str);
     if text("issuer") != Some(&settings.issuer) {
-        return Err("the discovery document names another issuer; use its exact value".into());
+        let named =
+            text("issuer").unwrap_or_default().chars().take(256).flat_map(char::escape_debug);
+        let named = String::from_iter(named);
+        return Err(format!(
+            "the discovery document names another issuer, `{named}`; use that exact value"
+        ));
     }
     let url = text("jwks_uri").map(str::to_owned);
     url.ok_or_else(|| "the discovery document has no `jwks_uri`; set the URL of the keys".into())

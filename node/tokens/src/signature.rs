@@ -1,9 +1,6 @@
 //! Verifies the signatures of JWTs with ring, which is already a dependency for TLS.
 
-use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
-use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::signature::{self, Verifier};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
 use ring::signature::{
     self as by, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
@@ -25,40 +22,6 @@ static CURVES: [(Algorithm, &dyn VerificationAlgorithm); 3] = [
     (Algorithm::ES384, &by::ECDSA_P384_SHA384_FIXED),
     (Algorithm::EdDSA, &by::ED25519),
 ];
-static RING: CryptoProvider = CryptoProvider {
-    signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
-    verifier_factory: |algorithm, key| Ok(Box::new(RingJwtVerifier(*algorithm, key.clone()))),
-    key_utils: KeyUtils::new_unimplemented(),
-};
-
-struct RingJwtVerifier(Algorithm, DecodingKey);
-
-impl JwtVerifier for RingJwtVerifier {
-    fn algorithm(&self) -> Algorithm {
-        self.0
-    }
-}
-
-impl Verifier<Vec<u8>> for RingJwtVerifier {
-    fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), signature::Error> {
-        let holds = match self.1.kind() {
-            DecodingKeyKind::RsaModulusExponent { n, e } => RSA.iter().any(|(name, way)| {
-                // Some providers prefix the modulus with a sign byte.
-                let key = RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(n), e };
-                *name == self.0 && key.verify(way, message, signed).is_ok()
-            }),
-            DecodingKeyKind::SecretOrDer(key) => CURVES.iter().any(|(name, way)| {
-                *name == self.0 && UnparsedPublicKey::new(*way, key).verify(message, signed).is_ok()
-            }),
-        };
-        holds.then_some(()).ok_or_else(signature::Error::new)
-    }
-}
-
-/// Lets the JWT library verify signatures with ring.
-pub fn install_verifiers() {
-    let _installed_before = RING.install_default();
-}
 
 /// The keys of a JWKS. Keys of an unknown kind are skipped.
 pub fn key_set(set: &Value) -> Option<Vec<Jwk>> {
@@ -66,15 +29,29 @@ pub fn key_set(set: &Value) -> Option<Vec<Jwk>> {
     Some(keys.filter_map(|key| Jwk::deserialize(key).ok()).collect())
 }
 
-/// Whether this is the JWK of a public key that can verify signatures, without any secret.
+/// Whether this is the JWK of a public key for signatures, without any secret. That includes the
+/// keys for certificates in a SPIFFE bundle, which verify no JWT.
 pub fn is_public_key(key: &Value) -> bool {
-    key.get("d").is_none() && Jwk::deserialize(key).is_ok_and(|key| verifying_key(&key).is_some())
+    let is_usable = |key: Jwk| {
+        key.common.public_key_use != Some(PublicKeyUse::Encryption) && public_key(&key).is_some()
+    };
+    key.get("d").is_none() && Jwk::deserialize(key).is_ok_and(is_usable)
 }
 
+fn public_key(key: &Jwk) -> Option<DecodingKey> {
+    let is_secret = matches!(key.algorithm, AlgorithmParameters::OctetKey(_));
+    DecodingKey::from_jwk(key).ok().filter(|_| !is_secret)
+}
+
+/// The key, if its publisher means it to verify JWTs.
 pub(crate) fn verifying_key(key: &Jwk) -> Option<DecodingKey> {
-    let is_usable = key.common.public_key_use != Some(PublicKeyUse::Encryption)
-        && !matches!(key.algorithm, AlgorithmParameters::OctetKey(_));
-    DecodingKey::from_jwk(key).ok().filter(|_| is_usable)
+    let is_for_jwts = match &key.common.public_key_use {
+        None | Some(PublicKeyUse::Signature) => true,
+        Some(PublicKeyUse::Encryption) => false,
+        // JWT-SVID, section 6.2.
+        Some(PublicKeyUse::Other(purpose)) => purpose == "jwt-svid",
+    };
+    public_key(key).filter(|_| is_for_jwts)
 }
 
 /// The algorithm with this name, unless it has no signature or a shared secret.
@@ -88,8 +65,15 @@ pub(crate) fn algorithm(name: &str) -> Option<Algorithm> {
 pub(crate) fn is_signed_by(key: &Jwk, algorithm: Algorithm, message: &[u8], signed: &[u8]) -> bool {
     let named = key.common.key_algorithm.as_ref();
     named.is_none_or(|named| serde_json::json!(named) == serde_json::json!(algorithm))
-        && verifying_key(key).is_some_and(|key| {
-            let verified = RingJwtVerifier(algorithm, key).verify(message, &signed.to_vec());
-            verified.is_ok()
+        && verifying_key(key).is_some_and(|key| match key.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => RSA.iter().any(|(name, way)| {
+                // Some providers prefix the modulus with a sign byte.
+                let key = RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(n), e };
+                *name == algorithm && key.verify(way, message, signed).is_ok()
+            }),
+            DecodingKeyKind::SecretOrDer(key) => CURVES.iter().any(|(name, way)| {
+                *name == algorithm
+                    && UnparsedPublicKey::new(*way, key).verify(message, signed).is_ok()
+            }),
         })
 }

@@ -14,6 +14,7 @@
 pub mod assertion;
 pub mod broker;
 mod connect;
+pub mod cookies;
 pub mod header_params;
 pub mod headers;
 pub mod http_time;

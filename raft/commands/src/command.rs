@@ -71,7 +71,9 @@ pub use ids::{
     id_text,
 };
 pub use inputs::DecisionInputs;
-pub use issuers::{IssuerCommand, IssuerKeys, IssuerProof, IssuerRule, IssuerSettings, IssuerUse};
+pub use issuers::{
+    IssuerCommand, IssuerKeys, IssuerProof, IssuerRule, IssuerSettings, IssuerUse, RefusedWorkload,
+};
 pub use known::{
     CallReview, HolderKey, KnownCommand, OwnerProof, RuleOptions, SealedValues, SetHolder,
     ValueFingerprint, ValueHash, ValueSource, ValueUse,
@@ -91,7 +93,8 @@ pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
 pub use reviews::{ReviewDecision, ReviewSummary, ReviewedAccess};
 pub use scim::{
-    ScimCommand, ScimGroup, ScimGroupChange, ScimId, ScimProfile, ScimRecord, ScimSetting, ScimUser,
+    ScimCommand, ScimGroup, ScimGroupChange, ScimId, ScimProfile, ScimRecord, ScimRefusal,
+    ScimSetting, ScimUser,
 };
 pub use senders::signing_start;
 pub use senders::{SenderBinding, SenderCommand, SenderEvidence, UsedProof, signing_key_name};
@@ -134,7 +137,12 @@ pub struct Batch {
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.
-pub const MAX_CLUSTER_VERSION: u16 = 27;
+pub const MAX_CLUSTER_VERSION: u16 = 28;
+
+/// The cluster version of release 1.1.0. From it on, `sql` and `shell` conditions follow their
+/// second edition, an erasure fills the filter of supplied values, sessions keep their cookies, and
+/// refused SCIM writes and the subjects of rejected JWTs are recorded.
+pub const RELEASE_1_1: u16 = 28;
 
 /// From this cluster version on, more calls can be in flight.
 pub const MORE_OPEN_CALLS: u16 = 27;
@@ -501,6 +509,8 @@ pub enum Command {
     LogKeyRotate(Box<LogKeyRotation>),
     /// See [`AdminTokenRotation`].
     AdminTokenRotate(Box<AdminTokenRotation>),
+    /// Like `Refused`, for JWTs whose signature is valid.
+    RefusedWorkloads(Vec<RefusedWorkload>),
 }
 
 impl From<IssuerCommand> for Command {
@@ -629,7 +639,9 @@ impl Command {
             Self::Known(_) => KNOWN_VALUES,
             Self::HookPut(..) => HOOKS,
             Self::Connections(_) | Self::SoftwareSeen(_) | Self::SoftwareRestore(_) => SANDBOX,
-            Self::Scim(_) | Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
+            Self::Scim(command) => command.version(),
+            Self::RefusedWorkloads(_) => RELEASE_1_1,
+            Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,
             Self::Sender(_) => SENDERS,

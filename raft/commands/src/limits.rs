@@ -356,3 +356,7 @@ pub const ISSUER_NAME_BYTES: usize = 24;
 pub const ISSUER_RULES: usize = 256;
 /// Bytes of one trusted issuer's settings as JSON, with its keys and rules.
 pub const ISSUER_BYTES: usize = 64 << 10;
+/// Refused SCIM writes that are stored. A new one displaces the oldest.
+pub const SCIM_REFUSALS: usize = 100;
+/// Bytes of the reason for one.
+pub const SCIM_REASON_BYTES: usize = 512;

@@ -14,8 +14,8 @@ use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{
-    CallId, Command, GrantId, HolderKey, KnownCommand, Label, Micros, PolicyDigest, SealedValues,
-    SetHolder, ValueFingerprint, ValueHash, ValueSource, ValueUse,
+    CallId, Command, GrantId, HolderKey, KnownCommand, Label, Micros, PolicyDigest, RELEASE_1_1,
+    SealedValues, SetHolder, ValueFingerprint, ValueHash, ValueSource, ValueUse,
 };
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Grant;
@@ -84,7 +84,9 @@ impl State {
             }
             KnownCommand::Decide(review) => self.review_call(entry, review, None),
             KnownCommand::SuppliedReset { actor, holder } => {
-                self.holder_key(holder).ok_or(CommandResult::NotFound)?;
+                if self.holder_key(holder).is_none() && !self.has_supplied(holder) {
+                    return Err(CommandResult::NotFound);
+                }
                 let fields = (
                     describe::single("filter_percent", self.supplied_percent(holder).to_string()),
                     Vec::new(),
@@ -99,7 +101,11 @@ impl State {
                 Ok(DONE)
             }
             KnownCommand::SuppliedRestore(holder, fingerprints) => {
-                self.known.supply(entry, holder, &fingerprints);
+                if self.version() >= RELEASE_1_1 {
+                    self.known.set_bits(entry, holder, fingerprints.into_iter());
+                } else {
+                    self.known.supply(entry, holder, &fingerprints);
+                }
                 Ok(DONE)
             }
         }
@@ -265,6 +271,17 @@ impl State {
         }
     }
 
+    /// Deletes the key of a user's values. The filter of supplied values cannot be read without it,
+    /// so it is filled: what the user's agents have supplied must not become known.
+    pub(crate) fn erase_value_key(&mut self, entry: &mut Entry, holder: SetHolder) {
+        let stays_restricted =
+            self.version() >= RELEASE_1_1 && self.is_present(holder) && self.has_supplied(holder);
+        self.known.erase(entry, holder);
+        if stays_restricted {
+            self.known.set_bits(entry, holder, ValueFingerprint::all());
+        }
+    }
+
     /// Whether the values and the key that an intent relies on are still stored.
     pub(crate) fn is_use_current(&self, grant: &GrantId, used: &ValueUse, now: Micros) -> bool {
         let own = self.holder_of(grant);
@@ -289,7 +306,9 @@ impl State {
     /// The commands that recreate the sets of the holders that a restore keeps.
     #[must_use]
     pub fn set_commands(&self, actor: &str, keeps: impl Fn(SetHolder) -> bool) -> Vec<Command> {
-        let mut commands = Vec::new();
+        let full =
+            |holder| KnownCommand::SuppliedRestore(holder, ValueFingerprint::all().collect());
+        let mut commands = Vec::from_iter(self.known.erased_holders().map(full));
         for (holder, key) in self.holder_keys() {
             commands.push(KnownCommand::KeyPut(holder, key));
             commands

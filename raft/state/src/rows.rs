@@ -600,6 +600,7 @@ pub(crate) enum ScimRow {
     Group(ScimId),
     /// A group, and one of its members.
     Member(ScimId, ScimId),
+    Refusals,
 }
 
 impl From<ScimRow> for Row {

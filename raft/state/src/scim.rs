@@ -3,6 +3,7 @@
 //! A provisioned user applies to the gateway's users by name. SCIM creates, renames and removes
 //! none of them, and a suspension changes none of their objects, so lifting it restores everything.
 
+mod gaps;
 mod groups;
 pub(crate) mod table;
 mod users;
@@ -108,6 +109,7 @@ impl State {
             ScimCommand::Forget { actor, id } => {
                 self.scim.users.get(&id).ok_or(CommandResult::NotFound)?;
                 self.leave_scim_groups(entry, id);
+                self.forget_scim_refusal(entry, Some(id), "");
                 self.store_scim_user(entry, (&actor, "scim_user_forget"), id, None);
             }
             ScimCommand::Restore(records) => {
@@ -117,13 +119,24 @@ impl State {
                 }
             }
             ScimCommand::UserPut { id, expected, profile } => {
-                return self.scim_user_put(entry, id, expected, profile);
+                let name = profile.user_name.clone();
+                let stored = self.scim_user_put(entry, id, expected, profile);
+                return stored.inspect(|_| self.forget_scim_refusal(entry, Some(id), &name));
             }
-            ScimCommand::UserDelete(id) => return self.scim_user_delete(entry, id),
+            ScimCommand::UserDelete(id) => {
+                self.scim_user_delete(entry, id)?;
+                self.forget_scim_refusal(entry, Some(id), "");
+            }
             ScimCommand::GroupPut { id, is_new, change } => {
-                return self.scim_group_put(entry, id, is_new, change);
+                let name = change.display_name.clone().unwrap_or_default();
+                let stored = self.scim_group_put(entry, id, is_new, change);
+                return stored.inspect(|_| self.forget_scim_refusal(entry, Some(id), &name));
             }
-            ScimCommand::GroupDelete(id) => return self.scim_group_delete(entry, id),
+            ScimCommand::GroupDelete(id) => {
+                self.scim_group_delete(entry, id)?;
+                self.forget_scim_refusal(entry, Some(id), "");
+            }
+            ScimCommand::Refuse(refusal) => return self.scim_refuse(entry, refusal),
         }
         Ok(DONE)
     }
@@ -136,7 +149,9 @@ impl State {
             ScimRecord::User(user @ ScimUser { id, .. }) => {
                 self.store_scim_user(entry, ("restore", "scim_user_put"), id, Some(user));
             }
-            ScimRecord::Group(_) | ScimRecord::Member(..) => entry.touch(self.scim.insert(record)),
+            ScimRecord::Group(_) | ScimRecord::Member(..) | ScimRecord::Refusals(_) => {
+                entry.touch(self.scim.insert(record));
+            }
         }
     }
 

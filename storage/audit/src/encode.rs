@@ -290,6 +290,7 @@ fn deny_auth(w: &mut RecordWriter<'_>, record: &DenyAuth<'_>) {
     w.text("reason", record.reason, ID_BYTES_MAX);
     w.optional("grant", record.grant, ID_BYTES_MAX);
     w.integer("count", record.count);
+    workload(w, record.workload);
 }
 
 fn genesis(w: &mut RecordWriter<'_>, record: &GenesisRecord<'_>) {

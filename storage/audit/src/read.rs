@@ -484,6 +484,10 @@ fn deny_auth<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<
     c.text("reason")?;
     view.grant = c.optional("grant")?;
     c.integer("count")?;
+    if c.newer.is_some() {
+        c.optional("issuer")?;
+        c.optional("subject")?;
+    }
     Ok(())
 }
 

@@ -412,6 +412,8 @@ pub struct DenyAuth<'a> {
     /// Public id of the grant, where the token named one that exists.
     pub grant: Option<&'a str>,
     pub count: u64,
+    /// The caller, if a trusted issuer has signed the rejected token.
+    pub workload: Option<RecordedWorkload<'a>>,
 }
 
 /// A change to a grant, policy, server or join token, or another administrative action.

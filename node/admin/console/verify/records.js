@@ -12,7 +12,7 @@ census     grants:text+int*192? grants_more:more? unused:*64?2
 clock      stamp:int accepted:bool
 config     epoch:u32 members:u32+text+text*32? members_more:more?
 connection grant? label? owner? server server_name? host? port:u32? decision reason count:int
-deny_auth  source reason grant? count:int
+deny_auth  source reason grant? count:int issuer?2 subject?2
 erase      actor grant day:int
 genesis    origin log_key members:u32+text*32? members_more:more? software prior?
 intent     gs:int grant label owner? client session? server server_name method tool?

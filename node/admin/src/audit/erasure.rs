@@ -8,7 +8,7 @@ use jiff::civil::Date;
 use tollbook_api::Erasure;
 use tollbook_audit::is_of_grant;
 use tollbook_state::command::{
-    Command, GrantId, Micros, SetHolder, USER_IDS, User, UserCommand, UserId,
+    Command, GrantId, Micros, RELEASE_1_1, SetHolder, USER_IDS, User, UserCommand, UserId,
 };
 use tollbook_state::{State, limits};
 
@@ -170,9 +170,14 @@ fn only_user<'s>(state: &'s State, name: &str) -> Result<&'s User, AdminApiError
 
 /// Known values belong to no day, so each erasure by user deletes them all.
 pub(crate) fn known_values_warning(state: &State, user: UserId) -> Option<String> {
-    state.holder_key(SetHolder::User(user)).map(|_| {
-        "the erasure includes all of the user's known values, whenever they were added".to_owned()
-    })
+    let holder = SetHolder::User(user);
+    state.holder_key(holder)?;
+    let mut warning =
+        "the erasure includes all of the user's known values, whenever they were added".to_owned();
+    if state.version() >= RELEASE_1_1 && state.has_supplied(holder) {
+        warning += "; results then add no known values for this user until `tollbook set reset`";
+    }
+    Some(warning)
 }
 
 /// Warns if an active grant loses the key that its calls use.

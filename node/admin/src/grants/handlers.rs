@@ -72,6 +72,7 @@ pub(crate) async fn create(
     let now = respond::now(&context);
     let (server, server_name) = context.replica.read(|state| check_new(state, &new))?;
     let expires = checks::expires(new.expires.as_deref(), now)?;
+    let warnings = Vec::from_iter(label_warning(&context, &new).await?);
     let terms = GrantTerms {
         name: &new.name,
         server,
@@ -101,6 +102,7 @@ pub(crate) async fn create(
     commit_new(&context, &admin, (title, &commands), &new).await?;
     context.probe.wait_until_applied().await;
     let made = context.replica.read(|state| GrantMade {
+        warnings,
         id: token.id_text().to_owned(),
         name: new.name,
         server: server_name,
@@ -114,6 +116,32 @@ pub(crate) async fn create(
         address: respond::endpoint(&context, state, ServerId::ALL),
     });
     respond::made(&format!("grants/{}", made.id), &made, 1)
+}
+
+/// Labels are counted for each user, so a grant without one sees only what it read itself.
+async fn label_warning(
+    context: &AdminContext,
+    new: &GrantNew,
+) -> Result<Option<String>, AdminApiError> {
+    if new.owner.is_some() {
+        return Ok(None);
+    }
+    let names = new.more_servers.iter().map(|one| &one.policy).chain([&new.policy]).flatten();
+    let stored = context.replica.read(|state| {
+        Vec::from_iter(
+            names.filter_map(|name| Some((name.clone(), state.policy(name)?.text.clone()))),
+        )
+    });
+    respond::blocking(move || {
+        let tests_labels =
+            |text: &str| tollbook_policy::check(text).is_ok_and(|it| it.tests_labels());
+        let (name, _) = stored.iter().find(|(_, text)| tests_labels(text))?;
+        Some(format!(
+            "policy `{name}` tests data labels, but this grant has no user, so what the agent \
+             reads through another grant does not count; create its grants with the same `--user`"
+        ))
+    })
+    .await
 }
 
 /// Commits a new grant. It never exists without its binding, or with only some of its servers.

@@ -23,7 +23,8 @@ use crate::change::checks::{self, shortened};
 use crate::web::problem::AdminApiError;
 
 const LIFETIME_DEFAULT: Duration = Duration::from_hours(1);
-const LIFETIME_MAX: Duration = Duration::from_hours(24);
+/// The tokens of Azure's managed identities last 24 hours and 5 minutes.
+const LIFETIME_MAX: Duration = Duration::from_hours(25);
 
 /// The `iss`, use and audience, by which a JWT finds its issuer.
 pub(super) type IssuerIdentity<'a> = (&'a str, IssuerUse, &'a str);
@@ -158,7 +159,7 @@ fn settings(config: &IssuerConfig) -> Result<IssuerSettings, AdminApiError> {
         ca: ca.transpose()?,
         networks: networks.collect::<Result<_, _>>()?,
         max_lifetime_seconds: seconds
-            .ok_or_else(|| invalid("`max_lifetime` must be a duration from `1s` to `24h`"))?,
+            .ok_or_else(|| invalid("`max_lifetime` must be a duration from `1s` to `25h`"))?,
         rules: rules.collect::<Result<_, _>>()?,
     };
     let bytes = serde_json::to_vec(&settings).map_or(usize::MAX, |json| json.len());
@@ -182,9 +183,14 @@ fn keys(config: &IssuerConfig) -> Result<IssuerKeys, AdminApiError> {
         (Some(set), None) => {
             let keys = set.get("keys").and_then(Value::as_array);
             let keys = keys.map_or(&[][..], Vec::as_slice);
-            if !(1..=KEYS_MAX).contains(&keys.len()) || !keys.iter().all(is_public_key) {
+            if !(1..=KEYS_MAX).contains(&keys.len()) {
                 return Err(invalid(format!(
-                    "`jwks` must have a list `keys` of 1 to {KEYS_MAX} public signing keys; remove \
+                    "`jwks` must have a list `keys` of 1 to {KEYS_MAX} public signing keys"
+                )));
+            }
+            if let Some(at) = keys.iter().position(|key| !is_public_key(key)) {
+                return Err(invalid(format!(
+                    "`jwks` must have only public signing keys, and `keys[{at}]` is none; remove \
                      private keys, shared secrets and encryption keys"
                 )));
             }

@@ -172,7 +172,7 @@ pub(super) fn shown(state: &State, StoredLock { terms, placed }: &StoredLock) ->
         grant,
         reason: terms.reason.clone(),
         source: terms.source.name().to_owned(),
-        author: terms.author.clone(),
+        author: state.shown_actor(&terms.author),
         placed: times::time(*placed),
         expires: terms.until.map(times::time),
     }

@@ -10,7 +10,7 @@ use tollbook_policy::{LanguageVersion, Policy, check_among, diff, is_stricter, o
 use tollbook_state::State;
 use tollbook_state::command::{
     ChangeKind, Command, ConsoleCommand, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS,
-    PolicyDigest, PolicyPut, SHADOWS, TOOL_CONTROL, TwoPersonMode,
+    PolicyDigest, PolicyPut, RELEASE_1_1, SHADOWS, TOOL_CONTROL, TwoPersonMode,
 };
 
 use crate::change::checks;
@@ -50,6 +50,7 @@ pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminA
         LanguageVersion::KnownValues => checks::version(state, KNOWN_VALUES)?,
         LanguageVersion::ParsedConditions => checks::version(state, HOOKS)?,
         LanguageVersion::Inputs => checks::version(state, IDENTITY)?,
+        LanguageVersion::Release1_1 => checks::version(state, RELEASE_1_1)?,
     }
     if policy.uses_capture_fields() {
         checks::version(state, PAYLOADS)?;

@@ -1,6 +1,6 @@
 //! Builds the rows of an access review from the state and from the call counts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
@@ -183,11 +183,15 @@ pub(super) struct UsageWindow {
 
 /// The flags that depend on the owner of a grant or role.
 fn owner_flags(state: &State, owner: Option<&str>) -> Vec<String> {
-    match owner {
-        None => vec!["ownerless".to_owned()],
-        Some(owner) if state.is_suspended(owner) => vec!["suspended".to_owned()],
-        Some(_) => Vec::new(),
-    }
+    let Some(owner) = owner else {
+        return vec!["ownerless".to_owned()];
+    };
+    let flags = [
+        ("suspended", state.is_suspended(owner)),
+        ("not_provisioned", state.is_unprovisioned(owner)),
+        ("scim_refused", state.has_scim_refusal(owner)),
+    ];
+    flags.into_iter().filter(|(_, applies)| *applies).map(|(flag, _)| flag.to_owned()).collect()
 }
 
 /// The rows of all unexpired roles and all SSO rules. Their limits let them fit on one page.
@@ -204,11 +208,33 @@ pub(super) fn roles_and_rules(
         serde_json::from_str(&rules.text).map_err(|_| AdminApiError::Internal)?;
     // A repeated rule never applies, because the first match decides.
     let mut seen = BTreeSet::new();
+    let mut members = role_members(state, &rules.roles);
     for (list, rules) in [("grants", rules.grants), ("roles", rules.roles)] {
         for (at, rule) in rules.into_iter().enumerate() {
             let item = ReviewItem::of_rule(state, format!("{list}[{at}]"), rule);
-            items.extend(item.filter(|item| seen.insert(item.id.clone())));
+            if let Some(mut item) = item.filter(|item| seen.insert(item.id.clone())) {
+                if list == "roles" {
+                    item.shown.members = members.remove(&at).unwrap_or_default();
+                }
+                items.push(item);
+            }
         }
     }
     Ok(items)
+}
+
+/// The users who get each rule's role when they sign in, by the rule's index. An SSO role has its
+/// own row only for the hours after a sign-in.
+fn role_members(state: &State, rules: &[ReviewedRule]) -> BTreeMap<usize, Vec<String>> {
+    let mut members = BTreeMap::<usize, Vec<String>>::new();
+    for user in state.sso_users().filter(|user| !user.removed) {
+        let matches = |rule: &ReviewedRule| {
+            rule.owners.iter().flatten().any(|named| state.is_same_user(named, &user.owner))
+                || rule.groups.iter().flatten().any(|named| user.groups.contains(named))
+        };
+        if let Some(at) = rules.iter().position(matches) {
+            members.entry(at).or_default().push(user.owner.clone());
+        }
+    }
+    members
 }

@@ -10,7 +10,7 @@ use tollbook_state::command::{Definition, OnChange, ServerId, ServerPut, ToolHas
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::Reference;
 
-use super::{convert, secrets};
+use super::{convert, operations, secrets};
 use crate::declarative::items::{compared, item};
 
 /// Any change to a server's definition counts as widening, because the definition decides where
@@ -44,6 +44,10 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
         } else if before == Some(after) && item.widens {
             item.details.push("a value that is redacted here changes".to_owned());
         }
+    }
+    if old.is_none_or(|old| old.upstream != put.upstream) {
+        let warnings = operations::warnings(&put.upstream);
+        item.details.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     }
     item
 }

@@ -19,9 +19,9 @@ pub(crate) fn servers(state: &State, warnings: &mut Vec<String>) -> BTreeMap<Str
         config.tools = (has_hashes && on_change != OnChange::Note).then(|| tools(&hashes));
         for field in secrets::hide(&mut config) {
             warnings.push(format!(
-                "`{}` of server `{name}` contains a secret, which is left out; store it with \
-                 `tollbook credential set`, and write `{{stored:NAME}}` in its place",
-                field.join(".")
+                "`{}` of server `{name}` contains a secret, which is left out; {}",
+                field.join("."),
+                secrets::advice(&field.join("."))
             ));
         }
         if config.headers.len() < one.upstream.headers().len() {

@@ -98,7 +98,7 @@ async fn put(
     if context.replica.read(|state| state.needs_approval(&command))
         && let Some(field) = describe::hidden_field(&upstream)
     {
-        return Err(AdminApiError::NotReviewable(field));
+        return Err(AdminApiError::NotReviewable { advice: super::secrets::advice(&field), field });
     }
     let (looked_at, held_to) = replaces.unwrap_or_default();
     let revision = operations::put_by(&command).map_or(0, |(put, _)| put.expected);

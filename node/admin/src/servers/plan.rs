@@ -30,9 +30,10 @@ impl Planner<'_> {
         let (errors, fields) = (self.errors.len(), secrets::hide(&mut wanted.clone()));
         for field in &fields {
             let path = ["servers", name].into_iter().chain(field.iter().map(String::as_str));
-            let message = "this value contains a secret, or one was left out by `export`; store it \
-                           with `tollbook credential set`, and write `{stored:NAME}` in its place";
-            self.error(&path.collect::<Vec<_>>(), message.to_owned());
+            let advice = secrets::advice(&field.join("."));
+            let message =
+                format!("this value contains a secret, or one was left out by `export`; {advice}");
+            self.error(&path.collect::<Vec<_>>(), message);
         }
         for (section, values) in [("headers", &wanted.headers), ("env", &wanted.env)] {
             for (key, value) in values.iter().filter(|_| fields.is_empty()) {

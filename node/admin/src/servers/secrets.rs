@@ -42,6 +42,16 @@ pub(crate) fn hide(server: &mut ServerConfig) -> Vec<Vec<String>> {
     fields
 }
 
+/// What to write in place of a secret in a field that [`hide`] names.
+pub(crate) fn advice(field: &str) -> &'static str {
+    if field == "command" {
+        "store it with `tollbook credential set`, and pass it in an environment variable with the \
+         value `{stored:NAME}`, because a command's references are not expanded"
+    } else {
+        "store it with `tollbook credential set`, and write `{stored:NAME}` in its place"
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};

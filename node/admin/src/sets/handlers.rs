@@ -236,9 +236,11 @@ pub(super) async fn reset(
     if holder == SetHolder::Shared {
         return Err(invalid("name the user or grant whose supplied values to forget"));
     }
-    let (key, subject) =
-        context.replica.read(|state| (state.holder_key(holder), holder_name(state, holder)));
-    if key.is_some() {
+    let has_filter = context
+        .replica
+        .read(|state| state.holder_key(holder).is_some() || state.has_supplied(holder));
+    let subject = context.replica.read(|state| holder_name(state, holder));
+    if has_filter {
         let reset = KnownCommand::SuppliedReset { actor: admin.0.clone(), holder };
         commit(
             &context,

@@ -9,9 +9,11 @@ use http::StatusCode;
 
 use tollbook_api::PlanAction::{Change, Remove};
 use tollbook_api::{
-    PlanItem, ScimConfig, ScimMappedGroup, ScimStatus, ScimTokenIssued, ScimTokenNew,
+    PlanItem, ScimConfig, ScimMappedGroup, ScimRefusedWrite, ScimStatus, ScimTokenIssued,
+    ScimTokenNew,
 };
 use tollbook_audit::{hex, unhex};
+use tollbook_base::times::time;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::Permission::{Administer, Read};
 use tollbook_state::command::{IDENTITY, ScimCommand, TokenHash, TwoPersonMode};
@@ -70,6 +72,12 @@ fn status(state: &State, url: Option<String>) -> ScimStatus {
         let all = state.scim_users();
         all.filter(|it| it.profile.is_active == is_active).count()
     };
+    let refused = state.scim_refusals().rev().map(|refusal| ScimRefusedWrite {
+        time: time(refusal.time),
+        request: refusal.request.clone(),
+        name: refusal.name.clone(),
+        reason: refusal.reason.clone(),
+    });
     ScimStatus {
         enabled,
         url,
@@ -78,6 +86,12 @@ fn status(state: &State, url: Option<String>) -> ScimStatus {
         suspended_users: users(false),
         provisioned_groups: state.scim_groups().count(),
         groups: mapped.collect(),
+        refused: refused.collect(),
+        not_provisioned: state
+            .unprovisioned_users(state.now())
+            .into_iter()
+            .map(String::from)
+            .collect(),
     }
 }
 

@@ -401,11 +401,10 @@ pub(crate) enum AdminApiError {
     #[error("no SSO rule gives your groups a role; ask an administrator")]
     NoSsoRole,
     #[error(
-        "an approver could not see this whole definition, because `{0}` has a secret or a name \
-         twice; store a secret with `tollbook credential set`, and write `{{stored:NAME}}` in \
-         its place"
+        "an approver could not see this whole definition, because `{field}` has a name twice \
+         or a secret; {advice}"
     )]
-    NotReviewable(String),
+    NotReviewable { field: String, advice: &'static str },
     #[error("another user is named `{name}`; choose another name")]
     UserNameTaken { name: String },
     #[error("the destination is invalid: {0}")]

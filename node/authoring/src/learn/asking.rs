@@ -56,9 +56,16 @@ pub(super) fn unseen_tools<'t>(
 ) -> Vec<String> {
     let unseen = tools
         .filter(|it| !entries.contains_key(it.name()) && name_fault(it.name()).is_none())
-        .filter(|it| !classify(it).is(ToolClass::Execute));
-    let names = Vec::from_iter(unseen.map(|it| it.name().to_owned()));
+        .map(classify)
+        .filter(|it| !it.is(ToolClass::Execute));
+    let unseen = Vec::from_iter(unseen);
     let rule = json!({"ask": ASK_WITHIN, "on_deny": "This tool was not used before."});
-    entries.extend(names.iter().map(|name| (name.clone(), json!({"deny_if": [rule]}))));
-    names
+    for tool in &unseen {
+        let mut entry = json!({"deny_if": [rule]});
+        for label in tool.labels() {
+            push(&mut entry, "labels", label.into());
+        }
+        entries.insert(tool.name.clone(), entry);
+    }
+    unseen.into_iter().map(|tool| tool.name).collect()
 }

@@ -152,7 +152,7 @@ impl RuleWriter {
                 continue;
             }
             let given = condition(path, "exists", true);
-            self.reject(&[given, condition(path, fails.0, fails.1)]);
+            self.reject(&[condition(path, fails.0, fails.1), given]);
         }
         if !required.is_empty() {
             push(&mut self.entry, "require", json!({"conditions": required}));

@@ -7,12 +7,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::document::{condition, set};
+use crate::labels::UNTRUSTED;
 
-/// The data labels of recommended policies. All policies use the same names, so that data read from
-/// one server restricts sending through another.
-pub(crate) const UNTRUSTED: &str = "untrusted";
-pub(crate) const PRIVATE: &str = "private";
-pub(crate) const SENSITIVE: &str = "sensitive";
 /// The time allowed for an approval and the repeated call together.
 pub(crate) const ASK_WITHIN: &str = "1h";
 
@@ -82,13 +78,13 @@ impl LibraryRule {
     fn deny_if(&self, path: &str, read_only: bool) -> Value {
         let shared = |name: &String| PATTERNS.get(name)?.get("regex");
         let value = self.pattern.as_ref().and_then(shared);
-        let mut conditions = Vec::new();
+        // A denial is named after the first condition.
+        let mut conditions = vec![condition(path, &self.op, value.unwrap_or(&self.value).clone())];
         // Without this condition, `policy check` warns that a missing argument passes.
         if self.op != "exists" {
             let whole = path.split_once("[*]").map_or(path, |(list, _)| list);
             conditions.push(condition(whole, "exists", true));
         }
-        conditions.push(condition(path, &self.op, value.unwrap_or(&self.value).clone()));
         conditions.extend_from_slice(&self.and);
         let mut rule = json!({"on_deny": self.message});
         match self.action {

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 use crate::classify::{ArgumentRole, Destinations};
 use crate::document::{condition, push, set};
-use crate::library::rule::{PRIVATE, SENSITIVE, confirm_after_reading, seen};
+use crate::labels::{PRIVATE, SENSITIVE};
+use crate::library::rule::{confirm_after_reading, seen};
 use crate::sets::GeneratedSets;
 
 /// A URL, an IP address, or a name with a dot, which mail and chat programs show as a link. Markup

@@ -180,3 +180,12 @@ fn rates_are_the_peaks_of_one_grant_with_the_margin() {
         (0..20).filter(|_| decision(&policy, &mut counters, "t", r#"{"q":1}"#) == "allow");
     assert_eq!(allowed.count(), 12);
 }
+
+#[test]
+fn a_learned_policy_labels_the_results_that_other_policies_test() {
+    let mut learner = Learner::default();
+    let arguments = KnownArguments::Values(None);
+    learner.call(ObservedCall { tool: "read_email", made: None, arguments });
+    let policy = check(&learner.finish(0).unwrap().policy).unwrap();
+    assert_eq!(Vec::from_iter(policy.labels()), ["private", "untrusted"]);
+}

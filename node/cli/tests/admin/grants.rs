@@ -4,6 +4,8 @@ use serde_json::{Value, json};
 
 use tollbook_kit::{Node, policy, text};
 
+use crate::tools::fixture::ClusterFixture;
+
 /// A node with a server `s`, a policy `p` and a grant `g`, and the grant's token.
 fn with_grant() -> (Node, String) {
     let node = Node::start();
@@ -125,4 +127,23 @@ fn one_concurrent_change_wins_and_the_others_get_a_conflict() {
     won(&answers, 201, 409, "TB-ADMIN-SERVER-TAKEN");
     assert_eq!(node.json(&["grant", "show", "g"])["revision"], 2);
     assert_eq!(node.json(&["grant", "list"]).as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn a_grant_without_a_user_gets_a_warning_if_its_policy_tests_labels() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[]);
+    let seen = json!({"path": "seen.mail", "op": "gte", "value": 1});
+    let send = json!({"deny_if": [{"conditions": [seen]}]});
+    let tools = json!({"read": {"labels": ["mail"]}, "send": send});
+    fixture.apply("labels", &tools);
+    fixture.apply("open", &json!({}));
+    for (words, warns) in [
+        ("a --policy labels", true),
+        ("b --policy labels --user ann", false),
+        ("c --policy open", false),
+    ] {
+        let said = fixture.run(&format!("grant create {words} --server s"), 0);
+        assert_eq!(said.contains("tests data labels"), warns, "{said}");
+    }
 }

@@ -204,6 +204,38 @@ fn a_bad_jwt_is_rejected_with_its_reason() {
 }
 
 #[test]
+fn only_a_verified_subject_of_a_rejected_jwt_is_recorded() {
+    let workload = Workload::start(1);
+    let forged = workload.jwt_with(2, &json!({"kid": "1"}), &json!({"sub": "forged"}));
+    workload.assert_rejected(&forged, "signature is not valid");
+    let unmatched = workload.jwt_with(1, &json!({}), &json!({"sub": "repo:acme/other"}));
+    workload.assert_rejected(&unmatched, "no rule");
+    let records = eventually(|| {
+        let records = workload.fixture.records("deny_auth");
+        records.iter().any(|it| it["subject"] == "repo:acme/other").then_some(records)
+    });
+    assert!(!json!(records).to_string().contains("forged"));
+}
+
+#[test]
+fn a_spiffe_token_without_an_issuer_belongs_to_the_trust_domain_of_its_subject() {
+    let (workload, subject) = (Workload::start(1), "spiffe://example.org/agent");
+    let (fixture, mut keys) = (&workload.fixture, jwks(&[3]));
+    keys["keys"][0]["use"] = "jwt-svid".into();
+    fixture.run("grant create pod --server s --policy open --issuer spire", 0);
+    let trust =
+        format!("--issuer spiffe://example.org --jwks-file {}", fixture.file("keys.json", &keys));
+    fixture.run(
+        &format!("issuer add spire {trust} --audience tollbook --subject {subject} --grant pod"),
+        0,
+    );
+    let svid =
+        |subject: &str| workload.jwt_with(3, &json!({}), &json!({"iss": null, "sub": subject}));
+    workload.assert_runs(&svid(subject));
+    workload.assert_rejected(&svid("spiffe://example.org.evil/agent"), "not trusted");
+}
+
+#[test]
 fn a_new_key_works_during_a_flood_of_unknown_keys_that_causes_few_fetches() {
     let workload = Workload::start(1);
     workload.published.lock().keys.push(2);
@@ -279,7 +311,7 @@ fn a_grant_for_an_issuer_has_no_token_and_keeps_its_binding() {
         ("issuer set ci --subject repo:* --grant deploy", "exact subject"),
         ("issuer set ci --use id_jag", "has no rules"),
         ("issuer set ci --use client", "must be the client ID"),
-        ("issuer set ci --max-lifetime 25h", "`1s` to `24h`"),
+        ("issuer set ci --max-lifetime 26h", "`1s` to `25h`"),
         ("issuer add plain --issuer plain --audience a", "discovery needs"),
     ] {
         assert_has(&fixture.run(line, 2), why);

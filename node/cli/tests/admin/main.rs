@@ -28,6 +28,7 @@ mod injection;
 mod invalid_policies;
 mod issuers;
 mod key_encryption;
+mod load_balancers;
 mod locks;
 mod membership;
 mod oauth;

@@ -12,7 +12,7 @@ use tollbook_gate::ingress::Tls;
 use tollbook_state::Micros;
 use tollbook_storage::{Paths, Rocks};
 use tollbook_tokens::files::SecretFileError;
-use tollbook_upstream::stdio::check_landlock;
+use tollbook_upstream::stdio::{check_landlock, sandbox_gap};
 use tollbook_upstream::tls::utc;
 use tollbook_upstream::with_causes;
 
@@ -133,7 +133,7 @@ fn check_sandbox(config: &Config) -> Option<Diagnosis> {
                  with `landlock` in its `lsm=` list, and allow the `landlock_*` system calls in \
                  the service unit or the container's seccomp profile",
             )
-        }),
+        }).or_else(|| sandbox_gap().map(|gap| Diagnosis::warning("landlock", gap))),
         StdioMode::Unconfined => Some(Diagnosis::warning(
             "landlock",
             "stdio servers run without a sandbox and can read this node's keys; set `stdio.mode = \

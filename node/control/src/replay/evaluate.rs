@@ -275,6 +275,8 @@ impl<'p> Replayer<'p> {
             groups: replica.read(|state| state.groups_for_rules(owner.filter(|_| needed.groups))),
             claims: None,
             time: self.draft.local_time(call.t),
+            // A draft would be applied today, under the newest edition.
+            ..CallInputs::default()
         })
     }
 

@@ -68,6 +68,9 @@ pub enum NodeError {
         /// The error or unexpected result.
         reason: String,
     },
+    /// The system has no room for more threads.
+    #[error("cannot start the threads that serve calls; raise the limit on processes")]
+    Threads(#[source] std::io::Error),
     /// The peer transport failed.
     #[error(transparent)]
     Peers(#[from] QuicError),

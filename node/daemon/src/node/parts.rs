@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
 use tollbook_audit::layout;
@@ -28,7 +27,7 @@ use tollbook_gate::gateway::{Gateway, GatewayParts};
 use tollbook_gate::health::Health;
 use tollbook_gate::ingress::IngressSettings;
 use tollbook_gate::issuers::IssuerVerifier;
-use tollbook_gate::listen::{self, ConnectionPlacement, ConnectionThread, SsoEndpoint};
+use tollbook_gate::listen::{self, CallThreads, SsoEndpoint};
 use tollbook_gate::request;
 use tollbook_gate::sessions::Sessions;
 use tollbook_gate::sessions::session::SessionKey;
@@ -199,6 +198,7 @@ pub(super) fn gateway(
     stamps: &Arc<Timestamper>,
     (door, session_key, certificates): (IngressSettings, SessionKey, &Certificates),
     own_ports: Vec<u16>,
+    call_threads: &CallThreads,
 ) -> (Arc<Gateway>, Arc<TokenBroker>, ReceiverParts) {
     let Identity { config, dir, clock, .. } = &**identity;
     let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
@@ -253,6 +253,7 @@ pub(super) fn gateway(
         deadlines: config.deadlines,
         clock: *clock,
         tasks,
+        call_threads: call_threads.handle().clone(),
         told: told.then(|| config.cluster.origin.as_str().into()),
     });
     (gateway, broker, receivers)
@@ -284,30 +285,23 @@ fn receiver_client(ways: &ConnectRules, trust: &ServerTrust, clock: Clock) -> Re
 pub(super) type Listeners = Vec<(TcpListener, Option<Arc<SsoEndpoint>>)>;
 
 /// Starts serving clients on the consensus thread. If a frame hook is set, which may block that
-/// thread, clients get their own thread.
+/// thread, they are all served on `call_threads`.
 pub(super) fn take_calls(
     gateway: &Arc<Gateway>,
     listeners: Listeners,
     (cluster, start): (&Cluster, &StartOptions),
     background: &TaskTracker,
-) -> Result<ConnectionThread, NodeError> {
+    call_threads: &CallThreads,
+) -> Result<(), NodeError> {
     let failed = |source| NodeError::Bind { address: gateway.door.base_url.clone(), source };
 
     // With two cores, one thread of connections and the consensus thread already keep both busy.
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let spread = || ConnectionPlacement {
-        stay: if cores > 2 { 16 } else { 256 },
-        elsewhere: Handle::current(),
-    };
-    let lane = if start.on_frames.is_none() {
-        ConnectionThread::on(cluster.thread().clone())
-    } else {
-        ConnectionThread::start().map_err(failed)?
-    };
+    let staying = if cores > 2 { 16 } else { 256 };
+    let first = if start.on_frames.is_none() { cluster.thread() } else { call_threads.handle() };
     for (listener, sso) in listeners {
         let listener = listener.into_std().map_err(failed)?;
-        background
-            .spawn_on(listen::run(Arc::clone(gateway), listener, spread(), sso), lane.thread());
+        background.spawn_on(listen::run(Arc::clone(gateway), listener, staying, sso), first);
     }
-    Ok(lane)
+    Ok(())
 }

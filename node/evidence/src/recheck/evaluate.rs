@@ -7,7 +7,8 @@ use tollbook_audit::commitment::{ARGUMENTS, commit};
 use tollbook_audit::{hex, unhex};
 use tollbook_policy::json::{self, Json, TapeBuffers};
 use tollbook_policy::{
-    Cause, MethodDecision, Permit, Pin, Policy, Schema, ToolDefinition, Verdict, call_digest,
+    Cause, ConditionEdition, LanguageVersion, MethodDecision, Permit, Pin, Policy, Schema,
+    ToolDefinition, Verdict, call_digest,
 };
 
 use super::inputs;
@@ -144,10 +145,17 @@ impl<'h> CallEvaluator<'h> {
             return None;
         }
         self.check_pinning((index, intent), policy, is_missing, found);
-        let inputs = inputs::recorded(intent, (policy, tool), found)?;
+        let mut inputs = inputs::recorded(intent, (policy, tool), found)?;
         let json = self.parse(intent, policy, arguments, found)?;
         let schema = definition.as_ref().and_then(|known| known.as_ref()?.schema.as_ref());
-        let verdict = policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs);
+        let verdicts = self.editions(policy, intent.t).iter().map(|edition| {
+            inputs.edition = *edition;
+            policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs)
+        });
+        let verdict = verdicts.min_by_key(|verdict| match verdict {
+            Verdict::Allow(permit) => permit.deferred().len(),
+            Verdict::Deny(_) => usize::MAX,
+        })?;
         self.spare.recycle(json);
         match verdict {
             Verdict::Allow(permit) => Some(permit),
@@ -155,6 +163,21 @@ impl<'h> CallEvaluator<'h> {
                 report_denial(policy, tool, cause, found);
                 None
             }
+        }
+    }
+
+    /// The editions by which a call of this time may have been evaluated. There are two just after
+    /// an upgrade, and if the records do not show the cluster version.
+    fn editions(&self, policy: &Policy, t: u64) -> &'static [ConditionEdition] {
+        use ConditionEdition::{First, Second};
+        if policy.language() < LanguageVersion::ParsedConditions {
+            return &[Second];
+        }
+        let at = |t| self.history.cluster_version(t).map(ConditionEdition::of_cluster_version);
+        match (at(t.saturating_sub(IN_FLIGHT_US)), at(t)) {
+            (_, Some(First)) => &[First],
+            (Some(Second), _) => &[Second],
+            (Some(First) | None, Some(Second) | None) => &[Second, First],
         }
     }
 

@@ -37,6 +37,7 @@ pub(super) fn recorded(
         groups: groups.and_then(|text| serde_json::from_str(text).ok()),
         claims: claims.inspect_err(|why| found.cannot_check(*why)).ok()?,
         time,
+        ..CallInputs::default()
     })
 }
 

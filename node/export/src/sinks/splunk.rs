@@ -18,8 +18,8 @@ use uuid::Uuid;
 use tollbook_base::clock::Moment;
 use tollbook_state::command::DeliveryPosition;
 use tollbook_upstream::Target;
+use tollbook_upstream::cookies::CookieJar;
 
-use super::cookies::CookieJar;
 use crate::delivery::{DeliveryError, ReceiverClient, confidential_target, secret_header};
 
 /// A batch that is not acknowledged within this time is sent again.
@@ -173,10 +173,11 @@ impl SplunkSink {
         headers.insert(AUTHORIZATION, secret_header(&[b"Splunk ", token])?);
         let channel = secret_header(&[self.channel.to_string().as_bytes()])?;
         headers.insert("x-splunk-request-channel", channel);
-        self.cookies.add_to(&mut headers)?;
+        headers.extend(self.cookies.header().map(|cookies| (http::header::COOKIE, cookies)));
         let response = client.post(target(self), ("application/json", headers), body);
         let response = response.await?;
-        self.cookies.store(&response.headers, client.clock.wall())?;
+        let stored = self.cookies.store(&response.headers, client.clock.wall());
+        stored.map_err(|error| DeliveryError::new(error.to_string()))?;
         let parsed: CollectorResponse = serde_json::from_slice(&response.body).unwrap_or_default();
         let advice = match parsed.code.filter(|_| !response.status.is_success()) {
             Some(1) => "the token is disabled in Splunk",

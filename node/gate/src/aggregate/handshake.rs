@@ -50,6 +50,7 @@ pub(super) async fn initialize(
     let mut greeting = JsonEdits::of(params);
     greeting.change(&["protocolVersion"], |_| quoted(version));
     let own = Session {
+        cookies: None,
         upstream_id: Uuid::now_v7().to_string(),
         protocol: version.to_owned(),
         owner: Some(gateway.sessions.node),

@@ -329,7 +329,7 @@ fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSessi
         let protocol = SHARED_VERSION.name().to_owned();
         let greeting =
             json!({"protocolVersion": protocol, "capabilities": {}, "clientInfo": own_info()});
-        let own = Session { upstream_id: id.clone(), protocol, owner: None };
+        let own = Session { upstream_id: id.clone(), protocol, owner: None, cookies: None };
         all.insert(ClientSession::new(client.whole.id, own, greeting.to_string(), now))
     })
 }

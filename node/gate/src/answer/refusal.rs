@@ -300,7 +300,7 @@ impl Refusal {
             Self::Unauthenticated(Unauthenticated::Sender(fault, _)) => {
                 challenged(fault.advice(), fault.challenge())
             }
-            Self::Unauthenticated(Unauthenticated::Jwt(fault)) => {
+            Self::Unauthenticated(Unauthenticated::Jwt(fault, _)) => {
                 challenged(fault.advice(), fault.challenge())
             }
             Self::Unauthenticated(Unauthenticated::Suspended(_)) => {

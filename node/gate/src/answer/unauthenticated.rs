@@ -8,10 +8,11 @@ use crate::sender::SenderFault;
 
 /// The reason why a token is not accepted. The client is told only about a `Jwt` or `Sender`
 /// fault, or a suspension.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Unauthenticated {
     Expired,
-    Jwt(JwtFault),
+    /// With the issuer's name and the subject, if the signature is valid.
+    Jwt(JwtFault, Option<Box<(String, String)>>),
     /// Not in the format of a grant token.
     Malformed,
     /// No `Authorization` header.
@@ -40,10 +41,10 @@ impl Unauthenticated {
     }
 
     /// The reason as it is logged.
-    pub(crate) fn reason(self) -> &'static str {
+    pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Expired => "expired",
-            Self::Jwt(fault) => fault.reason(),
+            Self::Jwt(fault, _) => fault.reason(),
             Self::Malformed => "malformed",
             Self::Missing => "missing",
             Self::NotYet => "not_yet",
@@ -55,10 +56,10 @@ impl Unauthenticated {
     }
 
     /// The grant, if its valid token was presented.
-    pub(crate) const fn grant(self) -> Option<GrantId> {
-        if let Self::Sender(_, grant) = self {
+    pub(crate) const fn grant(&self) -> Option<GrantId> {
+        if let Self::Sender(_, grant) = *self {
             grant
-        } else if let Self::Suspended(grant) = self {
+        } else if let Self::Suspended(grant) = *self {
             Some(grant)
         } else {
             None

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use tollbook_audit::fits;
 use tollbook_audit::limits::GROUPS_BYTES_MAX;
 use tollbook_mcp::ToolCall;
-use tollbook_policy::{CallInputs, CallerClaims, Policy};
+use tollbook_policy::{CallInputs, CallerClaims, ConditionEdition, Policy};
 use tollbook_raft::Replica;
-use tollbook_state::command::{CallId, DecisionInputs};
+use tollbook_state::command::{CallId, DecisionInputs, RELEASE_1_1};
 use tollbook_state::groups_digest;
 use tollbook_upstream::broker::Broker;
 
 use crate::grants::Grant;
+
+const _: () = assert!(ConditionEdition::SECOND_FROM == RELEASE_1_1);
 
 /// The inputs of one call.
 #[derive(Debug)]
@@ -29,6 +31,7 @@ pub(super) struct InputSources<'a> {
     pub(super) replica: &'a Replica,
     pub(super) broker: &'a Arc<dyn Broker>,
     pub(super) grant: &'a Grant,
+    pub(super) edition: ConditionEdition,
 }
 
 impl InputSources<'_> {
@@ -43,11 +46,16 @@ impl InputSources<'_> {
         policy.reads_inputs().then(|| Box::new(self.look_up(policy, call, tool)))
     }
 
+    /// The values to evaluate a policy on.
+    pub(super) fn values(self, resolved: Option<&ResolvedInputs>) -> &CallInputs {
+        resolved.map_or_else(|| CallInputs::unknown(self.edition), |resolved| &resolved.values)
+    }
+
     /// An input that is too large for the record is unknown, because the decision could not be
     /// repeated.
     #[inline(never)]
     fn look_up(self, policy: &Policy, call: CallId, tool: &ToolCall<'_>) -> ResolvedInputs {
-        let Self { replica, broker, grant } = self;
+        let Self { replica, broker, grant, edition } = self;
         let needed = policy.needed_inputs(&tool.name);
         let mut is_asserted = false;
         let (owner, all_groups, are_current) = replica.read(|state| {
@@ -92,6 +100,7 @@ impl InputSources<'_> {
                 groups,
                 claims,
                 time,
+                edition,
             },
             recorded: DecisionInputs {
                 owner,
@@ -102,9 +111,4 @@ impl InputSources<'_> {
             },
         }
     }
-}
-
-/// The values to evaluate a policy on.
-pub(super) fn values(resolved: Option<&ResolvedInputs>) -> &CallInputs {
-    resolved.map_or(CallInputs::UNKNOWN, |resolved| &resolved.values)
 }

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use tollbook_mcp::ToolCall;
 use tollbook_policy::limits::DENIED_BYTES_PER_DAY;
-use tollbook_policy::{CallInputs, Cause, MethodDecision, Pin, Policy};
+use tollbook_policy::{CallInputs, Cause, ConditionEdition, MethodDecision, Pin, Policy};
 use tollbook_raft::Replica;
+use tollbook_state::State;
 use tollbook_state::command::{
     AutoLockRule, LimitRow, PolicyDigest, PolicyPut, RuleRow, Scope, ShadowRuling, ValueUse, Window,
 };
@@ -20,7 +22,7 @@ use crate::answer::refusal::Refusal;
 use crate::call::{Call, CallKind};
 use crate::commitments::WantedEvidence;
 use crate::decide::approvals::Approvals;
-use crate::decide::inputs::{self, InputSources, ResolvedInputs};
+use crate::decide::inputs::{InputSources, ResolvedInputs};
 use crate::decide::pages;
 use crate::decide::ruling::{CallDecision, UnrecordedTexts};
 use crate::decide::shadow;
@@ -29,6 +31,7 @@ use crate::grants::Grant;
 use crate::health::Health;
 use crate::inspect::Inspector;
 use crate::known::ValueKeys;
+use crate::limits::CostlyWork;
 
 /// The cache size: all policies that can be active, their shadows, and as many former ones.
 const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
@@ -72,6 +75,7 @@ pub(crate) struct Policies {
     /// Serializes compilation, so that concurrent calls under a new policy compile it only once.
     compiling: tokio::sync::Mutex<()>,
     tools: CompiledTools,
+    pub(super) costly: CostlyWork,
 }
 
 impl BatchDecision {
@@ -158,6 +162,7 @@ impl Policies {
             health,
             compiled: Mutex::default(),
             tools: CompiledTools::default(),
+            costly: CostlyWork::new(),
             compiling: tokio::sync::Mutex::default(),
         }
     }
@@ -167,6 +172,7 @@ impl Policies {
         &self,
         grant: &Grant,
         calls: &[&Call],
+        within: Duration,
     ) -> Result<BatchDecision, Refusal> {
         let active_policy = self.active_policy(grant).await?;
         let policy = active_policy.as_ref().map(|(_, policy)| policy);
@@ -174,7 +180,8 @@ impl Policies {
             Some(Err((digest, text))) => Box::pin(self.load(digest, text)).await,
             compiled => compiled.and_then(Result::ok),
         };
-        let caller = InputSources { replica: &self.replica, broker: &self.broker, grant };
+        let edition = ConditionEdition::of_cluster_version(self.replica.read(State::version));
+        let caller = InputSources { replica: &self.replica, broker: &self.broker, grant, edition };
         let shadowed = |call: &Call, pin: Pin<'_>| {
             let is_known = |test: &_| self.keys.knows_all(&grant.id, test);
             let policies = (shadow.as_deref()?, &**policy?);
@@ -196,19 +203,24 @@ impl Policies {
                     }
                 }
                 Some(tool) => {
-                    let mut both = [rules, shadow.as_deref()].into_iter().flatten();
-                    let needs_schema = both.any(|rules| rules.needs_schema(&tool.name));
+                    let both = [rules, shadow.as_deref()].into_iter().flatten();
+                    let needs_schema = both.clone().any(|rules| rules.needs_schema(&tool.name));
                     let ids = (grant.server, grant.id);
                     let pinned = self.tools.pinned(&self.replica, ids, &tool.name, needs_schema);
                     let pinned = pinned.await?;
-                    decided.shadows.extend(shadowed(call, pinned.pin()));
-                    let used = rules.and_then(|rules| caller.resolve(rules, call.id(), tool));
-                    let ruled =
-                        evaluate_tool(rules, call, tool, &pinned, inputs::values(used.as_deref()))?;
-                    if let Some(used) = used {
-                        decided.inputs.push(*used);
-                    }
-                    ruled
+                    // The calls of a batch are evaluated without a pause between them.
+                    let bytes = tool.arguments.map_or(0, |all| all.raw().len()) * calls.len();
+                    let cost = both.map(|rules| rules.call_cost(&tool.name, bytes)).sum();
+                    let turn =
+                        self.costly.turn(grant.party, cost, within).await.ok_or(Refusal::Busy)?;
+                    turn.run(|| {
+                        decided.shadows.extend(shadowed(call, pinned.pin()));
+                        let used = rules.and_then(|rules| caller.resolve(rules, call.id(), tool));
+                        let inputs = caller.values(used.as_deref());
+                        let ruled = evaluate_tool(rules, call, tool, &pinned, inputs);
+                        decided.inputs.extend(used.map(|used| *used));
+                        ruled
+                    })?
                 }
             };
             if let Some((policy, tool)) = policy.zip(tool.as_ref()) {

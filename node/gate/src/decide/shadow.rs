@@ -5,7 +5,7 @@ use tollbook_policy::{
 };
 use tollbook_state::command::{PolicyDigest, ShadowRule, ShadowRuling};
 
-use super::inputs::{self, InputSources};
+use super::inputs::InputSources;
 use crate::call::Call;
 
 /// The most rules that one intent carries for a call. Rules that deny come first.
@@ -23,7 +23,7 @@ pub(super) fn evaluate(
     let verdict = match &tool {
         Some(tool) => {
             let used = caller.resolve(shadow, call.id(), tool);
-            shadow.decide_with(&tool.name, tool.arguments, pin, inputs::values(used.as_deref()))
+            shadow.decide_with(&tool.name, tool.arguments, pin, caller.values(used.as_deref()))
         }
         None => match shadow.method(call.method()) {
             MethodDecision::Allow(permit) => Verdict::Allow(permit),

@@ -16,6 +16,8 @@ use crate::known::ValueKeyError;
 
 /// For a user with more grants, all kinds of values are noted, so that a call's cost is bounded.
 const GRANTS_READ_MAX: usize = 256;
+/// What finding the supplied values takes on the worst known input.
+const SUPPLIED_COST_PER_BYTE: Duration = Duration::from_micros(1);
 
 impl From<ValueKeyError> for Refusal {
     fn from(error: ValueKeyError) -> Self {
@@ -105,7 +107,11 @@ impl Policies {
         let params =
             calls.iter().filter_map(|call| call.message()?.params()).flat_map(|it| it.entries());
         let params = params.filter(|(name, _)| !name.is_str("_meta") && !name.is_str("name"));
-        let mut new = key.supplied(&kinds, params.map(|(_, value)| value));
+        let values = Vec::from_iter(params.map(|(_, value)| value));
+        let bytes: usize = values.iter().map(|value| value.raw().len()).sum();
+        let cost = SUPPLIED_COST_PER_BYTE.saturating_mul(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let turn = self.costly.turn(grant.party, cost, within).await.ok_or(Refusal::Busy)?;
+        let mut new = turn.run(|| key.supplied(&kinds, &values));
         replica.read(|state| new.retain(|it| !state.is_supplied(holder, *it)));
         let used: &mut ValueUse = decided.values.get_or_insert_default();
         used.supplied = Some((key.stored.id, new));

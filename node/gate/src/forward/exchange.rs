@@ -23,7 +23,8 @@ use tollbook_mcp::inspect::RpcResponse;
 use tollbook_mcp::{Era, Id, reply};
 use tollbook_policy::{MethodDecision, Policy};
 use tollbook_state::State;
-use tollbook_state::command::Status;
+use tollbook_state::command::{RELEASE_1_1, Status};
+use tollbook_upstream::cookies::CookieJar;
 use tollbook_upstream::headers::{
     self, AcceptedFormats, BOTH_FORMS, EVENTS, PROTOCOL_VERSION, is_event_stream,
 };
@@ -49,7 +50,7 @@ use crate::locks::LockWatch;
 use crate::outage_check::note_unsent;
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::ResumableReader;
-use crate::sessions::session::Session;
+use crate::sessions::session::{COOKIE_BYTES_MAX, Session};
 
 /// How long to wait for the response to a request that its client has cancelled.
 const CANCEL_WAIT: Duration = Duration::from_secs(2);
@@ -97,6 +98,8 @@ pub(super) struct ReplyHead {
     pub(super) reply: Reply,
     /// The session that the server opened.
     pub(super) session: Option<String>,
+    /// The cookies that came with it.
+    pub(super) cookies: Option<HeaderValue>,
 }
 
 /// An upstream response, buffered or streamed.
@@ -145,7 +148,7 @@ impl<'a> Exchange<'a> {
             position: None,
             follows: None,
             caller: (client, call.from()),
-            sent: SentParts::of(call),
+            sent: SentParts::of(call, grant.locked_tool(&gateway.replica, call)),
 
             locks: LockWatch::new(&gateway.replica),
         }
@@ -298,9 +301,7 @@ impl<'a> Exchange<'a> {
             headers.insert(CONTENT_TYPE, JSON);
         }
         if let Some(session) = self.session() {
-            if let Ok(id) = HeaderValue::try_from(&session.upstream_id) {
-                headers.insert(SESSION_ID, id);
-            }
+            session.add_to(&mut headers);
             if !headers.contains_key(PROTOCOL_VERSION)
                 && !session.protocol.is_empty()
                 && let Ok(protocol) = HeaderValue::try_from(&session.protocol)
@@ -348,6 +349,9 @@ impl<'a> Exchange<'a> {
         let head = |headers| ReplyHead {
             reply: Reply { status, headers, body: Bytes::new() },
             session: session.map(str::to_owned),
+            cookies: session
+                .filter(|_| self.sent.is_handshake)
+                .and_then(|_| self.cookies(&parts.headers)),
         };
         if is_stream && (is_get || self.asker.id.is_some()) {
             let mut head = head(headers::of_stream(&parts.headers));
@@ -370,6 +374,23 @@ impl<'a> Exchange<'a> {
         };
         let body = self.described(&body).map_or(body, Bytes::from);
         Ok(ReceivedResponse::Whole { head, body })
+    }
+
+    /// A load balancer sets a cookie that leads a session's requests to the same replica.
+    fn cookies(&self, response: &HeaderMap) -> Option<HeaderValue> {
+        // An older node could not read the session ID.
+        (self.gateway.replica.read(State::version) >= RELEASE_1_1).then_some(())?;
+        let mut jar = CookieJar::default();
+        let fits = jar.store(response, self.gateway.clock.wall()).is_ok();
+        let cookies = jar.header()?;
+        if !fits || cookies.len() > COOKIE_BYTES_MAX {
+            tracing::warn!(
+                server = self.server(),
+                "a server's cookies exceed 2 KiB, so its sessions do not return them"
+            );
+            return None;
+        }
+        Some(cookies)
     }
 
     /// Classifies redirects and authentication failures, for which the body does not matter.

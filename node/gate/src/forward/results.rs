@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 
-use tollbook_mcp::Id;
 use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, with_data, without_comments};
+use tollbook_mcp::{Id, without_blocked_extensions};
 use tollbook_policy::Delivery;
 use tollbook_state::State;
 use tollbook_state::command::{EARLY_COUNTS, FilteringExtent};
@@ -121,7 +121,10 @@ impl Exchange<'_> {
     /// Redacts the events and drops the blocked ones. Their labelled text has been counted when
     /// this returns. `is_delivered` is true if the client gets more than the final response.
     pub(super) async fn inspected(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
-        if self.inspector.is_none() && self.policy().is_none_or(|policy| !policy.controls_tools()) {
+        if !self.sent.is_handshake
+            && self.inspector.is_none()
+            && self.policy().is_none_or(|policy| !policy.controls_tools())
+        {
             return events;
         }
         Box::pin(self.inspect_all(events, is_delivered)).await
@@ -192,10 +195,15 @@ impl Exchange<'_> {
         bytes == 0 || (is_known && count().await.is_ok())
     }
 
-    /// The filtered response to a request that is not a call, if the rules of `*` change it.
+    /// The filtered response to a request that is not a call, if the rules of `*` change it, or if
+    /// it declares an extension that cannot pass.
     pub(super) fn described(&self, response: &[u8]) -> Option<Vec<u8>> {
-        let policy = self.policy().filter(|_| !self.is_of_call)?;
-        policy.filter_unrecorded_response(response).map(String::into_bytes)
+        let declared =
+            self.sent.is_handshake.then(|| without_blocked_extensions(response)).flatten();
+        let policy = self.policy().filter(|_| !self.is_of_call);
+        let response = declared.as_deref().unwrap_or(response);
+        let filtered = policy.and_then(|policy| policy.filter_unrecorded_response(response));
+        filtered.map(String::into_bytes).or(declared)
     }
 
     /// Whether a notification might escape the rules of its own tool. A log or progress

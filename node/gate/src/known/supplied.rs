@@ -26,6 +26,10 @@ const BASE64_LINE_BYTES: usize = 60;
 const TEXT_RUN_BYTES_MIN: usize = 20;
 /// The most neighbouring words that are joined, as the groups of a printed IBAN are.
 const JOINED_WORDS_MAX: usize = 9;
+/// A call may have this many candidates for values, and one more for each of its bytes.
+const BASE_CANDIDATES: usize = 16_384;
+/// This many different values would set three quarters of the filter's bits anyway.
+const VALUES_MAX: usize = 150_000;
 
 impl ValueKey {
     /// The fingerprint of a value in the holder's filter of supplied values.
@@ -42,39 +46,54 @@ impl ValueKey {
     }
 
     /// The fingerprints of everything in `params` that a server could store as a value of one of
-    /// these kinds. There is at most one for each word of the filter.
-    pub fn supplied<'d>(
+    /// these kinds. There is at most one for each word of the filter. If there are too many values
+    /// to examine, the fingerprints fill the filter, so that every value counts as supplied.
+    pub fn supplied(
         &self,
         kinds: &BTreeSet<ValueKind>,
-        params: impl Iterator<Item = Value<'d>>,
+        params: &[Value<'_>],
     ) -> Vec<ValueFingerprint> {
-        let mut values = BTreeSet::new();
-        for text in params.flat_map(|it| it.strings().chain(it.numbers().map(whole_number))) {
-            let decoded = from_base64(&text);
-            // The pieces of an encoded file would soon fill the filter.
-            let lines = decoded.as_ref().filter(|_| text.len() > KNOWN_VALUE_BYTES).map(|_| {
-                Vec::from_iter(
-                    text.split_ascii_whitespace().filter(|it| it.len() < BASE64_LINE_BYTES),
-                )
-                .join(" ")
-            });
-            let texts = [lines.as_deref().or(Some(&text)), decoded.as_deref()];
-            for text in texts.into_iter().flatten().flat_map(readings).flatten() {
-                for kind in kinds {
-                    candidates(*kind, &text, &mut |value| {
-                        values.extend(
-                            Some(loose(*kind, value)).filter(|it| it.len() <= KNOWN_VALUE_BYTES),
-                        );
-                    });
-                }
-            }
-        }
+        let Some(values) = loose_values(kinds, params) else {
+            return ValueFingerprint::all().collect();
+        };
         let mut words = BTreeMap::<u16, u64>::new();
         for ValueFingerprint { word, bits } in values.iter().map(|it| self.fingerprint_of(it)) {
             *words.entry(word).or_default() |= bits;
         }
         words.into_iter().map(|(word, bits)| ValueFingerprint { word, bits }).collect()
     }
+}
+
+/// `None` if the parameters have more candidates than their size allows, or too many values.
+fn loose_values(kinds: &BTreeSet<ValueKind>, params: &[Value<'_>]) -> Option<BTreeSet<String>> {
+    let bytes: usize = params.iter().map(|value| value.raw().len()).sum();
+    let mut candidates_left = BASE_CANDIDATES + bytes;
+    let mut values = BTreeSet::new();
+    for text in params.iter().flat_map(|it| it.strings().chain(it.numbers().map(whole_number))) {
+        let decoded = from_base64(&text);
+        // The pieces of an encoded file would soon fill the filter.
+        let lines = decoded.as_ref().filter(|_| text.len() > KNOWN_VALUE_BYTES).map(|_| {
+            Vec::from_iter(text.split_ascii_whitespace().filter(|it| it.len() < BASE64_LINE_BYTES))
+                .join(" ")
+        });
+        let texts = [lines.as_deref().or(Some(&text)), decoded.as_deref()];
+        for text in texts.into_iter().flatten().flat_map(readings).flatten() {
+            for kind in kinds {
+                candidates(*kind, &text, &mut |value| {
+                    candidates_left = candidates_left.saturating_sub(1);
+                    if candidates_left > 0 && values.len() < VALUES_MAX {
+                        values.extend(
+                            Some(loose(*kind, value)).filter(|it| it.len() <= KNOWN_VALUE_BYTES),
+                        );
+                    }
+                });
+                if candidates_left == 0 || values.len() >= VALUES_MAX {
+                    return None;
+                }
+            }
+        }
+    }
+    Some(values)
 }
 
 /// A server stores `1e3` and `1000.0` as `1000`.
@@ -128,10 +147,14 @@ fn from_base64(text: &str) -> Option<String> {
     Some(Vec::from_iter(runs).join("\n"))
 }
 
+/// Splits a text at everything but letters, digits and these signs.
+fn words_of<'t>(text: &'t str, signs: &'static str) -> impl Iterator<Item = &'t str> {
+    text.split(move |c: char| !c.is_alphanumeric() && !signs.contains(c))
+}
+
 /// Visits the parts of a lower-case text that could be values of this kind.
 fn candidates(kind: ValueKind, text: &str, visit: &mut dyn FnMut(&str)) {
-    let words =
-        |signs: &'static str| text.split(move |c: char| !c.is_alphanumeric() && !signs.contains(c));
+    let words = |signs| words_of(text, signs);
     let has_digit = |part: &&str| part.contains(|c: char| c.is_ascii_digit());
     let items = text.split([',', ';', '\n', '"', '<', '>']).map(str::trim);
     match kind {
@@ -153,9 +176,13 @@ fn candidates(kind: ValueKind, text: &str, visit: &mut dyn FnMut(&str)) {
             }
             // An ID can be two parts of a path, such as an owner and a repository.
             let most = if kind == ValueKind::Id { 2 } else { JOINED_WORDS_MAX };
-            for run in (2..=most).filter(|_| is_short).flat_map(|count| words.windows(count)) {
-                if run.first().is_some_and(has_digit) || text.contains('/') {
-                    visit(&run.concat());
+            // Joining across the cells of a table would fill the filter with honest data.
+            for cell in text.split([',', ';', '|', '\t']).filter(|_| is_short) {
+                let parts = Vec::from_iter(words_of(cell, "-_").filter(|it| !it.is_empty()));
+                for run in (2..=most).flat_map(|count| parts.windows(count)) {
+                    if run.first().is_some_and(has_digit) || cell.contains('/') {
+                        visit(&run.concat());
+                    }
                 }
             }
             let items = items.filter(|it| is_short || has_digit(it) || !it.contains(' '));
@@ -190,19 +217,39 @@ mod tests {
     use super::*;
     use crate::payload::PayloadSecret;
 
+    /// The share of the filter's bits that one call with this JSON sets.
+    fn percent_filled(text: String) -> u32 {
+        let json = parse(text, &ProfileLimits::CALL).unwrap();
+        let secret = PayloadSecret { generation: 1, key: [0; 32].into() };
+        let key = ValueKey::new(SetHolder::Shared, secret, [0; 32]);
+        let supplied = key.supplied(&ValueKind::ALL.into(), &[json.root()]);
+        let bits: u32 = supplied.iter().map(|word| word.bits.count_ones()).sum();
+        (bits * 100).div_ceil(u32::from(SUPPLIED_WORDS) * u64::BITS)
+    }
+
     #[test]
     fn an_attachment_adds_almost_nothing_to_the_filter() {
         let file =
             Vec::from_iter((0..10_000).flat_map(|at| value_hash(&[0; 32], "", &at.to_string())));
-        let json =
-            parse(format!("\"{}\"", Base64Unpadded::encode_string(&file)), &ProfileLimits::CALL)
-                .unwrap();
-        let key = ValueKey::new(
-            SetHolder::Shared,
-            PayloadSecret { generation: 1, key: [0; 32].into() },
-            [0; 32],
-        );
-        let supplied = key.supplied(&ValueKind::ALL.into(), [json.root()].into_iter());
-        assert!(supplied.len() < 20, "{}", supplied.len());
+        let text = format!("\"{}\"", Base64Unpadded::encode_string(&file));
+        let json = parse(text, &ProfileLimits::CALL).unwrap();
+        let values = loose_values(&ValueKind::ALL.into(), &[json.root()]).unwrap();
+        assert!(values.len() < 20, "{}", values.len());
+    }
+
+    #[test]
+    fn a_ledger_of_a_thousand_rows_leaves_most_of_the_filter_free() {
+        let row = |n: u32| {
+            format!("2026-01-{:02},{n},{},{}.{},EUR,4{n},9{n},7{n}", n % 28, n * 7, n * 3, n % 99)
+        };
+        let rows = Vec::from_iter((1000..2000).map(row));
+        let percent = percent_filled(serde_json::to_string(&rows).unwrap());
+        assert!(percent < 10, "{percent}");
+    }
+
+    #[test]
+    fn a_call_with_too_many_candidates_fills_the_filter() {
+        let rows = vec!["1 ".repeat(120); 100];
+        assert_eq!(percent_filled(serde_json::to_string(&rows).unwrap()), 100);
     }
 }

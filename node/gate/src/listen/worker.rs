@@ -1,41 +1,38 @@
-//! Chooses the thread that serves a connection; each call is one task. A call on the consensus
-//! thread wakes no other thread, which saves a third of its cost and gives three nodes on two cores
-//! a quarter more calls per second. Connections that might stall consensus use a separate thread.
+//! The threads that serve calls; each call is one task. A call on the consensus thread wakes no
+//! other thread, which saves a third of its cost and gives three nodes on two cores a quarter more
+//! calls per second. Other calls have threads of their own, so that none delays the admin API.
 
 use std::io;
-use std::thread;
 
-use tokio::runtime::{Builder, Handle};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::runtime::{Builder, Handle, Runtime};
 
-/// The thread that serves connections. If [`ConnectionThread::start`] started it, dropping this
-/// stops the thread and all its tasks.
+/// A runtime that only serves calls. Dropping it stops its threads and all its tasks.
 #[derive(Debug)]
-pub struct ConnectionThread {
-    thread: Handle,
-    _end: Option<DropGuard>,
+pub struct CallThreads {
+    handle: Handle,
+    /// `None` only during the drop.
+    runtime: Option<Runtime>,
 }
 
-impl ConnectionThread {
-    /// Starts a dedicated thread.
+impl CallThreads {
+    /// Starts one thread for each core.
     pub fn start() -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let thread = runtime.handle().clone();
-        let end = CancellationToken::new();
-        let ended = end.clone().cancelled_owned();
-        thread::Builder::new().name("calls".into()).spawn(move || runtime.block_on(ended))?;
-        Ok(Self { thread, _end: Some(end.drop_guard()) })
+        let runtime = Builder::new_multi_thread().thread_name("calls").enable_all().build()?;
+        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 
-    /// Uses an existing runtime thread.
+    /// The handle for spawning tasks on the threads.
     #[must_use]
-    pub const fn on(thread: Handle) -> Self {
-        Self { thread, _end: None }
+    pub const fn handle(&self) -> &Handle {
+        &self.handle
     }
+}
 
-    /// The handle for spawning tasks on the thread.
-    #[must_use]
-    pub const fn thread(&self) -> &Handle {
-        &self.thread
+impl Drop for CallThreads {
+    /// Does not wait for the threads, because a task of another runtime drops this.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
     }
 }

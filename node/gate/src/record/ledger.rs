@@ -21,9 +21,9 @@ use tollbook_mcp::inspect::{ResponseClass, RpcResponse, TaskState};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     CallId, Command, EVIDENCE, GrantId, HANDLES, Handle, IssuerCommand, List, NotCaptured,
-    PolicyDigest, SenderCommand, Status, UsedProof,
+    PolicyDigest, RELEASE_1_1, SenderCommand, Status, UsedProof,
 };
-use tollbook_state::{AdmittedCall, CommandResult};
+use tollbook_state::{AdmittedCall, CommandResult, State};
 use tollbook_upstream::secret::SentCredentials;
 
 pub(crate) use self::denials::DeniedCall;
@@ -520,16 +520,24 @@ impl Ledger {
     pub(crate) fn note_unauthenticated(&self, source: Option<IpAddr>, refusal: &Refusal) {
         if let Refusal::Unauthenticated(reason) = refusal {
             let source = source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-            self.refusals.note_unauthenticated(source, *reason);
+            if let Unauthenticated::Jwt(fault, Some(caller)) = reason
+                && self.replica.read(State::version) >= RELEASE_1_1
+                && self.refusals.note_workload(source, fault.reason(), caller)
+            {
+                return;
+            }
+            self.refusals.note_unauthenticated(source, reason);
         }
     }
 
     /// Commits the counts since the last flush. If that fails, they are lost, and a warning is
     /// logged.
     pub(crate) async fn flush_refusals(&self) {
-        if let Some(refused) = self.refusals.take() {
-            let result = self.replica.commit(&Command::Refused(refused)).await;
-            if let Err(error) = result {
+        let workloads = Some(self.refusals.take_workloads()).filter(|all| !all.is_empty());
+        let commands =
+            [self.refusals.take().map(Command::Refused), workloads.map(Command::RefusedWorkloads)];
+        for command in commands.into_iter().flatten() {
+            if let Err(error) = self.replica.commit(&command).await {
                 tracing::warn!(%error, "the counts of rejected requests were not committed");
             }
         }

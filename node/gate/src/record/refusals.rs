@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use tollbook_base::clock::Moment;
-use tollbook_state::command::{GrantId, RejectionCounts};
+use tollbook_state::command::{GrantId, RefusedWorkload, RejectionCounts};
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::limits::Limits;
@@ -20,6 +20,8 @@ use crate::limits::Limits;
 const BUDGETS_MAX: usize = 65_536;
 /// The most distinct (grant, reason) pairs that are counted within a second.
 const GRANTS_MAX: usize = 2_048;
+/// The most callers with a rejected JWT that are named within a second.
+const WORKLOADS_MAX: usize = 16;
 
 /// The budgets and counts of rejected requests.
 #[derive(Debug)]
@@ -35,6 +37,8 @@ struct RefusalCounts {
     budgets: BTreeMap<(GrantId, BudgetKind), Budget>,
     grants: BTreeMap<(GrantId, &'static str), u64>,
     strangers: BTreeMap<(String, &'static str, Option<GrantId>), u64>,
+    /// By source, reason, issuer and subject.
+    workloads: BTreeMap<(String, &'static str, (String, String)), u64>,
 }
 
 /// Denials by a lock have a budget of their own, so that a lock on one tool never stops the others.
@@ -111,7 +115,7 @@ impl Refusals {
     }
 
     /// Counts a failed authentication of `source`.
-    pub(crate) fn note_unauthenticated(&self, source: IpAddr, reason: Unauthenticated) {
+    pub(crate) fn note_unauthenticated(&self, source: IpAddr, reason: &Unauthenticated) {
         let mut counted = self.counted.lock();
         let key = (network(source), reason.reason(), reason.grant());
         let known = counted.strangers.contains_key(&key);
@@ -123,6 +127,36 @@ impl Refusals {
         };
         let sum = counted.strangers.entry(key).or_insert(0);
         *sum = sum.saturating_add(1);
+    }
+
+    /// Counts a rejected JWT whose caller is known. Returns false if there are too many callers.
+    pub(crate) fn note_workload(
+        &self,
+        source: IpAddr,
+        reason: &'static str,
+        caller: &(String, String),
+    ) -> bool {
+        let mut counted = self.counted.lock();
+        let key = (network(source), reason, caller.clone());
+        let has_room =
+            counted.workloads.len() < WORKLOADS_MAX || counted.workloads.contains_key(&key);
+        if has_room {
+            let sum = counted.workloads.entry(key).or_insert(0);
+            *sum = sum.saturating_add(1);
+        }
+        has_room
+    }
+
+    pub(crate) fn take_workloads(&self) -> Vec<RefusedWorkload> {
+        let counts = std::mem::take(&mut self.counted.lock().workloads).into_iter();
+        let refused = counts.map(|((source, reason, (issuer, subject)), count)| RefusedWorkload {
+            source,
+            reason: reason.to_owned(),
+            issuer,
+            subject,
+            count,
+        });
+        refused.collect()
     }
 
     /// Takes the counts since the last call, if there are any.
@@ -240,7 +274,7 @@ mod tests {
         let refusals = Refusals::new(&limits);
         for last in 0..5_u8 {
             let source = IpAddr::from([10, 0, last, 1]);
-            refusals.note_unauthenticated(source, Unauthenticated::Unknown);
+            refusals.note_unauthenticated(source, &Unauthenticated::Unknown);
         }
         let taken = refusals.take().unwrap();
         let rows: Vec<_> =

@@ -7,17 +7,20 @@
 //! Format, base64url without padding: nonce (24 bytes) ‖ XChaCha20-Poly1305 of
 //! version 2 (u8) ‖ owner node (u32 LE, 0: none) ‖ grant (12) ‖ server (16) ‖
 //! protocol version (u8 length ‖ text) ‖ [`ClientHello`] (u16 LE length ‖ bytes) ‖ upstream session
-//! id, which is empty for a server without sessions. Version 1 has no hello.
+//! id, which is empty for a server without sessions. Version 1 has no hello. A line break and the
+//! session's cookies may follow the id.
 
 use std::sync::Arc;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
+use http::header::{COOKIE, HeaderMap, HeaderValue};
 use sha2::{Digest, Sha256};
 
 use tollbook_state::command::{GrantId, ServerId};
 use tollbook_tokens::client_token::ClientTokenKey;
+use tollbook_upstream::headers::SESSION_ID;
 
 use super::hello::ClientHello;
 
@@ -26,6 +29,8 @@ const NONCE_BYTES: usize = 24;
 /// The longest upstream session ID that is accepted. Most have 32 to 64 bytes, but one may be a
 /// JWT. The encrypted form is a third longer, and must fit within the header limits of proxies.
 pub(crate) const ID_BYTES_MAX: usize = 8 << 10;
+/// The same for the cookies of a session.
+pub(crate) const COOKIE_BYTES_MAX: usize = 2 << 10;
 
 /// The cluster's key for encrypting session IDs.
 pub struct SessionKey(XChaCha20Poly1305, [u8; 32], ClientTokenKey);
@@ -45,6 +50,8 @@ pub(crate) struct Session {
     pub(crate) protocol: String,
     /// The node that owns the session. `None` if any node can serve it.
     pub(crate) owner: Option<u32>,
+    /// The `Cookie` header for the cookies that the server set when it opened the session.
+    pub(crate) cookies: Option<HeaderValue>,
 }
 
 /// The contents of a client's session ID.
@@ -62,6 +69,16 @@ impl From<Option<Session>> for PresentedSession {
 }
 
 impl Session {
+    /// Adds the headers that lead a request to this session.
+    pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
+        if let Ok(id) = HeaderValue::try_from(&self.upstream_id) {
+            headers.insert(SESSION_ID, id);
+        }
+        if let Some(cookies) = &self.cookies {
+            headers.insert(COOKIE, cookies.clone());
+        }
+    }
+
     /// The hash that the audit log records. It correlates records, but cannot hijack the session.
     pub(crate) fn hash(&self) -> [u8; 16] {
         let digest = Sha256::new()
@@ -114,6 +131,10 @@ impl SessionKey {
             plain.extend(hello);
         }
         plain.extend_from_slice(session.upstream_id.as_bytes());
+        if let Some(cookies) = &session.cookies {
+            plain.push(b'\n');
+            plain.extend_from_slice(cookies.as_bytes());
+        }
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).ok()?;
         let payload = Payload { msg: &plain, aad: CONTEXT };
@@ -153,7 +174,12 @@ impl SessionKey {
             Some((length, rest)) => rest.split_at_checked(u16::from_le_bytes(*length).into())?,
             None => (&[][..], rest),
         };
+        let mut lines = id.split(|byte| *byte == b'\n');
+        let id = lines.next()?;
+        let mut cookies = lines.next().and_then(|line| HeaderValue::from_bytes(line).ok());
+        cookies.iter_mut().for_each(|cookies| cookies.set_sensitive(true));
         let session = Session {
+            cookies,
             upstream_id: String::from_utf8(id.to_vec()).ok()?,
             protocol: String::from_utf8(protocol.to_vec()).ok()?,
             owner: Some(owner).filter(|owner| *owner != 0),
@@ -178,6 +204,7 @@ mod tests {
             upstream_id: "21f4f0d0-9e06".to_owned(),
             protocol: "2025-11-25".to_owned(),
             owner: Some(7),
+            cookies: Some(HeaderValue::from_static("LB=1; a=b")),
         };
         let text = key.seal((&session, None), GRANT, SERVER).unwrap();
         (key, session, text)

@@ -1,17 +1,17 @@
 //! Verifies proofs of possession (RFC 9449).
 
 use http::{HeaderMap, Method};
-use jsonwebtoken::{DecodingKey, Validation};
+use jsonwebtoken::jwk::Jwk;
+use serde::Deserialize as _;
 use sha2::{Digest as _, Sha256};
 
 use tollbook_gate::sender::{SenderFault, VerifiedProof};
 use tollbook_oauth::dpop::{PROOF_TYPE, ProofClaims, without_query};
 use tollbook_state::Micros;
 use tollbook_state::command::UsedProof;
+use tollbook_tokens::jwt::UnverifiedJwt;
 use tollbook_upstream::headers::DPOP;
 use tollbook_upstream::jws::{sha256_base64, thumbprint};
-
-use super::id_token::install_verifiers;
 
 /// The signature algorithms that a client can use.
 pub(crate) const ALGORITHMS: [&str; 9] =
@@ -53,17 +53,15 @@ pub fn verify(
 
 /// The thumbprint of the key in a proof's header, and the claims that this key has signed.
 fn signed_claims(proof: &str) -> Option<(String, ProofClaims)> {
-    install_verifiers();
-    let header = jsonwebtoken::decode_header(proof).ok()?;
-    let jwk = header.jwk.filter(|_| header.typ.as_deref() == Some(PROOF_TYPE))?;
-    let mut checks = Validation::new(header.alg);
-    checks.required_spec_claims.clear();
-    checks.validate_aud = false;
-    let token =
-        jsonwebtoken::decode::<ProofClaims>(proof, &DecodingKey::from_jwk(&jwk).ok()?, &checks)
-            .ok()?;
-    let key = thumbprint(&serde_json::to_value(jwk).ok()?)?;
-    (!token.claims.jti.is_empty()).then_some((key, token.claims))
+    let jwt = UnverifiedJwt::parse(proof.as_bytes()).ok()?;
+    let jwk = jwt.header("jwk").filter(|_| jwt.header("typ").is_some_and(|it| it == PROOF_TYPE))?;
+    let thumbprint = thumbprint(jwk)?;
+    let mut key = Jwk::deserialize(jwk).ok()?;
+    // The proof has only this key, whatever ID it gives it.
+    key.common.key_id = None;
+    jwt.check_signature(&[key]).ok()?;
+    let claims: ProofClaims = serde_json::from_value(jwt.claims.into()).ok()?;
+    (!claims.jti.is_empty()).then_some((thumbprint, claims))
 }
 
 #[cfg(test)]

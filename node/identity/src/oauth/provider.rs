@@ -248,7 +248,8 @@ impl Provider {
     async fn verify(&self, token: &str) -> Result<Claims, OAuthError> {
         let given = &self.rules.provider;
         let by = |known: Arc<ProviderMetadataAndKeys>| {
-            id_token::verify(token, &known.keys, &known.metadata.issuer, &given.client_id)
+            let now = self.fetcher.clock.wall();
+            id_token::verify(token, &known.keys, &known.metadata.issuer, &given.client_id, now)
         };
         if let Some(claims) = by(self.published().await?)? {
             return Ok(claims);

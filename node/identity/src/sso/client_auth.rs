@@ -1,11 +1,11 @@
 //! Identifies the client of a token or revocation request, and authenticates a confidential client
 //! by its assertion (`private_key_jwt`, RFC 7523).
 
+use std::time::Duration;
+
 use base64ct::{Base64, Encoding as _};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
-use jsonwebtoken::Validation;
-use jsonwebtoken::dangerous::insecure_decode;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -13,11 +13,12 @@ use tollbook_gate::issuers::VerifiedJwt;
 use tollbook_state::command::{IssuerUse, SENDERS, SenderCommand, UsedProof};
 use tollbook_state::{Micros, State};
 use tollbook_tokens::fault::JwtFault;
+use tollbook_tokens::jwt::UnverifiedJwt;
 
 use super::AuthorizationServer;
 use super::clients::invalid;
 use super::rejected::Rejected;
-use crate::oauth::id_token::{Claims, signed_claims};
+use crate::oauth::id_token::{Claims, check_claims, reason};
 use crate::oauth::store::is_applied;
 use tollbook_oauth::form::Parameters;
 
@@ -121,7 +122,7 @@ impl AuthorizationServer {
     async fn authenticate_trusted(&self, assertion: &str) -> Result<VerifiedJwt, Rejected> {
         let issuers = &self.probe.gateway.issuers;
         let verified = issuers.verify(assertion.as_bytes(), IssuerUse::Client).await;
-        let verified = verified.map_err(|fault| jwt_rejected(fault, rejected))?;
+        let verified = verified.map_err(|it| jwt_rejected(it.fault, rejected))?;
         let (id, claims) = (&verified.proof.subject, &verified.claims);
         if claims.get("iss").is_none_or(|issuer| issuer != id) {
             return Err(rejected("its `iss` must be the client ID"));
@@ -169,9 +170,9 @@ impl AuthorizationServer {
         named: Option<&str>,
     ) -> Result<TokenClient, Rejected> {
         // Its claims only select the client whose keys must have signed it.
-        let unverified =
-            insecure_decode::<Claims>(assertion).map_err(|_| rejected("it is not a signed JWT"))?;
-        let id = unverified.claims.get("sub").and_then(Value::as_str);
+        let jwt = UnverifiedJwt::parse(assertion.as_bytes());
+        let jwt = jwt.map_err(|fault| rejected(reason(fault)))?;
+        let id = jwt.text("sub");
         let id = id.filter(|id| named.is_none_or(|named| named == *id));
         let id = id.ok_or_else(|| rejected("its `sub` must be the client ID"))?;
         let client = |trusted| TokenClient { id: id.to_owned(), is_confidential: true, trusted };
@@ -183,11 +184,9 @@ impl AuthorizationServer {
         let provider = provider.filter(|_| has_document).ok_or_else(|| {
             rejected("a key needs a trusted issuer with the use `client`, or a metadata document")
         })?;
-        let mut checks = Validation::new(unverified.header.alg);
-        checks.set_required_spec_claims(&["aud", "exp", "iss"]);
-        checks.set_issuer(&[id]);
-        checks.set_audience(&["", "/token", "/revoke"].map(|path| self.broker.url(path)));
-        (checks.leeway, checks.validate_nbf) = (CLOCK_SKEW_SECONDS, true);
+        let urls = ["", "/token", "/revoke"].map(|path| self.broker.url(path));
+        let audiences = urls.each_ref().map(String::as_str);
+        let leeway = Duration::from_secs(CLOCK_SKEW_SECONDS);
         for is_retry in [false, true] {
             if is_retry {
                 // The client may have a new key.
@@ -196,9 +195,11 @@ impl AuthorizationServer {
             let keys = self.client(id, &provider).await?.keys.ok_or_else(|| {
                 rejected("the client is public; a key needs a client metadata document")
             })?;
-            let signed = signed_claims(assertion, &unverified.header, &keys, &checks);
-            if let Some(claims) = signed.map_err(rejected)? {
-                self.use_assertion(id, &claims, rejected).await?;
+            if jwt.check_signature(&keys).is_ok() {
+                let checked =
+                    check_claims(&jwt, &[id], &audiences, self.broker.store.now(), leeway);
+                checked.map_err(|fault| rejected(reason(fault)))?;
+                self.use_assertion(id, &jwt.claims, rejected).await?;
                 return Ok(client(None));
             }
         }

@@ -92,7 +92,7 @@ impl AuthorizationServer {
         let key = self.proven_key(headers, None).await?;
         let issuers = &self.probe.gateway.issuers;
         let jag = issuers.verify(text.as_bytes(), IssuerUse::IdJag).await;
-        let jag = jag.map_err(|fault| jwt_rejected(fault, rejected))?;
+        let jag = jag.map_err(|it| jwt_rejected(it.fault, rejected))?;
         let request = IdJagRequest {
             issued: self.check_claims(&jag.claims, &provider, (&client, key.as_deref()))?,
             server: self.asserted_server(&jag.claims, form)?,

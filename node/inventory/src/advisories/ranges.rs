@@ -135,13 +135,13 @@ fn in_range<'a>(
     }
     events.sort_by(|one, other| one.0.cmp(&other.0));
     let mut is_affected = false;
+    let mut is_open = false;
     for tied in events.chunk_by_mut(|one, other| one.0 == other.0) {
-        // The schema leaves the order of ties open. With no range begun, `last_affected` can only
-        // end the one that begins at the same version.
-        if !is_affected {
-            tied.sort_by_key(|(_, bound, _)| *bound == RangeBound::LastAffected);
-        }
+        // The schema leaves the order of ties open. An end closes the range that is open, so that
+        // the next one can begin at the same version. Otherwise it closes the one that begins here.
+        tied.sort_by_key(|(_, bound, _)| (*bound == RangeBound::Introduced) == is_open);
         for (at, bound, _) in &*tied {
+            is_open = *bound == RangeBound::Introduced;
             is_affected = match bound {
                 RangeBound::Introduced => is_affected || version >= *at,
                 RangeBound::Fixed => is_affected && version < *at,
@@ -151,6 +151,8 @@ fn in_range<'a>(
         }
     }
     let mut fixes = events.iter().filter(|(_, bound, _)| *bound == RangeBound::Fixed);
-    let fixed = fixes.find(|(at, ..)| *at > version).map(|(_, _, text)| *text);
+    let begins_at =
+        |at| events.iter().any(|(other, bound, _)| other == at && *bound == RangeBound::Introduced);
+    let fixed = fixes.find(|(at, ..)| *at > version && !begins_at(at)).map(|(_, _, text)| *text);
     Ok(if is_affected { Exposure::Affected { fixed } } else { Exposure::Unaffected })
 }

@@ -78,6 +78,8 @@ fn semver_ranges_follow_the_osv_algorithm() {
         ("last_affected:1.0.0 introduced:1.0.0", "0.9.0 1.0.0 1.0.1", "- + -"),
         ("introduced:0 last_affected:1.0.0 introduced:1.0.0", "1.0.0 1.0.1", "+ +"),
         ("introduced:0 fixed:1.0.0 introduced:1.0.0", "1.0.0", "+"),
+        ("introduced:0 introduced:1.0.0 fixed:1.0.0 fixed:2.0.0", "0.5.0 1.0.0", "2.0.0 2.0.0"),
+        ("introduced:1.0.0 fixed:1.0.0", "1.0.0 2.0.0", "- -"),
         ("introduced:0 limit:1.0.0 limit:2.0.0", "1.5.0 2.0.0", "+ -"),
         ("introduced:1.0.0 limit:2.0.0 limit:*", "3.0.0", "+"),
         ("introduced:v1.2 fixed:2025.07.01", "1.1.9 1.2.0 2025.7.1", "- 2025.07.01 -"),

@@ -11,7 +11,7 @@ use super::fields::{Checker, quoted};
 use crate::finding::code;
 use crate::goregex::GoRegex;
 use crate::json::{Kind, Value};
-use crate::model::{Operator, Predicate};
+use crate::model::{LanguageVersion, Operator, Predicate};
 use crate::parsed::shell::ShellCondition;
 use crate::place::Directories;
 
@@ -33,6 +33,9 @@ impl<'d> Checker<'d> {
             rule.commands.push(Synopsis::parse(text, &|name| patterns.contains_key(name))?);
             Ok(())
         });
+        if rule.commands.iter().any(Synopsis::modifies_cwd) {
+            self.needs(LanguageVersion::Release1_1);
+        }
         self.shell_entries(exclude, "`exclude`", |text| Ok(rule.exclude.add(text)?));
         self.shell_entries(read_only, "`read_only`", |text| Ok(rule.read_only.add(text)?));
         self.shell_entries(variables, "`variables`", |text| {

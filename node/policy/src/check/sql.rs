@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use tollbook_sql::{SqlDialect, SqlNames, SqlRule, SqlStatementKind};
+use tollbook_sql::{SqlDialect, SqlEdition, SqlNames, SqlRule, SqlStatementKind};
 
 use super::fields::{Checker, quoted};
 use crate::finding::code;
@@ -31,7 +31,8 @@ impl<'d> Checker<'d> {
             self.sql_names(&elements, "a table", dialect)
         });
         let functions = functions.map(|list| self.list(list, "`functions`"));
-        Some(SqlCondition(SqlRule {
+        Some(SqlCondition::new(SqlRule {
+            edition: SqlEdition::Second,
             dialect,
             tables,
             functions: self.sql_names(&functions.unwrap_or_default(), "a function", dialect),

@@ -9,6 +9,7 @@ mod fast;
 mod instructions;
 mod parse;
 mod profile;
+mod repair;
 mod skim;
 mod strings;
 mod text;
@@ -25,6 +26,7 @@ pub use self::parse::{
     Expected, ParseError, ParseErrorKind, parse, parse_any_numbers, parse_syntax,
 };
 pub use self::profile::{ProfileError, ProfileErrorKind, check_profile};
+pub use self::repair::without_lone_surrogates;
 pub use self::skim::SkimmedField;
 pub use self::text::JsonText;
 pub use self::unescape::Unescaped;

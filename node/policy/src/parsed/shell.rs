@@ -6,11 +6,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use tollbook_shell::{PathAccess, ShellMatchers, ShellRule, ShellStart};
+use tollbook_shell::{PathAccess, ShellEdition, ShellMatchers, ShellRule, ShellStart};
 
 use super::Objection;
 use crate::fold::folded;
 use crate::goregex::GoRegex;
+use crate::inputs::ConditionEdition;
 use crate::json::{Kind, Value};
 use crate::path::{Found, PathStep, read_step};
 use crate::place::Directories;
@@ -25,27 +26,38 @@ pub(crate) struct ShellCondition {
 
 impl ShellCondition {
     /// Checks a command, or an object with the fields `command`, `cwd` and `workspace`.
-    pub(crate) fn check(&self, value: Value<'_>) -> Result<(), Objection> {
+    pub(crate) fn check(
+        &self,
+        value: Value<'_>,
+        edition: ConditionEdition,
+    ) -> Result<(), Objection> {
         if value.kind() != Kind::Object {
             let command = value.as_str().ok_or_else(|| not_a_string("command"))?;
-            return self.check_from(&command, Some("."), Some("."));
+            return self.check_from(
+                &command,
+                ShellStart { cwd: Some("."), workspace: Some(".") },
+                edition,
+            );
         }
         let command = field(value, "command")?.ok_or_else(|| not_a_string("command"))?;
         let cwd = field(value, "cwd")?.filter(|path| is_resolved(path));
         let workspace = field(value, "workspace")?.filter(|path| is_resolved(path));
-        self.check_from(&command, cwd.as_deref(), workspace.as_deref())
+        let start = ShellStart { cwd: cwd.as_deref(), workspace: workspace.as_deref() };
+        self.check_from(&command, start, edition)
     }
 
     fn check_from(
         &self,
         command: &str,
-        cwd: Option<&str>,
-        workspace: Option<&str>,
+        start: ShellStart<'_>,
+        edition: ConditionEdition,
     ) -> Result<(), Objection> {
-        let start = ShellStart { cwd, workspace };
-        tollbook_shell::check(command, start, &self.rule, self).map_err(|objection| Objection {
-            is_indeterminate: objection.is_indeterminate,
-            message: objection.message,
+        let edition = match edition {
+            ConditionEdition::First => ShellEdition::First,
+            ConditionEdition::Second => ShellEdition::Second,
+        };
+        tollbook_shell::check(command, start, &self.rule, self, edition).map_err(|objection| {
+            Objection { is_indeterminate: objection.is_indeterminate, message: objection.message }
         })
     }
 }

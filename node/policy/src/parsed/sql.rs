@@ -2,21 +2,37 @@
 
 use alloc::format;
 
-use tollbook_sql::SqlRule;
+use tollbook_sql::{SqlEdition, SqlRule};
 
 use super::Objection;
+use crate::inputs::ConditionEdition;
 use crate::json::Value;
 
 #[derive(Debug)]
-pub(crate) struct SqlCondition(pub(crate) SqlRule);
+pub(crate) struct SqlCondition {
+    first: SqlRule,
+    second: SqlRule,
+}
 
 impl SqlCondition {
-    pub(crate) fn check(&self, value: Value<'_>) -> Result<(), Objection> {
+    pub(crate) fn new(rule: SqlRule) -> Self {
+        Self { first: SqlRule { edition: SqlEdition::First, ..rule.clone() }, second: rule }
+    }
+
+    pub(crate) fn check(
+        &self,
+        value: Value<'_>,
+        edition: ConditionEdition,
+    ) -> Result<(), Objection> {
         let text = value.as_str().ok_or_else(|| Objection {
             is_indeterminate: true,
             message: format!("the SQL must be a string, not {}", value.kind().name()),
         })?;
-        self.0.check(&text).map_err(|objection| Objection {
+        let rule = match edition {
+            ConditionEdition::First => &self.first,
+            ConditionEdition::Second => &self.second,
+        };
+        rule.check(&text).map_err(|objection| Objection {
             is_indeterminate: objection.is_indeterminate,
             message: objection.message,
         })

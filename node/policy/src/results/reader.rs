@@ -37,11 +37,14 @@ impl ResultReader {
     }
 
     /// Parses a message for inspection. Numbers affect no decision there, so any is accepted.
+    /// Half an emoji, as JavaScript leaves when it shortens a text, is read as U+FFFD.
     pub(crate) fn inspected(&mut self, message: &[u8]) -> Option<&Json> {
         let last = self.last.as_ref();
         if last.is_none_or(|last| last.text().as_bytes() != message) {
             let read = self.strictly(message)?;
-            let read = read.or_else(|text| json::parse_any_numbers(text, &LIMITS));
+            let read = read.or_else(|text| {
+                json::parse_any_numbers(json::without_lone_surrogates(&text), &LIMITS)
+            });
             self.last = read.ok();
         }
         self.last.as_ref()

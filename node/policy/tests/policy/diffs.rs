@@ -96,10 +96,13 @@ proptest! {
             assert!(may_loosen || old_allows || !new_allows, "loosened: {what}");
             assert!(may_tighten || new_allows || !old_allows, "tightened: {what}");
         }
-        // The reverse diff has the opposite directions.
+        // The reverse diff has the opposite directions. Only recording more gets a line of its own.
+        let is_mirrored = |one: &&Change| !one.text.starts_with("the audit log now records");
         let back = changes(&new, &old);
-        let mut back: Vec<Direction> = back.iter().map(|one| one.direction).collect();
-        let mut there: Vec<Direction> = found.iter().map(|one| match one.direction {
+        let mut back: Vec<Direction> =
+            back.iter().filter(is_mirrored).map(|one| one.direction).collect();
+        let there = found.iter().filter(is_mirrored);
+        let mut there: Vec<Direction> = there.map(|one| match one.direction {
             Direction::Loosens => Direction::Tightens,
             Direction::Tightens => Direction::Loosens,
             same @ (Direction::Changes | Direction::Neutral) => same,

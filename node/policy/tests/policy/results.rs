@@ -93,8 +93,7 @@ fn protocol_keywords_are_ignored_and_a_match_in_a_data_key_blocks() {
     let data =
         examine(&policy, &json!({"structuredContent": {"content": [{"type": "text text"}]}}));
     assert_eq!((data.finds, data.text_bytes), (vec![("/tools/t/results/0".into(), 2)], 46));
-    for result in [r#"{"structuredContent":[{"text":1}]}"#, r#"{"a":{"b":1,"b":2}}"#, r#""\ud800""#]
-    {
+    for result in [r#"{"structuredContent":[{"text":1}]}"#, r#"{"a":{"b":1,"b":2}}"#] {
         assert!(matches!(examine(&policy, &result).delivery, Delivery::Withheld(_)), "{result}");
     }
 }
@@ -273,5 +272,16 @@ fn a_chance_match_in_the_base64_of_a_file_is_ignored() {
                 assert_eq!(delivery == Delivery::Unchanged, is_unchanged, "{block}");
             }
         }
+    }
+}
+
+#[test]
+fn half_an_emoji_blocks_no_result_and_hides_no_match() {
+    let policy = policy(&[redact("emails")]);
+    for half in [r"\ud83d", r"\ude00", r"\ud83d\ud83d"] {
+        let plain = examine(&policy, &format!(r#""plan {half}""#)).delivery;
+        assert!(!matches!(plain, Delivery::Withheld(_)), "{plain:?}");
+        let found = examine(&policy, &format!(r#""{half} ann@example.com""#)).delivery;
+        assert!(matches!(&found, Delivery::Redacted(text) if !text.contains("ann@")), "{found:?}");
     }
 }

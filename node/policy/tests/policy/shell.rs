@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use tollbook_policy::{Counters, Policy, Truth, check};
+use tollbook_policy::{ConditionEdition, Counters, Policy, Truth, check};
 use tollbook_shell::limits;
 
 use crate::common::{document, load};
@@ -19,8 +19,18 @@ fn policy(path: &str) -> Policy {
 
 /// The condition's value, and its objection.
 fn decide(policy: &Policy, arguments: &Value) -> (&'static str, String) {
+    decide_by(ConditionEdition::default(), policy, arguments)
+}
+
+fn decide_by(
+    edition: ConditionEdition,
+    policy: &Policy,
+    arguments: &Value,
+) -> (&'static str, String) {
     let json = document(&arguments.to_string());
-    let trace = policy.trace("t", Some(json.root()), &Counters::new());
+    let mut counters = Counters::new();
+    counters.inputs.edition = edition;
+    let trace = policy.trace("t", Some(json.root()), &counters);
     let mut rules = trace.steps.iter().flat_map(|step| &step.rules);
     let condition = &rules.next().unwrap().conditions[0];
     assert_eq!(trace.denied.is_none(), condition.truth == Truth::True);
@@ -43,9 +53,13 @@ fn no_recorded_decision_changes() {
     let lines = include_str!("../corpus/shell.txt").lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (wanted, command) = line.split_once(' ').unwrap();
-        let (found, message) = in_workspace(&policy, &command.trim_start().replace('⏎', "\n"));
-        if found != wanted {
-            changed.push(format!("{line}: now {found} {message}"));
+        let command = command.trim_start().replace('⏎', "\n");
+        let call = json!({"command": command, "cwd": "/work", "workspace": "/work"});
+        for edition in [ConditionEdition::First, ConditionEdition::Second] {
+            let (found, message) = decide_by(edition, &policy, &call);
+            if found != wanted {
+                changed.push(format!("{line}: now {found} in {edition:?}: {message}"));
+            }
         }
     }
     assert!(changed.is_empty(), "{changed:#?}");
@@ -190,4 +204,43 @@ fn an_invalid_rule_does_not_load_and_says_why() {
         let findings = check(&text("args", &rule)).unwrap_err();
         assert!(findings.len() == 1 && findings[0].message.contains(wanted), "{findings:?}");
     }
+}
+
+#[test]
+fn the_second_edition_sees_more_ways_to_run_a_command_or_name_a_file() {
+    let commands = ["jobs|wait|exit [-*] <text>...", "git show <read>..."];
+    let rule = json!({"commands": commands, "read": ["/"], "exclude": [".env", ".ssh"]});
+    let policy = load(&text("args", &rule));
+    for (command, second) in [
+        ("jobs -l", "true"),
+        ("jobs -lx rm a", "indeterminate"),
+        ("wait -n 1 %2", "true"),
+        ("wait -np 'a[$(rm a)]'", "indeterminate"),
+        ("wait $(jobs) 'a[$(rm a)]'", "indeterminate"),
+        ("exit 1", "true"),
+        ("exit 'path[$(rm a)]'", "indeterminate"),
+        ("git show HEAD:src/a.rs", "true"),
+        ("git show HEAD:.env", "false"),
+        ("git show :0:.ssh/id", "false"),
+    ] {
+        let call = json!({"command": command, "cwd": "/work", "workspace": "/work"});
+        assert_eq!(decide_by(ConditionEdition::First, &policy, &call).0, "true", "{command}");
+        assert_eq!(decide(&policy, &call).0, second, "{command}");
+    }
+}
+
+#[test]
+fn a_command_that_modifies_its_directory_runs_only_where_it_may_write() {
+    let commands = ["git <text> --help", "git [-C=<dir>] stash <modifies-cwd>"];
+    let policy = load(&text("args", &json!({"commands": commands, "read": ["/"], "write": ["."]})));
+    let outside = "`git stash` changes a directory that may not be written";
+    for (command, decision, message) in [
+        ("git -C src stash", "true", ""),
+        ("cd /other && git stash", "false", outside),
+        ("git push -u origin", "false", "`git push` is not an allowed command"),
+    ] {
+        assert_eq!(in_workspace(&policy, command), (decision, message.into()), "{command}");
+    }
+    assert_eq!(in_workspace(&policy, "git -C /other stash").0, "false");
+    assert!(!policy.reads_inputs());
 }

@@ -1,6 +1,6 @@
 //! The decisions that every release must repeat.
 
-use tollbook_sql::{SqlDialect, SqlNames, SqlRule, SqlStatementKind};
+use tollbook_sql::{SqlDialect, SqlEdition, SqlNames, SqlRule, SqlStatementKind};
 
 /// Reads `statements | tables | functions`.
 pub(crate) fn rule(dialect: SqlDialect, text: &str) -> SqlRule {
@@ -13,6 +13,7 @@ pub(crate) fn rule(dialect: SqlDialect, text: &str) -> SqlRule {
         names
     });
     SqlRule {
+        edition: SqlEdition::default(),
         dialect,
         statements: statements.map(|(_, kind)| kind).collect(),
         tables: lists.next(),
@@ -31,15 +32,19 @@ fn the_decisions_are_unchanged() {
             continue;
         }
         let text: String = serde_json::from_str(text).unwrap_or_else(|_| text.into());
-        let decisions = SqlDialect::NAMED.map(|(_, dialect)| rule(dialect, current).check(&text));
-        let actual = String::from_iter(decisions.iter().map(|decision| match decision {
-            Ok(()) => 'T',
-            Err(objection) if objection.is_indeterminate => '?',
-            Err(_) => 'F',
-        }));
         count += 1;
-        if actual != expected {
-            changed.push(format!("{actual}, not {line}"));
+        let (first, second) = expected.split_once('>').unwrap_or((expected, expected));
+        for (edition, expected) in [(SqlEdition::First, first), (SqlEdition::Second, second)] {
+            let decide = |dialect| SqlRule { edition, ..rule(dialect, current) }.check(&text);
+            let actual =
+                String::from_iter(SqlDialect::NAMED.map(|(_, dialect)| match decide(dialect) {
+                    Ok(()) => 'T',
+                    Err(objection) if objection.is_indeterminate => '?',
+                    Err(_) => 'F',
+                }));
+            if actual != expected {
+                changed.push(format!("{actual} in {edition:?}, not {line}"));
+            }
         }
     }
     assert!(changed.is_empty(), "{}", changed.join("\n"));

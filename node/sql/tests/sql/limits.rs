@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use tollbook_sql::SqlDialect;
+use tollbook_sql::{SqlDialect, SqlEdition, SqlRule};
 
 use crate::decisions::rule;
 
@@ -112,4 +112,15 @@ fn each_limit_is_exact() {
         assert_eq!(check(most), Ok(()), "{open}");
         assert!(check(most + 1).is_err_and(|it| it.message.contains(message)), "{open}");
     }
+}
+
+#[test]
+fn backtracking_is_limited_by_the_length_of_the_statement() {
+    let nested = |items: usize| {
+        format!("SELECT position(position(position(coalesce({}))))", "a,".repeat(items) + "a")
+    };
+    let rule = rule(SqlDialect::Postgres, "select | t | position");
+    assert_eq!(rule.check(&nested(10)), Ok(()));
+    assert!(rule.check(&nested(1000)).unwrap_err().message.contains("nested too deeply"));
+    assert_eq!(SqlRule { edition: SqlEdition::First, ..rule }.check(&nested(1000)), Ok(()));
 }

@@ -18,6 +18,8 @@ use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 const TABLE_COLUMNS: &str = "kind,name,owner,issuer,server,policy,role,expires,last used,flags,\
                              last review,row";
+/// So many names fit in a spreadsheet's cell.
+const MEMBERS_SHOWN: usize = 100;
 const CSV_HEADER: &str = "kind,name,owner,issuer,server,policy,role,expires,last_used,flags,\
                           last_review,row,idle_since,decision,reason\r\n";
 
@@ -119,7 +121,7 @@ fn cells(row: &ReviewRow) -> [String; 12] {
     [
         row.kind.clone(),
         row.name.clone(),
-        text(&row.owner),
+        owner_cell(row),
         text(&row.issuer),
         text(&row.server),
         text(&row.policy),
@@ -130,6 +132,16 @@ fn cells(row: &ReviewRow) -> [String; 12] {
         past.unwrap_or_default(),
         row.row.clone(),
     ]
+}
+
+/// A rule's cell also names the users whom the rule matches.
+fn owner_cell(row: &ReviewRow) -> String {
+    let owner = row.owner.clone().unwrap_or_default();
+    let mut members = Vec::from_iter(row.members.iter().take(MEMBERS_SHOWN).cloned());
+    if let more @ 1.. = row.members.len().saturating_sub(MEMBERS_SHOWN) {
+        members.push(format!("and {more} more, listed with --format json"));
+    }
+    if members.is_empty() { owner } else { format!("{owner} ({})", members.join(", ")) }
 }
 
 fn decide(args: AccessDecideArgs, output: Output) -> Result<Exit, Failure> {

@@ -327,6 +327,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
         }
     }
     note(&format!("expires  {}", made.expires.as_deref().unwrap_or("never")));
+    made.warnings.iter().for_each(|text| warn(text));
     explain_next_step(&made, new.issuer.as_deref());
     Ok(())
 }
@@ -354,7 +355,7 @@ fn explain_hook_grant(made: &GrantMade) {
          config --managed --gateway {} --out managed`",
         made.endpoint
     ));
-    if made.owner.is_none() {
+    if made.owner.is_none() && made.warnings.is_empty() {
         warn(
             "this grant has no owner, so it shares no data labels or known values with an MCP \
              grant; create both with the same `--user`",

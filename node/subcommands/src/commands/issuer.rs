@@ -87,7 +87,7 @@ pub(super) struct IssuerOptions {
     /// Private network from which its keys may be fetched, such as `10.0.0.0/8`; repeatable
     #[arg(long = "network", value_name = "CIDR")]
     networks: Vec<String>,
-    /// Longest lifetime of a JWT, at most `24h`; a new issuer has `1h`
+    /// Longest lifetime of a JWT, at most `25h`; a new issuer has `1h`
     #[arg(long, value_name = "TIME")]
     max_lifetime: Option<String>,
     /// Add a rule for this exact value of `sub`

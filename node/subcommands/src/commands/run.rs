@@ -149,6 +149,7 @@ pub(super) fn of_node(error: NodeError) -> Failure {
         NodeError::Plain { .. } => ("TB-NODE-PLAIN", Exit::Usage),
         NodeError::Tls(_) => ("TB-NODE-TLS", Exit::Usage),
         NodeError::Peers(QuicError::Bind { ref source, .. }) => ("TB-NODE-PEERS", of_bind(source)),
+        NodeError::Threads(_) => ("TB-RUNTIME", Exit::Failed),
         NodeError::Peers(_) => ("TB-NODE-PEERS", Exit::Usage),
         NodeError::Old { .. }
         | NodeError::Engine(EngineError::NewerFormat { .. })

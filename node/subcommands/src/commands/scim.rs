@@ -148,5 +148,9 @@ fn show(status: &ScimStatus, output: Output) -> Result<(), Failure> {
         let text = format!("{} -> {} ({members})", group.display_name, group.name);
         ("mapped", text)
     }));
+    rows.extend(status.refused.iter().map(|write| {
+        ("refused", format!("{} {} {}: {}", write.time, write.request, write.name, write.reason))
+    }));
+    rows.extend(status.not_provisioned.iter().map(|user| ("not provisioned", user.clone())));
     out::object(output, status, &rows)
 }

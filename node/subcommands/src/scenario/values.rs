@@ -66,7 +66,7 @@ impl ScenarioGateway {
             kinds.extend(self.policies.get(name).into_iter().flat_map(|it| it.learned_kinds()));
         });
         used.supplied =
-            lookup.own.map(|key| (key.stored.id, key.supplied(&kinds, arguments.into_iter())));
+            lookup.own.map(|key| (key.stored.id, key.supplied(&kinds, arguments.as_slice())));
         used
     }
 

@@ -100,6 +100,17 @@ pub struct IssuerProof {
     pub until: Micros,
 }
 
+/// How often one second's JWTs of a subject were rejected, although their issuer had signed them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedWorkload {
+    pub source: String,
+    pub reason: String,
+    /// The issuer's name.
+    pub issuer: String,
+    pub subject: String,
+    pub count: u64,
+}
+
 impl IssuerUse {
     pub const ALL: [Self; 3] = [Self::Workload, Self::Client, Self::IdJag];
 

@@ -126,6 +126,13 @@ pub struct ValueFingerprint {
     pub bits: u64,
 }
 
+impl ValueFingerprint {
+    /// The fingerprints that fill a filter, after which every value counts as supplied.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (0..crate::limits::SUPPLIED_WORDS).map(|word| Self { word, bits: u64::MAX })
+    }
+}
+
 /// What an intent's calls have to do with known values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueUse {

@@ -93,6 +93,21 @@ pub struct ScimGroupChange {
     pub members: BTreeMap<ScimId, bool>,
 }
 
+/// A write of the identity provider that was refused, and that no later write has made up for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScimRefusal {
+    /// `None` if the request was to create the user or group.
+    pub id: Option<ScimId>,
+    /// The `userName` or `displayName`; empty if it is not known.
+    pub name: String,
+    /// The method and the endpoint, such as `PATCH /Users`.
+    pub request: String,
+    /// The status and the error that the provider got.
+    pub reason: String,
+    #[serde(with = "micros")]
+    pub time: Micros,
+}
+
 /// A stored row about SCIM. New variants go at the end: the order is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScimRecord {
@@ -101,6 +116,8 @@ pub enum ScimRecord {
     Group(ScimGroup),
     /// A group, and one of its members.
     Member(ScimId, ScimId),
+    /// From the oldest to the newest.
+    Refusals(Vec<ScimRefusal>),
 }
 
 /// A change about SCIM. New variants go at the end: the order is part of the format.
@@ -139,6 +156,8 @@ pub enum ScimCommand {
         change: ScimGroupChange,
     },
     GroupDelete(ScimId),
+    /// Notes a refused write.
+    Refuse(ScimRefusal),
 }
 
 impl ScimCommand {
@@ -153,8 +172,13 @@ impl ScimCommand {
             Self::UserPut { .. }
             | Self::UserDelete(_)
             | Self::GroupPut { .. }
-            | Self::GroupDelete(_) => true,
+            | Self::GroupDelete(_)
+            | Self::Refuse(_) => true,
         }
+    }
+
+    pub(super) const fn version(&self) -> u16 {
+        if matches!(self, Self::Refuse(_)) { super::RELEASE_1_1 } else { super::IDENTITY }
     }
 }
 

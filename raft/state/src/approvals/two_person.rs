@@ -23,6 +23,7 @@ use crate::rows::Grant;
 /// The prefix of the actor name of a node's `admin.token` in the mode `everything`. Such an actor
 /// never counts as a user, even if a role has the same name.
 pub const TOKEN_ACTOR: &str = "admin.token ";
+const TOKEN_ID_CHARS: usize = 12;
 
 /// The actor name for actions through a grant's link. A link does not identify its holder.
 #[must_use]
@@ -42,6 +43,15 @@ impl State {
     pub fn token_actor(&self, id: &str) -> String {
         let is_marked = self.two_person() == TwoPersonMode::Everything;
         format!("{}{id}", if is_marked { TOKEN_ACTOR } else { "" })
+    }
+
+    /// An actor for a reader. Most records name an `admin.token` by its ID alone.
+    #[must_use]
+    pub fn shown_actor(&self, actor: &str) -> String {
+        let is_id =
+            actor.len() == TOKEN_ID_CHARS && actor.bytes().all(|it| it.is_ascii_alphanumeric());
+        let is_token = is_id && self.user_named(actor).is_none();
+        format!("{}{actor}", if is_token { TOKEN_ACTOR } else { "" })
     }
 
     /// Whether the SSO rules give roles. Rules that cannot be read count as giving them.
@@ -204,6 +214,7 @@ pub(crate) fn is_routine(command: &Command) -> bool {
             | Command::OutcomeWith(..)
             | Command::List(_)
             | Command::Refused(_)
+            | Command::RefusedWorkloads(_)
             | Command::HandlesPut { .. }
             | Command::DayKeyPut { .. }
             | Command::SealedKeysPut { .. }

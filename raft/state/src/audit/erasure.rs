@@ -79,7 +79,7 @@ impl State {
         // A recheck of calls that are under a legal hold needs the key.
         let left = self.erasable(self.grants_of_user(id), &(0..=u32::MAX));
         if left.iter().all(|(grant, day)| self.hold_on(grant, *day).is_none()) {
-            self.known.erase(entry, holder);
+            self.erase_value_key(entry, holder);
         }
         Ok(erased)
     }

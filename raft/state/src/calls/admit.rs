@@ -22,8 +22,8 @@ use crate::audit::text;
 use crate::cluster::genesis::too_large;
 use crate::command::{
     CallId, Captured, Cause, Decision, Element, GrantId, Intent, IntentParts, IssuerProof, List,
-    LockId, MORE_OPEN_CALLS, Micros, NotCaptured, PlaintextArgument, PolicyDigest, RejectionCounts,
-    Scope, ServerId, Window,
+    LockId, MORE_OPEN_CALLS, Micros, NotCaptured, PlaintextArgument, PolicyDigest, RefusedWorkload,
+    RejectionCounts, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -236,6 +236,24 @@ impl State {
         }
         for (source, reason, grant, count) in refused.strangers.iter().filter(|row| row.3 > 0) {
             self.deny_auth_record(entry, source, reason, grant.as_ref(), *count);
+        }
+        self.recorded_since(entry, first)
+    }
+
+    pub(crate) fn refused_workloads(
+        &mut self,
+        entry: &mut Entry,
+        all: &[RefusedWorkload],
+    ) -> CommandResult {
+        if let Err(rejection) = too_large("refusals", all.len(), limits::REFUSED_ROWS) {
+            return CommandResult::Rejected(rejection);
+        }
+        let first = self.next_index(entry);
+        for RefusedWorkload { source, reason, issuer, subject, count } in all {
+            let workload = Some(audit::record::RecordedWorkload { issuer, subject });
+            let record =
+                audit::record::DenyAuth { source, reason, grant: None, count: *count, workload };
+            self.write(entry, None, &Record::DenyAuth(record));
         }
         self.recorded_since(entry, first)
     }
@@ -525,7 +543,7 @@ impl State {
     ) {
         let grant = grant.filter(|grant| self.grants.contains_key(grant)).map(text::grant);
         let grant = grant.as_deref();
-        let record = audit::record::DenyAuth { source, reason, grant, count };
+        let record = audit::record::DenyAuth { source, reason, grant, count, workload: None };
         self.write(entry, None, &Record::DenyAuth(record));
     }
 

@@ -103,6 +103,12 @@ impl State {
         self.task_calls.get(&(parts.asked.intent.grant, parts.context(call)?.task?))
     }
 
+    /// The tool whose call started a task.
+    #[must_use]
+    pub fn tool_of_task(&self, grant: GrantId, task: Handle) -> Option<&str> {
+        self.task_calls.get(&(grant, task))?.tool.as_deref()
+    }
+
     /// The tool that a lock is compared with. A lock on a tool also stops the requests about its
     /// tasks, except those that cancel one.
     pub(crate) fn locked_tool<'a>(

@@ -172,8 +172,8 @@ impl KnownTables {
         if self.keys.remove(&holder).is_some() {
             entry.touch(KnownRow::Key(holder).into());
             self.clear(entry, holder);
-            self.clear_supplied(entry, holder);
         }
+        self.clear_supplied(entry, holder);
     }
 
     pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
@@ -192,9 +192,20 @@ impl KnownTables {
         holder: SetHolder,
         all: &[ValueFingerprint],
     ) {
-        let has_filter = holder != SetHolder::Shared && self.keys.contains_key(&holder);
+        if self.keys.contains_key(&holder) {
+            self.set_bits(entry, holder, all.iter().copied());
+        }
+    }
+
+    /// Needs no key, because a full filter means the same under every key.
+    pub(crate) fn set_bits(
+        &mut self,
+        entry: &mut Entry,
+        holder: SetHolder,
+        all: impl Iterator<Item = ValueFingerprint>,
+    ) {
         for ValueFingerprint { word, bits } in
-            all.iter().filter(|it| has_filter && it.word < limits::SUPPLIED_WORDS)
+            all.filter(|it| holder != SetHolder::Shared && it.word < limits::SUPPLIED_WORDS)
         {
             let at = word / BLOCK_WORDS;
             let block = self.filters.entry((holder, at)).or_default();
@@ -203,6 +214,12 @@ impl KnownTables {
             }
             entry.touch(KnownRow::Supplied(holder, at).into());
         }
+    }
+
+    /// The holders that have a filter and no key, because it was erased.
+    pub(super) fn erased_holders(&self) -> impl Iterator<Item = SetHolder> {
+        let first_blocks = self.filters.keys().filter(|(_, at)| *at == 0);
+        first_blocks.map(|(holder, _)| *holder).filter(|holder| !self.keys.contains_key(holder))
     }
 
     /// The words of a holder's filter that have bits set.
@@ -259,6 +276,12 @@ impl State {
         let block = self.known.filters.get(&(holder, word / BLOCK_WORDS));
         let stored = block.and_then(|block| block.get(usize::from(word % BLOCK_WORDS)));
         stored.is_some_and(|stored| stored & bits == bits)
+    }
+
+    /// Whether any value counts as supplied by an agent of the holder.
+    #[must_use]
+    pub fn has_supplied(&self, holder: SetHolder) -> bool {
+        self.known.supplied(holder).next().is_some()
     }
 
     /// The percentage of bits that are set in a holder's filter of supplied values. From about 50

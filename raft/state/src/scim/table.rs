@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::command::{ScimGroup, ScimId, ScimRecord, ScimSetting, ScimUser};
+use crate::command::{ScimGroup, ScimId, ScimRecord, ScimRefusal, ScimSetting, ScimUser};
 use crate::rows::{Row, ScimRow};
 use crate::{State, UserKey};
 
@@ -15,6 +15,7 @@ pub(crate) struct ScimTables {
     pub(super) groups: BTreeMap<ScimId, ScimGroup>,
     /// Each group with each of its members.
     pub(super) members: BTreeSet<(ScimId, ScimId)>,
+    pub(super) refusals: Vec<ScimRefusal>,
     /// Each user with each of their groups.
     memberships: BTreeSet<(ScimId, ScimId)>,
     /// The setting's mapping, by display name. Empty while SCIM is off.
@@ -35,6 +36,7 @@ impl ScimTables {
             .chain(self.users.keys().copied().map(ScimRow::User))
             .chain(self.groups.keys().copied().map(ScimRow::Group))
             .chain(members.map(|(group, user)| ScimRow::Member(*group, *user)))
+            .chain(self.refusals.first().map(|_| ScimRow::Refusals))
     }
 
     pub(crate) fn get(&self, row: ScimRow) -> Option<ScimRecord> {
@@ -45,6 +47,9 @@ impl ScimTables {
             ScimRow::Member(group, user) => {
                 let is_member = self.members.contains(&(group, user));
                 is_member.then_some(ScimRecord::Member(group, user))
+            }
+            ScimRow::Refusals => {
+                self.refusals.first().map(|_| ScimRecord::Refusals(self.refusals.clone()))
             }
         }
     }
@@ -82,6 +87,10 @@ impl ScimTables {
                 self.members.insert((group, user));
                 self.memberships.insert((user, group));
                 ScimRow::Member(group, user)
+            }
+            ScimRecord::Refusals(refusals) => {
+                self.refusals = refusals;
+                ScimRow::Refusals
             }
         })
     }

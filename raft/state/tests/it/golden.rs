@@ -352,6 +352,17 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::issuers::commands())
         .chain(crate::log_keys::commands())
         .chain(crate::eviction::commands())
+        .chain([("refused_workloads", Command::RefusedWorkloads(vec![refused_workload()]))])
+}
+
+fn refused_workload() -> tollbook_state::command::RefusedWorkload {
+    tollbook_state::command::RefusedWorkload {
+        source: "192.0.2.0/24".into(),
+        reason: "jwt_no_rule".into(),
+        issuer: "ci".into(),
+        subject: "repo:acme/app".into(),
+        count: 2,
+    }
 }
 
 #[test]
@@ -425,6 +436,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::Issuer(_)
             | Command::LogKeyRotate(_)
             | Command::AdminTokenRotate(_)
+            | Command::RefusedWorkloads(_)
             | Command::SealedKeysPut { .. }
             | Command::KeyChange { .. } => {}
         }

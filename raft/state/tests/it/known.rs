@@ -5,9 +5,9 @@ use smallvec::smallvec;
 
 use tollbook_state::command::{
     AdmissionControls, CallReview, Command, DeferredRule, ExactCall, HolderKey, IntentField,
-    KNOWN_VALUES, KnownCommand, Micros, OwnerProof, PolicyDigest, RuleOptions, SealedDayKey,
-    SealedValues, SetHolder, UserCommand, UserId, ValueFingerprint, ValueHash, ValueSource,
-    ValueUse, VaultCommand,
+    KNOWN_VALUES, KnownCommand, Micros, OwnerProof, PolicyDigest, RELEASE_1_1, RuleOptions,
+    SealedDayKey, SealedValues, SetHolder, UserCommand, UserId, ValueFingerprint, ValueHash,
+    ValueSource, ValueUse, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, CommandResult};
 
@@ -102,7 +102,11 @@ fn confirm(request: &str, user: &str, owner: Option<OwnerProof>, holder: SetHold
 
 /// The holder is the owner of the grant. The shared sets have a key too.
 fn with_keys() -> (World, SetHolder) {
-    let mut world = World::of_version(KNOWN_VALUES);
+    with_keys_at(KNOWN_VALUES)
+}
+
+fn with_keys_at(version: u16) -> (World, SetHolder) {
+    let mut world = World::of_version(version);
     let ann = world.state.holder_of(&GRANT).unwrap();
     world.run([ann, SetHolder::Shared].map(|it| KnownCommand::KeyPut(it, KEY).into()).into());
     (world, ann)
@@ -207,4 +211,18 @@ fn removing_a_user_deletes_their_values_and_erasing_deletes_their_key() {
     assert_eq!((rows(&world), world.one(add(ann))), (3, CommandResult::NotFound));
     world.one(UserCommand::Erase { actor: "admin".into(), user, from: 0, to: 0 }.into());
     assert_eq!(rows(&world), 1);
+}
+
+#[test]
+fn after_an_erasure_results_add_no_values_until_a_reset() {
+    let (mut world, ann) = with_keys_at(RELEASE_1_1);
+    let SetHolder::User(user) = ann else { panic!("the grant has an owner") };
+    world.run(vec![using(1, None)]);
+    world.one(UserCommand::Erase { actor: "admin".into(), user, from: 0, to: 0 }.into());
+    assert!(world.state.holder_key(ann).is_none());
+    world.run(vec![KnownCommand::KeyPut(ann, KEY).into(), learn(ann, DIGEST)]);
+    assert_eq!((world.state.sets_of(ann).count(), world.state.supplied_percent(ann)), (0, 100));
+    let reset = KnownCommand::SuppliedReset { actor: "admin".into(), holder: ann };
+    world.run(vec![reset.into(), learn(ann, DIGEST)]);
+    assert_eq!(world.last()["action"], "set_add");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tollbook_state::command::{
     Command, IDENTITY, ProposedChange, ScimCommand, ScimGroupChange, ScimId, ScimProfile,
-    ScimRecord, StaffRole, TokenHash, TwoPersonMode, VaultCommand,
+    ScimRecord, ScimRefusal, StaffRole, TokenHash, TwoPersonMode, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, CommandResult, Unauthorised};
 
@@ -63,6 +63,19 @@ impl World {
     }
 }
 
+fn refusal(id: Option<ScimId>, name: &str) -> Command {
+    let request = "PUT /Users".into();
+    let reason = "409: taken".into();
+    ScimCommand::Refuse(ScimRefusal {
+        id,
+        name: name.into(),
+        request,
+        reason,
+        time: tollbook_state::Micros(0),
+    })
+    .into()
+}
+
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let (actor, token) = (|| "admin".into(), TokenHash([5; 32]));
     let restored = vec![ScimRecord::Member(GROUP, id(1))];
@@ -75,6 +88,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("scim_user_delete", ScimCommand::UserDelete(id(1)).into()),
         ("scim_group_put", group(Some("Helpdesk"), &[(1, true), (2, false)])),
         ("scim_group_delete", ScimCommand::GroupDelete(GROUP).into()),
+        ("scim_refuse", refusal(Some(id(1)), "Ann")),
     ]
 }
 
@@ -182,4 +196,19 @@ fn a_change_waits_while_its_author_or_its_approver_is_suspended() {
     }
     world.one(approve("bob", "c"));
     assert_eq!(world.state.grants().count(), 2);
+}
+
+#[test]
+fn a_refusal_is_stored_until_a_write_for_the_same_user_succeeds() {
+    let mut world = World::of_version(tollbook_state::command::RELEASE_1_1);
+    world.run(vec![configure(true), user(1, 0, "Ann", true)]);
+    world.run(vec![refusal(Some(id(1)), "Ann"), refusal(None, "Ben"), refusal(None, "ben")]);
+    assert_eq!(world.state.scim_refusals().count(), 2);
+    assert!(world.state.has_scim_refusal("ann") && world.state.is_unprovisioned("ben"));
+    world.provision(1, "Ann", true);
+    assert!(!world.state.has_scim_refusal("ann") && world.state.has_scim_refusal("ben"));
+    world.provision(2, "Ben", true);
+    assert_eq!(world.state.scim_refusals().count(), 0);
+    world.run((0..150).map(|number| refusal(None, &format!("user-{number}"))).collect());
+    assert_eq!(world.state.scim_refusals().count(), 100);
 }

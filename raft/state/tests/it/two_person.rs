@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::de::DeserializeOwned;
 
 use tollbook_state::command::{
-    Account, AdminCommand, CUSTODY, Command, ConsoleCommand, ExportCommand, IssuerCommand,
-    KnownCommand, LockCommand, OAuthCommand, PartCommand, ProposedChange, STALE_CHANGES,
+    Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand, KnownCommand,
+    LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_1_1, STALE_CHANGES,
     ScimCommand, SenderCommand, ShadowCommand, StaffRole, ToolCommand, TwoPersonMode, UserCommand,
     VaultCommand,
 };
@@ -32,7 +32,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Tools.Seen Tools.Decide Tools.Reject Console.Decide Console.TicketUse Console.Propose
     Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired Parts.SsoServers
     Sender.Redeem Sender.UseProof SealedKeysPut User.Import User.ImportDone Known.KeyPut
-    Scim.UserPut Scim.UserDelete Scim.GroupPut Scim.GroupDelete
+    Scim.UserPut Scim.UserDelete Scim.GroupPut Scim.GroupDelete Scim.Refuse RefusedWorkloads
     Known.Learn Known.Decide HookPut Connections SoftwareSeen
     ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
@@ -53,7 +53,7 @@ const GROUPS: [&str; 14] = [
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
 pub(crate) fn strict() -> World {
-    let mut world = World::of_version(CUSTODY);
+    let mut world = World::of_version(RELEASE_1_1);
     world.run(vec![
         assign(role("root", StaffRole::Administrator, &[])),
         assign(role("bob", StaffRole::Approver, &[])),

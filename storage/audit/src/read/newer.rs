@@ -68,7 +68,7 @@ const MEMBERS: [&str; 24] = [
     "stamp accepted",
     "epoch members members_more",
     "grant label owner server server_name host port decision reason count",
-    "source reason grant count",
+    "source reason grant count issuer subject",
     "actor grant day",
     "origin log_key members members_more software prior",
     "gs grant label owner client session server server_name method tool tool_definition \

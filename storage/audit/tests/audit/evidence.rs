@@ -111,6 +111,7 @@ fn everything() -> AuditLog {
         count: 12,
     };
     let deny_auth = DenyAuth {
+        workload: None,
         source: "192.0.2.0/24",
         reason: "revoked",
         grant: Some("Gr4nt0000001"),

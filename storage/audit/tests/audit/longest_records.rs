@@ -152,7 +152,13 @@ fn longest_plain(long: &str) -> [String; 8] {
         after: some,
         fields: &[],
     });
-    let deny_auth = DenyAuth { source: long, reason: long, grant: some, count };
+    let deny_auth = DenyAuth {
+        source: long,
+        reason: long,
+        grant: some,
+        count,
+        workload: Some(RecordedWorkload { issuer: long, subject: long }),
+    };
     let list = Record::List(ListRecord {
         gs: u64::MAX,
         grant: long,

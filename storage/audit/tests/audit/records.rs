@@ -105,8 +105,13 @@ pub(crate) const ADMIN: AdminRecord<'_> = AdminRecord {
     fields: &[],
 };
 
-pub(crate) const DENY_AUTH: DenyAuth<'_> =
-    DenyAuth { source: "192.0.2.0/24", reason: "revoked", grant: Some("Gr4nt0000001"), count: 3 };
+pub(crate) const DENY_AUTH: DenyAuth<'_> = DenyAuth {
+    source: "192.0.2.0/24",
+    reason: "revoked",
+    grant: Some("Gr4nt0000001"),
+    count: 3,
+    workload: None,
+};
 
 const GENESIS: GenesisRecord<'_> = GenesisRecord {
     origin: "acme.example/tollbook/1",

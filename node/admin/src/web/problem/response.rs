@@ -161,7 +161,9 @@ impl AdminApiError {
             Self::PruneAll => ("TB-APPLY-EMPTY", S::BAD_REQUEST),
             Self::PlanOutdated => ("TB-APPLY-OUTDATED", S::CONFLICT),
             Self::ApplyUnknown => ("TB-ADMIN-UNKNOWN", S::SERVICE_UNAVAILABLE),
-            Self::ServerConfigShape | Self::NotReviewable(_) => ("TB-ADMIN-SERVER", S::BAD_REQUEST),
+            Self::ServerConfigShape | Self::NotReviewable { .. } => {
+                ("TB-ADMIN-SERVER", S::BAD_REQUEST)
+            }
             Self::RoleServers | Self::TokenHash | Self::NoRoleToken | Self::NoLoginToken => {
                 ("TB-ADMIN-ROLE-INVALID", S::BAD_REQUEST)
             }

@@ -24,7 +24,12 @@ fn slow_server(fixture: &ClusterFixture) -> (MockUpstream, Agent) {
                 "Content-Type: application/json\r\nMcp-Session-Id: s\r\n",
                 &answer.to_string(),
             ),
+            Some("tools/call") if asked["params"]["task"].is_object() => {
+                answer["result"] = json!({"task": {"taskId": "t1", "status": "working"}});
+                mock::reply("200 OK", "", &answer.to_string())
+            }
             Some("tools/call") if asked["params"]["name"] == "pay" => MockAction::Mute,
+            Some("tasks/result") => MockAction::Mute,
             Some("tools/call") | None => MockAction::Say(mock::stream_head()),
             Some(_) => mock::reply("202 Accepted", "", ""),
         }
@@ -86,4 +91,18 @@ fn a_lock_ends_streams_and_their_sessions_work_again_afterwards() {
         fixture.run(&format!("lock remove {id}"), 0);
         assert_eq!(open().1, "HTTP/1.1 200", "{path}");
     }
+}
+
+#[test]
+fn a_lock_on_a_tool_ends_the_wait_for_the_result_of_its_task() {
+    let fixture = fixture(1, "");
+    let (server, agent) = slow_server(&fixture);
+    let agent = agent.in_session();
+    assert_has(&agent.ask("tools/call", &json!({"name": "pay", "task": {}})), "t1");
+    let wait =
+        json!({"jsonrpc": "2.0", "id": 2, "method": "tasks/result", "params": {"taskId": "t1"}});
+    let waiting = agent.begin("POST", &wait.to_string()).unwrap();
+    eventually(|| (heard(&server, "tasks/result") == 1).then_some(()));
+    lock(&fixture, "--tool pay");
+    assert_has(&http::read_to_end(waiting), LOCKED);
 }

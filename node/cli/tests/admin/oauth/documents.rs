@@ -89,7 +89,7 @@ fn a_confidential_client_needs_a_new_assertion_for_each_request() {
     for (signer, changes, why) in [
         (&other, json!({}), "not signed by any"),
         (&key, json!({ "aud": "other" }), "another audience"),
-        (&key, json!({ "aud": null }), "claim is missing"),
+        (&key, json!({ "aud": null }), "another audience"),
         (&key, json!({ "iss": "other" }), "different issuer"),
         (&key, json!({ "sub": "other" }), "`sub`"),
         (&key, json!({ "exp": 1000 }), "expired"),

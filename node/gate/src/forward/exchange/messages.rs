@@ -13,7 +13,6 @@ use tollbook_upstream::headers::{BOTH_FORMS, PROTOCOL_VERSION};
 use super::Exchange;
 use crate::answer::reply::JSON;
 use crate::forward::send::{authorize, route, send};
-use crate::inbound::SESSION_ID;
 
 impl Exchange<'_> {
     /// Responds to a server request that will not reach the client, so that the tool does not
@@ -51,9 +50,7 @@ impl Exchange<'_> {
         headers.insert(CONTENT_TYPE, JSON);
         headers.insert(ACCEPT, BOTH_FORMS);
         if let Some(session) = self.session() {
-            if let Ok(id) = HeaderValue::try_from(&session.upstream_id) {
-                headers.insert(SESSION_ID, id);
-            }
+            session.add_to(&mut headers);
             if let Ok(protocol) = HeaderValue::try_from(&session.protocol) {
                 headers.insert(PROTOCOL_VERSION, protocol);
             }

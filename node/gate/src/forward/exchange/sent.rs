@@ -26,7 +26,9 @@ pub(in crate::forward) struct SentParts {
     pub(super) record: Option<(CallId, u64)>,
     pub(super) forms: AcceptedFormats,
     pub(in crate::forward) keeps_status: bool,
-    /// The tool of a `tools/call`, or of the call that a stream resumes.
+    /// Whether the response declares the server's capabilities.
+    pub(in crate::forward) is_handshake: bool,
+    /// The tool whose lock ends the request, also of the call that a stream resumes.
     pub(in crate::forward) tool: Option<SmolStr>,
 }
 
@@ -38,14 +40,15 @@ enum CallIdentity {
 }
 
 impl SentParts {
-    pub(super) fn of(call: &Call) -> Self {
+    pub(super) fn of(call: &Call, tool: Option<SmolStr>) -> Self {
         Self {
             credentials: Mutex::default(),
             identity: OnceLock::new(),
             record: call.record(),
             forms: AcceptedFormats::taken(call.headers()),
             keeps_status: call.keeps_status,
-            tool: call.tool().map(|tool| SmolStr::new(tool.name)),
+            is_handshake: matches!(call.method(), "initialize" | "server/discover"),
+            tool,
         }
     }
 

@@ -58,11 +58,24 @@ pub(in crate::commands) struct LearnArgs {
     /// Ask for approval of unseen tools, arguments, values and rates, instead of denying them
     #[arg(long)]
     ask: bool,
-    /// The server's `tools/list` result, for --ask [default: the accepted tools of --server]
-    #[arg(long, value_name = "FILE", requires = "ask")]
+    /// The server's `tools/list` result [default: the accepted tools of --server]
+    #[arg(long, value_name = "FILE")]
     tools: Option<PathBuf>,
     #[command(flatten)]
     source: CallSourceArgs,
+}
+
+/// The flags that say where the server's tools come from, and whether they are needed.
+struct DefinitionsWanted {
+    tools: Option<PathBuf>,
+    server: Option<String>,
+    ask: bool,
+}
+
+impl LearnArgs {
+    fn definitions(&self) -> DefinitionsWanted {
+        DefinitionsWanted { tools: self.tools.clone(), server: self.server.clone(), ask: self.ask }
+    }
 }
 
 fn percent(text: &str) -> Result<u32, &'static str> {
@@ -88,9 +101,7 @@ pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
     }
     let gaps = match asked.calls.clone() {
         Some(path) => {
-            if asked.ask {
-                describe_server(asked.tools.as_deref(), None, None, &mut learner)?;
-            }
+            learner.describe_server(None, server_tools(&asked.definitions(), None)?);
             of_file(&path, &mut learner).map(|()| LogGaps::default())?
         }
         None => of_log(asked, &mut learner)?,
@@ -113,6 +124,10 @@ pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
     }
     gaps.explain();
     warn_of_open_recipients(&learned);
+    note(
+        "the policy labels results as `policy recommend` does, but has no rule that tests a \
+         label; before you replace a policy, compare the two with `tollbook policy diff`",
+    );
     if learned.left_out > 0 {
         let calls = plural(learned.left_out, "call");
         warn(&format!("the policy denies {calls} whose tool or method a policy cannot list"));
@@ -120,32 +135,35 @@ pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
     Ok(if is_incomplete { Exit::Inconclusive } else { Exit::Done })
 }
 
-/// Tells the learner which tools the server has, from a file or else from the node.
-fn describe_server(
-    file: Option<&Path>,
-    server: Option<&str>,
+/// The server's tools, from a file or else from the node. Empty if they are not known.
+fn server_tools(
+    asked: &DefinitionsWanted,
     source: Option<&CallSource>,
-    learner: &mut Learner,
-) -> Result<(), Failure> {
-    let tools = if let Some(path) = file {
-        read_tools(path)?
-    } else if let (Some(server), Some(CallSource::Node(client))) = (server, source) {
-        let listed: ServerTools = client.get(&["servers", server, "tools"])?;
-        let accepted = listed.tools.iter().filter(|tool| tool.accepted.is_some());
-        let built_in = tollbook_hooks::TOOLS.iter().filter(|_| listed.hooks);
-        accepted
-            .map(|tool| DescribedTool::pinned(&tool.name, tool.accepted.as_deref()))
-            .chain(built_in.map(|name| DescribedTool::pinned(name, None)))
-            .collect()
-    } else {
-        warn(
-            "unseen tools and arguments stay denied, because their names are not known; pass \
-             `--tools`, or `--server` with a running node",
-        );
-        Vec::new()
+) -> Result<Vec<DescribedTool>, Failure> {
+    if let Some(path) = &asked.tools {
+        return read_tools(path);
+    }
+    if let (Some(server), Some(CallSource::Node(client))) = (&asked.server, source) {
+        match client.get::<ServerTools>(&["servers", server, "tools"]) {
+            Ok(listed) => {
+                let accepted = listed.tools.iter().filter(|tool| tool.accepted.is_some());
+                let built_in = tollbook_hooks::TOOLS.iter().filter(|_| listed.hooks);
+                return Ok(accepted
+                    .map(|tool| DescribedTool::pinned(&tool.name, tool.accepted.as_deref()))
+                    .chain(built_in.map(|name| DescribedTool::pinned(name, None)))
+                    .collect());
+            }
+            Err(error) if asked.ask => return Err(error.into()),
+            // The calls of a removed server are still in the audit log.
+            Err(_) => {}
+        }
+    }
+    let consequence = match asked.ask {
+        true => "unseen tools and arguments stay denied, because their names are not known",
+        false => "data labels follow from the tools' names alone, so some may be missing",
     };
-    learner.describe_server(server.map(str::to_owned), tools);
-    Ok(())
+    warn(&format!("{consequence}; pass `--tools`, or `--server` with a running node"));
+    Ok(Vec::new())
 }
 
 fn warn_of_open_recipients(learned: &LearnedPolicy) {
@@ -182,6 +200,7 @@ fn of_file(path: &Path, learner: &mut Learner) -> Result<(), Failure> {
 }
 
 fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
+    let definitions = asked.definitions();
     let times = EvidenceQuery::new(None, asked.since.as_deref(), asked.until.as_deref());
     let times = times.map_err(|error| Failure::Node {
         code: "TB-USAGE",
@@ -189,9 +208,8 @@ fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
         source: error.into(),
     })?;
     let mut source = CallSource::open(asked.copy, asked.source)?;
-    if asked.ask {
-        describe_server(asked.tools.as_deref(), asked.server.as_deref(), Some(&source), learner)?;
-    }
+    let tools = server_tools(&definitions, Some(&source))?;
+    learner.describe_server(asked.server.clone(), tools);
     let mut query = CallQuery {
         filter: CallFilter {
             grants: asked.grant,

@@ -194,3 +194,46 @@ fn concurrent_changes_at_different_nodes_all_take_effect() {
     assert_eq!(scim.get(&user)["emails"].as_array().unwrap().len(), 9);
     assert_eq!(scim.members(&group).len(), 10);
 }
+
+#[test]
+fn a_refused_request_still_takes_access_away_and_is_shown() {
+    let scim = ScimFixture::start(1);
+    let (user, group, id) = scim.sam();
+    let (_, ben) = scim.user("ben");
+    let status = || scim.sso.admin(&["scim", "show"]);
+    let unknown = json!({ "op": "Add", "path": "employeeId", "value": "7" });
+    let off = json!({ "op": "Replace", "path": "active", "value": "False" });
+    for (method, body, code) in [
+        ("PATCH", json!({ "Operations": [unknown, off] }), 400),
+        (
+            "PATCH",
+            json!({ "Operations": [{ "op": "add", "value": { "x": 1, "active": false } }] }),
+            400,
+        ),
+        ("PUT", json!({ "userName": "ben", "active": false }), 409),
+    ] {
+        assert_eq!(scim.send(method, &user, &body).status(), code, "{body}");
+        assert_eq!(
+            (&status()["suspended_users"], &status()["refused"][0]["name"]),
+            (&json!(1), &json!("Sam"))
+        );
+        scim.set_active(&user, "True");
+        assert_eq!(status()["refused"], json!([]));
+    }
+
+    assert_eq!(scim.send("PUT", &group, &json!({})).status(), 400);
+    assert_eq!(scim.members(&group), [id]);
+    let members = json!([{ "value": "nested" }, { "value": "0".repeat(32) }, { "value": ben }]);
+    let whole = json!({ "displayName": "Helpdesk", "members": members });
+    assert_eq!(scim.send("PUT", &group, &whole).status(), 400);
+    assert_eq!(scim.members(&group), [""; 0]);
+
+    scim.sso.admin(&["grant", "create", "left", "--server=shop", "--policy=all", "--owner=leaver"]);
+    assert_eq!(status()["not_provisioned"], json!(["leaver"]));
+    assert!(scim.sso.admin(&["access", "review"]).to_string().contains("not_provisioned"));
+    let findings = tollbook_kit::stdout(&scim.sso.nodes[0].run(&["doctor"]));
+    assert!(
+        findings.contains("PUT /Groups for `Helpdesk`") && findings.contains("`leaver`"),
+        "{findings}"
+    );
+}

@@ -1,7 +1,10 @@
-//! Repairs text that a client has cut in the middle of a character.
+//! Repairs text that its sender has cut in the middle of a character.
 
-/// Replaces each escape for half of a surrogate pair with the escape for U+FFFD.
-pub(crate) fn without_lone_surrogates(json: &str) -> String {
+use alloc::string::String;
+
+/// Replaces each escape for half of a surrogate pair with the escape for U+FFFD. The length stays
+/// the same.
+pub fn without_lone_surrogates(json: &str) -> String {
     let (mut repaired, mut rest) = (String::with_capacity(json.len()), json);
     while let Some((plain, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
         let (length, is_lone) = match (code_unit(escape), escape.get(6..).and_then(code_unit)) {

@@ -1,23 +1,29 @@
-//! Sticky-session cookies, which a load balancer uses to keep a sender on one collector. A jar
-//! belongs to one receiver, and redirects are not followed, so `Domain` and `Path` need no check.
+//! Sticky-session cookies, which a load balancer uses to keep a client on one replica. A jar
+//! belongs to one URL, and redirects are not followed, so `Domain` and `Path` need no check.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use http::HeaderMap;
-use http::header::{COOKIE, SET_COOKIE};
+use http::header::{HeaderMap, HeaderValue, SET_COOKIE};
 
 use tollbook_audit::Micros;
-use tollbook_upstream::http_time::parse_date;
 
-use crate::delivery::{DeliveryError, secret_header};
+use crate::http_time::parse_date;
 
 const COOKIES_MAX: usize = 50;
 const COOKIE_BYTES_MAX: usize = 4096;
 
+/// A response has more cookies than a jar takes.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the receiver sets more than {COOKIES_MAX} cookies, or one of more than {COOKIE_BYTES_MAX} \
+     bytes; check its load balancer"
+)]
+pub struct TooManyCookies;
+
 /// `NAME=VALUE` by name.
 #[derive(Default)]
-pub(super) struct CookieJar(BTreeMap<String, String>);
+pub struct CookieJar(BTreeMap<String, String>);
 
 impl fmt::Debug for CookieJar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -27,7 +33,7 @@ impl fmt::Debug for CookieJar {
 
 impl CookieJar {
     /// Stores the cookies that a response sets, and forgets those that it deletes.
-    pub(super) fn store(&mut self, response: &HeaderMap, now: Micros) -> Result<(), DeliveryError> {
+    pub fn store(&mut self, response: &HeaderMap, now: Micros) -> Result<(), TooManyCookies> {
         for line in response.get_all(SET_COOKIE).iter().flat_map(|it| it.to_str()) {
             let (pair, attributes) = line.split_once(';').unwrap_or((line, ""));
             let Some((name, value)) = split_pair(pair) else {
@@ -38,22 +44,21 @@ impl CookieJar {
                 continue;
             }
             if self.0.len() >= COOKIES_MAX || pair.len() > COOKIE_BYTES_MAX {
-                return Err(DeliveryError::new(format!(
-                    "the receiver sets more than {COOKIES_MAX} cookies, or one of more than \
-                     {COOKIE_BYTES_MAX} bytes; check its load balancer"
-                )));
+                return Err(TooManyCookies);
             }
             self.0.insert(name.to_owned(), format!("{name}={value}"));
         }
         Ok(())
     }
 
-    pub(super) fn add_to(&self, request: &mut HeaderMap) -> Result<(), DeliveryError> {
-        if !self.0.is_empty() {
-            let pairs: Vec<&str> = self.0.values().map(String::as_str).collect();
-            request.insert(COOKIE, secret_header(&[pairs.join("; ").as_bytes()])?);
-        }
-        Ok(())
+    /// The value of the `Cookie` header. `None` if the jar is empty.
+    #[must_use]
+    pub fn header(&self) -> Option<HeaderValue> {
+        let pairs: Vec<&str> = self.0.values().map(String::as_str).collect();
+        let mut header =
+            HeaderValue::try_from(pairs.join("; ")).ok().filter(|it| !it.is_empty())?;
+        header.set_sensitive(true);
+        Some(header)
     }
 }
 

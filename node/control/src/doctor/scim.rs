@@ -1,0 +1,31 @@
+//! Reports where the gateway may not follow the identity provider.
+
+use tollbook_api::Diagnosis;
+use tollbook_state::State;
+
+/// The users that one finding names.
+const NAMES_MAX: usize = 5;
+
+pub(super) fn check(state: &State) -> Vec<Diagnosis> {
+    let refused = state.scim_refusals().next_back().map(|newest| {
+        format!(
+            "refused writes of the identity provider: {}. The newest is {} for `{}`, with {}. See \
+             `tollbook scim show`, remove the cause, and provision the user or group again",
+            state.scim_refusals().count(),
+            newest.request,
+            newest.name,
+            newest.reason
+        )
+    });
+    let users = state.unprovisioned_users(state.now());
+    let unknown = (!users.is_empty()).then(|| {
+        let names = Vec::from_iter(users.iter().take(NAMES_MAX).copied()).join("`, `");
+        format!(
+            "users with access who are not provisioned through SCIM: {}, such as `{names}`. The \
+             identity provider cannot suspend them. Provision them under these names, or remove \
+             their access; `tollbook scim show` lists them all",
+            users.len()
+        )
+    });
+    refused.into_iter().chain(unknown).map(|text| Diagnosis::warning("scim", text)).collect()
+}

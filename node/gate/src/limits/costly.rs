@@ -1,0 +1,99 @@
+//! Keeps long computations from holding up the other tasks of their thread, such as consensus.
+//!
+//! Such work hands its thread's tasks to another thread first, so the operating system shares the
+//! processor between them. Turns limit how many threads one user, and all users, can keep busy.
+
+use std::collections::HashMap;
+use std::num::NonZero;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::limits::shares::Party;
+
+/// Work that can take longer than this on its worst input does not run among other tasks.
+pub(crate) const INLINE_COST_MAX: Duration = Duration::from_millis(2);
+/// A user has one turn for each core. This many users can have all of theirs at once.
+const BUSY_USERS_MAX: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct CostlyWork {
+    cores: usize,
+    all: Arc<Semaphore>,
+    of_user: Mutex<HashMap<Party, Weak<Semaphore>>>,
+}
+
+/// The right to run one piece of work. Cheap work holds no permit.
+#[derive(Debug)]
+pub(crate) struct WorkTurn(Option<[OwnedSemaphorePermit; 2]>);
+
+impl CostlyWork {
+    pub(crate) fn new() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let all = Arc::new(Semaphore::new(cores * BUSY_USERS_MAX));
+        Self { cores, all, of_user: Mutex::default() }
+    }
+
+    /// Waits for a turn, if work of this estimated cost needs one. `None` after `within`.
+    pub(crate) async fn turn(
+        &self,
+        user: Party,
+        cost: Duration,
+        within: Duration,
+    ) -> Option<WorkTurn> {
+        if cost <= INLINE_COST_MAX {
+            return Some(WorkTurn(None));
+        }
+        // Boxed, so that it does not enlarge the future of every call.
+        let permits = Box::pin(tokio::time::timeout(within, self.permits(user))).await.ok()??;
+        Some(WorkTurn(Some(permits)))
+    }
+
+    async fn permits(&self, user: Party) -> Option<[OwnedSemaphorePermit; 2]> {
+        // The user's own turn comes first, so that a flood waits outside the shared queue.
+        let own = self.turns_of(user).acquire_owned().await.ok()?;
+        Some([own, Arc::clone(&self.all).acquire_owned().await.ok()?])
+    }
+
+    fn turns_of(&self, user: Party) -> Arc<Semaphore> {
+        let mut of_user = self.of_user.lock();
+        if let Some(turns) = of_user.get(&user).and_then(Weak::upgrade) {
+            return turns;
+        }
+        of_user.retain(|_, turns| turns.strong_count() > 0);
+        let turns = Arc::new(Semaphore::new(self.cores));
+        of_user.insert(user, Arc::downgrade(&turns));
+        turns
+    }
+}
+
+impl WorkTurn {
+    /// Every runtime that serves calls is of the multi-threaded kind, which `block_in_place` needs.
+    pub(crate) fn run<T>(self, work: impl FnOnce() -> T) -> T {
+        if self.0.is_some() { tokio::task::block_in_place(work) } else { work() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollbook_state::command::UserId;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_user_who_has_used_all_turns_delays_no_other_user_and_no_cheap_work() {
+        let work = CostlyWork::new();
+        let turn = |id, cost| work.turn(Party::User(UserId(id)), cost, Duration::from_millis(10));
+        let mut held = Vec::new();
+        while let Some(turn) = turn(1, Duration::MAX).await {
+            held.push(turn);
+        }
+        assert_eq!(held.len(), work.cores);
+        assert!(turn(2, Duration::MAX).await.is_some());
+        assert!(turn(1, INLINE_COST_MAX).await.is_some());
+        held.pop();
+        assert!(turn(1, Duration::MAX).await.is_some());
+    }
+}

@@ -1,0 +1,92 @@
+//! Where the gateway may differ from the identity provider: writes that were refused, and users
+//! whom the provider has never sent.
+
+use alloc::collections::BTreeSet;
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+
+use super::SCIM_ACTOR;
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::entry::Entry;
+use crate::command::{Micros, ScimId, ScimRefusal};
+use crate::rows::ScimRow;
+use crate::{State, UserKey, limits};
+
+/// A provider may never repeat a write, so a refusal is not shown for longer than 30 days.
+const SHOWN_FOR_US: u64 = 30 * 86_400_000_000;
+
+impl State {
+    /// The refused writes for users and groups that no later write has changed, oldest first.
+    pub fn scim_refusals(&self) -> impl DoubleEndedIterator<Item = &ScimRefusal> {
+        let all = self.scim.refusals.iter();
+        all.filter(|refusal| self.now().0 < refusal.time.0.saturating_add(SHOWN_FOR_US))
+    }
+
+    /// Whether the provider's last write for this user was refused.
+    #[must_use]
+    pub fn has_scim_refusal(&self, owner: &str) -> bool {
+        let id = self.scim_user_for(owner).map(|user| user.id);
+        let mut of_users = self.scim_refusals().filter(|it| it.request.ends_with("/Users"));
+        of_users.any(|it| (id.is_some() && it.id == id) || UserKey::matches(&it.name, owner))
+    }
+
+    /// Whether the provider has sent users, and not this one. It then cannot suspend them either.
+    #[must_use]
+    pub fn is_unprovisioned(&self, owner: &str) -> bool {
+        self.scim_setting().is_some_and(|setting| setting.is_enabled)
+            && !self.scim.users.is_empty()
+            && self.scim_user_for(owner).is_none()
+    }
+
+    /// The users with an active grant or role for whom [`Self::is_unprovisioned`] holds.
+    #[must_use]
+    pub fn unprovisioned_users(&self, now: Micros) -> BTreeSet<&str> {
+        let grants = self.grants.values().filter(|grant| grant.revoked_at.is_none());
+        let grants = grants.filter(|grant| grant.expires.is_none_or(|end| now < end));
+        let roles = self.staff().filter(|role| now < role.expires).map(|role| &*role.user);
+        let users = grants.filter_map(|grant| grant.owner.as_deref()).chain(roles);
+        users.filter(|user| self.is_unprovisioned(user)).collect()
+    }
+
+    pub(super) fn scim_refuse(
+        &mut self,
+        entry: &mut Entry,
+        refusal: ScimRefusal,
+    ) -> CommandStepResult {
+        within("name", refusal.name.len().max(refusal.request.len()), limits::SCIM_NAME_BYTES)?;
+        within("reason", refusal.reason.len(), limits::SCIM_REASON_BYTES)?;
+        let fields = [("request", refusal.request.clone()), ("reason", refusal.reason.clone())];
+        let target = refusal.id.map(|id| id.to_string()).unwrap_or_default();
+        let action = (SCIM_ACTOR, "scim_refused");
+        self.described_record(
+            entry,
+            action,
+            (&target, &refusal.name),
+            &(Vec::new(), fields.into()),
+        );
+        self.forget_scim_refusal(entry, refusal.id, &refusal.name);
+        if self.scim.refusals.len() >= limits::SCIM_REFUSALS {
+            self.scim.refusals.remove(0);
+        }
+        self.scim.refusals.push(ScimRefusal { time: entry.t, ..refusal });
+        entry.touch(ScimRow::Refusals.into());
+        Ok(DONE)
+    }
+
+    /// Forgets the refused change of the resource `id`, and the refused creation of `name`.
+    pub(super) fn forget_scim_refusal(
+        &mut self,
+        entry: &mut Entry,
+        id: Option<ScimId>,
+        name: &str,
+    ) {
+        let before = self.scim.refusals.len();
+        self.scim.refusals.retain(|refusal| match refusal.id {
+            Some(_) => refusal.id != id,
+            None => !UserKey::matches(&refusal.name, name),
+        });
+        if self.scim.refusals.len() < before {
+            entry.touch(ScimRow::Refusals.into());
+        }
+    }
+}
