@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parents[1] / "tests/kit"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/kit"))
 from tollbook_kit import Failure, Node
 
+HERE = Path(__file__).resolve().parent
 CLIENTS = 8
 SECONDS = 60
 LOCK_SECONDS_MAX = 1

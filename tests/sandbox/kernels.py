@@ -104,7 +104,8 @@ def check(binary: str, root: Path, version: int, has_namespaces: bool) -> None:
     for file in files:
         file.write_text("records")
     report_version(version, has_namespaces)
-    command = [*(UNPRIVILEGED if has_namespaces else []), binary, "confine", "--own", home, "--private", data]
+    command: list[str | Path] = [*(UNPRIVILEGED if has_namespaces else [])]
+    command += [binary, "confine", "--own", home, "--private", data]
     command += ["--memory", str(1 << 30), "--", os.path.realpath(sys.executable), "-c", SERVER, *files]
     done = subprocess.run(command, cwd=home, env={"TMPDIR": str(home / "tmp"), "PATH": os.defpath}, capture_output=True)
     if done.returncode:
@@ -122,7 +123,7 @@ def main(binary: str, root: Path) -> None:
     for version in range(1, newest + 1):
         for namespaces in ("with", "without"):
             # A filter cannot be removed, so each case has a process of its own.
-            case = [sys.executable, "-B", __file__, binary, root / f"{version}-{namespaces}", str(version), namespaces]
+            case = [sys.executable, "-B", __file__, binary, f"{root}/{version}-{namespaces}", str(version), namespaces]
             if subprocess.run(case).returncode:
                 raise Failure(f"Landlock version {version}, {namespaces} namespaces")
     print(f"Landlock versions 1 to {newest}, with and without namespaces: no file was emptied, and ordinary uses work")

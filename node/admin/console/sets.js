@@ -31,7 +31,7 @@ export async function page({ query: { name, user, grant }, me }) {
     (supplied_percent ?? 0) >= 50 &&
       notice(
         "unsure",
-        `The filter of supplied values is ${supplied_percent}% full, so results fail to add some values. See tollbook set reset.`,
+        `The filter of supplied values is ${supplied_percent}% full, so results ${supplied_percent === 100 ? "add no" : "fail to add some"} values. See tollbook set reset.`,
       ),
     panel(
       filters(

@@ -60,10 +60,15 @@ pub(crate) fn change_members(
         let detail = "a member cannot be edited; remove it and add another";
         return Err(ScimError::bad("mutability", detail));
     }
+    let mut result = Ok(());
     let named = match &operation.filter {
         Some(filter) => selected(filter)?,
         None if operation.value.is_null() => Vec::new(),
-        None => listed(operation.value)?,
+        None if adds => listed(operation.value).collect::<ScimResult<_>>()?,
+        None => {
+            result = listed(operation.value).try_for_each(|id| id.map(drop));
+            listed(operation.value).flatten().collect()
+        }
     };
     // Microsoft Entra ID lists the members to remove in `value`. Without it, all are removed.
     let removes_all = !adds && operation.filter.is_none() && operation.value.is_null();
@@ -71,7 +76,6 @@ pub(crate) fn change_members(
         change.replaces_members = true;
         change.members.clear();
     }
-    let mut result = Ok(());
     for text in named {
         match ScimId::parse(text) {
             Some(id) => drop(change.members.insert(id, adds)),
@@ -88,13 +92,13 @@ fn selected(filter: &ScimFilter) -> ScimResult<Vec<&str>> {
     listed.ok_or_else(|| ScimError::bad("invalidFilter", detail))
 }
 
-fn listed(value: &Value) -> ScimResult<Vec<&str>> {
-    let wrong = || ScimError::value("each member must be an object with a user's ID in `value`");
-    let ids = items(value).iter().map(|member| {
+fn listed(value: &Value) -> impl Iterator<Item = ScimResult<&str>> {
+    items(value).iter().map(|member| {
+        let wrong =
+            || ScimError::value("each member must be an object with a user's ID in `value`");
         let id = field(member.as_object().ok_or_else(wrong)?, "value")?;
         id.as_str().ok_or_else(wrong)
-    });
-    ids.collect()
+    })
 }
 
 pub(crate) fn unknown_member(id: &str) -> ScimError {

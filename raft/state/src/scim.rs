@@ -129,8 +129,10 @@ impl State {
             }
             ScimCommand::GroupPut { id, is_new, change } => {
                 let name = change.display_name.clone().unwrap_or_default();
+                // A change of single members does not make up for a removal that was lost.
+                let settled = change.replaces_members.then_some(id);
                 let stored = self.scim_group_put(entry, id, is_new, change);
-                return stored.inspect(|_| self.forget_scim_refusal(entry, Some(id), &name));
+                return stored.inspect(|_| self.forget_scim_refusal(entry, settled, &name));
             }
             ScimCommand::GroupDelete(id) => {
                 self.scim_group_delete(entry, id)?;

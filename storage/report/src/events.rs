@@ -229,7 +229,7 @@ fn action(fields: &Fields<'_>) -> Option<(NotableKind, String)> {
         }
         "user_erase" => {
             let keys = plural(value("keys").parse().unwrap_or(0), "day key");
-            (NotableKind::Erasure, format!("erased {keys} of {name}"))
+            (NotableKind::Erasure, format!("erased {keys} of {name}, and any known values"))
         }
         "hold_remove" => (NotableKind::HoldRelease, format!("released the legal hold {name}")),
         _ => (NotableKind::Retention, retention::loss(&action, fields)?),

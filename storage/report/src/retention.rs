@@ -33,7 +33,7 @@ fn capture_loss(fields: &Fields<'_>) -> Option<String> {
     let mut losses = Vec::new();
     if let Some(seconds) = lowered(fields, "retention_seconds") {
         let time = duration(seconds);
-        losses.push(format!("deleted captured arguments and results older than {time}"));
+        losses.push(format!("shortened the retention of captured arguments and results to {time}"));
     }
     let (before, after) = changed(fields, "level");
     let rank = |level: &str| LEVELS.iter().position(|known| *known == level);

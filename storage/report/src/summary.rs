@@ -130,7 +130,8 @@ impl OversightTotals {
         };
         let (action, fields) = (change.action.raw(), Fields::of(record));
         self.review.add(view.t, action, record);
-        self.proposals.approved += u64::from(action == "change_approve");
+        self.proposals.approved +=
+            u64::from(matches!(action, "change_approve" | "change_first_approval"));
         self.proposals.rejected += u64::from(action == "change_refuse");
         if action == "break_glass" {
             self.add_break_glass(view.t, &fields);

@@ -148,11 +148,11 @@ impl<'h> CallEvaluator<'h> {
         let mut inputs = inputs::recorded(intent, (policy, tool), found)?;
         let json = self.parse(intent, policy, arguments, found)?;
         let schema = definition.as_ref().and_then(|known| known.as_ref()?.schema.as_ref());
-        let verdicts = self.editions(policy, intent.t).iter().map(|edition| {
+        let decisions = self.editions(policy, intent.t).iter().map(|edition| {
             inputs.edition = *edition;
             policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs)
         });
-        let verdict = verdicts.min_by_key(|verdict| match verdict {
+        let verdict = decisions.min_by_key(|verdict| match verdict {
             Verdict::Allow(permit) => permit.deferred().len(),
             Verdict::Deny(_) => usize::MAX,
         })?;

@@ -167,6 +167,10 @@ fn list(all: &SetList, output: Output) -> Result<(), Failure> {
         Some(percent @ ..SUPPLIED_PERCENT_HIGH) => {
             note(&format!("the filter of supplied values is {percent}% full"));
         }
+        Some(100..) => warn(
+            "the filter of supplied values is 100% full, as after an erasure or a very large call, \
+             so results add no values; see `tollbook set reset --help`",
+        ),
         Some(percent) => warn(&format!(
             "the filter of supplied values is {percent}% full, so results fail to add some values; \
              see `tollbook set reset --help`"

@@ -150,7 +150,7 @@ fn only_what_users_did_counts_as_a_change() {
 fn the_page_names_each_setting_that_loses_evidence_and_none_that_keeps_more() {
     let retention = |before, after| [("retention_seconds", before, after)];
     for (action, fields, text) in [
-        ("capture_set", retention("7776000", "1"), "results older than 1 second"),
+        ("capture_set", retention("7776000", "1"), "results to 1 second"),
         ("capture_set", [("level", "all", "none")], "capture level from `all` to `none`"),
         ("capture_set", [("limit_bytes", "65536", "10")], "payloads over 10 bytes"),
         ("retention_set", retention("", "86400"), "retention of records to 1 day"),

@@ -228,12 +228,21 @@ fn a_refused_request_still_takes_access_away_and_is_shown() {
     assert_eq!(scim.send("PUT", &group, &whole).status(), 400);
     assert_eq!(scim.members(&group), [""; 0]);
 
+    let patch = |op: &str, value: Value| {
+        let operation = json!({ "op": op, "path": "members", "value": value });
+        scim.send("PATCH", &group, &json!({ "Operations": [operation] })).status()
+    };
+    assert_eq!(patch("add", json!([{ "value": ben }])), 204);
+    assert_eq!(status()["refused"][0]["name"], "Helpdesk");
+    assert_eq!(patch("remove", json!([{ "display": "x" }, { "value": ben }])), 400);
+    assert_eq!(scim.members(&group), [""; 0]);
+
     scim.sso.admin(&["grant", "create", "left", "--server=shop", "--policy=all", "--owner=leaver"]);
     assert_eq!(status()["not_provisioned"], json!(["leaver"]));
     assert!(scim.sso.admin(&["access", "review"]).to_string().contains("not_provisioned"));
     let findings = tollbook_kit::stdout(&scim.sso.nodes[0].run(&["doctor"]));
     assert!(
-        findings.contains("PUT /Groups for `Helpdesk`") && findings.contains("`leaver`"),
+        findings.contains("PATCH /Groups for `Helpdesk`") && findings.contains("`leaver`"),
         "{findings}"
     );
 }
