@@ -37,15 +37,19 @@ fn amounts(root: Value<'_>, tool: &str) -> BTreeSet<String> {
 
 /// Whether each tool of `new` has the same conditions on the caller's groups and claims as before.
 ///
-/// A record names the groups that its conditions read. Its room for groups and claims is limited
-/// too, so one condition fewer can make another one determinate.
+/// A record names the groups that its conditions read, and those differ between the steps. Its room
+/// for groups and claims is limited too, so one condition fewer can make another one determinate.
 pub(super) fn reads_same_of_caller(old: Value<'_>, new: Value<'_>) -> bool {
-    tool_names(new).all(|tool| caller_conditions(old, &tool) == caller_conditions(new, &tool))
+    tool_names(new).all(|tool| {
+        let is_same =
+            |step| caller_conditions(old, &tool, step) == caller_conditions(new, &tool, step);
+        is_same("require") && is_same("deny_if")
+    })
 }
 
-fn caller_conditions(root: Value<'_>, tool: &str) -> Vec<[u8; 32]> {
-    let steps = ["require", "deny_if"].map(|step| member(root, tool, Some(step)));
-    let conditions = steps.into_iter().flatten().flat_map(Value::elements).flat_map(conditions_of);
+fn caller_conditions(root: Value<'_>, tool: &str, step: &str) -> Vec<[u8; 32]> {
+    let rules = member(root, tool, Some(step)).into_iter().flat_map(Value::elements);
+    let conditions = rules.flat_map(conditions_of);
     let reads_caller = |condition: &Value<'_>| {
         let paths = ["path", "value_from"].map(|name| condition.get(name)?.as_str());
         paths.iter().flatten().any(|path| path.starts_with("user") && path != "user.name")

@@ -285,3 +285,14 @@ fn no_revision_that_needs_no_approval_widens_access() {
     println!("{tested} pairs, of which {stricter} need no approval");
     assert!(stricter > tested / 10, "only {stricter} of {tested} revisions were stricter");
 }
+
+#[test]
+fn a_condition_on_groups_that_moves_to_another_step_needs_approval() {
+    let group = json!({"path": "user.groups[*]", "op": "eq", "value": "b"});
+    let amount = json!({"path": "args.x", "op": "gt", "value": 1});
+    let old = json!({"deny_if": [{"conditions": [amount, group]}]});
+    let new = json!({"deny_if": [{"conditions": [amount]}], "require": [{"conditions": [group]}]});
+    let [old, new] =
+        [old, new].map(|tool| document(&json!({"version": "1", "tools": {"t": tool}}).to_string()));
+    assert!(!is_stricter(old.root(), new.root()));
+}
