@@ -74,7 +74,7 @@ impl InputShape {
                     continue;
                 }
                 _ => {
-                    next.pieces = 1 << random.below(11);
+                    next.pieces = 1 << random.below(10);
                     continue;
                 }
             };
