@@ -31,8 +31,11 @@ export async function page({ me }) {
           ["Reason", ({ reason }) => reason],
           [
             "Placed by",
-            ({ author }) => author,
-            ({ author, source }) => [foreign(author), box("faint", SOURCES[source] ?? source)],
+            ({ author_label }) => author_label,
+            ({ author_label, source }) => [
+              foreign(author_label),
+              box("faint", SOURCES[source] ?? source),
+            ],
           ],
           ["Placed", ({ placed }) => placed, ({ placed }) => time(placed)],
           [

@@ -35,7 +35,7 @@ export async function page(view) {
             ],
           ],
           ["Revision", ({ revision }) => revision],
-          ["Author", ({ author }) => author],
+          ["Author", ({ author_label }) => author_label],
           ["Applied", ({ applied }) => applied, ({ applied }) => time(applied)],
         ],
         "No policies yet. Adding a server offers a recommended one.",

@@ -60,7 +60,7 @@ export async function page(view) {
       [
         `Revision ${policy.revision}, applied `,
         time(policy.applied),
-        policy.author && [" by ", foreign(policy.author)],
+        policy.author && [" by ", foreign(policy.author_label)],
       ],
       may(me, "administrator") && remove,
     ),
@@ -119,7 +119,7 @@ async function history({ policy, me, warning, query }) {
               revision === active && [" ", badge("neutral", "Active")],
             ],
           ],
-          ["Author", ({ author }) => author],
+          ["Author", ({ author_label }) => author_label],
           ["Applied", ({ applied }) => applied, ({ applied }) => time(applied)],
           ["Digest", ({ digest }) => digest.slice(0, 12)],
           [
@@ -149,7 +149,7 @@ async function shadow({ policy: { name, revision, shadow: digest }, me, warning 
     );
   const route = path("policies", name, "shadow");
   /** @type {Api["Shadow"]} */
-  const { text, differences, applied, author, outdated } = await api(route);
+  const { text, differences, applied, author_label, outdated } = await api(route);
   const enforce = dialogButton("Enforce", "primary", () =>
     applyDialog({ name, text, revision, me, warning }),
   );
@@ -164,7 +164,7 @@ async function shadow({ policy: { name, revision, shadow: digest }, me, warning 
     card(
       "Shadow policy",
       may(me, "administrator") && [enforce, stop],
-      line("Started by ", foreign(author), " at ", time(applied), "."),
+      line("Started by ", foreign(author_label), " at ", time(applied), "."),
       outdated && line("The active policy has changed since. Enforcing the shadow may undo that."),
       differenceList(differences),
     ),

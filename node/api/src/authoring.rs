@@ -26,6 +26,9 @@ pub struct Shadow {
     pub digest: String,
     /// Who applied it.
     pub author: String,
+    /// The author for display, which says so if it is an `admin.token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author_label: Option<String>,
     /// When.
     pub applied: String,
     /// Whether the active policy has changed since. The shadow may then lack that change.

@@ -54,6 +54,9 @@ pub struct LockInfo {
     pub source: String,
     /// The user or admin token that placed it.
     pub author: String,
+    /// The author for display, which says so if it is an `admin.token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author_label: Option<String>,
     /// When it was placed.
     pub placed: String,
     /// When it expires; null if it lasts until it is removed.

@@ -17,6 +17,9 @@ pub struct Policy {
     /// Who wrote this revision; absent for one from before version 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
+    /// The author for display, which says so if it is an `admin.token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author_label: Option<String>,
     /// Hex digest of its shadow policy, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shadow: Option<String>,
@@ -40,6 +43,9 @@ pub struct PolicyRevision {
     /// Who wrote it; absent for one from before version 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
+    /// The author for display, which says so if it is an `admin.token`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author_label: Option<String>,
 }
 
 /// The result of applying a policy.

@@ -172,7 +172,8 @@ pub(super) fn shown(state: &State, StoredLock { terms, placed }: &StoredLock) ->
         grant,
         reason: terms.reason.clone(),
         source: terms.source.name().to_owned(),
-        author: state.shown_actor(&terms.author),
+        author: terms.author.clone(),
+        author_label: Some(state.shown_actor(&terms.author)),
         placed: times::time(*placed),
         expires: terms.until.map(times::time),
     }

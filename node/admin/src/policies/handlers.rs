@@ -157,7 +157,10 @@ fn shown(state: &ClusterState, policy: &Policy) -> api::Policy {
         revision: policy.revision,
         digest: hex(&policy.digest.0),
         applied: times::time(policy.applied),
-        author: state.policy_author(&policy.name, policy.revision).map(|it| state.shown_actor(it)),
+        author: state.policy_author(&policy.name, policy.revision).map(str::to_owned),
+        author_label: state
+            .policy_author(&policy.name, policy.revision)
+            .map(|it| state.shown_actor(it)),
         shadow: state.shadow(&policy.name).map(|it| hex(&it.digest.0)),
         text: None,
         past: Vec::new(),
@@ -169,7 +172,10 @@ fn past(state: &ClusterState, policy: &Policy) -> Vec<api::PolicyRevision> {
         revision: one.revision,
         digest: hex(&one.digest.0),
         applied: times::time(one.applied),
-        author: state.policy_author(&policy.name, one.revision).map(|it| state.shown_actor(it)),
+        author: state.policy_author(&policy.name, one.revision).map(str::to_owned),
+        author_label: state
+            .policy_author(&policy.name, one.revision)
+            .map(|it| state.shown_actor(it)),
     });
     all.collect()
 }

@@ -43,13 +43,14 @@ async fn shown(context: &AdminContext, name: &str) -> Result<Shadow, AdminApiErr
     let active = context.replica.read(|state| operations::active(state, name));
     let is_newer = |policy: &Policy| policy.applied > shadow.applied;
     let outdated = context.replica.read(|state| state.policy(name).is_some_and(is_newer));
-    let author = context.replica.read(|state| state.shown_actor(&shadow.author));
+    let label = context.replica.read(|state| state.shown_actor(&shadow.author));
     respond::blocking(move || Shadow {
         outdated,
         differences: operations::compare(active, &shadow.text).0,
         name: shadow.name,
         digest: hex(&shadow.digest.0),
-        author,
+        author: shadow.author,
+        author_label: Some(label),
         applied: times::time(shadow.applied),
         text: shadow.text,
         warnings: Vec::new(),

@@ -353,8 +353,8 @@ fn show(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<
             client.get(&["policies", name, "revisions", &revision.to_string()])?;
         let past =
             std::mem::take(&mut policy.past).into_iter().find(|one| one.revision == revision);
-        (policy.applied, policy.author) =
-            past.map(|one| (one.applied, one.author)).unwrap_or_default();
+        (policy.applied, policy.author, policy.author_label) =
+            past.map(|one| (one.applied, one.author, one.author_label)).unwrap_or_default();
         (policy.revision, policy.digest, policy.text) = (revision, old.digest, Some(old.text));
     }
     match output {
