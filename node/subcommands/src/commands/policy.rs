@@ -294,9 +294,18 @@ fn list(node: NodeArgs, output: Output) -> Result<Exit, Failure> {
 
 /// Prints a policy's revisions, with the active one last.
 fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
-    let api::Policy { name: _, revision, digest, applied, author, text: _, shadow: _, mut past } =
-        policy;
-    past.push(PolicyRevision { revision, digest, applied, author });
+    let api::Policy {
+        name: _,
+        revision,
+        digest,
+        applied,
+        author,
+        author_label,
+        text: _,
+        shadow: _,
+        mut past,
+    } = policy;
+    past.push(PolicyRevision { revision, digest, applied, author, author_label });
     out::list(output, &past, &["revision", "digest", "applied", "author"], |one| {
         vec![
             one.revision.to_string(),
