@@ -1,7 +1,7 @@
 //! Estimates the longest time that a tool's rules can take for an input of some size.
 //!
 //! The figures are nanoseconds for each byte of the worst input that `bench`'s `worst_inputs` has
-//! found for an operator, rounded up.
+//! found for an operator, rounded. A busy machine can take twice as long.
 
 use core::time::Duration;
 

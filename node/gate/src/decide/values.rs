@@ -16,7 +16,7 @@ use crate::known::ValueKeyError;
 
 /// For a user with more grants, all kinds of values are noted, so that a call's cost is bounded.
 const GRANTS_READ_MAX: usize = 256;
-/// What finding the supplied values takes on the worst known input.
+/// An estimate for finding the supplied values, which examines at most one candidate for each byte.
 const SUPPLIED_COST_PER_BYTE: Duration = Duration::from_micros(1);
 
 impl From<ValueKeyError> for Refusal {
