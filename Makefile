@@ -178,7 +178,7 @@ console: setup #suite The console in Chromium, and its verifier compared with `t
 
 gateways: toolchain #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 15 minutes
 	bash .ci/mcp-proxy
-	$(call programs,tollbook loadtest recheck)
+	$(call programs,tollbook loadtest recheck yardstick)
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
 		loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
 		$(or $(GATEWAYS),$(call if_release,--figures docs/figures))

@@ -14,7 +14,7 @@ from client import Client, Probe
 from cluster import Cluster
 from machine import HERE, BenchmarkError, Machine, Process, unprofiled
 from peers import Gateway
-from workloads import ARGUMENTS, ID_PLACEHOLDER, SUCCESS_MARK, Workload, compact
+from workloads import ARGUMENTS, DENIED_AMOUNT, ID_PLACEHOLDER, SUCCESS_MARK, Workload, compact
 
 # Before the measured window, connections open and queues fill.
 RAMP_SECONDS = 0.15
@@ -101,6 +101,7 @@ def load_report(
     generator: Sequence[str | Path],
     seconds: float,
     each_second: Callable[[], object] = lambda: None,
+    denied: bool = False,
 ) -> Any:
     """Runs `tollbook load` at a fixed rate. `generator` is the program, followed by further flags."""
     endpoint = gateway.endpoint
@@ -110,7 +111,8 @@ def load_report(
         token.touch(0o600)
         token.write_text(endpoint.token)
         command = [str(generator[0]), "load", "run", endpoint.url, "--token-file", str(token)]
-        command += ["--tool", endpoint.tool, "--arguments", compact(ARGUMENTS)]
+        arguments = ARGUMENTS | ({"amount": DENIED_AMOUNT} if denied else {})
+        command += ["--tool", endpoint.tool, "--arguments", compact(arguments)]
         command += ["--size", str(workload.call_bytes), "--revision", endpoint.revision]
         command += ["--rate", str(workload.rate), "--for", f"{round(seconds * 1000)}ms"]
         command += ["--report", str(report), *map(str, generator[1:])]

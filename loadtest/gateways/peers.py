@@ -1,16 +1,19 @@
-"""The gateways that Tollbook is compared with. None of them records anything."""
+"""The gateways that Tollbook is compared with. Only the yardstick records anything."""
 
+import os
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 from client import Client
-from machine import BenchmarkError, Machine, Process, Unsupported, find_executable
+from machine import TARGET, BenchmarkError, Machine, Process, Unsupported, find_executable
 from nginx import Upstream, listen, start_nginx
 from tollbook_kit import free_port
 from workloads import AMOUNT_MAX, SESSION_REVISION, TOOL, Endpoint, Workload, compact
 
 SESSIONS_MAX = 64
+YARDSTICK = Path(os.environ.get("PROGRAMS") or TARGET / "release") / "yardstick"
 Json = dict[str, Any]
 
 
@@ -48,6 +51,21 @@ def nginx(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
             }}
         }}"""
     process = start_nginx(stack, machine.folder(stack), machine.gateway_cores(), http)
+    process.wait_for_port(endpoint.port)
+    return Gateway(endpoint, [process], upstream)
+
+
+def yardstick(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
+    """Only the hashing, encryption and syncs that a call's guarantees require."""
+    if workload.tls:
+        raise Unsupported("no TLS listener")
+    if not YARDSTICK.is_file():
+        raise Unsupported("not built")
+    upstream = Upstream(stack, machine, workload)
+    endpoint, folder = Endpoint(free_port()), machine.folder(stack)
+    command = [str(YARDSTICK), "--listen", f"127.0.0.1:{endpoint.port}", "--dir", str(folder)]
+    command += ["--upstream", f"127.0.0.1:{upstream.endpoint.port}"]
+    process = Process(stack, command, machine.gateway_cores(), folder / "yardstick.log")
     process.wait_for_port(endpoint.port)
     return Gateway(endpoint, [process], upstream)
 
@@ -185,4 +203,4 @@ def mcp_proxy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway
     return Gateway(replace(endpoint, sessions=sessions), [process], upstream)
 
 
-PEERS = {"envoy": envoy, "mcp-proxy": mcp_proxy, "nginx": nginx, "direct": direct}
+PEERS = {"yardstick": yardstick, "envoy": envoy, "mcp-proxy": mcp_proxy, "nginx": nginx, "direct": direct}

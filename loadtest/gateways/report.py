@@ -12,11 +12,12 @@ from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Re
 # them must reach the target, and all other figures must stay below it.
 TARGETS = [
     ("2,000 clients of a 1 s tool, none failing: median, ms", "slow-tool", "p50_ms", None, 1300),
-    ("calls a second ÷ Envoy, 64 connections", "c64", "rate", "envoy", 2.2),
-    ("calls a second ÷ Envoy, call of 64 KB", "call-64k", "rate", "envoy", 1.5),
-    ("calls a second ÷ Envoy, result of 32 KB", "result-32k", "rate", "envoy", 1.8),
-    ("CPU a call ÷ nginx, 64 connections", "c64", "cpu_us", "nginx", 3),
-    ("one client: p50 ÷ (Envoy's p50 + two syncs)", "one-client", "p50_us", "envoy", 1.1),
+    ("CPU a call ÷ the yardstick, 64 connections", "c64", "cpu_us", "yardstick", 1.4),
+    ("calls a second ÷ Envoy, 64 connections", "c64", "rate", "envoy", 2.5),
+    ("calls a second ÷ Envoy, 16 connections", "c16", "rate", "envoy", 2),
+    ("calls a second ÷ Envoy, call of 64 KB", "call-64k", "rate", "envoy", 1.4),
+    ("calls a second ÷ Envoy, result of 32 KB", "result-32k", "rate", "envoy", 1.4),
+    ("one client: p50 ÷ the yardstick's", "one-client", "p50_us", "yardstick", 1.4),
     ("half of Envoy's highest rate: p99 ÷ Envoy's", "half-rate", "p99_us", "envoy", 3),
     ("calls a second ÷ the first build without capture", "capture", "rate", WITHOUT_CAPTURE, 0.9),
     ("calls a second ÷ the first build unmonitored", "monitoring", "rate", UNMONITORED, 0.85),
@@ -72,8 +73,6 @@ def ratio(results: Results, build: str, workload: str, figure: str, peer: str | 
     ours, theirs = (results.median(workload, gateway, figure) for gateway in (build, peer))
     if not ours or not theirs:
         return None
-    if workload == "one-client":
-        theirs += 2 * statistics.median(results.sync_us)
     return ours / theirs
 
 

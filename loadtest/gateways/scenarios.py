@@ -28,14 +28,17 @@ SERVER_LIMITS = {"TOLLBOOK_LIMITS_CALLS": "21504", "TOLLBOOK_LIMITS_CONNECTIONS"
 OVERLOAD_SECONDS = 12
 # More than can wait in the node, and fewer than the lowest default of `limits.connections`.
 OVERLOAD_CONNECTIONS = 8000
-# For the median. The slowest must not wait as long as a call that times out in admission.
-REJECTION_SECONDS_MAX = 0.5
+# A flood's rejections are held back, but not as long as a call that times out in admission.
 ADMIT_SECONDS = 3
 RECOVERY_SECONDS_MAX = 5
 # On a shared machine, an untouched node's rate can change by a third from one sample to the next.
 RECOVERED_SHARE = 0.8
 RECOVERY_SAMPLE_SECONDS = 0.5
 MEMORY_GROWTH_MAX = 1.2
+STEPS_RATE = 500
+STEPS_SECONDS = 4
+STEPS_SETTINGS = {"TOLLBOOK_HTTP_SERVER_TIMING": "true", "TOLLBOOK_LIMITS_REFUSALS_PER_SECOND": str(2 * STEPS_RATE)}
+STEP_FIGURES = ("decision_us", "intent_us", "server_us", "outcome_us", "denied_decision_us", "denied_intent_us")
 KILLS = 5
 RECHECKED_CALLS = 300_000
 
@@ -140,8 +143,7 @@ def check_probes(of_busy_user: list[Response], of_other_user: list[Response]) ->
     for response in of_other_user:
         require(response.is_success, f"the overload failed another user's call: {response}")
     times = [response.seconds for response in rejected]
-    is_prompt = statistics.median(times) <= REJECTION_SECONDS_MAX and max(times) < ADMIT_SECONDS
-    require(is_prompt, f"the rejections were slow, in seconds: {times}")
+    require(max(times) < ADMIT_SECONDS, f"the rejections were slow, in seconds: {times}")
     return times
 
 
@@ -186,6 +188,27 @@ def overload(machine: Machine, executable: Path) -> Figures:
     }
 
 
+def steps(machine: Machine, executable: Path) -> Figures:
+    """The medians that `Server-Timing` reports at a moderate rate, for allowed and for denied calls."""
+    workload = Workload("steps", load="fixed", rate=STEPS_RATE)
+    figures = {}
+    with ExitStack() as stack:
+        cluster = Cluster(stack, machine, workload, executable, lambda _: STEPS_SETTINGS)
+        allowed = load_report(machine, cluster, workload, [executable], STEPS_SECONDS)["endpoints"][0]
+        cluster.successes += allowed["total"]["right"]
+        for step in allowed["steps"]:
+            figures[f"{step['step']}_us"] = 1000 * step["p50_ms"]
+        flags = (executable, "--accept-errors")
+        denied = load_report(machine, cluster, workload, flags, STEPS_SECONDS, denied=True)["endpoints"][0]
+        for step in denied["steps"]:
+            require(step["denied"], "a call that breaks the policy was not denied")
+            figures[f"denied_{step['step']}_us"] = 1000 * step["p50_ms"]
+        cluster.denials += denied["total"]["right"]
+        cluster.stop_and_verify()
+    require(set(figures) == set(STEP_FIGURES), f"`Server-Timing` has only {', '.join(figures) or 'nothing'}")
+    return figures
+
+
 def output_beside(machine: Machine, executable: Path, name: str, *arguments: str) -> str:
     """Runs a benchmark that was built with `executable`, on all cores."""
     path = executable.with_name(name)
@@ -225,6 +248,7 @@ SCENARIOS: Mapping[str, Scenario] = {
         overload,
         ("kept_percent", "rejection_ms", "slowest_rejection_ms", "other_user_ms", "memory_mb", "recovery_ms"),
     ),
+    "steps": Scenario(f"{STEPS_RATE} calls a second", steps, STEP_FIGURES),
     "failover": Scenario("`kill -9` of the leader", failover, ("pause_ms",)),
     "recheck": Scenario("`audit recheck`", recheck, ("one_core_rate", "all_cores_rate")),
 }

@@ -89,7 +89,6 @@ const HEAVY: [(&str, &[&str]); 14] = [
             "tollbook-gate",
             "tollbook-identity",
             "tollbook-load",
-            "tollbook-upstream",
         ],
     ),
     ("jsonwebtoken", &["tollbook-identity", "tollbook-tokens"]),
@@ -105,7 +104,7 @@ const HEAVY: [(&str, &[&str]); 14] = [
 
 /// Crates with a size limit on their dependency tree, in packages (the crate itself included).
 const SMALL: [(&str, usize); 4] = [
-    ("tollbook-audit", 27),
+    ("tollbook-audit", 29),
     ("tollbook-policy", 100),
     ("tollbook-state", 45),
     ("tollbook-verify", 280),

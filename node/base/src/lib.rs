@@ -5,5 +5,6 @@ pub mod clock;
 pub mod signals;
 pub mod suggest;
 pub mod text;
+pub mod timeout;
 pub mod times;
 pub mod units;

@@ -64,7 +64,9 @@ impl Certificates {
         }
         let public_url = config.http.public_url.clone();
         let base_url = public_url.unwrap_or_else(|| own_url(data, own));
-        IngressSettings::new(names(config, data, own.cloned()), base_url, clock)
+        let mut settings = IngressSettings::new(names(config, data, own.cloned()), base_url, clock);
+        settings.server_timing = config.http.server_timing;
+        settings
     }
 }
 

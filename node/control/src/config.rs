@@ -126,6 +126,8 @@ pub struct HttpConfig {
     pub plain_from_others: bool,
     /// Whether results include their call's position in the audit log.
     pub record_in_answers: bool,
+    /// Whether responses to calls report how long each step took.
+    pub server_timing: bool,
     /// Networks of the proxies whose `X-Forwarded-For` is trusted.
     pub trusted_proxies: Vec<String>,
 }

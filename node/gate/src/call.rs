@@ -7,9 +7,9 @@ use std::sync::{Arc, OnceLock};
 
 use http::header::USER_AGENT;
 use http::{HeaderMap, Method};
-use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
+use tollbook_audit::sha256;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::methods::LISTEN;
 use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
@@ -17,6 +17,7 @@ use tollbook_state::command::{CallContext, CallId, Decision, Element, Handle, Ho
 
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};
+use crate::answer::timing::CallTiming;
 use crate::readers::Readers;
 use crate::sessions::hello::ClientHello;
 use crate::sessions::resumable::ResumableCall;
@@ -58,6 +59,8 @@ pub(crate) struct Call {
     pub(crate) unsendable: Option<Box<Refusal>>,
     /// Set if its client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
+    /// Set if the response reports how long the call's steps took.
+    pub(crate) timing: Option<Arc<CallTiming>>,
     /// Set if the client runs the call itself.
     pub(crate) hook: Option<Box<HookCallIdentity>>,
     /// The index of its intent record.
@@ -110,6 +113,7 @@ impl Call {
             keeps_status: false,
             unsendable: None,
             receipt: None,
+            timing: None,
             hook: None,
             record: OnceLock::new(),
         }
@@ -119,6 +123,9 @@ impl Call {
     pub(crate) fn renew(&mut self, now: Moment) {
         (self.id, self.record, self.sender.received) = (new_id(), OnceLock::new(), now);
         self.receipt = self.receipt.take().map(|draft| Arc::new(draft.renewed()));
+        if let Some(timing) = &self.timing {
+            timing.restart(now);
+        }
     }
 
     /// Replaces the message of a call that has not been admitted.
@@ -302,12 +309,10 @@ impl Call {
         commitments: Vec<(String, [u8; 32])>,
     ) -> Element {
         let keys = self.message().map(Message::argument_keys).unwrap_or_default();
-        let rpc_id = self.message().and_then(Message::id).map(|id| {
-            let hash = Sha256::new()
-                .chain_update(b"tollbook json-rpc id v1\0")
-                .chain_update(id.token().as_bytes());
-            hash.finalize().into()
-        });
+        let rpc_id = self
+            .message()
+            .and_then(Message::id)
+            .map(|id| sha256(&[b"tollbook json-rpc id v1\0", id.token().as_bytes()]));
         Element {
             call: self.id,
             method: self.method().to_owned(),
@@ -344,10 +349,7 @@ pub(crate) fn again(message: &Message) -> Handle {
 
 /// Hashes a server-issued value, such as a task ID, into the form that the state stores.
 pub(crate) fn handle(text: &str) -> Handle {
-    let digest = Sha256::new()
-        .chain_update(b"tollbook handle v1\0")
-        .chain_update(text.as_bytes())
-        .finalize();
+    let digest = sha256(&[b"tollbook handle v1\0", text.as_bytes()]);
     let mut hash = [0; 16];
     hash.copy_from_slice(digest.split_at(16).0);
     Handle(hash)

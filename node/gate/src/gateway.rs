@@ -334,8 +334,7 @@ impl Gateway {
         grant: &Grant,
         by: Moment,
     ) -> Result<SemaphorePermit<'_>, Refusal> {
-        let left = by.left(self.clock.moment());
-        let turn = self.places.capacity.turn(grant.party, left).await;
+        let turn = self.places.capacity.turn(grant.party, || by.left(self.clock.moment())).await;
         turn.ok_or(Refusal::PastAdmit)
     }
 

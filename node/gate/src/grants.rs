@@ -1,11 +1,12 @@
 //! Authentication: resolves a bearer token to a grant.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use smol_str::SmolStr;
-use subtle::ConstantTimeEq as _;
+use subtle::{Choice, ConstantTimeEq as _};
 
 use crate::issuers::VerifiedJwt;
 use tollbook_raft::Replica;
@@ -26,7 +27,19 @@ use crate::token::{Token, TokenClass};
 /// A snapshot of a grant that was active when its token was presented. Only this module creates
 /// one.
 #[derive(Clone, Debug)]
-pub(crate) struct Grant {
+pub(crate) struct Grant(Arc<GrantSnapshot>);
+
+impl Deref for Grant {
+    type Target = GrantSnapshot;
+
+    fn deref(&self) -> &GrantSnapshot {
+        &self.0
+    }
+}
+
+/// The content of a [`Grant`], which all steps of a request share.
+#[derive(Debug)]
+pub(crate) struct GrantSnapshot {
     /// The grant's public ID.
     pub(crate) id: GrantId,
     pub(crate) server: ServerId,
@@ -72,7 +85,7 @@ impl Grant {
         let server = state
             .server(&grant.server)
             .filter(|server| server.upstream.is_hooks() == presented.is_hook)?;
-        Some(Self {
+        Some(Self(Arc::new(GrantSnapshot {
             id: grant.id,
             server: grant.server,
             revision: grant.revision,
@@ -83,13 +96,37 @@ impl Grant {
             is_connected: state.connector(&grant.server).is_some(),
             party: party_of(state, grant),
             presented: presented.clone(),
-        })
+        })))
+    }
+
+    /// Whether [`Self::of`] would give the same snapshot now.
+    fn is_current(&self, state: &State, grant: &StoredGrant) -> bool {
+        // No `..`, so that a new field cannot be forgotten here.
+        let GrantSnapshot {
+            id,
+            server,
+            revision,
+            server_revision,
+            user,
+            upstream,
+            policy,
+            is_connected,
+            party,
+            presented: _,
+        } = &**self;
+        (*id, *server, *revision, policy) == (grant.id, grant.server, grant.revision, &grant.policy)
+            && *party == party_of(state, grant)
+            && *is_connected == state.connector(server).is_some()
+            && state.server(server).is_some_and(|now| {
+                (now.revision, &now.upstream) == (*server_revision, upstream)
+                    && *user == process_user(state, now, id)
+            })
     }
 
     /// Represents all servers of a grant until a request is rewritten for one of them. It has no
     /// server and no policy, so it cannot admit a call.
     fn whole(state: &State, grant: &StoredGrant, presented: &Presented) -> Self {
-        Self {
+        Self(Arc::new(GrantSnapshot {
             id: grant.id,
             server: ServerId::ALL,
             revision: grant.revision,
@@ -100,7 +137,7 @@ impl Grant {
             is_connected: false,
             party: party_of(state, grant),
             presented: presented.clone(),
-        }
+        }))
     }
 
     /// The sign-in through which the grant is used, and the expiry of the presented access token.
@@ -134,7 +171,7 @@ impl Grant {
     }
 
     /// Whether this represents the gateway itself rather than a client.
-    pub(crate) const fn is_own(&self) -> bool {
+    pub(crate) fn is_own(&self) -> bool {
         self.revision == 0
     }
 
@@ -157,6 +194,13 @@ impl Grant {
 
 /// The dummy hash that is compared for an unknown ID. No token hashes to it.
 const NO_TOKEN: TokenHash = TokenHash([0; 32]);
+
+/// Compares in constant time, by words, because `subtle` hides each step from the optimiser.
+fn is_same(one: &TokenHash, other: &TokenHash) -> Choice {
+    let words = one.0.as_chunks().0.iter().zip(other.0.as_chunks().0);
+    let differences = words.map(|(a, b)| u64::from_ne_bytes(*a) ^ u64::from_ne_bytes(*b));
+    differences.fold(0, |all, difference| all | difference).ct_eq(&0)
+}
 
 fn party_of(state: &State, grant: &StoredGrant) -> Party {
     let holder = state.token_holder(grant);
@@ -188,7 +232,7 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
             .filter(|grant| grant.server == id && grant.revoked_at.is_none())
             .find(|grant| !state.is_grant_suspended(&grant.id))
     };
-    Some(Grant {
+    Some(Grant(Arc::new(GrantSnapshot {
         id: if is_connected { any()?.id } else { GATEWAY_GRANT },
         server: id,
         revision: 0,
@@ -203,7 +247,7 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
             sender: RequestSender::default(),
             is_hook: false,
         },
-    })
+    })))
 }
 
 /// The JWT that a request carries as its bearer token. The SSO listener accepts none.
@@ -281,7 +325,7 @@ fn signed_in(
     let (id, hash, wall) = (SignInId(token.id()), token.hash(), replica.now());
     replica.read(|state| {
         let sign_in = state.sign_in(&id).ok_or(Unauthenticated::Unknown)?;
-        let pair = sign_in.tokens.iter().rfind(|pair| pair.access.0.ct_eq(&hash.0).into());
+        let pair = sign_in.tokens.iter().rfind(|pair| is_same(&pair.access, &hash).into());
         let pair = pair.ok_or(Unauthenticated::Unknown)?;
         if wall.max(state.now()) >= pair.until {
             return Err(Unauthenticated::Expired);
@@ -300,6 +344,9 @@ fn signed_in(
 /// call again. Fails if a rotation has invalidated the token meanwhile.
 pub(crate) fn refresh(replica: &Replica, grant: &Grant) -> Result<Grant, Refusal> {
     let now = live(replica, grant.id, &grant.presented, |state, now| {
+        if grant.is_current(state, now) {
+            return Some(grant.clone());
+        }
         Grant::of(state, now, &grant.presented)
     })?;
     let now = now.filter(|now| now.server == grant.server);
@@ -361,7 +408,7 @@ fn live<T>(
             }
             // Compare both hashes without short-circuiting.
             PresentedToken::Token(token) => {
-                (token.0.ct_eq(&stored.0) | token.0.ct_eq(&former.unwrap_or(NO_TOKEN).0)).into()
+                (is_same(token, &stored) | is_same(token, &former.unwrap_or(NO_TOKEN))).into()
             }
         };
         let grant = grant.filter(|_| opens).ok_or(Unauthenticated::Unknown)?;
@@ -393,4 +440,20 @@ fn presented(headers: &HeaderMap, sender: &RequestSender) -> Result<Token, Unaut
         return Err(Unauthenticated::Malformed);
     }
     Token::parse(token.trim()).map_err(|_| Unauthenticated::Malformed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hashes_that_differ_in_any_bit_are_not_the_same() {
+        let hash = TokenHash([0x5a; 32]);
+        assert!(bool::from(is_same(&hash, &hash)));
+        for bit in 0..256 {
+            let mut other = hash;
+            other.0[bit / 8] ^= 1 << (bit % 8);
+            assert!(!bool::from(is_same(&hash, &other)), "{bit}");
+        }
+    }
 }

@@ -396,12 +396,15 @@ pub(crate) fn check_head(parts: &Parts) -> Result<(), Refusal> {
     if parts.version != Version::HTTP_11 {
         return Err(Refusal::VersionUnsupported);
     }
-    let is_coded_twice = parts.headers.get_all(TRANSFER_ENCODING).iter().count() > 1;
+    // Few requests repeat any header.
+    let has_repeats = parts.headers.len() > parts.headers.keys_len();
+    let is_repeated = |name| has_repeats && parts.headers.get_all(name).iter().nth(1).is_some();
+    let is_coded_twice = is_repeated(&TRANSFER_ENCODING);
     if is_coded_twice || parts.extensions.get::<AmbiguousLength>().is_some() {
         return Err(Refusal::LengthTwofold);
     }
     for (header, name) in ONCE {
-        if parts.headers.get_all(header).iter().nth(1).is_some() {
+        if is_repeated(header) {
             return Err(Refusal::HeaderRepeated { name });
         }
     }

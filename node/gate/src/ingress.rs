@@ -18,6 +18,8 @@ pub use crate::tls::{Tls, TlsError, certificate_validity};
 pub struct IngressSettings {
     /// The URL of the MCP listener, as clients reach it.
     pub base_url: String,
+    /// Whether responses to calls have `Server-Timing`.
+    pub server_timing: bool,
     names: ArcSwap<AllowedNames>,
     notices: WarningThrottle,
     clock: Clock,
@@ -27,6 +29,7 @@ impl IngressSettings {
     pub fn new(names: AllowedNames, base_url: String, clock: Clock) -> Self {
         Self {
             base_url,
+            server_timing: false,
             names: ArcSwap::from_pointee(names),
             notices: WarningThrottle::default(),
             clock,

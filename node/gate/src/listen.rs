@@ -36,6 +36,7 @@ pub use self::worker::CallThreads;
 use crate::answer::hook;
 use crate::answer::refusal::{self, Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{AnswerBody, Reply, ResponseSender};
+use crate::answer::timing::CallTiming;
 use crate::gateway::Gateway;
 use crate::inbound::{AmbiguousLength, Inbound, RequestPath};
 use crate::ingress::Tls;
@@ -373,6 +374,9 @@ async fn begin(gateway: Arc<Gateway>, mut inbound: Inbound) -> Response<AnswerBo
     let is_short = is_short(&inbound);
     let (mut answer, pending) = ResponseSender::pair();
     answer.is_relayed = inbound.source.is_none();
+    if gateway.door.server_timing {
+        answer.timing = Some(Arc::new(CallTiming::new(gateway.clock, inbound.received)));
+    }
     let of_call = Arc::clone(&gateway);
     let call = Box::pin(async move {
         request::handle(&of_call, inbound, answer).await;

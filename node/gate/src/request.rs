@@ -15,9 +15,12 @@ use http::{Method, StatusCode};
 
 pub use self::enter::gateway;
 
+use tollbook_base::timeout::timeout;
+
 use crate::answer::receipt::{RECEIPT, ReceiptDraft};
 use crate::answer::refusal::{Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{Reply, ResponseSender};
+use crate::answer::timing::{CallStep, CallTiming};
 use crate::call::{Call, CallKind};
 use crate::forward::{self, opens_notices, reopen};
 use crate::gateway::Gateway;
@@ -56,7 +59,7 @@ pub(crate) async fn handle(
         Err(unread) => Box::pin(unread.reply(gateway, &grant, &mut inbound)).await,
     };
     // The timeout frees the slot of a stalled client. The call's outcome is already recorded.
-    drop(tokio::time::timeout(gateway.deadlines().body, answer.finish(reply)).await);
+    drop(timeout(gateway.deadlines().body, answer.finish(reply)).await);
 }
 
 /// Authenticates a request, and counts it in its user's share of the node.
@@ -82,6 +85,7 @@ async fn identify(
     if has_room && (inbound.hook.is_some() || !capacity.is_flooding(user)) {
         return Ok((grant, share));
     }
+    answer.pause = capacity.pause_before_rejection(user);
     let rejected = RejectedMessage::from(Refusal::Busy);
     Err(Box::pin(rejected.reply(gateway, &grant, inbound)).await)
 }
@@ -134,6 +138,7 @@ async fn respond(
     prepare_session(gateway, grant, &mut call).await;
     let is_evaluated = call.kind() == CallKind::Evaluated;
     call.receipt = answer.receipt.clone().filter(|draft| is_evaluated && draft.take());
+    call.timing = answer.timing.clone().filter(|_| is_evaluated);
     let trace = OpenTrace::begin(gateway, grant, &call);
     // Boxed, because the future of the whole pipeline is large.
     let reply = Box::pin(carry_out(gateway, grant, call, answer)).await;
@@ -179,11 +184,11 @@ async fn admit(
 ) -> Result<(Grant, Vec<Admitted>), AdmissionError> {
     gateway.health.check_writable()?;
     gateway.ledger.check_lock_budget(grant, calls)?;
-    let mut admit_by = gateway.clock.moment().after(gateway.deadlines().admit);
+    let mut left = gateway.deadlines().admit;
+    let mut admit_by = gateway.clock.moment().after(left);
     // Evaluate again if the grant, policy or server has changed meanwhile.
     for _ in 0..gateway.limits.decisions {
         let grant = grants::refresh(&gateway.replica, grant)?;
-        let left = admit_by.left(gateway.clock.moment());
         let mut decided = gateway.policies.decide(&grant, calls, left).await?;
         if decided.allows_all() && !grant.upstream.is_hooks() {
             // Waiting for a token to be renewed does not count against the deadline.
@@ -199,11 +204,20 @@ async fn admit(
             Box::pin(policies.note_supplied(&grant, calls, &mut decided, left)).await?;
         }
         policies.prepare_approvals(&grant, calls, &mut decided)?;
+        let timing = calls.first().and_then(|call| call.timing.as_deref());
+        CallTiming::end(timing, CallStep::Decision);
         let _turn = gateway.turn_to_record(&grant, admit_by).await?;
         // One Raft entry reads `seen`, uses an approval, takes the quota and appends the intents.
-        let reserved = ledger.reserve_and_record(&grant, calls, decided, admit_by);
-        if let Reserved::Admitted(admitted) = reserved.await? {
-            return Ok((grant, admitted));
+        let reserved = ledger.reserve_and_record(&grant, calls, decided, admit_by).await;
+        CallTiming::end(timing, CallStep::Intent);
+        match reserved {
+            Ok(Reserved::Admitted(admitted)) => return Ok((grant, admitted)),
+            Ok(Reserved::Stale) => left = admit_by.left(gateway.clock.moment()),
+            Err(error @ AdmissionError::All(_)) => return Err(error),
+            Err(denied @ (AdmissionError::Each(_) | AdmissionError::Pending(_))) => {
+                CallTiming::deny(timing);
+                return Err(denied);
+            }
         }
     }
     Err(Refusal::Stale.into())
@@ -224,8 +238,10 @@ async fn run(
         return Box::pin(stream::run(gateway, grant, admitted, call, answer)).await;
     }
     let mut ended = forward::forward(gateway, grant, &admitted, call, answer).await;
+    CallTiming::end(answer.timing.as_deref(), CallStep::Server);
     ended.inspect(gateway, &admitted, answer).await;
     let recorded = gateway.ledger.record_outcome(grant, admitted, &mut ended.outcome).await;
+    CallTiming::end(answer.timing.as_deref(), CallStep::Outcome);
     ended.release(recorded)
 }
 

@@ -88,13 +88,7 @@ pub fn svg(
     events: &[ChartMarker],
 ) -> String {
     let frame = PlotArea::of(across, curves, events);
-    let (height, title) = (frame.top + HEIGHT + 28.0, escaped(title));
-    let mut out = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"chart\" role=\"img\" \
-         viewBox=\"0 0 {WIDTH} {height}\" aria-label=\"{title}\">\n{STYLE}\
-         <rect width=\"{WIDTH}\" height=\"{height}\" style=\"fill:var(--p)\"/>\n\
-         <text class=\"t\" x=\"12\" y=\"20\">{title}</text>\n"
-    );
+    let mut out = begin(title, frame.top + HEIGHT + 28.0);
     key(curves, &mut out);
     frame.draw(&mut out);
     for (event, row) in events.iter().zip((0..ROWS).cycle()) {
@@ -112,6 +106,51 @@ pub fn svg(
         out += &frame.path(curve);
     }
     out + "</svg>\n"
+}
+
+/// Renders one bar for each label, on a linear scale of milliseconds.
+pub(crate) fn bars(title: &str, bars: &[(String, Colour, f64)]) -> String {
+    const LABEL: f64 = 150.0;
+    const STEP: f64 = 24.0;
+    let longest = bars.iter().map(|(.., ms)| *ms).fold(1e-3, f64::max);
+    let mut out = begin(title, 40.0 + STEP * bars.len() as f64);
+    for (row, (label, colour, ms)) in bars.iter().enumerate() {
+        let (y, width) = (34.0 + STEP * row as f64, ms.max(0.0) / longest * (WIDTH - LABEL - 90.0));
+        out += &format!(
+            "<text x=\"12\" y=\"{line}\">{}</text><rect x=\"{LABEL}\" y=\"{y}\" \
+             width=\"{width:.1}\" height=\"18\" style=\"fill:var(--c{})\"/>\
+             <text x=\"{:.1}\" y=\"{line}\">{}</text>\n",
+            escaped(label),
+            colour.number(),
+            LABEL + width + 6.0,
+            shown_time(*ms),
+            line = y + 14.0,
+        );
+    }
+    out + "</svg>\n"
+}
+
+/// The start of a chart: its background and title.
+fn begin(title: &str, height: f64) -> String {
+    let title = escaped(title);
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"chart\" role=\"img\" \
+         viewBox=\"0 0 {WIDTH} {height}\" aria-label=\"{title}\">\n{STYLE}\
+         <rect width=\"{WIDTH}\" height=\"{height}\" style=\"fill:var(--p)\"/>\n\
+         <text class=\"t\" x=\"12\" y=\"20\">{title}</text>\n"
+    )
+}
+
+impl Colour {
+    /// The number of its variable in [`STYLE`].
+    const fn number(self) -> u8 {
+        match self {
+            Self::Blue => 0,
+            Self::Orange => 1,
+            Self::Green => 2,
+            Self::Grey => 3,
+        }
+    }
 }
 
 impl PlotArea {
@@ -201,12 +240,7 @@ fn key(curves: &[Curve], out: &mut String) {
 }
 
 fn look(curve: &Curve) -> String {
-    let colour = match curve.colour {
-        Colour::Blue => 0,
-        Colour::Orange => 1,
-        Colour::Green => 2,
-        Colour::Grey => 3,
-    };
+    let colour = curve.colour.number();
     let dashed = if curve.is_dashed { " d" } else { "" };
     format!("class=\"c{dashed}\" style=\"stroke:var(--c{colour})\"")
 }

@@ -252,6 +252,7 @@ mod tests {
             connections: 1,
             answer_bytes: 0,
             messages_before: 0,
+            steps: Vec::new(),
             slices,
         }
     }

@@ -16,6 +16,7 @@ use tollbook_upstream::{Target, TargetError, trust};
 
 use crate::fault::{CallFault, KnownGoodResponse};
 use crate::requests::EncodedRequest;
+use crate::steps::{ServerTiming, TIMING_COMMENT};
 use crate::wire::{LoadSocket, Socket, Unsent};
 
 /// The size limit of one response.
@@ -66,6 +67,7 @@ pub(crate) struct ResponseDetails {
     pub(crate) session: Option<HeaderValue>,
     /// The number of messages that preceded the response in its stream.
     pub(crate) before: u64,
+    pub(crate) timing: Option<ServerTiming>,
 }
 
 /// The result of sending a request.
@@ -165,9 +167,14 @@ impl LoadConnection {
 
     async fn hear(&mut self, id: &str) -> Result<ResponseDetails, CallFault> {
         let head = self.wire.head().await?;
-        let mut heard = ResponseDetails { status: head.status, session: head.session, before: 0 };
+        let mut heard = ResponseDetails {
+            status: head.status,
+            session: head.session,
+            before: 0,
+            timing: head.timing,
+        };
         if head.is_events {
-            heard.before = self.read_events(id).await?;
+            heard.before = self.read_events(id, &mut heard.timing).await?;
             return Ok(heard);
         }
         while self.wire.more(&mut self.message).await? {
@@ -180,12 +187,18 @@ impl LoadConnection {
 
     /// Reads a stream up to the response, and returns how many messages preceded it. Requests from
     /// the server are ignored, since this client offers no capabilities.
-    async fn read_events(&mut self, id: &str) -> Result<u64, CallFault> {
+    async fn read_events(
+        &mut self,
+        id: &str,
+        timing: &mut Option<ServerTiming>,
+    ) -> Result<u64, CallFault> {
         let mut splitter = Splitter::new(ANSWER_BYTES_MAX);
         let (mut before, mut data) = (0, Vec::new());
         while self.wire.more(&mut data).await? {
             let events = splitter.push(&data).map_err(|_| CallFault::TooLarge)?;
             data.clear();
+            let comments = events.iter().filter_map(|event| event.raw.strip_prefix(TIMING_COMMENT));
+            *timing = comments.filter_map(ServerTiming::parse).next_back().or(*timing);
             let messages = events.into_iter().filter_map(|event| event.data);
             for message in messages.filter(|message| !message.is_empty()) {
                 let is_answer = match inspect(&message) {

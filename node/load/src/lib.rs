@@ -24,6 +24,7 @@ mod run;
 pub mod sample;
 pub mod show;
 mod stats;
+pub mod steps;
 mod wire;
 mod worker;
 
@@ -384,6 +385,7 @@ fn measured(
         connections: tally.lines,
         answer_bytes: tally.bytes,
         messages_before: tally.before,
+        steps: tally.steps.summaries(),
         slices,
     }
 }

@@ -3,10 +3,11 @@
 
 use tollbook_base::text::escaped;
 
-use crate::chart::{Colour, Curve, HorizontalAxis, svg};
+use crate::chart::{Colour, Curve, HorizontalAxis, bars, svg};
 use crate::compare::{Comparison, Significance};
 use crate::report::{DATA_BEGIN, DATA_END, EndpointResults, LoadReport, LoadSummary, SliceReport};
 use crate::show;
+use crate::steps::StepSummary;
 
 const STYLE: &str = include_str!("page.css");
 
@@ -108,6 +109,7 @@ fn body(
     }
     for (subject, rates) in subjects.iter().zip(&rates) {
         figures(subject, rates, out);
+        steps(&subject.measured.steps, out);
     }
     faults(subjects, out);
 }
@@ -210,6 +212,26 @@ fn figures(subject: &PageSubject<'_>, rates: &[(f64, LoadSummary)], out: &mut St
     for (rate, figures) in several.chain([total]) {
         let cells = show::cells(figures).map(|cell| format!("<td class=\"n\">{cell}</td>"));
         *out += &format!("<tr><th>{rate}</th>{}</tr>\n", cells.concat());
+    }
+    *out += "</tbody>\n</table></div>\n";
+}
+
+/// Writes the gateway's steps as a chart and a table, if it has reported them.
+fn steps(steps: &[StepSummary], out: &mut String) {
+    if steps.is_empty() {
+        return;
+    }
+    let bar = |step: &StepSummary| {
+        let colour = if step.denied { Colour::Orange } else { Colour::Blue };
+        (format!("{}: {}", step.subject(), step.step.name()), colour, step.p50_ms)
+    };
+    *out += "<h2>Time in the gateway</h2>\n";
+    *out += &bars("Median of each step", &steps.iter().map(bar).collect::<Vec<_>>());
+    let heads = show::STEP_HEADS.map(|head| format!("<th class=\"n\">{head}</th>")).concat();
+    *out += &format!("<div class=\"scroll\"><table>\n<thead><tr>{heads}</tr></thead>\n<tbody>\n");
+    for step in steps {
+        let cells = show::step_cells(step).map(|cell| format!("<td class=\"n\">{cell}</td>"));
+        *out += &format!("<tr>{}</tr>\n", cells.concat());
     }
     *out += "</tbody>\n</table></div>\n";
 }

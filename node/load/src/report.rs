@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::FaultKind;
 use crate::histogram::LatencyHistogram;
+use crate::steps::StepSummary;
 
 /// The name and version of the format. Fields may be added, but none changes its meaning.
 pub(crate) const FORM: &str = "tollbook.load/1";
@@ -84,6 +85,9 @@ pub struct EndpointResults {
     pub(crate) answer_bytes: u64,
     /// The number of messages that preceded responses in streams.
     pub(crate) messages_before: u64,
+    /// Where the gateway spent the time. Empty unless it has sent `Server-Timing`.
+    #[serde(default)]
+    pub steps: Vec<StepSummary>,
     pub(crate) slices: Vec<SliceReport>,
 }
 

@@ -2,6 +2,7 @@
 
 use crate::compare::{ComparedMetric, Significance};
 use crate::report::{EndpointResults, LoadReport, LoadSummary, Setup};
+use crate::steps::StepSummary;
 
 /// Formats a latency with three significant digits.
 pub fn millis(ms: Option<f64>) -> String {
@@ -35,6 +36,15 @@ pub fn count(number: u64) -> String {
 }
 
 /// Digits in groups of three.
+/// The headings of [`step_cells`].
+pub const STEP_HEADS: [&str; 6] = ["result", "step", "calls", "mean", "p50", "p99"];
+
+/// One row of the table of a gateway's steps.
+pub fn step_cells(step: &StepSummary) -> [String; 6] {
+    let [mean, p50, p99] = [step.mean_ms, step.p50_ms, step.p99_ms].map(|ms| millis(Some(ms)));
+    [step.subject().to_owned(), step.step.name().to_owned(), count(step.calls), mean, p50, p99]
+}
+
 fn grouped(digits: &str) -> String {
     let mut grouped = String::with_capacity(digits.len() + digits.len() / 3);
     for (at, digit) in digits.chars().enumerate() {

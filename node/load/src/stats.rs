@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::fault::{CallFault, FaultKind};
 use crate::histogram::LatencyHistogram;
+use crate::steps::StepTally;
 
 /// Calls that were due in one slice of the run.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +47,7 @@ pub(crate) struct LoadTally {
     pub(crate) before: u64,
     /// The most connections that were open at once.
     pub(crate) lines: usize,
+    pub(crate) steps: StepTally,
     recent: RecentTally,
 }
 
@@ -137,6 +139,7 @@ impl LoadTally {
             met.words = met.words.take().or_else(|| more.words.clone());
         }
         self.behind.add(&other.behind);
+        self.steps.add(&other.steps);
         self.bytes += other.bytes;
         self.before += other.before;
         self.lines += other.lines;

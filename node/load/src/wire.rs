@@ -9,6 +9,7 @@ use httparse::{EMPTY_HEADER, Header, Status, parse_chunk_size};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::fault::CallFault;
+use crate::steps::ServerTiming;
 
 /// A connection, with TLS or without.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -29,14 +30,14 @@ pub(crate) struct LoadSocket {
     stream: Box<dyn Socket>,
     /// Bytes that were received but not yet parsed.
     buffer: BytesMut,
-    body: BodyPosition,
+    body: LoadBodyPosition,
     /// The server closes the connection after this response.
     closes: bool,
 }
 
 /// The parser's state within a response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BodyPosition {
+enum LoadBodyPosition {
     /// In a chunk, with this many bytes left.
     Chunk(u64),
     /// Before a chunk's size line.
@@ -58,6 +59,7 @@ pub(crate) struct ResponseHead {
     pub(crate) is_events: bool,
     /// The session ID that the server assigned.
     pub(crate) session: Option<HeaderValue>,
+    pub(crate) timing: Option<ServerTiming>,
 }
 
 /// How much of a request was written before sending failed.
@@ -74,14 +76,14 @@ impl LoadSocket {
         Self {
             stream,
             buffer: BytesMut::with_capacity(READ_BYTES),
-            body: BodyPosition::Done,
+            body: LoadBodyPosition::Done,
             closes: false,
         }
     }
 
     /// Whether the last response was read to its end.
     pub(crate) fn is_settled(&self) -> bool {
-        self.body == BodyPosition::Done
+        self.body == LoadBodyPosition::Done
     }
 
     /// Whether another request can be sent. A closed connection is detected without a system call,
@@ -121,8 +123,8 @@ impl LoadSocket {
         };
         let status = answer.code.and_then(|code| StatusCode::from_u16(code).ok());
         let status = status.ok_or(CallFault::Unreadable)?;
-        let mut head = ResponseHead { status, is_events: false, session: None };
-        let mut body = BodyPosition::ToEnd;
+        let mut head = ResponseHead { status, is_events: false, session: None, timing: None };
+        let mut body = LoadBodyPosition::ToEnd;
         self.closes = answer.version == Some(0);
         for Header { name, value } in answer.headers.iter() {
             let is = |other: &str| name.eq_ignore_ascii_case(other);
@@ -134,11 +136,11 @@ impl LoadSocket {
                 let length = std::str::from_utf8(value).ok();
                 let length = length.and_then(|text| text.trim().parse().ok());
                 // Chunked encoding takes precedence, in any header order (RFC 9112, section 6.3).
-                if body != BodyPosition::ChunkHead {
-                    body = BodyPosition::Length(length.ok_or(CallFault::Unreadable)?);
+                if body != LoadBodyPosition::ChunkHead {
+                    body = LoadBodyPosition::Length(length.ok_or(CallFault::Unreadable)?);
                 }
             } else if is("transfer-encoding") && says("chunked") {
-                body = BodyPosition::ChunkHead;
+                body = LoadBodyPosition::ChunkHead;
             } else if is("connection") {
                 self.closes |= says("close");
             } else if is("content-type") {
@@ -146,13 +148,18 @@ impl LoadSocket {
                 head.is_events = kind.eq_ignore_ascii_case(EVENTS);
             } else if is("mcp-session-id") {
                 head.session = HeaderValue::from_bytes(value).ok();
+            } else if is("server-timing") {
+                head.timing = head.timing.or_else(|| ServerTiming::parse(value));
             }
         }
         let is_bare = status.is_informational()
             || [StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&status);
-        self.body =
-            if is_bare || body == BodyPosition::Length(0) { BodyPosition::Done } else { body };
-        self.closes |= self.body == BodyPosition::ToEnd;
+        self.body = if is_bare || body == LoadBodyPosition::Length(0) {
+            LoadBodyPosition::Done
+        } else {
+            body
+        };
+        self.closes |= self.body == LoadBodyPosition::ToEnd;
         self.buffer.advance(length);
         Ok(Some(head))
     }
@@ -161,40 +168,43 @@ impl LoadSocket {
     pub(crate) async fn more(&mut self, to: &mut Vec<u8>) -> Result<bool, CallFault> {
         loop {
             match self.body {
-                BodyPosition::Done => return Ok(false),
-                BodyPosition::Length(left) => {
+                LoadBodyPosition::Done => return Ok(false),
+                LoadBodyPosition::Length(left) => {
                     let left = left - self.take(left, to).await?;
-                    self.body =
-                        if left == 0 { BodyPosition::Done } else { BodyPosition::Length(left) };
+                    self.body = if left == 0 {
+                        LoadBodyPosition::Done
+                    } else {
+                        LoadBodyPosition::Length(left)
+                    };
                     return Ok(true);
                 }
-                BodyPosition::Chunk(0) => match self.line().await? {
-                    0 => self.body = BodyPosition::ChunkHead,
+                LoadBodyPosition::Chunk(0) => match self.line().await? {
+                    0 => self.body = LoadBodyPosition::ChunkHead,
                     _ => return Err(CallFault::Unreadable),
                 },
-                BodyPosition::Chunk(left) => {
-                    self.body = BodyPosition::Chunk(left - self.take(left, to).await?);
+                LoadBodyPosition::Chunk(left) => {
+                    self.body = LoadBodyPosition::Chunk(left - self.take(left, to).await?);
                     return Ok(true);
                 }
-                BodyPosition::ChunkHead => match parse_chunk_size(&self.buffer) {
+                LoadBodyPosition::ChunkHead => match parse_chunk_size(&self.buffer) {
                     Ok(Status::Complete((length, size))) => {
                         self.buffer.advance(length);
                         self.body = match size {
-                            0 => BodyPosition::Trailer,
-                            size => BodyPosition::Chunk(size),
+                            0 => LoadBodyPosition::Trailer,
+                            size => LoadBodyPosition::Chunk(size),
                         };
                     }
                     Ok(Status::Partial) => self.fill().await?,
                     Err(_odd) => return Err(CallFault::Unreadable),
                 },
-                BodyPosition::Trailer => {
+                LoadBodyPosition::Trailer => {
                     if self.line().await? == 0 {
-                        self.body = BodyPosition::Done;
+                        self.body = LoadBodyPosition::Done;
                     }
                 }
-                BodyPosition::ToEnd => {
+                LoadBodyPosition::ToEnd => {
                     if self.buffer.is_empty() && self.read().await? == 0 {
-                        self.body = BodyPosition::Done;
+                        self.body = LoadBodyPosition::Done;
                         return Ok(false);
                     }
                     self.take(u64::MAX, to).await?;

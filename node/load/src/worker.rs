@@ -169,6 +169,9 @@ impl EndpointWorker {
             let message = open.line.as_ref().map_or(&[][..], LoadConnection::message);
             match called.unwrap_or(Err(CallFault::Late)) {
                 Ok((heard, check_response)) => {
+                    if let Some(timing) = heard.timing {
+                        self.run.tally(self.thread, self.site).steps.record(timing);
+                    }
                     match check_response {
                         Ok(()) => self.right(&due, message.len(), heard.before),
                         Err(fault) => self.failed(&due, fault, message),

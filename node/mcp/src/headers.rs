@@ -169,7 +169,7 @@ impl<'h> Headers<'h> {
     /// Picks out the relevant headers. Pass all headers of the request, including repeats.
     pub fn collect(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> Self {
         let mut found = Self::default();
-        let mut seen: Vec<&str> = Vec::new();
+        let mut seen: Vec<&str> = Vec::with_capacity(SINGLE.len());
         for (name, value) in headers {
             let is = |other: &str| name.eq_ignore_ascii_case(other);
             let is_param = name
@@ -327,20 +327,19 @@ pub fn check_method(wire: Wire, message: &Message) -> Result<(), HeaderFault> {
 
 /// The header value, if it is printable ASCII without leading or trailing spaces.
 fn visible(bytes: &[u8]) -> Option<&str> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let is_visible = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-    (is_visible && text.trim() == text).then_some(text)
+    let is_visible = bytes.iter().all(|byte| (b' '..=b'~').contains(byte));
+    str::from_utf8(bytes).ok().filter(|_| is_visible && bytes.trim_ascii() == bytes)
 }
 
 /// Decodes a mirrored value, which is either literal or `=?base64?…?=` (decoded once). If the
 /// markers do not match exactly, the value is literal, so it matches only the same text in the
 /// body.
-pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
     let text = visible(bytes)?;
     let encoded = text.strip_prefix("=?base64?").and_then(|rest| rest.strip_suffix("?="));
     match encoded {
-        None => Some(text.to_owned()),
-        Some(encoded) => String::from_utf8(Base64::decode_vec(encoded).ok()?).ok(),
+        None => Some(Cow::Borrowed(text)),
+        Some(encoded) => String::from_utf8(Base64::decode_vec(encoded).ok()?).ok().map(Cow::Owned),
     }
 }
 
@@ -356,6 +355,9 @@ pub fn mirrored(value: &str) -> Cow<'_, str> {
 
 /// `application/json`, without parameters or with `charset=utf-8`.
 fn is_json_in_utf8(bytes: &[u8]) -> bool {
+    if bytes == b"application/json" {
+        return true;
+    }
     let Ok(text) = std::str::from_utf8(bytes) else {
         return false;
     };

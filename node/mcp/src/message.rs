@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use tollbook_policy::json::{Json, Kind, Value};
+use tollbook_policy::json::{Json, Kind, Value, ValuePlace};
 
 use crate::fold::{
     ENVELOPE, META, META_CLIENT_INFO, META_PROTOCOL_VERSION, PARAMS, SUBSCRIPTION, mistaken_for,
@@ -58,7 +58,7 @@ impl Reader {
     /// Returns the exact bytes that were read, and reuses the message's buffers for the next one.
     /// If every message is recycled, a warmed-up reader does not allocate.
     pub fn recycle(&mut self, message: Message) -> Vec<u8> {
-        let Message { json, head } = message;
+        let Message { json, head, .. } = message;
         let (id, method) = match head {
             MessageHead::Notification { method } => (None, Some(method)),
             MessageHead::Request { id, method } => (Some(id), Some(method)),
@@ -105,6 +105,33 @@ pub enum MessageHead {
 pub struct Message {
     json: Json,
     head: MessageHead,
+    places: ParamPlaces,
+}
+
+/// Where `params` is, and those of its fields that every step of a call reads. `null` is absent.
+#[derive(Debug, Default)]
+struct ParamPlaces {
+    params: Option<ValuePlace>,
+    meta: Option<ValuePlace>,
+    name: Option<ValuePlace>,
+    arguments: Option<ValuePlace>,
+}
+
+impl ParamPlaces {
+    fn of(root: Value<'_>) -> Self {
+        let params = root.get("params").filter(is_there);
+        let mut places = Self { params: params.map(Value::place), ..Self::default() };
+        for (key, value) in params.into_iter().flat_map(Value::entries) {
+            let slot = match &*key.as_str().unwrap_or_default() {
+                "_meta" => &mut places.meta,
+                "name" => &mut places.name,
+                "arguments" => &mut places.arguments,
+                _ => continue,
+            };
+            *slot = is_there(&value).then(|| value.place());
+        }
+        places
+    }
 }
 
 /// The parts of a `tools/call` that the policy evaluates.
@@ -151,7 +178,8 @@ impl Message {
                 return Err(RejectedBody::of(json.text().as_bytes(), malformed));
             }
         };
-        Ok(Self { json, head })
+        let places = ParamPlaces::of(root);
+        Ok(Self { json, head, places })
     }
 
     pub fn head(&self) -> &MessageHead {
@@ -192,12 +220,12 @@ impl Message {
 
     /// `params`: an object, or absent.
     pub fn params(&self) -> Option<Value<'_>> {
-        self.json.root().get("params").filter(is_there)
+        Some(self.json.value_at(self.places.params?))
     }
 
     /// `params._meta`: an object, or absent.
     pub fn meta(&self) -> Option<Value<'_>> {
-        self.params()?.get("_meta").filter(is_there)
+        Some(self.json.value_at(self.places.meta?))
     }
 
     /// Tool and arguments, if this is a `tools/call`.
@@ -205,17 +233,17 @@ impl Message {
         if !matches!(&self.head, MessageHead::Request { method, .. } if method == TOOLS_CALL) {
             return None;
         }
-        let params = self.params()?;
         Some(ToolCall {
-            name: params.get("name")?.as_str()?,
-            arguments: params.get("arguments").filter(is_there),
+            name: self.json.value_at(self.places.name?).as_str()?,
+            arguments: self.places.arguments.map(|place| self.json.value_at(place)),
         })
     }
 
     /// Top-level keys of a tool call's arguments.
     pub fn argument_keys(&self) -> ArgumentKeys {
-        let mut keys = ArgumentKeys::default();
         let arguments = self.tool_call().and_then(|call| call.arguments);
+        let count = arguments.map_or(0, Value::len).min(ARGUMENT_KEYS_MAX);
+        let mut keys = ArgumentKeys { named: Vec::with_capacity(count), more: 0 };
         for (key, _) in arguments.into_iter().flat_map(Value::entries) {
             match key.as_str() {
                 Some(name)

@@ -5,11 +5,11 @@
 
 use std::fmt;
 
-use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
+use tollbook_audit::sha256;
 use tollbook_commands::command::TokenHash;
 
 const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -203,14 +203,12 @@ impl Token {
 
     /// The hash that the node stores instead of the token.
     pub fn hash(&self) -> TokenHash {
-        let digest = Sha256::new().chain_update(HASH_DOMAIN).chain_update(self.text.as_bytes());
-        TokenHash(digest.finalize().into())
+        TokenHash(sha256(&[HASH_DOMAIN, self.text.as_bytes()]))
     }
 
     /// The key that is derived from a token of a class that serves as a key.
     pub fn key(&self) -> Zeroizing<[u8; 32]> {
-        let digest = Sha256::new().chain_update(KEY_DOMAIN).chain_update(self.text.as_bytes());
-        Zeroizing::new(digest.finalize().into())
+        Zeroizing::new(sha256(&[KEY_DOMAIN, self.text.as_bytes()]))
     }
 
     /// Whether `stored` is this token's hash, compared in constant time.

@@ -12,15 +12,14 @@ use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use url::Host;
 use zeroize::Zeroizing;
 
 use tollbook_base::clock::{Clock, Moment};
 
-use super::send_guard::{GuardedSocket, SendGuard};
+use super::send_guard::{GuardedSocket, UpstreamSocket};
 use super::target::Origin;
-use super::{ConnectFailure, ProxyCredentials, within};
+use super::{ConnectFailure, ProxyCredentials};
 use crate::tls::PrivateCa;
 
 /// The most addresses of one host name that are tried.
@@ -39,21 +38,14 @@ pub struct ConnectRules {
     pub proxy_credentials: Option<Arc<dyn ProxyCredentials>>,
 }
 
-/// A plain or TLS connection to a server.
-pub(crate) enum UpstreamSocket {
-    Plain(GuardedSocket),
-    Tls(Box<TlsStream<GuardedSocket>>),
-}
-
 /// Connects by `deadline`.
 pub(crate) async fn connect(
     origin: &Origin,
     config: &Arc<ClientConfig>,
     ways: &ConnectRules,
-    gateway: Arc<SendGuard>,
     clock: Clock,
     deadline: Moment,
-) -> Result<UpstreamSocket, Late<ConnectFailure>> {
+) -> Result<Box<dyn UpstreamSocket>, Late<ConnectFailure>> {
     let work = async {
         let socket = match &ways.proxy {
             Some(proxy) if !origin.is_loopback() => Box::pin(through(proxy, ways, origin)).await?,
@@ -67,17 +59,17 @@ pub(crate) async fn connect(
         }
         // Requests are small and wait for their responses, so disable Nagle's algorithm.
         socket.set_nodelay(true).map_err(ConnectFailure::Unreachable)?;
-        let gated = GuardedSocket::new(socket, gateway, origin.tls);
+        let gated = GuardedSocket::new(socket, clock, origin.tls);
         if !origin.tls {
-            return Ok(UpstreamSocket::Plain(gated));
+            return Ok(Box::new(gated) as Box<dyn UpstreamSocket>);
         }
         let config = origin.ca.as_ref().map_or(config, PrivateCa::config);
         let own = origin.identity.as_ref().map(|identity| identity.added_to(config));
         let connector = TlsConnector::from(own.unwrap_or_else(|| Arc::clone(config)));
         let stream = connector.connect(server_name(origin)?, gated).await;
-        Ok(UpstreamSocket::Tls(Box::new(stream.map_err(ConnectFailure::Tls)?)))
+        Ok(Box::new(stream.map_err(ConnectFailure::Tls)?))
     };
-    match within(clock, deadline, work).await {
+    match clock.within(deadline, work).await {
         Ok(Ok(wire)) => Ok(wire),
         Ok(Err(failure)) => Err(Late::No(failure)),
         Err(_passed) => Err(Late::Yes),
@@ -216,7 +208,7 @@ async fn dial(
         let attempt = match remaining {
             // The last address gets all the remaining time. The caller enforces that deadline.
             1 => Ok(attempt.await),
-            _ => within(clock, now.after(share), attempt).await,
+            _ => clock.within(now.after(share), attempt).await,
         };
         match attempt {
             Ok(Ok(socket)) => return Ok(socket),

@@ -2,7 +2,7 @@
 
 use http::header::{
     ACCEPT, ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONNECTION, CONTENT_TYPE,
-    RETRY_AFTER, USER_AGENT,
+    RETRY_AFTER,
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -18,11 +18,8 @@ pub const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
 /// The request header with a proof of possession (RFC 9449).
 pub const DPOP: HeaderName = HeaderName::from_static("dpop");
 
-const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
 /// The ID of the event after which a stream resumes.
 pub const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-const MCP_METHOD: HeaderName = HeaderName::from_static("mcp-method");
-const MCP_NAME: HeaderName = HeaderName::from_static("mcp-name");
 pub const PROTOCOL_VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
@@ -36,11 +33,6 @@ pub const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 /// Accepts both response formats. The gateway reads either, and many servers insist on both.
 pub const BOTH_FORMS: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
 
-/// Forwarded from client to server. Each may appear only once, because two values are ambiguous.
-const FORWARDED_ONCE: [HeaderName; 5] =
-    [CONTENT_TYPE, LAST_EVENT_ID, MCP_METHOD, MCP_NAME, PROTOCOL_VERSION];
-/// Forwarded from client to server. These are lists, and may be repeated.
-const FORWARDED_LISTS: [HeaderName; 3] = [ACCEPT, BAGGAGE, TRACESTATE];
 /// Forwarded from server to client.
 const RETURNED: [HeaderName; 3] = [ALLOW, CACHE_CONTROL, RETRY_AFTER];
 
@@ -67,6 +59,10 @@ impl AcceptedFormats {
     pub fn taken(headers: &HeaderMap) -> Self {
         let (mut json, mut events) = (false, false);
         for value in headers.get_all(ACCEPT) {
+            // What nearly every client sends.
+            if value == BOTH_FORMS {
+                return Self::Both;
+            }
             let value = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
             for range in value.split(',') {
                 let mut parts = range.split(';').map(str::trim);
@@ -90,30 +86,55 @@ impl AcceptedFormats {
     }
 }
 
+/// Which values of a client's header reach the server.
+enum Forwarding {
+    Never,
+    /// The header may appear only once, because two values are ambiguous.
+    Once,
+    /// The header is only a label, so the first of several values will do.
+    First,
+    All,
+}
+
+impl Forwarding {
+    fn of(name: &HeaderName) -> Self {
+        match name.as_str() {
+            "content-type" | "last-event-id" | "mcp-method" | "mcp-name" => Self::Once,
+            "mcp-protocol-version" => Self::Once,
+            "user-agent" => Self::First,
+            "accept" | "baggage" | "traceparent" | "tracestate" => Self::All,
+            name if name.starts_with(MCP_PARAM) => Self::Once,
+            _ => Self::Never,
+        }
+    }
+}
+
 /// The client's headers to forward to its server. Call it before the policy is evaluated. `passed`
 /// are the additional headers in the server's definition. The caller adds [`SESSION_ID`].
 pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Repeated> {
     let mut out = HeaderMap::with_capacity(12);
-    for name in FORWARDED_ONCE {
-        copy_once(inbound, &name, &mut out)?;
-    }
-    // This is only a label, so the first of several values will do.
-    if let Some(agent) = inbound.get(USER_AGENT) {
-        out.insert(USER_AGENT, agent.clone());
-    }
-    for name in FORWARDED_LISTS {
-        for value in inbound.get_all(&name) {
-            out.append(&name, value.clone());
+    let mut parents = 0;
+    for (name, value) in inbound {
+        match Forwarding::of(name) {
+            Forwarding::Never => {}
+            Forwarding::Once => {
+                if out.insert(name, value.clone()).is_some() {
+                    return Err(Repeated { name: name.clone() });
+                }
+            }
+            Forwarding::First => drop(out.entry(name).or_insert_with(|| value.clone())),
+            Forwarding::All => {
+                parents += usize::from(name == TRACEPARENT);
+                out.append(name, value.clone());
+            }
         }
     }
     // With two parents neither is valid, and the trace restarts (W3C Trace Context, 3.2.2).
-    let mut parents = inbound.get_all(TRACEPARENT).iter();
-    match (parents.next(), parents.next()) {
-        (Some(parent), None) => drop(out.insert(TRACEPARENT, parent.clone())),
-        (None | Some(_), _) => drop(out.remove(TRACESTATE)),
+    if parents != 1 {
+        out.remove(TRACESTATE);
     }
-    for name in inbound.keys().filter(|name| name.as_str().starts_with(MCP_PARAM)) {
-        copy_once(inbound, name, &mut out)?;
+    if parents > 1 {
+        out.remove(TRACEPARENT);
     }
     for name in passed.iter().filter_map(|name| passable(name).ok()) {
         // The headers above have their own rules.
@@ -130,13 +151,16 @@ pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Re
 /// The server's headers to forward with a buffered or empty response. A repeated header keeps its
 /// first value. The content type is left out, because the gateway sets it from what it has parsed.
 pub fn of_message(upstream: &HeaderMap) -> HeaderMap {
-    let mut out = HeaderMap::with_capacity(RETURNED.len() + 1);
+    // With room for the headers that the gateway adds to every response.
+    let mut out = HeaderMap::with_capacity(RETURNED.len() + 3);
     for name in RETURNED {
         if let Some(value) = upstream.get(&name) {
             out.insert(name, value.clone());
         }
     }
-    strip_connection_listed(upstream, &mut out);
+    if !out.is_empty() {
+        strip_connection_listed(upstream, &mut out);
+    }
     out
 }
 
@@ -206,9 +230,8 @@ pub fn passable(name: &str) -> Result<HeaderName, HeaderError> {
 
 /// Whether this is the content type of server-sent events.
 pub fn is_event_stream(kind: &HeaderValue) -> bool {
-    let kind = String::from_utf8_lossy(kind.as_bytes());
-    let kind = kind.split(';').next().unwrap_or_default().trim();
-    kind.eq_ignore_ascii_case("text/event-stream")
+    let kind = kind.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
+    kind.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
 }
 
 fn copy_once(inbound: &HeaderMap, name: &HeaderName, out: &mut HeaderMap) -> Result<(), Repeated> {

@@ -7,9 +7,9 @@
 //! - [`SentRequest`], and any [`ResponseReadError`] after it: the request may have run, whatever
 //!   came back.
 //!
-//! hyper alone cannot tell these apart, because it buffers a request and a later error may mean
-//! either. A guard around each socket (`send_guard.rs`) sees the actual writes, and allows the
-//! first byte only before the admit timeout.
+//! A general HTTP client cannot tell these apart, because it buffers a request and a later error
+//! may mean either. A guard around each socket (`send_guard.rs`) sees the actual writes, and allows
+//! the first byte only before the admit timeout.
 
 pub mod assertion;
 pub mod broker;
@@ -17,6 +17,7 @@ mod connect;
 pub mod cookies;
 pub mod header_params;
 pub mod headers;
+pub mod http1;
 pub mod http_time;
 pub mod jws;
 pub mod mask;
@@ -45,8 +46,7 @@ pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, SentRequest};
 pub use target::{Target, TargetError};
 pub use tls::{ServerTrust, trust};
 
-use tollbook_base::clock::{Clock, Moment};
-
+use self::http1::MalformedResponse;
 use self::secret::SecretError;
 pub use crate::stdio::StdioFailure;
 
@@ -180,16 +180,16 @@ pub enum ConnectFailure {
 pub enum ResponseReadError {
     /// The connection ended before the response did.
     #[error("the server closed the connection before its response was complete")]
-    Closed(#[source] hyper::Error),
+    Closed,
     /// The stream ended before the JSON-RPC response.
     #[error("the stream ended before the response arrived")]
     Ended,
     /// The connection failed.
     #[error("the connection to the server failed")]
-    Connection(#[source] hyper::Error),
+    Connection(#[source] io::Error),
     /// The response is not HTTP/1.1, or its headers are too large.
     #[error("the server's response is not valid HTTP/1.1")]
-    Malformed(#[source] hyper::Error),
+    Malformed(#[from] MalformedResponse),
     /// No response arrived before the deadline. The connection was dropped.
     #[error("timed out waiting for the response")]
     TimedOut,
@@ -209,26 +209,12 @@ pub enum ResponseReadError {
     Upgraded,
 }
 
-impl From<hyper::Error> for ResponseReadError {
-    fn from(error: hyper::Error) -> Self {
-        if error.is_parse() || error.is_parse_too_large() {
-            Self::Malformed(error)
-        } else if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {
-            Self::Closed(error)
-        } else {
-            Self::Connection(error)
-        }
+impl From<io::Error> for ResponseReadError {
+    fn from(error: io::Error) -> Self {
+        // TLS reports a close without its closing message as an error.
+        let is_closed = error.kind() == io::ErrorKind::UnexpectedEof;
+        if is_closed { Self::Closed } else { Self::Connection(error) }
     }
-}
-
-/// Runs `work` until `deadline` at most; then drops it.
-pub(crate) fn within<F: Future>(
-    clock: Clock,
-    deadline: Moment,
-    work: F,
-) -> tokio::time::Timeout<F> {
-    // Not an `async fn`, whose future would hold `work` twice.
-    tokio::time::timeout(deadline.left(clock.moment()), work)
 }
 
 /// An error followed by its causes, on one line.

@@ -309,8 +309,7 @@ impl Servers {
                 let added = add_fixed(&mut outgoing.headers, fixed, secrets, (carried, &mut used));
                 added.await.map_err(NotSent::Secret)?;
                 let mask = SecretMask::of(&used);
-                // Boxed, or every enclosing future would be larger by this one, and copy it.
-                let sent = Box::pin(self.pool.send(&target, outgoing, send_by)).await?;
+                let sent = self.pool.send(&target, outgoing, send_by).await?;
                 return Ok(InFlightRequest::Connection(sent, mask));
             }
             Route::Events(events) => Backend::Events(events),

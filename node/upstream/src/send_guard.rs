@@ -1,174 +1,100 @@
 //! A socket wrapper that decides whether a request's first byte may still be written to the kernel,
-//! and records whether it was.
+//! and records whether it was. It sits below TLS, which buffers what it is given.
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
-use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
 
 use tollbook_base::clock::{Clock, Moment};
 
-/// The send state of one connection, shared by its socket and its current request.
-#[derive(Debug)]
-pub(crate) struct SendGuard {
-    clock: Clock,
-    state: Mutex<GuardState>,
+/// A plain or TLS connection to a server.
+pub(crate) trait UpstreamSocket: AsyncRead + AsyncWrite + Send + Sync + Unpin {
+    fn guarded(&mut self) -> &mut GuardedSocket;
 }
 
-#[derive(Debug)]
-enum GuardState {
-    /// No request is pending. TLS's own messages pass and are not counted.
-    Open,
-    /// A request is about to be written. `watcher` is woken after its first write.
-    Armed { admit: Moment, watcher: Option<Waker> },
-    /// The first write is in progress, so it is not known yet whether a byte was sent.
-    Writing { admit: Moment, watcher: Option<Waker> },
-    /// The first byte was sent.
-    Begun,
-    /// No byte was sent, and none will be, not even at shutdown: TLS may hold the encrypted request
-    /// in a buffer that the shutdown would flush.
-    Refused,
-}
-
-impl SendGuard {
-    pub(crate) fn new(clock: Clock) -> Arc<Self> {
-        Arc::new(Self { clock, state: Mutex::new(GuardState::Open) })
-    }
-
-    /// Treats the next byte as a request's first, which may be written only before `admit`.
-    pub(crate) fn arm(&self, admit: Moment) {
-        let mut state = self.lock();
-        assert!(matches!(*state, GuardState::Open), "one request at a time");
-        *state = GuardState::Armed { admit, watcher: None };
-    }
-
-    /// Resets the guard after a complete response. A guard in `Refused` stays there.
-    pub(crate) fn disarm(&self) {
-        let mut state = self.lock();
-        if matches!(*state, GuardState::Begun) {
-            *state = GuardState::Open;
-        }
-    }
-
-    /// Ready when the first byte was sent, or when none will be.
-    pub(crate) fn poll_decided(&self, cx: &Context<'_>) -> Poll<()> {
-        match &mut *self.lock() {
-            GuardState::Armed { watcher, .. } | GuardState::Writing { watcher, .. } => {
-                *watcher = Some(cx.waker().clone());
-                Poll::Pending
-            }
-            GuardState::Open | GuardState::Begun | GuardState::Refused => Poll::Ready(()),
-        }
-    }
-
-    /// Blocks further writes unless the first byte was sent. Waits only for a write in progress.
-    /// [`Shut::Unsent`] is certain and permanent.
-    pub(crate) fn poll_shut(&self, cx: &Context<'_>) -> Poll<Shut> {
-        let mut state = self.lock();
-        match &mut *state {
-            GuardState::Open | GuardState::Armed { .. } | GuardState::Refused => {
-                *state = GuardState::Refused;
-                Poll::Ready(Shut::Unsent)
-            }
-            GuardState::Writing { watcher, .. } => {
-                *watcher = Some(cx.waker().clone());
-                Poll::Pending
-            }
-            GuardState::Begun => Poll::Ready(Shut::Sent),
-        }
-    }
-
-    /// Called before each write. A request's first write is allowed only before the deadline, and
-    /// only if `standing` reports that the connection is still usable.
-    fn admit_write(&self, standing: impl FnOnce() -> bool) -> io::Result<()> {
-        let mut state = self.lock();
-        match &mut *state {
-            GuardState::Armed { admit, watcher } | GuardState::Writing { admit, watcher } => {
-                let (admit, mut watcher) = (*admit, watcher.take());
-                let refusal = if !standing() {
-                    io::ErrorKind::ConnectionReset
-                } else if self.clock.moment() >= admit {
-                    io::ErrorKind::TimedOut
-                } else {
-                    *state = GuardState::Writing { admit, watcher };
-                    return Ok(());
-                };
-                *state = GuardState::Refused;
-                drop(state);
-                wake(&mut watcher);
-                Err(refusal.into())
-            }
-            GuardState::Open | GuardState::Begun => Ok(()),
-            GuardState::Refused => Err(io::ErrorKind::ConnectionAborted.into()),
-        }
-    }
-
-    /// Called after each write with its result.
-    fn note_write(&self, result: &Poll<io::Result<usize>>) {
-        let mut state = self.lock();
-        if let GuardState::Writing { admit, watcher } = &mut *state {
-            let (admit, mut watcher) = (*admit, watcher.take());
-            // After an error or with a full buffer, the kernel has accepted no byte.
-            *state = match result {
-                Poll::Ready(Ok(taken)) if *taken > 0 => GuardState::Begun,
-                Poll::Ready(Ok(_) | Err(_)) | Poll::Pending => {
-                    GuardState::Armed { admit, watcher: None }
-                }
-            };
-            drop(state);
-            wake(&mut watcher);
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, GuardState> {
-        self.state.lock()
+impl UpstreamSocket for GuardedSocket {
+    fn guarded(&mut self) -> &mut GuardedSocket {
+        self
     }
 }
 
-/// The result of shutting a guard.
+impl UpstreamSocket for TlsStream<GuardedSocket> {
+    fn guarded(&mut self) -> &mut GuardedSocket {
+        self.get_mut().0
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shut {
+enum GuardState {
+    /// There has been no request yet. The TLS handshake passes and is not counted.
+    Open,
+    /// The next byte is a request's first, which may be written only before this deadline.
+    Armed(Moment),
     /// The first byte was sent.
     Sent,
     /// No byte was sent, and none will be.
-    Unsent,
+    Refused,
 }
 
-fn wake(watcher: &mut Option<Waker>) {
-    if let Some(watcher) = watcher.take() {
-        watcher.wake();
-    }
-}
-
-/// A socket whose writes go through a `SendGuard`.
+/// A socket that guards the first byte of each request.
 #[derive(Debug)]
 pub(crate) struct GuardedSocket {
     socket: TcpStream,
-    gateway: Arc<SendGuard>,
+    clock: Clock,
+    state: GuardState,
     /// Unread data is allowed before the first request, because TLS servers send session tickets.
     may_have_spoken: bool,
 }
 
 impl GuardedSocket {
-    pub(crate) fn new(socket: TcpStream, gateway: Arc<SendGuard>, tls: bool) -> Self {
-        Self { socket, gateway, may_have_spoken: tls }
+    pub(crate) fn new(socket: TcpStream, clock: Clock, tls: bool) -> Self {
+        Self { socket, clock, state: GuardState::Open, may_have_spoken: tls }
     }
 
+    /// Treats the next byte as a request's first, which may be written only before `admit`.
+    pub(crate) fn arm(&mut self, admit: Moment) {
+        if self.state != GuardState::Refused {
+            self.state = GuardState::Armed(admit);
+        }
+    }
+
+    /// Whether the kernel has taken a byte since [`Self::arm`].
+    pub(crate) fn has_sent(&self) -> bool {
+        self.state == GuardState::Sent
+    }
+
+    /// Called before each write. The clock is read last, just before the first byte goes out.
     fn admit_write(&mut self) -> io::Result<()> {
-        let Self { socket, gateway, may_have_spoken } = self;
-        gateway.admit_write(|| is_standing(socket, std::mem::take(may_have_spoken)))
+        let refusal = match self.state {
+            GuardState::Armed(_) if !is_standing(&self.socket, self.may_have_spoken) => {
+                io::ErrorKind::ConnectionReset
+            }
+            GuardState::Armed(admit) if self.clock.moment() >= admit => io::ErrorKind::TimedOut,
+            GuardState::Open | GuardState::Armed(_) | GuardState::Sent => return Ok(()),
+            GuardState::Refused => io::ErrorKind::ConnectionAborted,
+        };
+        self.state = GuardState::Refused;
+        Err(refusal.into())
+    }
+
+    /// Called after each write. After an error or with a full buffer, the kernel has taken no byte.
+    fn note_write(&mut self, result: &Poll<io::Result<usize>>) {
+        if let (GuardState::Armed(_), Poll::Ready(Ok(1..))) = (self.state, result) {
+            self.state = GuardState::Sent;
+            self.may_have_spoken = false;
+        }
     }
 }
 
 /// Asks the kernel whether the server has neither closed the connection nor sent unsolicited data.
-/// tokio notices one turn of its loop later. A request written in between would be lost but count
-/// as possibly run, or would take the server's earlier data for its response.
+/// Nothing reads an idle connection. A request written to it would otherwise be lost but count as
+/// possibly run, or would take the server's earlier data for its response.
 fn is_standing(socket: &TcpStream, may_have_spoken: bool) -> bool {
     let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
     match recv(socket, &mut [0_u8; 1], flags) {
@@ -196,7 +122,7 @@ impl AsyncWrite for GuardedSocket {
     ) -> Poll<io::Result<usize>> {
         self.admit_write()?;
         let result = Pin::new(&mut self.socket).poll_write(cx, buf);
-        self.gateway.note_write(&result);
+        self.note_write(&result);
         result
     }
 
@@ -207,7 +133,7 @@ impl AsyncWrite for GuardedSocket {
     ) -> Poll<io::Result<usize>> {
         self.admit_write()?;
         let result = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
-        self.gateway.note_write(&result);
+        self.note_write(&result);
         result
     }
 

@@ -6,7 +6,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use postcard::ser_flavors::Flavor;
+use postcard::ser_flavors::{Flavor, Size};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -16,8 +16,9 @@ use crate::command::{Batch, BatchId, ChangeSet, Command, PlanOrigin};
 /// Version of every encoding in this crate.
 pub const VERSION: u8 = 1;
 
-/// Room for the intent of a usual call, so that encoding it allocates once.
-const USUAL_COMMAND_BYTES: usize = 1024;
+/// The version, the batch ID and the number of commands.
+const BATCH_HEAD_BYTES_MAX: usize = 40;
+
 /// The initial buffer capacity for a stored row.
 const USUAL_ROW_BYTES: usize = 128;
 
@@ -53,24 +54,36 @@ impl ChangeSet {
 /// Encodes a batch as the payload of a Raft entry.
 #[must_use]
 pub fn encode_batch(batch: &Batch) -> Vec<u8> {
-    encode(batch)
+    encode_batch_of(batch.place, &batch.commands, 0)
 }
 
-/// Encodes one command, for `encode_batch_of`.
+/// The bytes that a command takes in a batch.
 ///
 /// # Panics
 /// Never: plain data of known length always encodes.
 #[must_use]
-pub fn encode_command(command: &Command) -> Vec<u8> {
-    let buffer = CommandBuffer(Vec::with_capacity(USUAL_COMMAND_BYTES));
-    postcard::serialize_with_flavor(command, buffer)
+pub fn command_bytes(command: &Command) -> usize {
+    postcard::serialize_with_flavor(command, Size::default())
         .expect("plain data of known length always encodes")
 }
 
-/// Leaves room behind a large payload, so that the fields after it do not move it again.
-struct CommandBuffer(Vec<u8>);
+/// The same bytes as `encode_batch`, in one allocation. `bytes` is the sum of the commands'
+/// [`command_bytes`].
+///
+/// # Panics
+/// Never: plain data of known length always encodes.
+#[must_use]
+pub fn encode_batch_of(place: BatchId, commands: &[Command], bytes: usize) -> Vec<u8> {
+    let mut buffer = Vec::with_capacity(bytes.saturating_add(BATCH_HEAD_BYTES_MAX));
+    buffer.push(VERSION);
+    postcard::serialize_with_flavor(&(place, commands), BatchBuffer(buffer))
+        .expect("plain data of known length always encodes")
+}
 
-impl Flavor for CommandBuffer {
+/// The buffer of a batch that is being encoded.
+struct BatchBuffer(Vec<u8>);
+
+impl Flavor for BatchBuffer {
     type Output = Vec<u8>;
 
     #[inline]
@@ -81,28 +94,17 @@ impl Flavor for CommandBuffer {
 
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        if bytes.len() > USUAL_COMMAND_BYTES {
-            self.0.reserve(bytes.len().saturating_add(USUAL_COMMAND_BYTES));
+        match bytes {
+            // Most lengths and numbers, for which a call to copy them would cost more.
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
         }
-        self.0.extend_from_slice(bytes);
         Ok(())
     }
 
     fn finalize(self) -> postcard::Result<Vec<u8>> {
         Ok(self.0)
     }
-}
-
-/// The same bytes as `encode_batch`, from commands that are encoded already: a proposer encodes
-/// each command once, knows its size, and packs by size.
-#[must_use]
-pub fn encode_batch_of(place: BatchId, commands: &[Vec<u8>]) -> Vec<u8> {
-    let mut bytes = encode(&(place, commands.len()));
-    bytes.reserve(commands.iter().map(Vec::len).sum());
-    for command in commands {
-        bytes.extend_from_slice(command);
-    }
-    bytes
 }
 
 /// Reads what `encode_batch` wrote.

@@ -6,8 +6,8 @@ use std::io;
 use std::sync::Arc;
 
 use tollbook_audit::frame::Frame;
-use tollbook_state::codec::CodecError;
-use tollbook_state::command::{BatchId, MAX_CLUSTER_VERSION, Micros};
+use tollbook_state::codec::{CodecError, decode_batch};
+use tollbook_state::command::{Batch, BatchId, MAX_CLUSTER_VERSION, Micros};
 use tollbook_state::{Effects, EntryMeta, Member, MemberRole, Membership, Payload, Rejection};
 use tollbook_storage::{Engine, FrameWriteResult, MetaKey, SegmentFrame};
 
@@ -25,17 +25,19 @@ pub(crate) struct EntryApplier<E> {
 }
 
 impl<E: Engine> EntryApplier<E> {
-    /// `mark` is stored with the entry's rows. Returns the entry's effects, and the number of bytes
-    /// that were added to the audit log and its payloads.
+    /// `proposed` is the entry's batch, if this node still has it in memory. `mark` is stored with
+    /// the entry's rows. Returns the entry's effects, and the number of bytes that were added to
+    /// the audit log and its payloads.
     pub(crate) fn apply(
         &self,
         entry: &LogEntry,
         place: Option<BatchId>,
+        proposed: Option<Batch>,
         mark: &[u8],
     ) -> io::Result<(Effects, u64)> {
         self.fatal.check()?;
         let index = entry.log_id.index;
-        let (effects, versions) = self.change_state(entry, place);
+        let (effects, versions) = self.change_state(entry, place, proposed);
         self.reach(versions, index)?;
         if let Some(Rejection::Undecodable(CodecError::UnknownVersion { .. })) = effects.rejected {
             return Err(self.fatal.fail(FatalFailure::Newer { index }));
@@ -55,7 +57,12 @@ impl<E: Engine> EntryApplier<E> {
 
     /// Applies the entry to the in-memory state. Returns its effects, and the cluster version
     /// before and after it.
-    fn change_state(&self, entry: &LogEntry, place: Option<BatchId>) -> (Effects, (u16, u16)) {
+    fn change_state(
+        &self,
+        entry: &LogEntry,
+        place: Option<BatchId>,
+        proposed: Option<Batch>,
+    ) -> (Effects, (u16, u16)) {
         let leader = node_number(entry.log_id.leader_id.node_id);
         let node = place.map_or(leader, |place| place.node);
         let LogId { leader_id, index } = entry.log_id;
@@ -66,7 +73,17 @@ impl<E: Engine> EntryApplier<E> {
             EntryPayload::Blank => state.apply(meta, Payload::Blank),
             EntryPayload::Normal(proposal) => {
                 meta.stamp = Some(Micros(proposal.stamp));
-                state.apply(meta, Payload::Batch(&proposal.batch))
+                let bytes = &proposal.batch;
+                match proposed {
+                    Some(batch) => {
+                        debug_assert!(
+                            decode_batch(bytes).as_ref() == Ok(&batch),
+                            "other nodes apply the same commands"
+                        );
+                        state.apply(meta, Payload::OwnBatch(bytes, batch))
+                    }
+                    None => state.apply(meta, Payload::Batch(bytes)),
+                }
             }
             EntryPayload::Membership(membership) => {
                 state.apply(meta, Payload::Membership(&members(membership)))

@@ -31,7 +31,9 @@ use crate::waiters::{ResultSender, Waiters, fail};
 /// A command that is waiting to be batched.
 #[derive(Debug)]
 pub(crate) struct Queued {
-    command: Vec<u8>,
+    command: Command,
+    /// Its size in an entry.
+    bytes: usize,
     answer: ResultSender,
     /// A large command's share of the queue's bytes, until it is proposed.
     _room: Option<OwnedSemaphorePermit>,
@@ -75,32 +77,35 @@ impl CommandQueue {
         (Self { queue, room, counters }, queued)
     }
 
-    /// Encodes the command on the caller's thread and queues it. Fails if the command is too large,
-    /// or the queue is full or closed.
-    pub(crate) fn commit(&self, command: &Command) -> Committing {
+    /// Queues the command. Fails if it is too large, or the queue is full or closed.
+    pub(crate) fn commit(&self, command: Command) -> Committing {
         let (answer, answered) = oneshot::channel();
-        let command = codec::encode_command(command);
-        let bytes = command.len();
+        let bytes = codec::command_bytes(&command);
         if bytes > COMMAND_BYTES_LIMIT {
             let refused = CommitError::TooLarge { bytes, limit: COMMAND_BYTES_LIMIT };
             return Committing { answer: Err(refused) };
         }
-        let queued = self.push(command, answer);
+        let queued = self.push(command, bytes, answer);
         if queued.is_err() {
             add(&self.counters.refused, 1);
         }
         Committing { answer: queued.map(|()| answered) }
     }
 
-    fn push(&self, command: Vec<u8>, answer: ResultSender) -> Result<(), CommitError> {
-        let room = if command.len() > SMALL_COMMAND_BYTES {
-            let bytes = u32::try_from(command.len()).unwrap_or(u32::MAX);
+    fn push(
+        &self,
+        command: Command,
+        bytes: usize,
+        answer: ResultSender,
+    ) -> Result<(), CommitError> {
+        let room = if bytes > SMALL_COMMAND_BYTES {
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
             let taken = Arc::clone(&self.room).try_acquire_many_owned(bytes);
             Some(taken.map_err(|_| CommitError::QueueFull)?)
         } else {
             None
         };
-        let queued = Queued { command, answer, _room: room };
+        let queued = Queued { command, bytes, answer, _room: room };
         self.queue.try_send(queued).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => CommitError::QueueFull,
             mpsc::error::TrySendError::Closed(_) => CommitError::Stopping,
@@ -131,7 +136,7 @@ struct BatchBuilder {
 impl BatchBuilder {
     fn push(&mut self, queued: Queued) {
         assert!(!self.is_full(), "a full batch takes no more");
-        let bytes = self.bytes + queued.command.len();
+        let bytes = self.bytes + queued.bytes;
         if self.commands.is_empty() || bytes <= BATCH_BYTES_LIMIT {
             self.bytes = bytes;
             self.commands.push(queued);
@@ -164,6 +169,7 @@ impl<E: Engine> Proposer<E> {
         let mut open = true;
         // Times to yield before the next entry.
         let mut turns = 0;
+        let mut stopped = std::pin::pin!(self.stop.clone().cancelled_owned());
         while open || !in_flight.is_empty() || !gathering.commands.is_empty() {
             while !gathering.is_full()
                 && let Ok(next) = self.queued.try_recv()
@@ -196,7 +202,7 @@ impl<E: Engine> Proposer<E> {
                         self.waiters.fail(sequence, error);
                     }
                 }
-                () = self.stop.cancelled(), if open && !self.queued.is_closed() => {
+                () = &mut stopped, if open && !self.queued.is_closed() => {
                     self.queued.close();
                 }
                 next = self.queued.recv(), if open && !gathering.is_full() => match next {
@@ -212,12 +218,13 @@ impl<E: Engine> Proposer<E> {
         sequence: u64,
         batch: Vec<Queued>,
     ) -> BoxFuture<'static, (u64, Result<(), CommitError>)> {
+        let bytes = batch.iter().map(|queued| queued.bytes).sum();
         let (commands, answers): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|queued| (queued.command, queued.answer)).unzip();
         add(&self.counters.commands, commands.len() as u64);
         add(&self.counters.batches, 1);
-        let batch = encode_batch_of(self.waiters.place(sequence), &commands).into();
-        let settled = self.waiters.wait(sequence, answers);
+        let batch = encode_batch_of(self.waiters.place(sequence), &commands, bytes).into();
+        let settled = self.waiters.wait(sequence, commands, answers);
         let driven = self.way.clone().drive(batch, settled, self.stop.clone());
         Box::pin(async move { (sequence, driven.await) })
     }
@@ -241,13 +248,13 @@ mod tests {
     use super::*;
 
     fn queued(bytes: usize) -> Queued {
-        Queued { command: vec![0; bytes], answer: oneshot::channel().0, _room: None }
+        Queued { command: Command::Seal, bytes, answer: oneshot::channel().0, _room: None }
     }
 
     #[test]
     fn large_commands_are_limited_by_their_bytes_and_leave_room_for_small_ones() {
         let (queue, mut waiting) = CommandQueue::new(Arc::default());
-        let push = |bytes: usize| queue.push(vec![0; bytes], oneshot::channel().0);
+        let push = |bytes: usize| queue.push(Command::Seal, bytes, oneshot::channel().0);
         for _ in 0..QUEUED_BYTES_LIMIT / COMMAND_BYTES_LIMIT {
             assert_eq!(push(COMMAND_BYTES_LIMIT), Ok(()));
         }
@@ -278,7 +285,7 @@ mod tests {
                 if batch.is_empty() {
                     break;
                 }
-                batches.push(batch.iter().map(|queued| queued.command.len()).collect());
+                batches.push(batch.iter().map(|queued| queued.bytes).collect());
             }
             for batch in &batches {
                 let bytes: usize = batch.iter().sum();

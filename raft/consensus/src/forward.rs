@@ -98,23 +98,23 @@ impl<E: Engine> LeaderRoute<E> {
     /// Proposes the batch at the current leader, and returns whether it was applied there. On
     /// failure the retry delay has already passed.
     async fn try_once(&self, batch: &Bytes, perhaps: &mut bool) -> bool {
-        let Some((leader, peer)) = self.leader() else {
+        let Some((leader, remote)) = self.leader() else {
             self.leader_change().await;
             return false;
         };
         let before = *perhaps;
         // From here on, the batch may be proposed even if no response arrives.
         *perhaps = true;
-        let forwarded = if leader == self.me {
-            propose(&self.raft, &self.peers, &self.clock, batch.clone()).await
-        } else {
-            tokio::select! {
+        let forwarded = match remote {
+            None => propose(&self.raft, &self.peers, &self.clock, batch.clone()).await,
+            // Boxed, because it would make the future of every batch several times as large.
+            Some(peer) => tokio::select! {
                 biased;
-                forwarded = self.forward(leader, peer, batch) => forwarded,
+                forwarded = Box::pin(self.forward(leader, peer, batch)) => forwarded,
                 // A dead leader never responds, and its connection takes longer to time out than an
                 // election does.
                 () = self.another_leader(leader) => ForwardResult::Unknown,
-            }
+            },
         };
         match forwarded {
             ForwardResult::Done => return true,
@@ -142,12 +142,13 @@ impl<E: Engine> LeaderRoute<E> {
         }
     }
 
-    fn leader(&self) -> Option<(NodeId, Peer)> {
+    /// The leader, with its addresses unless it is this node.
+    fn leader(&self) -> Option<(NodeId, Option<Peer>)> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let leader = metrics.current_leader?;
         let peer = metrics.membership_config.membership().get_node(&leader)?;
-        Some((leader, peer.clone()))
+        Some((leader, (leader != self.me).then(|| peer.clone())))
     }
 
     /// Resolves when this node learns of a leader other than `former`.

@@ -111,9 +111,9 @@ pub mod limits {
     /// Full batches that a node may have in flight; a partial batch is only proposed alone. Must
     /// fit in the state's deduplication window of 64.
     pub const BATCHES_IN_FLIGHT_LIMIT: usize = 4;
-    /// How many times a busy node yields to ready tasks before it proposes a batch. With 16
-    /// callers, this saves a fifth of a call's CPU time.
-    pub const BATCH_YIELDS: u32 = 2;
+    /// How many times a busy node yields to ready tasks before it proposes a batch. An entry costs
+    /// more CPU time than a call. More yields than these did not make batches larger.
+    pub const BATCH_YIELDS: u32 = 8;
     /// The state's deduplication window, which limits the span of in-flight sequence numbers.
     pub const BATCH_DEDUP_WINDOW: u64 = 64;
     /// How long a node tries to commit a batch before it gives up.
@@ -132,7 +132,7 @@ pub mod limits {
 
     /// An entry of this size is applied on a storage thread. For a smaller one, handing it over
     /// costs more than it saves.
-    pub const OFFLOADED_APPLY_BYTES: usize = 8 << 10;
+    pub const OFFLOADED_APPLY_BYTES: usize = 64 << 10;
     /// Entries of this size are written to the Raft log on a storage thread.
     pub const OFFLOADED_APPEND_BYTES: usize = 64 << 10;
 

@@ -246,6 +246,9 @@ fn pieces<E: Engine>(
         if let Some(entry) = piece.next() {
             return Ok(Some((entry, (log, range, piece))));
         }
+        if range.is_empty() {
+            return Ok(None);
+        }
         let mut piece = log.entries(range.clone(), READ_BYTES_LIMIT)?.into_iter();
         let last = piece.as_slice().last().map(|last: &LogEntry| last.log_id.index);
         range.start = last.map_or(range.end, |last| last + 1);

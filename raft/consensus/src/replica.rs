@@ -52,6 +52,11 @@ impl Replica {
     /// Commits a command. The future resolves when its entry is on a quorum's disks and applied
     /// locally. See [`CommitError`] for which errors guarantee that it was not committed.
     pub fn commit(&self, command: &Command) -> Committing {
+        self.commit_owned(command.clone())
+    }
+
+    /// Like [`Self::commit`], without a copy of the command.
+    pub fn commit_owned(&self, command: Command) -> Committing {
         self.queue.commit(command)
     }
 

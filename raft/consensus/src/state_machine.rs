@@ -128,7 +128,8 @@ impl<E: Engine> StateMachine<E> {
         let (place, logged) = (place_of(&entry.payload), codec::payload_bytes(&entry));
         let (index, mark) = (entry.log_id.index, codec::encode_mark(self.advance(&entry)));
         let applier = Arc::clone(&self.applier);
-        let apply = move || applier.apply(&entry, place, &mark);
+        let proposed = place.and_then(|place| self.outlets.waiters.take_proposed(place));
+        let apply = move || applier.apply(&entry, place, proposed, &mark);
         let away = &self.outlets.away;
         let applied = away.run_if(logged >= OFFLOADED_APPLY_BYTES, apply).await?;
         // Waiters are notified on this thread, where many of them run.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use tollbook_state::command::BatchId;
+use tollbook_state::command::{Batch, BatchId, Command};
 use tollbook_state::{CommandResult, Receipts};
 
 use crate::error::CommitError;
@@ -25,6 +25,8 @@ pub(crate) struct Waiters {
 /// An in-flight batch.
 #[derive(Debug)]
 struct PendingBatch {
+    /// Taken when the batch is applied here.
+    commands: Option<Vec<Command>>,
     answers: Vec<ResultSender>,
     /// Dropped when the batch completes, with any result.
     _settled: oneshot::Sender<()>,
@@ -41,12 +43,24 @@ impl Waiters {
 
     /// Registers a batch. Call this before proposing, because it may be applied immediately. The
     /// returned channel closes when the batch completes.
-    pub(crate) fn wait(&self, sequence: u64, answers: Vec<ResultSender>) -> oneshot::Receiver<()> {
+    pub(crate) fn wait(
+        &self,
+        sequence: u64,
+        commands: Vec<Command>,
+        answers: Vec<ResultSender>,
+    ) -> oneshot::Receiver<()> {
         let (settled, is_settled) = oneshot::channel();
-        let waiting = PendingBatch { answers, _settled: settled };
+        let waiting = PendingBatch { commands: Some(commands), answers, _settled: settled };
         let before = self.batches.lock().insert(sequence, waiting);
         assert!(before.is_none(), "a sequence number is used once");
         is_settled
+    }
+
+    /// The batch with this ID as it was proposed, if it is this boot's and still has waiters.
+    pub(crate) fn take_proposed(&self, place: BatchId) -> Option<Batch> {
+        let mut batches = self.batches.lock();
+        let pending = batches.get_mut(&place.sequence).filter(|_| self.is_ours(place))?;
+        Some(Batch { place, commands: pending.commands.take()? })
     }
 
     /// Delivers the results of a batch's commands, if it is this boot's and still has waiters.
@@ -81,8 +95,11 @@ impl Waiters {
     }
 
     fn take(&self, place: BatchId) -> Option<PendingBatch> {
-        let ours = (place.node, place.boot) == (self.node, self.boot);
-        if ours { self.batches.lock().remove(&place.sequence) } else { None }
+        if self.is_ours(place) { self.batches.lock().remove(&place.sequence) } else { None }
+    }
+
+    fn is_ours(&self, place: BatchId) -> bool {
+        (place.node, place.boot) == (self.node, self.boot)
     }
 }
 

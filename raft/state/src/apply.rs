@@ -20,12 +20,14 @@ use crate::rows::{AppliedEntry, Membership, Row};
 use crate::{State, codec, limits};
 
 /// The content of a Raft entry.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum Payload<'a> {
     /// Nothing: a new leader's first entry.
     Blank,
     /// A batch of commands, as `codec::encode_batch` writes it.
     Batch(&'a [u8]),
+    /// The same, at the node that encoded these bytes from this batch, which it need not decode.
+    OwnBatch(&'a [u8], Batch),
     /// The new cluster membership.
     Membership(&'a Membership),
 }
@@ -53,7 +55,11 @@ impl State {
         }
         match payload {
             Payload::Blank => self.lead(&mut entry),
-            Payload::Batch(bytes) => self.batch(&mut entry, bytes),
+            Payload::Batch(bytes) => match codec::decode_batch(bytes) {
+                Ok(batch) => self.batch(&mut entry, bytes, batch),
+                Err(error) => reject(&mut entry, bytes, Rejection::Undecodable(error)),
+            },
+            Payload::OwnBatch(bytes, batch) => self.batch(&mut entry, bytes, batch),
             Payload::Membership(members) => self.membership(&mut entry, members),
         }
         if !lasting {
@@ -91,11 +97,7 @@ impl State {
         self.meta.clamped = clamped && self.head.is_some();
     }
 
-    fn batch(&mut self, entry: &mut Entry, bytes: &[u8]) {
-        let batch = match codec::decode_batch(bytes) {
-            Ok(batch) => batch,
-            Err(error) => return reject(entry, bytes, Rejection::Undecodable(error)),
-        };
+    fn batch(&mut self, entry: &mut Entry, bytes: &[u8], batch: Batch) {
         if batch.commands.len() > limits::BATCH_COMMANDS {
             let limit = limits::BATCH_COMMANDS;
             return reject(entry, bytes, Rejection::TooLarge { what: "commands", limit });

@@ -97,14 +97,17 @@ impl State {
         let Some(before) = self.written else {
             return;
         };
-        let mut hash = Sha256::new_with_prefix(before);
+        let mut input = Vec::with_capacity(USUAL_WRITES_BYTES);
+        input.extend_from_slice(&before);
         for (key, value) in &*writes {
-            add(&mut hash, key);
             // An empty value can stand for a deletion, because every stored value has a version
             // byte.
-            add(&mut hash, value.as_deref().unwrap_or_default());
+            for part in [key, value.as_deref().unwrap_or_default()] {
+                input.extend_from_slice(&length_prefix(part));
+                input.extend_from_slice(part);
+            }
         }
-        self.written = Some(hash.finalize().into());
+        self.written = Some(tollbook_audit::sha256(&[&input]));
         writes.push((Row::Written.key(), self.value(&Row::Written)));
     }
 
@@ -610,9 +613,15 @@ pub fn digest_of_objects<'a>(objects: impl Iterator<Item = [&'a str; 3]>) -> [u8
 }
 
 /// Hashes `part` with a length prefix, so that different lists of parts never give the same bytes.
+/// Room for the rows that an entry with a few calls writes.
+const USUAL_WRITES_BYTES: usize = 4 << 10;
+
+fn length_prefix(part: &[u8]) -> [u8; 8] {
+    u64::try_from(part.len()).expect("a length fits 64 bits").to_be_bytes()
+}
+
 fn add(hash: &mut Sha256, part: &[u8]) {
-    let length = u64::try_from(part.len()).expect("a length fits 64 bits");
-    hash.update(length.to_be_bytes());
+    hash.update(length_prefix(part));
     hash.update(part);
 }
 

@@ -42,7 +42,7 @@ pub(crate) const fn is_escaped(c: char) -> bool {
 }
 
 /// The length of a prefix of plain ASCII, which needs no escaping. Further bytes may be plain too.
-/// Checks eight bytes at a time, because this dominates the cost of writing and reading a record.
+/// Checks eight bytes at a time, because this dominates the cost of reading a record.
 #[inline]
 pub(crate) fn plain_prefix(bytes: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
@@ -136,8 +136,10 @@ impl Record<'_> {
 }
 
 fn is_plain(text: &str) -> bool {
-    let mut rest = text.bytes().skip(plain_prefix(text.as_bytes()));
-    rest.all(|byte| matches!(byte, 0x20..0x7f) && byte != b'"' && byte != b'\\')
+    // Without an early exit, the compiler checks many bytes at once.
+    text.bytes().fold(true, |is_plain, byte| {
+        is_plain & matches!(byte, 0x20..0x7f) & (byte != b'"') & (byte != b'\\')
+    })
 }
 
 /// Whether `text` fits a field of `limit` encoded bytes without truncation.
@@ -573,6 +575,8 @@ impl RecordWriter<'_> {
         self.integer("node", u64::from(common.node));
     }
 
+    /// Inlined with its callers, so that a constant name is stored without a call to copy it.
+    #[inline]
     fn key(&mut self, name: &str) {
         self.out.extend_from_slice(b",\"");
         self.out.extend_from_slice(name.as_bytes());
@@ -584,16 +588,19 @@ impl RecordWriter<'_> {
         self.out.extend_from_slice(if value { b"true" } else { b"false" });
     }
 
+    #[inline]
     fn integer(&mut self, name: &str, value: u64) {
         self.key(name);
         self.value_integer(value);
     }
 
+    #[inline]
     fn text(&mut self, name: &str, value: &str, limit: usize) {
         self.key(name);
         self.value_text(value, limit);
     }
 
+    #[inline]
     fn optional(&mut self, name: &str, value: Option<&str>, limit: usize) {
         if let Some(value) = value {
             self.text(name, value, limit);
@@ -636,7 +643,7 @@ impl RecordWriter<'_> {
                 break;
             }
         }
-        self.out.extend(digits.iter().skip(digits.len() - used));
+        self.out.extend_from_slice(digits.split_at(digits.len() - used).1);
         if quoted {
             self.out.push(b'"');
         }

@@ -67,6 +67,19 @@ pub fn is_of_grant(label: &str, name: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// SHA-256 over the concatenated parts, for what is hashed for every call. On processors without
+/// SHA instructions, `ring` takes less than half the time of the `sha2` crate.
+#[must_use]
+pub fn sha256(parts: &[&[u8]]) -> [u8; 32] {
+    let mut hasher = ring::digest::Context::new(&ring::digest::SHA256);
+    for part in parts {
+        hasher.update(part);
+    }
+    let mut hash = [0; 32];
+    hash.copy_from_slice(hasher.finish().as_ref());
+    hash
+}
+
 /// Lower-case hex, as records write every digest.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use sha2::{Digest, Sha256};
+use crate::sha256;
 
 /// Levels of the tree in a tile.
 pub const TILE_HEIGHT: u32 = 8;
@@ -14,11 +14,11 @@ pub type Hash = [u8; 32];
 /// Hash of a leaf: SHA-256 over a zero byte and the record's exact bytes.
 #[must_use]
 pub fn leaf_hash(record: &[u8]) -> Hash {
-    Sha256::new().chain_update([0]).chain_update(record).finalize().into()
+    sha256(&[&[0], record])
 }
 
 pub(crate) fn node_hash(left: &Hash, right: &Hash) -> Hash {
-    Sha256::new().chain_update([1]).chain_update(left).chain_update(right).finalize().into()
+    sha256(&[&[1], left, right])
 }
 
 /// The tree's right edge: the roots of its perfect subtrees, largest first, one per set bit of the
@@ -83,7 +83,7 @@ impl Tree {
     pub fn root(&self) -> Hash {
         let mut peaks = self.peaks.iter().rev();
         let Some(smallest) = peaks.next() else {
-            return Sha256::digest([]).into();
+            return sha256(&[]);
         };
         peaks.fold(*smallest, |right, left| node_hash(left, &right))
     }

@@ -9,10 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::task::block_in_place;
 
 use tollbook_kit::http::{self, Message};
 use tollbook_kit::mock::{self, MockAction, MockUpstream};
 use tollbook_kit::{Process, assert_refused, stderr, text, tollbook};
+
+use crate::fixture::{Gateway, ONCE};
 
 const INTERVALS: &str = "95 % confidence intervals";
 
@@ -88,6 +91,37 @@ fn each_call_of_a_run_is_in_its_report_and_no_other() {
     let total = &report["endpoints"][0]["total"];
     assert!(total["right"].as_u64().unwrap() > 3, "{total}");
     assert_eq!(report["setup"]["pace"], "closed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_steps_of_allowed_and_denied_calls_are_shown_only_if_the_gateway_reports_them() {
+    for server_timing in [false, true] {
+        let gateway = Gateway::with(|config| config.http.server_timing = server_timing).await;
+        // The trial call and nine more are allowed.
+        let grant = gateway.grant(&ONCE.replace(r#""max":1"#, r#""max":10"#)).await;
+        let folder = TempDir::new().unwrap();
+        let [token, page] = ["token", "run.html"].map(|name| folder.path().join(name));
+        fs::write(&token, grant.token.expose()).unwrap();
+        let mut run = tollbook();
+        run.args(["load", "run", &grant.endpoint, "--tool", "echo", "--accept-errors"]);
+        run.args(["--arguments", r#"{"text":"hello"}"#, "--rate", "20", "--for", "1s"]);
+        run.arg("--token-file").arg(&token).arg("--report").arg(&page);
+        let shown = text(&block_in_place(|| run.output()).unwrap().stdout);
+        let rows = shown.lines().map(|line| line.split_whitespace().take(3).collect::<Vec<_>>());
+        let rows = rows.filter(|row| matches!(row.first(), Some(&("allowed" | "denied"))));
+        let rows: Vec<String> = rows.map(|row| row.join(" ")).collect();
+        let expected: &[&str] = &[
+            "allowed decision 9",
+            "allowed intent 9",
+            "allowed server 9",
+            "allowed outcome 9",
+            "denied decision 11",
+            "denied intent 11",
+        ];
+        assert_eq!(rows, if server_timing { expected } else { &[] }, "{shown}");
+        assert_eq!(fs::read_to_string(page).unwrap().contains("denied: intent"), server_timing);
+        gateway.stop().await;
+    }
 }
 
 #[test]

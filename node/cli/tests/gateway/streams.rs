@@ -455,3 +455,21 @@ async fn a_response_can_name_its_record_for_checking_against_the_audit_log() {
     }
     fed.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_reports_the_time_of_each_step_before_its_last_event() {
+    let gateway = Gateway::with(|config| config.http.server_timing = true).await;
+    let mut fed = StreamingCall::open(false, gateway, ALLOW).await;
+    fed.begin().await;
+    tokio::time::sleep(MOMENT).await;
+    fed.feed([chunk(&event(FINAL)), LAST_CHUNK.to_vec()].concat()).await;
+    let rest = fed.client.rest().await;
+    let (before, _last) = rest.rsplit_once("data: ").unwrap();
+    let timing = before.lines().find_map(|line| line.strip_prefix(": server-timing "));
+    let steps = timing.unwrap().split(", ").map(|step| step.split_once(";dur=").unwrap());
+    let (names, values): (Vec<_>, Vec<_>) = steps.unzip();
+    assert_eq!(names, ["decision", "intent", "server", "outcome"]);
+    assert!(values[0].ends_with(";desc=allow"), "{rest}");
+    assert!(values[2].parse::<f64>().unwrap() >= MOMENT.as_secs_f64() * 1e3, "{rest}");
+    fed.stop().await;
+}

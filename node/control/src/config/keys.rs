@@ -62,6 +62,7 @@ pub const KEYS: &[Setting] = &[
         SettingValue::Switch(|c| &mut c.http.plain_from_others),
     ),
     key("http", "record_in_answers", SettingValue::Switch(|c| &mut c.http.record_in_answers)),
+    key("http", "server_timing", SettingValue::Switch(|c| &mut c.http.server_timing)),
     key("http", "trusted_proxies", SettingValue::List(|c| &mut c.http.trusted_proxies, NETWORK)),
     key("tls", "certificate", SettingValue::OptionText(|c| &mut c.tls.certificate, FILE)),
     key("tls", "key", SettingValue::OptionText(|c| &mut c.tls.key, FILE)),

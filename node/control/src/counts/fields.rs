@@ -3,8 +3,6 @@
 
 use std::borrow::Cow;
 
-use memchr::{memchr, memchr2};
-
 /// The fields of a record that the counts need.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct CountedFields<'r> {
@@ -27,7 +25,7 @@ impl<'r> CountedFields<'r> {
         let mut fields = Self::default();
         let mut rest = str::from_utf8(record).ok()?.strip_prefix("{\"")?;
         loop {
-            let (name, after) = rest.split_at_checked(memchr(b'"', rest.as_bytes())?)?;
+            let (name, after) = rest.split_at_checked(rest.bytes().position(|it| it == b'"')?)?;
             let after = after.strip_prefix("\":")?;
             let Some((value, after)) = split_value(after) else {
                 return Some(fields);
@@ -39,6 +37,8 @@ impl<'r> CountedFields<'r> {
                 "label" => fields.label = text(value)?,
                 "server_name" => fields.server_name = text(value)?,
                 "method" | "tool" => fields.tool = text(value)?,
+                // An allowed call has no rule, and no other counted field follows.
+                "verdict" if value == "\"allow\"" => return Some(fields),
                 "rule" => fields.rule = text(value)?,
                 "status" => fields.status = Some(text(value)?),
                 "cause" => fields.cause = Some(text(value)?),
@@ -62,7 +62,7 @@ fn split_value(json: &str) -> Option<(&str, &str)> {
     }
     let mut at = 1;
     loop {
-        at += memchr2(b'"', b'\\', bytes.get(at..)?)?;
+        at += bytes.get(at..)?.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
         if bytes.get(at) == Some(&b'"') {
             return json.split_at_checked(at + 1);
         }
@@ -71,7 +71,7 @@ fn split_value(json: &str) -> Option<(&str, &str)> {
 }
 
 fn text(quoted: &str) -> Option<Cow<'_, str>> {
-    if memchr(b'\\', quoted.as_bytes()).is_some() {
+    if quoted.bytes().any(|byte| byte == b'\\') {
         return serde_json::from_str::<String>(quoted).ok().map(Cow::Owned);
     }
     Some(Cow::Borrowed(quoted.strip_prefix('"')?.strip_suffix('"')?))

@@ -23,6 +23,7 @@ pub(crate) use tollbook_upstream::headers::JSON;
 use tollbook_upstream::headers::is_event_stream;
 
 use super::receipt::ReceiptDraft;
+use super::timing::CallTiming;
 
 /// How many chunks of a streamed response are queued for a slow client before the gateway stops
 /// reading from the upstream server.
@@ -89,6 +90,10 @@ pub(crate) struct ResponseSender {
     pub(crate) filter: Option<Box<dyn AggregateResponseFilter>>,
     /// Set if the client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
+    /// Set if the response reports how long the call's steps took.
+    pub(crate) timing: Option<Arc<CallTiming>>,
+    /// How long the connection holds back the response, after the call has ended.
+    pub(crate) pause: Option<Duration>,
 }
 
 /// Converts the response of a server's own endpoint into one for the aggregate endpoint.
@@ -116,6 +121,7 @@ struct ReplyStart {
     reply: Reply,
     /// The chunks that follow, if the response is a stream.
     chunks: Option<mpsc::Receiver<Bytes>>,
+    pause: Option<Duration>,
 }
 
 impl ResponseSender {
@@ -130,6 +136,8 @@ impl ResponseSender {
                 is_relayed: false,
                 filter: None,
                 receipt: None,
+                timing: None,
+                pause: None,
             },
             Pending(pending),
         )
@@ -146,7 +154,7 @@ impl ResponseSender {
         if let AnswerState::Awaited(head) = before {
             // An error only means that the client is gone, which does not stop the call.
             let chunks = Some(chunks);
-            drop(head.into_inner().send(ReplyStart { reply, chunks }));
+            drop(head.into_inner().send(ReplyStart { reply, chunks, pause: None }));
         }
     }
 
@@ -200,10 +208,12 @@ impl ResponseSender {
         if let Some(receipt) = &self.receipt {
             receipt.add_to(&mut reply.headers, &mut reply.body, self.begun());
         }
+        if let Some(timing) = &self.timing {
+            timing.add_to(&mut reply.headers, &mut reply.body, self.begun());
+        }
         match self.state {
             AnswerState::Awaited(head) => {
-                let chunks = None;
-                drop(head.into_inner().send(ReplyStart { reply, chunks }));
+                drop(head.into_inner().send(ReplyStart { reply, chunks: None, pause: self.pause }));
             }
             AnswerState::Begun(_) if reply.body.is_empty() => {}
             AnswerState::Begun(chunks) => drop(chunks.send(reply.body).await),
@@ -214,7 +224,10 @@ impl ResponseSender {
 impl Pending {
     /// Waits for the response headers. `None` if the call panicked before it responded.
     pub(crate) async fn response(self) -> Option<Response<AnswerBody>> {
-        let ReplyStart { reply, chunks } = self.0.await.ok()?;
+        let ReplyStart { reply, chunks, pause } = self.0.await.ok()?;
+        if let Some(pause) = pause {
+            Box::pin(sleep(pause)).await;
+        }
         let is_events = reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
         let mut response = Response::new(AnswerBody {
             whole: Some(reply.body).filter(|body| !body.is_empty()),

@@ -126,7 +126,7 @@ impl<'a> Exchange<'a> {
         } else {
             call.headers().get(USER_AGENT).cloned()
         };
-        let now = gateway.clock.moment();
+        let (now, deadlines) = (gateway.clock.moment(), gateway.deadlines());
         let asker = RequesterInfo { era: call.wire().era, ..call.asker() };
         let open = call.session().zip(asker.id.as_ref());
         let open = open.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
@@ -142,8 +142,8 @@ impl<'a> Exchange<'a> {
 
             inspector: None,
             policy: policy.map(|(_, policy)| policy),
-            deadline: now.after(gateway.deadlines().call),
-            deadline_max: now.after(gateway.deadlines().longest_call()),
+            deadline: now.after(deadlines.call),
+            deadline_max: now.after(deadlines.longest_call()),
             committer: None,
             position: None,
             follows: None,
@@ -446,7 +446,7 @@ impl<'a> Exchange<'a> {
             "a response was interrupted"
         );
         match broken {
-            ResponseReadError::Closed(_) | ResponseReadError::Connection(_) => UpstreamFailure::Cut,
+            ResponseReadError::Closed | ResponseReadError::Connection(_) => UpstreamFailure::Cut,
             ResponseReadError::Ended => UpstreamFailure::Ended,
             ResponseReadError::Malformed(_) => {
                 UpstreamFailure::unreadable("something other than HTTP/1.1")

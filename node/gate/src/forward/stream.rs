@@ -255,9 +255,8 @@ async fn next(
 ) -> Result<Option<Bytes>, Ending> {
     let gateway = exchange.gateway;
     loop {
-        let left = until.left(gateway.clock.moment());
         let frame = tokio::select! {
-            frame = tokio::time::timeout(left, body.frame()) => frame,
+            frame = gateway.clock.within(until, body.frame()) => frame,
             () = answer.gone(), if exchange.era() == Era::Modern => return Err(Ending::Cancelled),
             () = exchange.called_off() => return Err(Ending::Cancelled),
             () = gateway.health.cut.cancelled() => return Err(Ending::Cut),

@@ -8,6 +8,7 @@ use http::header::CONTENT_LENGTH;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 
+use tollbook_base::timeout::timeout;
 use tollbook_mcp::{Era, RequestIdScanner};
 
 use super::names_modern;
@@ -84,7 +85,7 @@ impl RequestBody {
             }
             Ok(())
         };
-        tokio::time::timeout(time, read).await.map_err(|_late| Refusal::BodyLate)??;
+        timeout(time, read).await.map_err(|_late| Refusal::BodyLate)??;
         Ok(body.freeze())
     }
 
@@ -98,7 +99,7 @@ impl RequestBody {
         let glimpse = match glimpse {
             Some(glimpse) => {
                 let read = self.drop_rest(glimpse, bytes_max);
-                let read = tokio::time::timeout(deadlines.body, read).await;
+                let read = timeout(deadlines.body, read).await;
                 read.ok().flatten().unwrap_or_default()
             }
             None => RequestIdScanner::default(),
@@ -127,7 +128,7 @@ impl RequestBody {
     ) -> Option<RequestIdScanner> {
         let mut left = bytes_max;
         loop {
-            let frame = tokio::time::timeout(BODY_STALLED_AFTER, self.incoming.frame()).await;
+            let frame = timeout(BODY_STALLED_AFTER, self.incoming.frame()).await;
             let Some(frame) = frame.ok()? else {
                 return Some(glimpse);
             };

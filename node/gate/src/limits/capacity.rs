@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
@@ -27,6 +28,12 @@ const SPARE_TURNS: usize = 64;
 /// Calls that may wait for a turn. Once half of them do, the node is overloaded.
 const QUEUED_MAX: usize = 8192;
 
+/// How many requests of flooding users are rejected at once in a second. A rejection takes a third
+/// of the CPU time of a call, so without a limit a flood would leave no time for calls.
+const PROMPT_REJECTIONS: u32 = 500;
+/// How long the other rejections wait. Their connections cannot send a request meanwhile.
+const REJECTION_PAUSE: Duration = Duration::from_secs(2);
+
 /// A node's slots for calls in flight, its queue for recording intents, and its memory for bodies.
 #[derive(Debug)]
 pub struct Capacity {
@@ -41,6 +48,8 @@ pub struct Capacity {
     queued: Shares,
     /// Since the queue was last empty, a call has used a third of its time to wait for a turn.
     is_late: AtomicBool,
+    /// When the current second began, and the rejections of flooding users in it.
+    rejections: Mutex<(Instant, u32)>,
     bodies: Arc<BodyBudget>,
     /// Separate, so that a flood of large calls cannot displace the report of a call that has run.
     hook_bodies: Arc<BodyBudget>,
@@ -60,6 +69,7 @@ impl Capacity {
             queue: Semaphore::new(QUEUED_MAX),
             queued: Shares::default(),
             is_late: AtomicBool::new(false),
+            rejections: Mutex::new((Instant::now(), 0)),
             bodies: budget(limits.body_bytes),
             hook_bodies: budget(limits.hook_bytes()),
         }
@@ -71,6 +81,19 @@ impl Capacity {
         let is_overloaded = free <= QUEUED_MAX / 2 || self.is_late.load(Ordering::Relaxed);
         // Even if the queue is full, a user with no waiting call may get a spare turn.
         is_overloaded && !self.queued.is_within_share((user, 0), free.max(1))
+    }
+
+    /// How long to hold back the response that rejects a request of this user.
+    pub fn pause_before_rejection(&self, user: Party) -> Option<Duration> {
+        if !self.is_flooding(user) {
+            return None;
+        }
+        let (began, count) = &mut *self.rejections.lock();
+        if began.elapsed() >= Duration::from_secs(1) {
+            (*began, *count) = (Instant::now(), 0);
+        }
+        *count = count.saturating_add(1);
+        (*count > PROMPT_REJECTIONS).then_some(REJECTION_PAUSE)
     }
 
     /// Counts a request's slot for its user.
@@ -105,8 +128,12 @@ impl Capacity {
     }
 
     /// Waits, in order of arrival, for a turn to record an intent. `None` if the queue is full, or
-    /// after `within`.
-    pub async fn turn(&self, user: Party, within: Duration) -> Option<SemaphorePermit<'_>> {
+    /// after `time_left`, which is only asked for if the call must wait.
+    pub async fn turn(
+        &self,
+        user: Party,
+        time_left: impl FnOnce() -> Duration,
+    ) -> Option<SemaphorePermit<'_>> {
         if let Ok(turn) = self.turns.try_acquire() {
             self.is_late.store(false, Ordering::Relaxed);
             return Some(turn);
@@ -117,7 +144,7 @@ impl Capacity {
             return Some(turn);
         }
         let _queued = (self.queue.try_acquire().ok()?, self.queued.count(user, 1));
-        let began = Instant::now();
+        let (began, within) = (Instant::now(), time_left());
         // Boxed, so that it does not enlarge the future of every call.
         let turn = Box::pin(timeout(within, self.turns.acquire())).await;
         if began.elapsed() > within / 3 {
@@ -222,7 +249,21 @@ mod tests {
         let _queue = node.queue.try_acquire_many(8192).unwrap();
         let _of_one_user = node.queued.count(user(1), QUEUED_MAX);
         assert!(node.is_flooding(user(1)) && !node.is_flooding(user(2)));
-        assert!(node.turn(user(2), ADMIT).await.is_some());
+        assert!(node.turn(user(2), || ADMIT).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_flood_of_rejections_is_slowed_down() {
+        let node = with_calls(20_000);
+        let _queue = node.queue.try_acquire_many(8192).unwrap();
+        let _of_one_user = node.queued.count(user(1), QUEUED_MAX);
+        for _second in 0..2 {
+            let prompt = (0..1_000).take_while(|_| node.pause_before_rejection(user(1)).is_none());
+            assert_eq!(prompt.count(), 500);
+            assert_eq!(node.pause_before_rejection(user(1)), Some(REJECTION_PAUSE));
+            assert_eq!(node.pause_before_rejection(user(2)), None);
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -230,13 +271,13 @@ mod tests {
         for (calls, wait) in [(QUEUED_MAX / 2, Duration::ZERO), (1000, ADMIT / 2)] {
             let node = with_calls(10_000);
             let _other_turns = node.turns.try_acquire_many(511).unwrap();
-            let last_turn = node.turn(user(1), ADMIT).await.unwrap();
+            let last_turn = node.turn(user(1), || ADMIT).await.unwrap();
             let spare_turns = node.spare_turns.try_acquire_many(64).unwrap();
             let mut waiting = Vec::new();
             for _ in 0..=calls {
                 let is_refused = node.is_flooding(user(1));
                 assert_eq!(is_refused, waiting.len() == QUEUED_MAX / 2);
-                let mut turn = Box::pin(tokio::task::unconstrained(node.turn(user(1), ADMIT)));
+                let mut turn = Box::pin(tokio::task::unconstrained(node.turn(user(1), || ADMIT)));
                 assert!((&mut turn).now_or_never().is_none());
                 waiting.push(turn);
             }
@@ -246,8 +287,8 @@ mod tests {
             assert!(node.is_flooding(user(1)));
             assert!(!node.is_flooding(user(2)));
             drop(spare_turns);
-            assert!(node.turn(user(2), Duration::ZERO).await.is_some());
-            assert!(node.turn(user(1), ADMIT).await.is_none());
+            assert!(node.turn(user(2), || Duration::ZERO).await.is_some());
+            assert!(node.turn(user(1), || ADMIT).await.is_none());
             drop(waiting);
             assert!(!node.is_flooding(user(1)));
         }

@@ -17,6 +17,7 @@ use smol_str::SmolStr;
 use tokio_util::task::TaskTracker;
 
 use tollbook_base::clock::{Clock, Moment};
+use tollbook_base::timeout::timeout;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, TaskState};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
@@ -306,11 +307,8 @@ impl Ledger {
         let known = self.replica.read(|state| (state.version(), grant.evidence(state)));
         let (command, missing) =
             intents::command(known, grant, (calls, &committers, kept), decided);
-        let mut commit = self.replica.commit(&command);
-        // The command is encoded. Free it now, so that the next call reuses cache-hot memory.
-        drop(command);
-        let left = admit_by.left(self.clock.moment());
-        let Ok(result) = tokio::time::timeout(left, &mut commit).await else {
+        let mut commit = self.replica.commit_owned(command);
+        let Ok(result) = self.clock.within(admit_by, &mut commit).await else {
             // The intent may still commit. Nothing was sent, so its quota is then refunded.
             let replica = self.replica.clone();
             self.tasks.spawn(async move {
@@ -445,7 +443,7 @@ impl Ledger {
             Some(proof) => IssuerCommand::List(list, proof.clone()).into(),
             None => Command::List(list),
         });
-        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
+        match timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. })) => Ok(()),
             Ok(Ok(CommandResult::Stale)) => Err(Refusal::Stale),
             Ok(Ok(CommandResult::Unauthorised(reason))) => {
@@ -469,7 +467,7 @@ impl Ledger {
             hash: listed.offered_hash,
         };
         let commit = self.replica.commit(&put);
-        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
+        match timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { .. } | CommandResult::Put { .. })) => Ok(()),
             Ok(Ok(CommandResult::NotFound)) => Err(Refusal::Stale),
             Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::NoQuorum),
@@ -479,7 +477,7 @@ impl Ledger {
     /// Uses up a proof of possession in the whole cluster.
     pub(crate) async fn use_proof(&self, grant: &Grant, proof: UsedProof) -> Result<(), Refusal> {
         let commit = self.replica.commit(&SenderCommand::UseProof(proof).into());
-        match tokio::time::timeout(self.deadlines.get().admit, commit).await {
+        match timeout(self.deadlines.get().admit, commit).await {
             Ok(Ok(CommandResult::Put { .. })) => Ok(()),
             Ok(Ok(CommandResult::Conflict { .. })) => {
                 let replayed = Unauthenticated::Sender(SenderFault::ProofReplayed, Some(grant.id));

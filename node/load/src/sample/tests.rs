@@ -245,7 +245,7 @@ async fn crash_and_hang_end_without_a_reply_and_are_counted() {
     let headers = |tool| [MODERN, &[("mcp-method", "tools/call"), ("mcp-name", tool)]].concat();
     let body = |tool: &str| modern("tools/call", json!({ "name": tool })).to_string();
     let crash = client.ask(Method::POST, "/mcp", &headers("crash"), &body("crash")).await;
-    assert!(matches!(crash, Err(ResponseReadError::Closed(_))), "{crash:?}");
+    assert!(matches!(crash, Err(ResponseReadError::Closed)), "{crash:?}");
     assert_eq!(client.sample.calls("crash"), 1);
 
     let hang_headers = headers("hang");
@@ -258,7 +258,7 @@ async fn crash_and_hang_end_without_a_reply_and_are_counted() {
         client.sample.stop();
     };
     let (hang, ()) = tokio::join!(hang, stop);
-    assert!(matches!(hang, Err(ResponseReadError::Closed(_))), "{hang:?}");
+    assert!(matches!(hang, Err(ResponseReadError::Closed)), "{hang:?}");
     client.pool.close();
     client.tasks.close();
     tokio::time::timeout(LONG, client.tasks.wait()).await.expect("stopped for good");

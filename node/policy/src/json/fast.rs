@@ -56,6 +56,9 @@ impl TapeBuffers {
     }
 }
 
+/// Room for a small call, so that a new tape does not grow step by step.
+const USUAL_NODES: usize = 48;
+
 /// Parses one document and enforces the strict profile. A rejected text is returned as the error.
 pub fn read(text: String, limits: &ProfileLimits, spare: &mut TapeBuffers) -> Result<Json, String> {
     let read = InstructionSet::best().read(text.into(), limits, spare);
@@ -84,6 +87,7 @@ impl InstructionSet {
             depth: 0,
         };
         tape.nodes.clear();
+        tape.nodes.reserve(USUAL_NODES);
         tape.open.clear();
         let read = dispatch!(self.0, simd => document(simd, &mut tape));
         let Tape { nodes, open, depth, .. } = tape;

@@ -30,7 +30,7 @@ pub use self::repair::without_lone_surrogates;
 pub use self::skim::SkimmedField;
 pub use self::text::JsonText;
 pub use self::unescape::Unescaped;
-pub use self::value::{Elements, Entries, Kind, Value};
+pub use self::value::{Elements, Entries, Kind, Value, ValuePlace};
 
 pub(crate) use self::profile::visit_faults;
 pub(crate) use self::unescape::push_quoted;
@@ -133,6 +133,12 @@ impl Json {
     #[inline]
     pub fn root(&self) -> Value<'_> {
         Value::at(&self.text, &self.nodes, 0)
+    }
+
+    /// Finds a value again, without a search. `place` must be from this document.
+    #[inline]
+    pub fn value_at(&self, place: ValuePlace) -> Value<'_> {
+        Value::at(&self.text, &self.nodes, place.0)
     }
 }
 

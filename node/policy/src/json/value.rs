@@ -31,6 +31,10 @@ impl Kind {
     }
 }
 
+/// Where a value is in its document. Unlike a [`Value`], it can be stored beside the document.
+#[derive(Clone, Copy, Debug)]
+pub struct ValuePlace(pub(super) u32);
+
 /// A borrowed view of a value in a document, cheap to copy.
 #[derive(Clone, Copy)]
 pub struct Value<'d> {
@@ -228,6 +232,11 @@ impl<'d> Value<'d> {
     pub fn strings(self) -> impl Iterator<Item = Cow<'d, str>> {
         (self.index..self.node.next)
             .filter_map(move |index| Self::at(self.text, self.nodes, index).as_str())
+    }
+
+    #[inline]
+    pub fn place(self) -> ValuePlace {
+        ValuePlace(self.index)
     }
 
     /// The value's index on the document's tape.

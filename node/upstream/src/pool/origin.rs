@@ -3,34 +3,38 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use tollbook_base::clock::{Clock, Moment};
 
-use super::{Connection, PoolShared};
-use crate::{ConnectFailure, NotSent, within};
+use super::PoolShared;
+use super::connection::Connection;
+use crate::{ConnectFailure, NotSent};
 
 /// The consecutive failures after which connections back off, with the first and the longest pause.
 /// Each further failure doubles the pause.
 const FAILURES_BEFORE_REST: u32 = 5;
 const RECONNECT_PAUSE_FIRST: Duration = Duration::from_millis(500);
 const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(15);
-/// How long a returned connection may take to finish writing its last request.
-const READY_WAIT: Duration = Duration::from_millis(50);
 
 /// The connections to one server.
 #[derive(Debug)]
 pub(super) struct OriginPool {
-    pub(super) clock: Clock,
-    pub(super) idle_limit: Duration,
+    clock: Clock,
+    idle_limit: Duration,
     /// One permit for each busy connection. A new one is opened only if none is idle, so busy and
     /// idle ones together never exceed the limit.
-    pub(super) permits: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Shared by all servers: one permit for each idle connection.
-    pub(super) idle_places: Arc<Semaphore>,
-    idle: Mutex<Vec<Idle>>,
+    idle_places: Arc<Semaphore>,
+    idle: Mutex<IdleConnections>,
+    tasks: TaskTracker,
+    /// Ends the task that closes idle connections.
+    closed: CancellationToken,
     health: Mutex<Reachability>,
 }
 
@@ -42,11 +46,19 @@ struct Reachability {
     rests_until: Option<Moment>,
 }
 
+#[derive(Debug, Default)]
+struct IdleConnections {
+    /// The newest is the last.
+    all: Vec<Idle>,
+    /// Whether a task is running that closes those that have expired.
+    is_watched: bool,
+}
+
 #[derive(Debug)]
-pub(super) struct Idle {
-    pub(super) connection: Connection,
-    pub(super) until: Moment,
-    pub(super) _place: OwnedSemaphorePermit,
+struct Idle {
+    connection: Box<Connection>,
+    until: Moment,
+    _place: OwnedSemaphorePermit,
 }
 
 impl OriginPool {
@@ -57,12 +69,21 @@ impl OriginPool {
             permits: Arc::new(Semaphore::new(shared.limits.connections)),
             idle_places: Arc::clone(&shared.idle_places),
             idle: Mutex::default(),
+            tasks: shared.tasks.clone(),
+            closed: CancellationToken::new(),
             health: Mutex::default(),
         }
     }
 
-    pub(super) fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
-        self.idle.lock()
+    pub(super) fn has_idle(&self) -> bool {
+        !self.idle.lock().all.is_empty()
+    }
+
+    /// Closes the idle connections, and keeps no more.
+    pub(super) fn close(&self) {
+        self.permits.close();
+        self.closed.cancel();
+        self.idle.lock().all.clear();
     }
 
     /// Fails during a backoff. The first caller after it probes the server, while the others keep
@@ -98,54 +119,75 @@ impl OriginPool {
         }
     }
 
+    /// A permit for one connection, and the time, which is still `now` unless it had to wait.
     pub(super) async fn permit(
         &self,
         shared: &PoolShared,
+        now: Moment,
         admit: Moment,
-    ) -> Result<OwnedSemaphorePermit, NotSent> {
-        let permits = Arc::clone(&self.permits);
-        match within(shared.clock, admit, permits.acquire_owned()).await {
-            Ok(Ok(permit)) => Ok(permit),
+    ) -> Result<(OwnedSemaphorePermit, Moment), NotSent> {
+        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
+            return Ok((permit, now));
+        }
+        let permit = self.clock.within(admit, Arc::clone(&self.permits).acquire_owned());
+        match Box::pin(permit).await {
+            Ok(Ok(permit)) => Ok((permit, self.clock.moment())),
             Ok(Err(_closed)) => Err(NotSent::Closed),
             Err(_passed) => Err(NotSent::PoolFull { connections: shared.limits.connections }),
         }
     }
 
-    /// The newest idle connection, if possible one of the caller's runtime.
-    fn pop_idle(&self) -> Option<Idle> {
-        let (here, mut all) = (Handle::current().id(), self.idle());
-        let is_here = |idle: &Idle| idle.connection.runtime == here;
-        let at = all.iter().rposition(is_here).or_else(|| all.len().checked_sub(1))?;
-        let mut idle = all.remove(at);
-        let uses = idle.connection.foreign_uses + 1;
-        idle.connection.foreign_uses = if is_here(&idle) { 0 } else { uses };
-        Some(idle)
+    /// The newest idle connection, if possible one of the caller's runtime. The caller has a
+    /// permit. The server may have closed it, which the first write finds out.
+    pub(super) fn take_idle(&self, now: Moment) -> Option<Box<Connection>> {
+        let (here, all) = (Handle::current().id(), &mut self.idle.lock().all);
+        loop {
+            let own = all.iter().rposition(|idle| idle.connection.runtime == here);
+            let Idle { mut connection, until, .. } =
+                all.remove(own.or_else(|| all.len().checked_sub(1))?);
+            if until > now {
+                connection.foreign_uses = own.map_or(connection.foreign_uses + 1, |_| 0);
+                return Some(connection);
+            }
+        }
     }
 
-    /// An idle connection that is still open and ready for a request. The caller has a permit.
-    pub(super) async fn take_idle(&self, admit: Moment) -> Option<Connection> {
-        loop {
-            let mut idle = self.pop_idle()?;
-            let now = self.clock.moment();
-            if idle.until <= now || idle.connection.sender.is_closed() {
-                continue;
-            }
-            if idle.connection.sender.is_ready() {
-                return Some(idle.connection);
-            }
-            // The connection was just returned, and its driver has a last step to go. If the server
-            // responded before it had read the whole request, it may never become ready.
-            let wait = now.after(READY_WAIT).min(admit);
-            if let Ok(Ok(())) = within(self.clock, wait, idle.connection.sender.ready()).await {
-                return Some(idle.connection);
-            }
+    /// Keeps a connection for the next request, for at most the server's idle limit.
+    pub(super) fn keep(self: &Arc<Self>, connection: Box<Connection>, limit: Option<Duration>) {
+        let keep = limit.map_or(self.idle_limit, |limit| limit.min(self.idle_limit));
+        let Ok(place) = Arc::clone(&self.idle_places).try_acquire_owned() else {
+            return;
+        };
+        let mut idle = self.idle.lock();
+        // Checked under the lock, or a connection could be left behind in a closed pool.
+        if keep.is_zero() || self.permits.is_closed() {
+            return;
+        }
+        idle.all.push(Idle { connection, until: self.clock.moment().after(keep), _place: place });
+        if !std::mem::replace(&mut idle.is_watched, true) {
+            // A weak reference, or the task would keep the origin alive after the pool is gone.
+            let watch = close_expired(Arc::downgrade(self), self.idle_limit);
+            self.tasks.spawn(self.closed.clone().run_until_cancelled_owned(watch));
         }
     }
 }
 
-pub(super) fn reap(lane: &Weak<OriginPool>) {
-    if let Some(lane) = lane.upgrade() {
-        let now = lane.clock.moment();
-        lane.idle().retain(|idle| idle.until > now && !idle.connection.sender.is_closed());
+impl Drop for OriginPool {
+    fn drop(&mut self) {
+        self.closed.cancel();
+    }
+}
+
+/// Closes the idle connections that have expired, until there are none.
+async fn close_expired(origin: Weak<OriginPool>, period: Duration) {
+    loop {
+        tokio::time::sleep(period).await;
+        let Some(origin) = origin.upgrade() else { return };
+        let (now, mut idle) = (origin.clock.moment(), origin.idle.lock());
+        idle.all.retain(|idle| idle.until > now);
+        idle.is_watched = !idle.all.is_empty();
+        if !idle.is_watched {
+            return;
+        }
     }
 }

@@ -1,20 +1,19 @@
 //! A response body that returns its connection to the pool once it has been read to the end.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use tokio_util::task::TaskTracker;
 
 use tollbook_base::clock::{Clock, Moment};
 
 use super::Lease;
 use super::filter::{BodyFilter, FilteredBody};
-use crate::{ResponseReadError, within};
+use crate::ResponseReadError;
 
 /// The most memory that is preallocated for a body.
 const FIRST_BYTES_MAX: u64 = 64 << 10;
@@ -42,19 +41,21 @@ pub struct ReplyBody {
 
 #[derive(Debug)]
 enum BodySource {
-    Connection { incoming: Incoming, lease: Option<Lease>, server_limit: Option<Duration> },
+    Connection {
+        lease: Lease,
+        server_limit: Option<Duration>,
+    },
+    /// The connection has returned to the pool.
+    Ended,
+    /// The connection has failed, and is closed.
+    Broken,
     Filtered(Box<FilteredBody>),
     Stdio(Box<dyn Messages>),
 }
 
 impl ReplyBody {
-    pub(super) fn new(
-        incoming: Incoming,
-        lease: Lease,
-        server_limit: Option<Duration>,
-        clock: Clock,
-    ) -> Self {
-        let source = BodySource::Connection { incoming, lease: Some(lease), server_limit };
+    pub(super) fn new(lease: Lease, server_limit: Option<Duration>, clock: Clock) -> Self {
+        let source = BodySource::Connection { lease, server_limit };
         let mut body = Self { source, clock };
         body.finish_at_end();
         body
@@ -109,7 +110,7 @@ impl ReplyBody {
             }
             Ok(whole.freeze())
         };
-        within(clock, deadline, read).await.unwrap_or(Err(ResponseReadError::TimedOut))
+        clock.within(deadline, read).await.unwrap_or(Err(ResponseReadError::TimedOut))
     }
 
     /// Briefly drains the rest of the body in the background, so that its connection can be reused.
@@ -117,7 +118,7 @@ impl ReplyBody {
         if let BodySource::Filtered(filtered) = self.source {
             return filtered.inner.read_on(tasks);
         }
-        let BodySource::Connection { lease: Some(_), .. } = &self.source else {
+        let BodySource::Connection { .. } = &self.source else {
             return;
         };
         let clock = self.clock;
@@ -133,17 +134,18 @@ impl ReplyBody {
                 }
             };
             // If the body has not ended by then, dropping it closes the connection.
-            let ended = within(clock, clock.moment().after(BODY_DRAINED_WITHIN), rest).await;
+            let ended = clock.within(clock.moment().after(BODY_DRAINED_WITHIN), rest).await;
             ended.unwrap_or_default();
         });
     }
 
     fn finish_at_end(&mut self) {
-        if let BodySource::Connection { incoming, lease, server_limit } = &mut self.source
-            && incoming.is_end_stream()
-            && let Some(lease) = lease.take()
+        if let BodySource::Connection { lease, .. } = &self.source
+            && lease.connection.decoder.is_done()
+            && let BodySource::Connection { lease, server_limit } =
+                std::mem::replace(&mut self.source, BodySource::Ended)
         {
-            lease.finish(*server_limit);
+            lease.finish(server_limit);
         }
     }
 }
@@ -156,51 +158,38 @@ impl Body for ReplyBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, ResponseReadError>>> {
-        let (incoming, lease, server_limit) = match &mut self.source {
-            BodySource::Filtered(filtered) => {
-                let next = filtered.poll_next(cx);
-                return next.map(|next| next.map(|data| data.map(Frame::data)).transpose());
-            }
-            BodySource::Stdio(messages) => {
-                let next = messages.poll_next(cx);
-                return next.map(|next| next.map(|bytes| Ok(Frame::data(bytes))));
-            }
-            BodySource::Connection { incoming, lease, server_limit } => {
-                (incoming, lease, *server_limit)
-            }
-        };
-        match Pin::new(incoming).poll_frame(cx) {
-            Poll::Pending => Poll::Pending,
-            Poll::Ready(None) => {
-                if let Some(lease) = lease.take() {
-                    lease.finish(server_limit);
+        let next = match &mut self.source {
+            BodySource::Connection { lease, .. } => {
+                let next = ready!(lease.connection.poll_data(cx));
+                match next {
+                    Ok(_) => self.finish_at_end(),
+                    Err(_) => self.source = BodySource::Broken,
                 }
-                Poll::Ready(None)
+                next
             }
-            Poll::Ready(Some(Ok(frame))) => {
-                self.finish_at_end();
-                Poll::Ready(Some(Ok(frame)))
-            }
-            Poll::Ready(Some(Err(error))) => {
-                // The connection is unusable. Dropping the lease closes it.
-                *lease = None;
-                Poll::Ready(Some(Err(ResponseReadError::from(error))))
-            }
-        }
+            BodySource::Ended => Ok(None),
+            BodySource::Broken => Err(ResponseReadError::Closed),
+            BodySource::Filtered(filtered) => ready!(filtered.poll_next(cx)),
+            BodySource::Stdio(messages) => Ok(ready!(messages.poll_next(cx))),
+        };
+        Poll::Ready(next.map(|data| data.map(Frame::data)).transpose())
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
-            BodySource::Connection { incoming, .. } => incoming.is_end_stream(),
+            BodySource::Connection { .. } | BodySource::Broken => false,
+            BodySource::Ended => true,
             BodySource::Filtered(filtered) => filtered.is_done(),
             BodySource::Stdio(messages) => messages.is_done(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.source {
-            BodySource::Connection { incoming, .. } => incoming.size_hint(),
-            BodySource::Filtered(_) | BodySource::Stdio(_) => SizeHint::new(),
-        }
+        let left = match &self.source {
+            BodySource::Connection { lease, .. } => lease.connection.decoder.left(),
+            BodySource::Ended => Some(0),
+            BodySource::Broken | BodySource::Filtered(_) | BodySource::Stdio(_) => None,
+        };
+        left.map_or_else(SizeHint::new, SizeHint::with_exact)
     }
 }

@@ -31,7 +31,7 @@ use super::{ProcessOwner, ServerRequestFilter};
 use crate::headers::{JSON, SESSION_ID};
 use crate::mask::SecretMask;
 use crate::secret::SentCredentials;
-use crate::{NotSent, ReplyBody, ResponseReadError, pool, within};
+use crate::{NotSent, ReplyBody, ResponseReadError, pool};
 
 /// How long a process gets to exit after its stdin is closed, before it is sent `SIGTERM`.
 const ENDS_WITHIN: Duration = Duration::from_secs(1);
@@ -402,7 +402,7 @@ impl SentMessage {
             return Ok(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock));
         };
         let silent = self.clock.moment().after(EVENTS_BEGIN_AFTER);
-        let first = within(self.clock, silent.min(deadline), awaited.messages.recv()).await;
+        let first = self.clock.within(silent.min(deadline), awaited.messages.recv()).await;
         let session = awaited.child.session.clone();
         let mut response = match first {
             Err(_late) if silent < deadline => {

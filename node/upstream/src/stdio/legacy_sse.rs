@@ -16,7 +16,7 @@ use tollbook_mcp::sse::{Event, Splitter};
 use super::child::Child;
 use crate::headers::{JSON, add_fixed, is_event_stream};
 use crate::secret::{FixedHeader, SecretValue, Secrets};
-use crate::{NotSent, Outgoing, Pool, ReplyBody, Target, within};
+use crate::{NotSent, Outgoing, Pool, ReplyBody, Target};
 
 /// An HTTP+SSE server's address, and the headers that are sent with each request.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl Events {
             splitter: Splitter::new(event_bytes),
             ready: Vec::new().into_iter(),
         };
-        let named = within(clock, by, stream.next()).await;
+        let named = clock.within(by, stream.next()).await;
         let named = named.map_err(|_late| NotSent::NoStream)?;
         let named = named.filter(|(_, name)| name.as_deref() == Some(b"endpoint"));
         let path = named.and_then(|(path, _)| String::from_utf8(path).ok());

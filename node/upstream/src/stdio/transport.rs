@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use tollbook_base::clock::{Clock, Moment};
 
-use crate::{NotSent, Outgoing, Pool, Target, within};
+use crate::{NotSent, Outgoing, Pool, Target};
 
 /// The most lines that are queued for a server's stdin.
 const LINES_MAX: usize = 64;
@@ -82,7 +82,7 @@ impl InputChannel {
             lines.send(line).await.ok()?;
             (&mut begun).await.ok()
         };
-        match within(clock, by, queued).await {
+        match clock.within(by, queued).await {
             Ok(Some(())) => Ok(()),
             Ok(None) if end.is_cancelled() => Err(NotSent::HandedBack { connections: 1 }),
             Ok(None) => Err(NotSent::DeadlinePassed),

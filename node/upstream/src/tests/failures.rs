@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::*;
 use crate::ConnectFailure;
-use crate::send_guard::{GuardedSocket, SendGuard, Shut};
+use crate::send_guard::GuardedSocket;
 
 #[tokio::test]
 async fn a_passed_deadline_sends_nothing_and_opens_nothing() {
@@ -103,7 +103,7 @@ async fn not_sent_is_never_reported_if_a_byte_arrived() {
         match bench.send(&target).await {
             Ok(sent) => {
                 let result = sent.response(soon(LONG)).await;
-                assert!(matches!(result, Err(ResponseReadError::Closed(_))), "{result:?}");
+                assert!(matches!(result, Err(ResponseReadError::Closed)), "{result:?}");
                 while seen.bytes() == 0 {
                     drained.recv().await.expect("a connection ends");
                 }
@@ -156,7 +156,7 @@ async fn a_request_that_began_is_never_sent_again() {
             .await;
         let result = bench.exchange(&target).await;
         assert!(
-            matches!(result, Err(ResponseReadError::Closed(_) | ResponseReadError::Connection(_))),
+            matches!(result, Err(ResponseReadError::Closed | ResponseReadError::Connection(_))),
             "{point:?}: {result:?}"
         );
         assert_eq!(seen.requests(), 1, "{point:?}");
@@ -276,54 +276,60 @@ async fn a_reply_over_its_limit_is_refused_declared_or_not() {
     }
 }
 
-async fn shut(gateway: &SendGuard) -> Shut {
-    std::future::poll_fn(|cx| gateway.poll_shut(cx)).await
-}
-
-/// A driver that runs late, after the pool's last deadline check, must write nothing.
+/// A task that runs late, after the pool's last deadline check, must write nothing.
 #[tokio::test]
 async fn the_send_guard_blocks_the_first_byte_after_the_deadline() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let near = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connected");
     let (mut far, _peer) = listener.accept().await.expect("accepted");
-    let gateway = SendGuard::new(Clock::default());
-    let mut gated = GuardedSocket::new(near, Arc::clone(&gateway), false);
+    let mut guarded = GuardedSocket::new(near, Clock::default(), false);
 
-    gateway.arm(soon(LONG));
-    gated.write_all(b"first").await.expect("before the deadline");
-    assert_eq!(shut(&gateway).await, Shut::Sent);
-    gateway.disarm();
+    guarded.arm(soon(LONG));
+    guarded.write_all(b"first").await.expect("before the deadline");
+    assert!(guarded.has_sent());
 
-    let admit = soon(Duration::from_millis(1));
-    gateway.arm(admit);
-    while Clock::default().moment() < admit {
-        std::hint::spin_loop();
-    }
-    let error = gated.write_all(b"late").await.expect_err("after the deadline");
+    guarded.arm(soon(Duration::ZERO));
+    let error = guarded.write_all(b"late").await.expect_err("after the deadline");
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
-    assert_eq!(shut(&gateway).await, Shut::Unsent);
-    gated.write_all(b"later").await.expect_err("for good");
-    gated.shutdown().await.expect("closing is no byte");
+    assert!(!guarded.has_sent());
+    guarded.arm(soon(LONG));
+    guarded.write_all(b"later").await.expect_err("for good");
+    guarded.shutdown().await.expect("closing is no byte");
 
     let mut received = Vec::new();
     far.read_to_end(&mut received).await.expect("read to the end");
     assert_eq!(received, b"first");
 }
 
+/// The request is larger than the sockets' buffers, so it is still being written.
 #[tokio::test]
-async fn a_shut_send_guard_stays_shut() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let near = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connected");
-    let (mut far, _peer) = listener.accept().await.expect("accepted");
-    let gateway = SendGuard::new(Clock::default());
-    let mut gated = GuardedSocket::new(near, Arc::clone(&gateway), false);
-    gateway.arm(soon(LONG));
-    assert_eq!(shut(&gateway).await, Shut::Unsent);
-    gated.write_all(b"no").await.expect_err("shut before the first byte");
-    gateway.disarm();
-    gated.write_all(b"no").await.expect_err("disarming does not open it");
-    drop(gated);
-    let mut received = Vec::new();
-    far.read_to_end(&mut received).await.expect("read to the end");
-    assert_eq!(received, b"");
+async fn a_response_before_the_end_of_the_request_is_read_and_its_connection_is_not_reused() {
+    let bench = Bench::new();
+    let (target, seen) = bench
+        .server(|_, mut stream, _| async move {
+            stream.read_exact(&mut [0; 10]).await.expect("ten bytes");
+            let refusal = b"HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n";
+            stream.write_all(refusal).await.expect("written");
+            std::future::pending::<()>().await;
+        })
+        .await;
+    for connections in 1..3 {
+        let sent = bench.pool.send(&target, post(&"x".repeat(32 << 20)), soon(LONG)).await;
+        let response = sent.expect("sent").response(soon(LONG)).await.expect("a response");
+        assert_eq!((response.status().as_u16(), seen.connections()), (413, connections));
+    }
+}
+
+#[tokio::test]
+async fn endless_interim_responses_time_out() {
+    let bench = Bench::new();
+    let (target, _seen) = bench
+        .server(|_, mut stream, seen| async move {
+            read_request(&mut stream, &seen).await.expect("a request");
+            let interim = "HTTP/1.1 102 Processing\r\n\r\n".repeat(100);
+            while stream.write_all(interim.as_bytes()).await.is_ok() {}
+        })
+        .await;
+    let result = bench.send(&target).await.expect("sent").response(soon(SHORT)).await;
+    assert!(matches!(result, Err(ResponseReadError::TimedOut)), "{result:?}");
 }

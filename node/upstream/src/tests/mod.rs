@@ -3,6 +3,7 @@
 
 mod connect_rules;
 mod failures;
+mod framing;
 mod reuse;
 mod stress;
 mod tls;
@@ -64,7 +65,7 @@ impl Seen {
     }
 }
 
-/// A pool, and the tasks of its drivers and of the servers.
+/// A pool, and its tasks and those of the servers.
 struct Bench {
     pool: Pool,
     tasks: TaskTracker,

@@ -267,7 +267,7 @@ async fn a_closed_pool_finishes_in_flight_requests_and_ends_its_tasks() {
     let reply = busy.response(soon(LONG)).await.expect("a reply");
     assert_eq!(reply.into_body().whole(2, soon(LONG)).await.expect("whole"), "ok");
     tasks.close();
-    tokio::time::timeout(LONG, tasks.wait()).await.expect("all drivers end");
+    tokio::time::timeout(LONG, tasks.wait()).await.expect("all tasks end");
 }
 
 #[tokio::test]

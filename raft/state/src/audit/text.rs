@@ -3,16 +3,22 @@
 use alloc::string::String;
 
 use crate::command::{CallId, GrantId, JoinTokenId, ServerId, SignInId, id_text};
-use tollbook_audit::{hex, push_hex};
+use tollbook_audit::hex;
 
 /// A UUID in its hyphenated form.
 pub(crate) fn uuid(bytes: &[u8; 16]) -> String {
-    let mut text = String::with_capacity(36);
-    push_hex(&mut text, bytes);
-    for at in [20, 16, 12, 8] {
-        text.insert(at, '-');
+    let mut text = [b'-'; 36];
+    let places = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+    for (byte, at) in bytes.iter().zip(places) {
+        if let Some(pair) = text.get_mut(at..).and_then(<[u8]>::first_chunk_mut) {
+            *pair = [hex_digit(byte >> 4), hex_digit(byte & 0xf)];
+        }
     }
-    text
+    str::from_utf8(&text).unwrap_or_default().into()
+}
+
+fn hex_digit(value: u8) -> u8 {
+    b"0123456789abcdef".get(usize::from(value)).copied().unwrap_or_default()
 }
 
 /// A grant's public ID.

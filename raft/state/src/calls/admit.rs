@@ -6,7 +6,6 @@
 mod controls;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -294,11 +293,10 @@ impl State {
             return Err(Rejection::Empty);
         }
         too_large("elements", intent.elements.len(), limits::ELEMENTS)?;
-        let mut calls = BTreeSet::new();
-        for element in &intent.elements {
+        for (at, element) in intent.elements.iter().enumerate() {
             let used =
                 self.open.contains_key(&element.call) || self.settled.contains_key(&element.call);
-            if used || !calls.insert(element.call) {
+            if used || intent.elements.iter().take(at).any(|earlier| earlier.call == element.call) {
                 return Err(Rejection::DuplicateCall);
             }
             too_large("commitments", element.commitments.len(), limits::COMMITMENTS)?;

@@ -1,7 +1,9 @@
 //! Batch deduplication, and the rejection of invalid batches.
 
 use crate::world::{World, allow, charge, intent};
-use tollbook_state::codec::{CodecError, encode_batch, encode_batch_of, encode_command};
+use tollbook_state::codec::{
+    CodecError, command_bytes, decode_batch, encode_batch, encode_batch_of,
+};
 use tollbook_state::command::{Batch, BatchId, Command};
 use tollbook_state::{CommandResult, Rejection, limits};
 
@@ -58,11 +60,13 @@ fn boots_of_a_node_are_remembered_up_to_a_bound_the_oldest_forgotten_first() {
 }
 
 #[test]
-fn commands_encoded_one_by_one_make_the_same_batch() {
-    let place = BatchId { node: 1, boot: u64::MAX, sequence: 300 };
+fn a_batch_fits_the_room_that_the_sizes_of_its_commands_give() {
+    let place = BatchId { node: u32::MAX, boot: u64::MAX, sequence: u64::MAX };
     let commands: Vec<Command> = (0..200).map(|_| Command::Seal).collect();
-    let encoded: Vec<Vec<u8>> = commands.iter().map(encode_command).collect();
-    assert_eq!(encode_batch_of(place, &encoded), encode_batch(&Batch { place, commands }));
+    let bytes = commands.iter().map(command_bytes).sum();
+    let encoded = encode_batch_of(place, &commands, bytes);
+    assert!(encoded.len() > bytes && encoded.capacity() <= bytes + 40, "it never grew");
+    assert_eq!(decode_batch(&encoded), Ok(Batch { place, commands }));
 }
 
 #[test]

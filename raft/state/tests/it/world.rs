@@ -138,7 +138,7 @@ impl World {
         self.log_index += 1;
         let meta = EntryMeta { term: self.term, log_index, node: self.node, stamp };
         let before = self.state.now();
-        let effects = self.state.apply(meta, payload);
+        let effects = self.state.apply(meta, payload.clone());
         assert_eq!(self.twin.apply(meta, payload), effects);
         assert!(effects.t > before, "the log's time moves on");
         self.store(&effects);

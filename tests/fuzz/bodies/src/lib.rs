@@ -14,6 +14,7 @@ mod outcome;
 mod peer;
 mod policy;
 mod regex;
+mod response;
 mod rng;
 mod s3_listing;
 mod scim_filter;
@@ -46,6 +47,7 @@ pub use self::outcome::Outcome;
 pub use self::peer::peer;
 pub use self::policy::policy;
 pub use self::regex::regex;
+pub use self::response::response;
 pub use self::rng::SeededRng;
 pub use self::s3_listing::s3_listing;
 pub use self::scim_filter::scim_filter;
@@ -60,7 +62,7 @@ pub use self::tree::{EncodingStyle, Tree};
 pub type Body = fn(&[u8]);
 
 /// The targets by their names.
-pub const TARGETS: [(&str, Body); 15] = [
+pub const TARGETS: [(&str, Body); 16] = [
     ("advisories", advisories),
     ("audit_log", audit_log),
     ("call", call),
@@ -70,6 +72,7 @@ pub const TARGETS: [(&str, Body); 15] = [
     ("peer", peer),
     ("policy", policy),
     ("regex", regex),
+    ("response", response),
     ("s3_listing", s3_listing),
     ("scim_filter", scim_filter),
     ("server", server),

@@ -1,14 +1,13 @@
 //! Records a call's outcome, and what the server issued to the grant. Both are committed on a
 //! quorum before the client receives them.
 
+use tollbook_base::timeout::timeout;
 use tollbook_raft::Replica;
-use tollbook_state::TASK_CAUSE;
-use tollbook_state::command::CLIENT_VIEWS;
 use tollbook_state::command::{
-    CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, PolicyDigest, Status,
-    TaskOrigin, ToolCommand,
+    CLIENT_VIEWS, CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, PolicyDigest,
+    Status, TaskOrigin, ToolCommand,
 };
-use tollbook_state::{CommandResult, State};
+use tollbook_state::{CommandResult, State, TASK_CAUSE};
 
 use super::{Admitted, CallOutcome, Ledger};
 use crate::answer::refusal::Refusal;
@@ -72,10 +71,8 @@ impl Ledger {
         self.remember_handed(grant, &ended.handed.handles).await?;
         if let Some(response) = inspector.and_then(Inspector::take_trusted) {
             let keys = self.committers.value_keys();
-            let learned = tokio::time::timeout(
-                self.deadlines.get().outcome,
-                keys.learn(grant.id, call, *response),
-            );
+            let learned =
+                timeout(self.deadlines.get().outcome, keys.learn(grant.id, call, *response));
             drop(Box::pin(learned).await);
         }
         if let Some(why) = ended.evidence.payload.as_ref().and_then(why_missing) {
@@ -91,8 +88,8 @@ impl Ledger {
         };
         let (version, fields) =
             (self.replica.read(State::version), fields(ended, notes, inspector));
-        let commit = self.replica.commit(&Command::outcome(version, outcome, fields));
-        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
+        let commit = self.replica.commit_owned(Command::outcome(version, outcome, fields));
+        match timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { first, .. })) => Ok(first),
             Ok(Ok(other)) => {
                 tracing::warn!(result = %other, "an outcome was not recorded");
@@ -160,7 +157,7 @@ impl Ledger {
 
     pub(super) async fn put(&self, command: &Command) -> Result<(), Refusal> {
         let commit = self.replica.commit(command);
-        match tokio::time::timeout(self.deadlines.get().outcome, commit).await {
+        match timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Put { .. })) => Ok(()),
             Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::Unsettled),
         }

@@ -4,6 +4,7 @@ use std::io::{IsTerminal as _, Write as _, stderr};
 
 use tollbook_load::compare::Comparison;
 use tollbook_load::report::{EndpointResults, LoadReport, LoadSummary};
+use tollbook_load::steps::StepSummary;
 use tollbook_load::{LoadProgress, show};
 
 use crate::commands::{Failure, Output, note, out};
@@ -112,7 +113,24 @@ fn print_one(measured: &EndpointResults) -> Result<(), Failure> {
     let rows: Vec<Vec<String>> = rows.chain([row("all".to_owned(), &measured.total)]).collect();
     let heads =
         ["due/s", "calls", "failed", "responses/s", "p50", "p90", "p99", "p99.9", "longest"];
-    out::list(Output::Table, &rows, &heads, Clone::clone)
+    out::list(Output::Table, &rows, &heads, Clone::clone)?;
+    print_steps(&measured.steps)
+}
+
+/// Prints where the gateway spent the time, with a bar for each median.
+fn print_steps(steps: &[StepSummary]) -> Result<(), Failure> {
+    const BAR_MAX: u8 = 30;
+    if steps.is_empty() {
+        return Ok(());
+    }
+    let longest = steps.iter().map(|step| step.p50_ms).fold(0.0, f64::max);
+    let heads: Vec<&str> = show::STEP_HEADS.into_iter().chain([""]).collect();
+    out::line("")?;
+    out::list(Output::Table, steps, &heads, |step| {
+        let reaches = |part: &u8| longest * f64::from(*part) < step.p50_ms * f64::from(BAR_MAX);
+        let bar = "█".repeat((0..BAR_MAX).take_while(reaches).count());
+        show::step_cells(step).into_iter().chain([bar]).collect()
+    })
 }
 
 fn row(rate: String, figures: &LoadSummary) -> Vec<String> {

@@ -1,0 +1,221 @@
+//! One HTTP/1.1 connection to a server. It has no task of its own: the request's task writes to
+//! the socket and reads from it, so it knows at once whether a byte was sent.
+
+use std::fmt;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
+use tokio::io::AsyncWrite as _;
+use tokio::runtime::{self, Handle};
+use tokio_util::io::poll_read_buf;
+
+use tollbook_base::clock::Moment;
+
+use crate::ResponseReadError;
+use crate::http1::ResponseDecoder;
+use crate::send_guard::UpstreamSocket;
+use crate::target::Target;
+
+/// A body up to this size is copied behind its headers, which is cheaper than a vectored write.
+const COPIED_BYTES_MAX: usize = 2 << 10;
+
+/// The least and the most room for one read.
+const READ_BYTES_MIN: usize = 2 << 10;
+const READ_BYTES_MAX: usize = 64 << 10;
+
+/// One request. The pool replaces its `Host`, framing and hop-by-hop headers.
+#[derive(Clone, Debug)]
+pub struct Outgoing {
+    /// `POST`, `GET` or `DELETE`.
+    pub method: Method,
+    pub headers: HeaderMap,
+    /// Sent as it is, with its length.
+    pub body: Bytes,
+}
+
+/// How much of the current request has been written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Written {
+    Part,
+    All,
+    /// The server does not take the rest. It may have responded all the same.
+    Failed,
+}
+
+/// One connection; dropping it closes it.
+pub(super) struct Connection {
+    socket: Box<dyn UpstreamSocket>,
+    /// What is left to write of the request: first `output`, and then `body`.
+    output: BytesMut,
+    body: Bytes,
+    written: Written,
+    is_to_head: bool,
+    input: BytesMut,
+    /// The room for the next read. It follows the responses, so that most arrive in one piece.
+    read_bytes: usize,
+    pub(super) decoder: ResponseDecoder,
+    /// The runtime that watches its socket.
+    pub(super) runtime: runtime::Id,
+    /// The number of consecutive requests from other runtimes.
+    pub(super) foreign_uses: u32,
+}
+
+impl Connection {
+    pub(super) fn new(socket: Box<dyn UpstreamSocket>, head_bytes_max: usize) -> Box<Self> {
+        Box::new(Self {
+            socket,
+            output: BytesMut::new(),
+            body: Bytes::new(),
+            written: Written::All,
+            is_to_head: false,
+            input: BytesMut::new(),
+            read_bytes: READ_BYTES_MIN,
+            decoder: ResponseDecoder::new(head_bytes_max),
+            runtime: Handle::current().id(),
+            foreign_uses: 0,
+        })
+    }
+
+    /// Prepares a request, whose first byte may be sent only before `admit`.
+    pub(super) fn begin(&mut self, target: &Target, request: &Outgoing, admit: Moment) {
+        encode_head(target, request, &mut self.output);
+        if request.body.len() <= COPIED_BYTES_MAX {
+            self.output.extend_from_slice(&request.body);
+        } else {
+            self.body = request.body.clone();
+        }
+        self.written = Written::Part;
+        self.is_to_head = request.method == Method::HEAD;
+        self.socket.guarded().arm(admit);
+    }
+
+    /// Writes until the request's first byte is sent, or none will be. Returns which it is.
+    pub(super) fn poll_first_byte(&mut self, context: &mut Context<'_>) -> Poll<bool> {
+        self.write_on(context);
+        let is_sent = self.socket.guarded().has_sent();
+        if is_sent || self.written != Written::Part { Poll::Ready(is_sent) } else { Poll::Pending }
+    }
+
+    fn write_on(&mut self, context: &mut Context<'_>) {
+        if self.written == Written::Part {
+            self.written = match self.poll_write(context) {
+                Poll::Pending => Written::Part,
+                Poll::Ready(Ok(())) => Written::All,
+                Poll::Ready(Err(_)) => Written::Failed,
+            };
+        }
+    }
+
+    fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.output.is_empty() || !self.body.is_empty() {
+            let socket = Pin::new(&mut self.socket);
+            let taken = ready!(if self.body.is_empty() {
+                socket.poll_write(context, &self.output)
+            } else {
+                let parts = [IoSlice::new(&self.output), IoSlice::new(&self.body)];
+                socket.poll_write_vectored(context, &parts)
+            })?;
+            if taken == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            (&mut self.output).chain(&mut self.body).advance(taken);
+        }
+        self.body = Bytes::new();
+        Pin::new(&mut self.socket).poll_flush(context)
+    }
+
+    /// Reads more input, and returns false at its end. A server may respond before it has read the
+    /// whole request, so the rest of that is written meanwhile.
+    fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<Result<bool, ResponseReadError>> {
+        self.write_on(context);
+        self.input.reserve(self.read_bytes);
+        let room = self.input.capacity() - self.input.len();
+        let read = ready!(poll_read_buf(Pin::new(&mut self.socket), context, &mut self.input))?;
+        if read == room {
+            self.read_bytes = READ_BYTES_MAX.min(self.read_bytes * 2);
+        }
+        Poll::Ready(Ok(read > 0))
+    }
+
+    pub(super) fn poll_head(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Response<()>, ResponseReadError>> {
+        loop {
+            if let Some(head) = self.decoder.head(&mut self.input, self.is_to_head)? {
+                let length = self.decoder.left().and_then(|left| usize::try_from(left).ok());
+                let room = length.unwrap_or(0).saturating_add(READ_BYTES_MIN);
+                self.read_bytes = room.min(READ_BYTES_MAX);
+                return Poll::Ready(Ok(head));
+            }
+            if !ready!(self.poll_input(context))? {
+                return Poll::Ready(Err(ResponseReadError::Closed));
+            }
+        }
+    }
+
+    /// The next bytes of the response's body, or `None` at its end.
+    pub(super) fn poll_data(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Option<Bytes>, ResponseReadError>> {
+        loop {
+            let data = self.decoder.data(&mut self.input)?;
+            if data.is_some() || self.decoder.is_done() {
+                return Poll::Ready(Ok(data));
+            }
+            if !ready!(self.poll_input(context))? && !self.decoder.end_input() {
+                return Poll::Ready(Err(ResponseReadError::Closed));
+            }
+        }
+    }
+
+    /// Whether both the request and the response have ended, and nothing followed the response.
+    pub(super) fn is_reusable(&self) -> bool {
+        self.written == Written::All && self.decoder.is_reusable() && self.input.is_empty()
+    }
+}
+
+impl fmt::Debug for Connection {
+    /// Leaves out the buffers, which hold credentials.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").field("written", &self.written).finish_non_exhaustive()
+    }
+}
+
+/// Writes the request line and the headers. Their types cannot hold a line break.
+fn encode_head(target: &Target, request: &Outgoing, out: &mut BytesMut) {
+    let path = target.path().as_str();
+    let root = if path.starts_with('/') { " " } else { " /" };
+    for part in [request.method.as_str(), root, path, " HTTP/1.1\r\n"] {
+        out.extend_from_slice(part.as_bytes());
+    }
+    encode_header(&HOST, target.host_header(), out);
+    for (name, value) in request.headers.iter().filter(|(name, _)| !is_set_by_the_pool(name)) {
+        encode_header(name, value, out);
+    }
+    if !request.body.is_empty() || matches!(request.method, Method::POST | Method::PUT) {
+        encode_header(&CONTENT_LENGTH, &request.body.len().into(), out);
+    }
+    out.extend_from_slice(b"\r\n");
+}
+
+fn encode_header(name: &HeaderName, value: &HeaderValue, out: &mut BytesMut) {
+    out.extend_from_slice(name.as_str().as_bytes());
+    out.extend_from_slice(b": ");
+    out.extend_from_slice(value.as_bytes());
+    out.extend_from_slice(b"\r\n");
+}
+
+fn is_set_by_the_pool(name: &HeaderName) -> bool {
+    matches!(
+        *name,
+        CONNECTION | CONTENT_LENGTH | EXPECT | HOST | TE | TRAILER | TRANSFER_ENCODING | UPGRADE
+    )
+}
