@@ -112,7 +112,7 @@ pub mod limits {
     /// fit in the state's deduplication window of 64.
     pub const BATCHES_IN_FLIGHT_LIMIT: usize = 4;
     /// How many times a busy node yields to ready tasks before it proposes a batch. An entry costs
-    /// more CPU time than a call. More yields than these did not make batches larger.
+    /// more CPU time than a call. Three times as many yields gave no higher rate.
     pub const BATCH_YIELDS: u32 = 8;
     /// The state's deduplication window, which limits the span of in-flight sequence numbers.
     pub const BATCH_DEDUP_WINDOW: u64 = 64;

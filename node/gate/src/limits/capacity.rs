@@ -28,8 +28,8 @@ const SPARE_TURNS: usize = 64;
 /// Calls that may wait for a turn. Once half of them do, the node is overloaded.
 const QUEUED_MAX: usize = 8192;
 
-/// How many requests of flooding users are rejected at once in a second. A rejection takes a third
-/// of the CPU time of a call, so without a limit a flood would leave no time for calls.
+/// How many requests of flooding users are rejected at once in a second. A rejected request is
+/// read and authenticated too, so without a limit a flood would leave no CPU time for calls.
 const PROMPT_REJECTIONS: u32 = 500;
 /// How long the other rejections wait. Their connections cannot send a request meanwhile.
 const REJECTION_PAUSE: Duration = Duration::from_secs(2);
