@@ -1,5 +1,6 @@
 """Tollbook nodes with default settings, one upstream server, one policy and one grant."""
 
+import secrets
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -54,17 +55,23 @@ class Cluster(Gateway):
         # Commands go to the first node.
         self.command = self.nodes[0].run
         self.loaded = int(workload.at_follower)
-        self.endpoint = self.grant(machine, workload.tls)
+        self.endpoint = self.grant(machine, workload)
 
-    def grant(self, machine: Machine, tls: bool) -> Endpoint:
-        trust = ["--server-ca-file", str(machine.certificate)] if tls else []
-        self.command("server", "add", "bench", "--url", self.upstream.endpoint.url, *trust)
+    def grant(self, machine: Machine, workload: Workload) -> Endpoint:
+        options = ["--server-ca-file", str(machine.certificate)] if workload.tls else []
+        if workload.credential:
+            key = self.home / "key"
+            key.touch(0o600)
+            key.write_text(f"sk_test_{secrets.token_hex(16)}")
+            self.command("credential", "set", "key", "--from", f"file:{key}")
+            options += ["--header", "X-Api-Key: stored:key"]
+        self.command("server", "add", "bench", "--url", self.upstream.endpoint.url, *options)
         self.nodes[0].apply_policy("bench", POLICY)
         grant = self.nodes[self.loaded].create_grant("bench", "bench", "bench")
         url = urlsplit(grant["endpoint"])
         if url.port is None:
             raise BenchmarkError(f"the grant's endpoint `{grant['endpoint']}` has no port")
-        return Endpoint(url.port, url.path, grant["token"], tls)
+        return Endpoint(url.port, url.path, grant["token"], workload.tls)
 
     def term(self) -> int:
         """The Raft term, which rises with every election."""

@@ -55,6 +55,8 @@ class Workload:
     events: bool = False
     delay_seconds: float = 0
     tls: bool = False
+    # Whether Tollbook sends a stored credential, and so searches each response for it. The other gateways send none.
+    credential: bool = False
     nodes: int = 1
     # Whether a follower receives the load in place of the leader.
     at_follower: bool = False
@@ -80,6 +82,7 @@ WORKLOADS = {
     "sse": Workload("response as a server-sent event", events=True),
     "call-64k": Workload("call of 64 KB", call_bytes=64 << 10),
     "result-32k": Workload("result of 32 KB", result_bytes=32 << 10),
+    "credential": Workload("result of 32 KB, with a stored credential", result_bytes=32 << 10, credential=True),
     "slow-server": Workload("server takes 50 ms, 1,000 connections", connections=1000, delay_seconds=0.05),
     "one-client": Workload("one client", connections=1, figures=("p50_us", "cpu_us"), direct=True),
     "rate-2000": Workload("2,000 calls a second", load="fixed", rate=2000, figures=LATENCY, direct=True),

@@ -30,6 +30,9 @@ const NUMBER_BYTES_MAX: usize = 12;
 const LINE_BYTES_MIN: usize = 20;
 /// JSON inside four levels of JSON strings has this many backslashes before a quote.
 const BACKSLASHES_MAX: usize = 32;
+/// Ordinary text is skipped in blocks of this size, for at most this many values.
+const BLOCK_BYTES: usize = 32;
+const PREFIXES_MAX: usize = 8;
 
 type Needle = Zeroizing<Vec<u8>>;
 
@@ -39,6 +42,8 @@ pub struct SecretMask {
     needles: Vec<Needle>,
     /// Whether a match can begin with this byte.
     begins: [bool; 256],
+    /// The first two bytes of each value. `None` if there are too many to compare with each block.
+    prefixes: Option<Vec<[u8; 2]>>,
 }
 
 /// How the beginning of a text compares with a value.
@@ -66,7 +71,9 @@ impl SecretMask {
                 *begins = true;
             }
         }
-        Some(Arc::new(Self { needles, begins }))
+        let prefixes = (needles.len() <= PREFIXES_MAX)
+            .then(|| needles.iter().filter_map(|needle| needle.first_chunk().copied()).collect());
+        Some(Arc::new(Self { needles, begins, prefixes }))
     }
 
     /// Removes the values from a complete message.
@@ -100,6 +107,7 @@ impl SecretMask {
         let may_begin = |byte: &u8| self.begins.get(usize::from(*byte)) == Some(&true);
         let (mut masked, mut copied, mut at) = (None::<Vec<u8>>, 0, 0);
         let end = loop {
+            at += self.ordinary_bytes(text.get(at..).unwrap_or_default());
             let rest = text.get(at..).unwrap_or_default();
             let Some(skipped) = rest.iter().position(may_begin) else {
                 break text.len();
@@ -122,6 +130,23 @@ impl SecretMask {
             masked.extend_from_slice(text.get(copied..end).unwrap_or_default());
         }
         (masked, end)
+    }
+
+    /// The length of a start of `text` in which no value begins.
+    fn ordinary_bytes(&self, text: &[u8]) -> usize {
+        let Some(prefixes) = &self.prefixes else {
+            return 0;
+        };
+        let nexts = text.get(1..).unwrap_or_default();
+        let mut skipped = 0;
+        for (block, nexts) in text.as_chunks().0.iter().zip(nexts.as_chunks().0) {
+            let candidates = candidates_in(block, nexts, prefixes);
+            if candidates != [0; BLOCK_BYTES] {
+                return skipped + candidates.iter().take_while(|it| **it == 0).count();
+            }
+            skipped += BLOCK_BYTES;
+        }
+        skipped
     }
 
     /// Compares only the values that begin with the first byte, as it is or as it is unescaped.
@@ -152,6 +177,25 @@ impl fmt::Debug for SecretMask {
     }
 }
 
+/// Has a 1 wherever a value with one of the prefixes may begin in a block, in any spelling. `nexts`
+/// has the byte after each. There is no branch, so that the compiler compares many bytes at once.
+fn candidates_in(
+    block: &[u8; BLOCK_BYTES],
+    nexts: &[u8; BLOCK_BYTES],
+    prefixes: &[[u8; 2]],
+) -> [u8; BLOCK_BYTES] {
+    let mut candidates = [0; BLOCK_BYTES];
+    for &[first, second] in prefixes {
+        for ((candidate, &byte), &next) in candidates.iter_mut().zip(block).zip(nexts) {
+            let fits_second = (next == second) | (next == b'\\') | (next == b'%') | (next == b'+');
+            let escapes_first = (next == first) | (next == b'\\') | (next == b'u');
+            let is_escape = ((byte == b'\\') & escapes_first) | (byte == b'%');
+            *candidate |= u8::from(((byte == first) & fits_second) | is_escape);
+        }
+    }
+    candidates
+}
+
 /// Whether the name of a header or a field says that it holds a secret.
 pub fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
@@ -180,10 +224,13 @@ fn needles(value: &SecretValue) -> Vec<Needle> {
     all
 }
 
-/// Strips trailing backslashes, which could not be told apart from a following escape.
+/// Strips backslashes from both ends, which could not be told apart from a neighbouring escape, and
+/// white space from the start.
 fn needle(bytes: &[u8]) -> Needle {
+    let first = bytes.iter().position(|byte| *byte != b'\\' && !byte.is_ascii_whitespace());
     let last = bytes.iter().rposition(|byte| *byte != b'\\');
-    Needle::new(bytes.split_at(last.map_or(0, |last| last + 1)).0.to_vec())
+    let kept = first.zip(last).and_then(|(first, last)| bytes.get(first..=last));
+    Needle::new(kept.unwrap_or_default().to_vec())
 }
 
 /// The secrets in a JSON document, such as a service account's file or a set of headers.
@@ -379,6 +426,31 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn skipping_blocks_changes_no_result(
+            value in "[!-~][ -~]{8}Z",
+            spellings in proptest::collection::vec(0..8_u8, 10),
+            before in 0..3 * BLOCK_BYTES,
+            is_last: bool,
+        ) {
+            let spell = |(byte, spelling): (u8, &u8)| match (spelling, char::from(byte)) {
+                (0, _) => format!("%{byte:02X}"),
+                (1, _) => format!("\\u{byte:04x}"),
+                (2, _) => format!("\\\\u{byte:04X}"),
+                (3..6, ' ') => "+".to_owned(),
+                (3..6, letter @ ('"' | '/' | '\'' | '\\')) => format!("\\{letter}"),
+                (_, letter) => letter.to_string(),
+            };
+            let echo: String = value.bytes().zip(&spellings).map(spell).collect();
+            let text = ["é".repeat(before / 2), ".".repeat(before % 2), echo, "é".repeat(40)];
+            let text = text.concat().into_bytes();
+            if let Some(mut mask) = mask(&value).and_then(Arc::into_inner) {
+                let with_skipping = mask.replace(&text, is_last);
+                mask.prefixes = None;
+                prop_assert_eq!(with_skipping, mask.replace(&text, is_last));
+            }
+        }
+
         #[test]
         fn json_stays_json_and_loses_exactly_the_value(
             value in "[a-z]{8}[!-~]{0,12}[A-Z]",
