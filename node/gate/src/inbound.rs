@@ -222,7 +222,7 @@ impl AllowedNames {
 impl Inbound {
     /// Runs the checks that precede authentication.
     pub(crate) fn accept(
-        request: Request<Incoming>,
+        (request, path): (Request<Incoming>, RequestPath),
         source: Option<IpAddr>,
         received: Moment,
         names: &AllowedNames,
@@ -234,12 +234,12 @@ impl Inbound {
             Some(source) => identify(&head, source, names),
             None => (RequestSender::passed(&head.headers), Ok(None)),
         };
-        match check(&head, source.is_some().then_some(names), server_named) {
+        match check((&head, path), source.is_some().then_some(names), server_named) {
             Ok((server, aggregate)) => Ok(Self {
                 method: head.method,
                 server,
                 aggregate,
-                hook: hook_client(head.uri.path()),
+                hook: if let RequestPath::Hook(client) = path { Some(client) } else { None },
                 headers: head.headers,
                 source,
                 received,
@@ -329,7 +329,7 @@ fn identify(
 
 /// Validates a request and resolves its path. `names` is `None` if a peer has checked the host.
 fn check(
-    head: &Parts,
+    (head, path): (&Parts, RequestPath),
     names: Option<&AllowedNames>,
     server_named: impl FnOnce(&str) -> Option<ServerId>,
 ) -> Result<(Option<ServerId>, Option<AggregatePath>), Refusal> {
@@ -337,7 +337,7 @@ fn check(
     if let Some(names) = names {
         check_names(head, names)?;
     }
-    let server = match RequestPath::parse(head.uri.path()) {
+    let server = match path {
         RequestPath::Server(server) => (Some(server), None),
         RequestPath::Aggregate(path) => (None, Some(path)),
         RequestPath::Hook(_) if head.method == Method::POST => (None, None),

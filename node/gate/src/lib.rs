@@ -5,6 +5,7 @@
 
 pub mod aggregate;
 mod answer;
+mod boxed;
 mod call;
 mod client_tokens;
 pub mod commitments;

@@ -42,7 +42,7 @@ use crate::inbound::{AmbiguousLength, Inbound, RequestPath};
 use crate::ingress::Tls;
 use crate::sender::ClientCertificate;
 use crate::tls::{certificate_fault, client_certificate};
-use crate::{request, session_routing};
+use crate::{boxed, request, session_routing};
 
 /// First byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -261,6 +261,7 @@ pub(crate) async fn speak<S>(
         .serve_connection(socket, service);
     tokio::pin!(connection);
     let ended = tokio::select! {
+        biased;
         ended = connection.as_mut() => ended,
         () = gateway.health.stopping.cancelled() => {
             connection.as_mut().graceful_shutdown();
@@ -303,7 +304,7 @@ async fn answer(
         let page = cors::origin(request.headers(), &names);
         let received = gateway.clock.moment();
         let named = |name: &str| gateway.replica.read(|state| Some(state.server_by_name(name)?.id));
-        (page, Inbound::accept(request, source, received, &names, named))
+        (page, Inbound::accept((request, path), source, received, &names, named))
     };
     let mut response = match accepted {
         Ok(inbound) => begin(Arc::clone(gateway), inbound).await,
@@ -378,7 +379,7 @@ async fn begin(gateway: Arc<Gateway>, mut inbound: Inbound) -> Response<AnswerBo
         answer.timing = Some(Arc::new(CallTiming::new(gateway.clock, inbound.received)));
     }
     let of_call = Arc::clone(&gateway);
-    let call = Box::pin(async move {
+    let call = boxed::in_place(|| async move {
         request::handle(&of_call, inbound, answer).await;
         drop(place);
     });

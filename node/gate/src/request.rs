@@ -32,7 +32,7 @@ use crate::read::{self, Received, RejectedMessage};
 use crate::record::ledger::{AdmissionError, Admitted, Reserved};
 use crate::session_routing::{self, pass_on, whose};
 use crate::trace::OpenTrace;
-use crate::{client_tokens, outage_check};
+use crate::{boxed, client_tokens, outage_check};
 
 /// Handles one request. Every exit path sends a response that gives its reason.
 pub(crate) async fn handle(
@@ -141,7 +141,7 @@ async fn respond(
     call.timing = answer.timing.clone().filter(|_| is_evaluated);
     let trace = OpenTrace::begin(gateway, grant, &call);
     // Boxed, because the future of the whole pipeline is large.
-    let reply = Box::pin(carry_out(gateway, grant, call, answer)).await;
+    let reply = boxed::in_place(|| carry_out(gateway, grant, call, answer)).await;
     conclude(gateway, grant, &asker, trace, reply, answer)
 }
 
