@@ -63,7 +63,7 @@ def shown(results: Results, workload: str, gateway: str, figure: str) -> str:
     if not values:
         return (row.cells[gateway].missing or "") if gateway in row.cells else ""
     median = statistics.median(values)
-    spread = f" ±{(max(values) - min(values)) / 2 / median:.0%}" if len(values) > 1 else ""
+    spread = f" ±{(max(values) - min(values)) / 2 / median:.0%}" if len(values) > 1 and median else ""
     return f"{median:,.0f}{spread}"
 
 

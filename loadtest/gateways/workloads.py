@@ -96,6 +96,13 @@ WORKLOADS = {
         at_follower=True,
         figures=("rate", "leader_serial_us", "leader_storage_us", "follower_serial_us"),
     ),
+    "serial-600": Workload(
+        "three nodes, 600 connections to a follower",
+        connections=600,
+        nodes=3,
+        at_follower=True,
+        figures=("rate", "leader_serial_us", "leader_storage_us", "follower_serial_us"),
+    ),
     "capture": Workload("arguments of 414 bytes", call_bytes=ENVELOPE_BYTES + 414, compares_capture=True),
     "monitoring": Workload("with metrics, traces and an export", compares_monitoring=True, figures=("rate", "cpu_us")),
     "one-endpoint": Workload("39 servers behind one URL", compares_endpoints=True, figures=("rate", "cpu_us")),
