@@ -194,10 +194,10 @@ def check_total_loss(site: Site, grant: Any, ended: list[float]) -> str:
     keys: list[Argument] = ["--trust", site.trust, "--recovery-key", site.key]
     restored = site.archive("restore", "--dir", node.dir, "--grants", "keep", *keys, *listeners)
     require(restored["credentials"] == 1, "the credential is restored", restored)
-    missing = [(change["action"], change["name"]) for change in restored["missing_changes"]]
-    require(("policy_put", "later") in missing, f"the restore lists what its state lacks: {missing}")
     node.configure(site.minio.settings())
     node.serve(site.stack)
+    policies = [policy["name"] for policy in node.json("policy", "list")]
+    require("later" in policies, "a policy that is newer than the state is restored", policies)
     require(b"LOCKED" in refund(node, grant, "ch_105"), "the restored cluster starts locked")
     node.run("lock", "remove", node.json("lock", "list")[0]["id"])
     require(b"succeeded" in refund(node, grant, "ch_105"), "the old token works once the lock is removed")

@@ -28,8 +28,8 @@ const EDGES: [(&str, &str); 34] = [
     ),
     (
         "daemon",
-        "admin archive audit base control export gate identity oauth raft scim state storage \
-         upstream",
+        "admin archive audit base control evidence export gate identity oauth policy raft scim \
+         state storage upstream",
     ),
     ("evidence", "archive audit mcp policy report state"),
     ("export", "archive audit base state upstream"),

@@ -10,7 +10,9 @@ use zeroize::Zeroizing;
 use tollbook_archive::{Archive, ArchiveError, FolderStore, ObjectStore};
 use tollbook_base::clock::Clock;
 use tollbook_evidence::calls::evicted::EvictedLog;
-use tollbook_export::bucket::{BucketAccess, BucketStore};
+use tollbook_export::bucket::{
+    BucketAccess, BucketProxy, BucketStore, CredentialSource, SecretReader,
+};
 use tollbook_upstream::secret::{Reference, Secrets};
 use tollbook_upstream::with_causes;
 
@@ -26,12 +28,17 @@ pub struct ArchiveStores {
 }
 
 impl ArchiveStores {
-    /// `None` if `archive.url` is not set. Nothing that is named may be in `data`, a node's data
-    /// directory. Blocks.
-    pub fn open(
+    /// For a command without a node. It retries for minutes, and says why to `tell`. `None` if
+    /// `archive.url` is not set. Blocks.
+    pub fn for_command(config: &Config, tell: fn(&str)) -> Result<Option<Self>, ArchiveError> {
+        Self::open(config, None, (Clock::default(), Some(tell)))
+    }
+
+    /// Nothing that is named may be in `data`, a node's data directory.
+    fn open(
         config: &Config,
         data: Option<&Path>,
-        clock: Clock,
+        (clock, on_long_retry): (Clock, Option<fn(&str)>),
     ) -> Result<Option<Self>, ArchiveError> {
         let settings = &config.archive;
         let Some(url) = &settings.url else {
@@ -40,7 +47,10 @@ impl ArchiveStores {
         let open = |url: &str| -> Result<Arc<dyn ObjectStore>, ArchiveError> {
             match ArchiveSettings::folder(url) {
                 Some(folder) => Ok(Arc::new(open_folder(&folder, data)?)),
-                None => Ok(Arc::new(BucketStore::new(url, access(config, data, clock)?)?)),
+                None => {
+                    let access = BucketAccess { on_long_retry, ..access(config, data, clock)? };
+                    Ok(Arc::new(BucketStore::new(url, access)?))
+                }
             }
         };
         let own_folder = ArchiveSettings::folder(url).map(|_| url);
@@ -66,24 +76,40 @@ fn access(
     data: Option<&Path>,
     clock: Clock,
 ) -> Result<BucketAccess, ArchiveError> {
-    let reference = config.archive.credentials.as_deref().unwrap_or_default();
-    let reference = Reference::parse(reference);
-    let unset = |_| ArchiveError::Store("a bucket needs `archive.credentials`".to_owned());
-    let reference = reference.map_err(unset)?;
+    let settings = &config.archive;
     let secrets = Secrets::new(clock, data.unwrap_or_else(|| Path::new("/dev/null")));
-    let credentials = move || match secrets.value(&reference) {
-        Ok(value) => Ok(Zeroizing::new(value.as_bytes().to_vec())),
-        Err(error) => Err(format!("`archive.credentials`: {}", with_causes(&error))),
+    let reader = |setting: &'static str, reference: Option<&str>| -> Option<SecretReader> {
+        let (reference, secrets) = (Reference::parse(reference?).ok()?, secrets.clone());
+        Some(Arc::new(move || match secrets.value(&reference) {
+            Ok(value) => Ok(Zeroizing::new(value.as_bytes().to_vec())),
+            Err(error) => Err(format!("`{setting}`: {}", with_causes(&error))),
+        }))
     };
+    let key = reader("archive.credentials", settings.credentials.as_deref());
+    let role = settings.assumed_role().map(CredentialSource::Role);
+    let credentials = role.or_else(|| key.map(CredentialSource::AccessKey)).ok_or_else(|| {
+        ArchiveError::Store("a bucket needs `archive.credentials` or `archive.role`".to_owned())
+    })?;
+    let proxy = settings.proxy.as_ref().map(|address| BucketProxy {
+        host: address.host().to_owned(),
+        port: address.port(),
+        credentials: reader("archive.proxy_credentials", settings.proxy_credentials.as_deref()),
+    });
+    let implied = || settings.kms_key.as_ref().map(|_| "aws:kms".to_owned());
     let cas = config.upstream.ca_file.as_ref().map(|file| {
         let cas = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
         cas.map_err(|error| ArchiveError::Store(format!("cannot read `upstream.ca_file`: {error}")))
     });
     Ok(BucketAccess {
-        region: config.archive.region.clone(),
-        credentials: Arc::new(credentials),
+        region: settings.region.clone(),
+        credentials,
+        is_virtual_hosted: settings.virtual_hosted,
+        encryption: settings.encryption.clone().or_else(implied),
+        kms_key: settings.kms_key.clone(),
+        proxy,
         extra_cas: cas.transpose()?.unwrap_or_default(),
         clock,
+        on_long_retry: None,
     })
 }
 
@@ -105,7 +131,7 @@ impl ArchiveHandle {
             return Ok(stores.as_ref());
         }
         let Identity { config, dir, clock, .. } = &*self.identity;
-        let stores = ArchiveStores::open(config, Some(dir.root()), *clock)?;
+        let stores = ArchiveStores::open(config, Some(dir.root()), (*clock, None))?;
         Ok(self.stores.get_or_init(|| stores).as_ref())
     }
 

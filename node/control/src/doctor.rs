@@ -79,6 +79,8 @@ pub async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<
     let (local, servers, log_key) =
         tokio::join!(local, servers::check(&probe.gateway), check_log_key(probe));
     found.extend(log_key);
+    let role = probe.identity.config.archive.assumed_role();
+    found.extend(probe.cluster.read(|state| servers::check_role(state, role)));
     let failed = "the checks of files and disk failed; see the process log";
     let local = local.unwrap_or_else(|_panicked| vec![Diagnosis::error("node", failed)]);
     for one in local.into_iter().chain(servers) {

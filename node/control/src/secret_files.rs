@@ -3,6 +3,7 @@
 use std::path::{self, PathBuf};
 use std::sync::Arc;
 
+use tollbook_export::bucket::AwsRole;
 use tollbook_raft::Replica;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{FixedHeader, Reference, credentials_directory};
@@ -27,6 +28,7 @@ impl SecretFiles for NamedSecretFiles {
         let client_secret = rules.as_deref().and_then(sso_client_secret);
         let references = [
             config.archive.credentials,
+            config.archive.proxy_credentials,
             config.seal.key,
             config.upstream.proxy_credentials,
             client_secret,
@@ -37,6 +39,7 @@ impl SecretFiles for NamedSecretFiles {
             paths.extend(header.value().references().filter_map(Reference::path));
         }
         paths.extend(credentials_directory());
+        paths.extend(AwsRole::token_files().filter(|_| config.archive.role.is_some()));
         // The supervisor has another working directory.
         paths.iter().flat_map(path::absolute).collect()
     }

@@ -2,4 +2,5 @@
 
 pub mod backup;
 pub mod local_store;
+pub mod replay;
 pub mod restore;

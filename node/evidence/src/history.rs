@@ -7,7 +7,6 @@
 
 mod access;
 mod change;
-mod later;
 mod locks;
 mod sso;
 mod texts;
@@ -25,7 +24,6 @@ use tollbook_policy::json::ProfileLimits;
 
 pub use self::access::{AccessLock, AccessRow, AccessTable, CallableTools};
 pub use self::change::{ChangeFilter, ChangedField, FilteredUsers, RecordedChange};
-pub use self::later::changes_since;
 pub(crate) use self::locks::{LockSubject, PlacedLocks};
 use self::sso::SsoDecisions;
 use self::texts::RecordedTexts;

@@ -1,87 +1,79 @@
-//! An S3 bucket as the archive's store. `rusty-s3` signs the requests.
+//! An S3 bucket as the archive's store.
 //!
 //! The client blocks, so that neither TLS nor a slow bucket uses a thread that serves calls. No
 //! object is near S3's limit for one request, so there are no multipart uploads to clean up.
 
+mod client;
+mod credentials;
 mod listing;
+mod refusal;
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use md5::{Digest as _, Md5};
 use rustls_pki_types::CertificateDer;
-use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use url::Url;
-use zeroize::Zeroizing;
 
 use tollbook_archive::{
     ArchiveError, ObjectContent, ObjectFault, ObjectStore, ObjectVersion, StoreUse,
 };
 use tollbook_base::clock::Clock;
 
+use self::client::{BucketClient, BucketRequest};
+pub use self::credentials::{AwsRole, CredentialSource, SecretReader};
 use self::listing::{BucketListing, text_of};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest time that the bucket may take to respond, or to send or accept more bytes.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout of a whole request, and the validity of its signature.
-const REQUEST_TIMEOUT: Duration = Duration::from_mins(10);
-/// The pauses before the retries of a request that failed temporarily.
-const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
-/// A page of 1,000 versions with the longest keys is smaller.
-const XML_BYTES_MAX: u64 = 4 << 20;
 /// The most entries of one listing.
 const LISTED_MAX: usize = 2_000_000;
-
-/// Returns the present `ACCESS_KEY_ID:SECRET_ACCESS_KEY`, or why it cannot be read.
-pub type BucketCredentials = Arc<dyn Fn() -> Result<Zeroizing<Vec<u8>>, String> + Send + Sync>;
+const LOCK_MODE: &str = "x-amz-object-lock-mode";
+const LOCKED_UNTIL: &str = "x-amz-object-lock-retain-until-date";
+/// The store's clock may be this far behind, so it may still enforce a lock that has ended.
+const CLOCK_SKEW_MAX: Duration = Duration::from_mins(15);
 
 /// What all buckets of a node share.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct BucketAccess {
     pub region: String,
-    pub credentials: BucketCredentials,
+    pub credentials: CredentialSource,
+    /// Whether the bucket's name is sent in the host name, and not in the path.
+    pub is_virtual_hosted: bool,
+    /// The values of `x-amz-server-side-encryption` and of its KMS key's header.
+    pub encryption: Option<String>,
+    pub kms_key: Option<String>,
+    pub proxy: Option<BucketProxy>,
     /// CAs to trust in addition to the system's.
     pub extra_cas: Vec<CertificateDer<'static>>,
     pub clock: Clock,
+    /// If set, a request is retried for minutes, and this is told why. A node sets none, because it
+    /// reports the failure and begins its upload again.
+    pub on_long_retry: Option<fn(&str)>,
 }
 
-impl fmt::Debug for BucketAccess {
+/// An HTTP proxy that is asked with `CONNECT`.
+#[derive(Clone)]
+pub struct BucketProxy {
+    pub host: String,
+    pub port: u16,
+    /// Reads `NAME:PASSWORD`.
+    pub credentials: Option<SecretReader>,
+}
+
+impl fmt::Debug for BucketProxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BucketAccess({})", self.region)
+        write!(f, "BucketProxy({}:{})", self.host, self.port)
     }
 }
 
 /// The objects under one prefix of a bucket.
 #[derive(Debug)]
 pub struct BucketStore {
-    agent: ureq::Agent,
-    bucket: Bucket,
+    client: BucketClient,
     /// Empty, or ends with `/`.
     prefix: String,
     access: BucketAccess,
-}
-
-#[derive(Default)]
-struct BucketRequest<'a> {
-    method: Method,
-    /// Empty for the bucket itself.
-    key: String,
-    query: Vec<(&'static str, String)>,
-    headers: Vec<(&'static str, String)>,
-    body: &'a [u8],
-    /// The limit on the response, if it is an object.
-    bytes_max: Option<u64>,
-}
-
-struct BucketResponse {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Vec<u8>,
 }
 
 /// Splits `https://HOST/BUCKET[/PREFIX]` into the endpoint, the bucket's name and the prefix.
@@ -110,144 +102,7 @@ impl BucketStore {
     pub fn new(url: &str, access: BucketAccess) -> Result<Self, ArchiveError> {
         let invalid = || ArchiveError::Store("the bucket's URL is not valid".to_owned());
         let (endpoint, name, prefix) = split_bucket_url(url).ok_or_else(invalid)?;
-        let mut cas = access.extra_cas.clone();
-        if endpoint.scheme() == "https" {
-            cas.extend(rustls_native_certs::load_native_certs().certs);
-        }
-        let cas = cas.iter().map(|ca| Certificate::from_der(ca).to_owned());
-        let tls = TlsConfig::builder()
-            .root_certs(RootCerts::Specific(Arc::new(cas.collect())))
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let config = ureq::Agent::config_builder()
-            .tls_config(tls.build())
-            .proxy(None)
-            .max_redirects(0)
-            .http_status_as_error(false)
-            .user_agent("tollbook")
-            .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_per_read(Some(SILENCE_TIMEOUT))
-            .timeout_per_write(Some(SILENCE_TIMEOUT))
-            .timeout_global(Some(REQUEST_TIMEOUT));
-        let bucket = Bucket::new(endpoint, UrlStyle::Path, name, access.region.clone());
-        Ok(Self {
-            agent: config.build().new_agent(),
-            bucket: bucket.map_err(|_| invalid())?,
-            prefix,
-            access,
-        })
-    }
-
-    fn error(&self, what: &str) -> ArchiveError {
-        ArchiveError::Store(format!("bucket `{}` {what}", self.bucket.name()))
-    }
-
-    fn credentials(&self) -> Result<Credentials, ArchiveError> {
-        let value = (self.access.credentials)().map_err(ArchiveError::Store)?;
-        let pair = str::from_utf8(&value).ok().and_then(|it| it.split_once(':'));
-        let wanted = "`archive.credentials` must refer to `ACCESS_KEY_ID:SECRET_ACCESS_KEY`";
-        let (id, secret) = pair.ok_or_else(|| ArchiveError::Store(wanted.to_owned()))?;
-        Ok(Credentials::new(id.trim(), secret.trim()))
-    }
-
-    fn signed_url(&self, request: &BucketRequest<'_>, credentials: &Credentials) -> Url {
-        fn sign<'a>(mut action: impl S3Action<'a>, request: &'a BucketRequest<'a>) -> Url {
-            for (name, value) in &request.query {
-                action.query_mut().insert(*name, value.as_str());
-            }
-            for (name, value) in &request.headers {
-                action.headers_mut().insert(*name, value.as_str());
-            }
-            action.sign(REQUEST_TIMEOUT)
-        }
-        let (bucket, credentials, key) = (&self.bucket, Some(credentials), &request.key);
-        if request.method == Method::PUT {
-            sign(bucket.put_object(credentials, key), request)
-        } else if request.method == Method::DELETE {
-            sign(bucket.delete_object(credentials, key), request)
-        } else {
-            sign(bucket.get_object(credentials, key), request)
-        }
-    }
-
-    /// Sends a request, and repeats it after the failures that S3 documents as temporary.
-    fn send(&self, request: &BucketRequest<'_>) -> Result<BucketResponse, ArchiveError> {
-        let (credentials, mut pauses) = (self.credentials()?, RETRY_PAUSES.into_iter());
-        loop {
-            let sent = self.send_once(request, &self.signed_url(request, &credentials));
-            let is_temporary = match &sent {
-                Ok(response) => {
-                    matches!(response.status.as_u16(), 408 | 409 | 429 | 500 | 502..=504)
-                }
-                Err(error) => matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_)),
-            };
-            match pauses.next().filter(|_| is_temporary) {
-                Some(pause) => std::thread::sleep(pause),
-                None => return sent.map_err(|error| self.not_reached(request, &error)),
-            }
-        }
-    }
-
-    fn send_once(
-        &self,
-        request: &BucketRequest<'_>,
-        url: &Url,
-    ) -> Result<BucketResponse, ureq::Error> {
-        let mut builder = Request::builder().method(&request.method).uri(url.as_str());
-        for (name, value) in &request.headers {
-            builder = builder.header(*name, value);
-        }
-        let response = match request.method == Method::PUT {
-            true => self.agent.run(builder.body(request.body)?)?,
-            false => self.agent.run(builder.body(())?)?,
-        };
-        let (head, body) = response.into_parts();
-        let bytes_max = request.bytes_max.filter(|_| head.status.is_success());
-        let body = body.into_with_config().limit(bytes_max.unwrap_or(XML_BYTES_MAX) + 1);
-        Ok(BucketResponse { status: head.status, headers: head.headers, body: body.read_to_vec()? })
-    }
-
-    fn not_reached(&self, request: &BucketRequest<'_>, error: &ureq::Error) -> ArchiveError {
-        if matches!(error, ureq::Error::BodyExceedsLimit(_)) && request.bytes_max.is_some() {
-            return ObjectFault::TooLarge.of(&request.key).into();
-        }
-        // The other messages do not repeat the signed URL.
-        let why = match matches!(error, ureq::Error::BadUri(_)) {
-            true => "its URL is not valid".to_owned(),
-            false => error.to_string(),
-        };
-        let advice = match why.contains("certificate") {
-            true => "set `upstream.ca_file` to its CA",
-            false => "check its URL and the network",
-        };
-        self.error(&format!("cannot be reached: {why}; {advice}"))
-    }
-
-    /// The response, if it is a success. An error shows S3's code, but not the message, which can
-    /// repeat the request.
-    fn accepted(
-        &self,
-        response: BucketResponse,
-        operation: &str,
-    ) -> Result<BucketResponse, ArchiveError> {
-        if response.status.is_success() {
-            return Ok(response);
-        }
-        let mut code = text_of(&response.body, "Code").unwrap_or_default();
-        code.retain(|c| c.is_ascii_alphanumeric());
-        code.truncate(64);
-        let advice = match (&*code, response.status.as_u16()) {
-            ("NoSuchBucket", _) => "create it, or correct its URL",
-            ("InvalidAccessKeyId" | "SignatureDoesNotMatch", _) => "check `archive.credentials`",
-            ("RequestTimeTooSkewed", _) => "synchronise this machine's clock",
-            ("AuthorizationQueryParametersError", _) | (_, 300..=399) => {
-                "check `archive.region`, and use that region's endpoint"
-            }
-            (_, 401 | 403) => "check the permissions of `archive.credentials`, and the clock",
-            (_, 507) => "it is full",
-            _ => "check its free space, quota and log",
-        };
-        let status = response.status.as_u16();
-        Err(self.error(&format!("refused {operation} with {status} `{code}`; {advice}")))
+        Ok(Self { client: BucketClient::new(endpoint, name, &access)?, prefix, access })
     }
 
     fn list(&self, prefix: &str) -> Result<BucketListing, ArchiveError> {
@@ -259,16 +114,18 @@ impl BucketStore {
                 ("prefix", format!("{}{prefix}", self.prefix)),
             ];
             query.extend(markers.iter().cloned());
-            let response = self.send(&BucketRequest { query, ..BucketRequest::default() })?;
-            let body = self.accepted(response, "ListObjectVersions")?.body;
+            let response =
+                self.client.send(&BucketRequest { query, ..BucketRequest::default() })?;
+            let body = self.client.accepted(response, "ListObjectVersions")?.body;
             let listed = all.len();
             let next = all.add_page(&body, &self.prefix);
-            let next = next.ok_or_else(|| self.error("sent a listing that cannot be read"))?;
+            let next =
+                next.ok_or_else(|| self.client.error("sent a listing that cannot be read"))?;
             if next.is_empty() {
                 return Ok(all);
             }
             if all.len() > LISTED_MAX || (all.len() == listed && next == markers) {
-                return Err(self.error("sent a listing that does not end"));
+                return Err(self.client.error("sent a listing that does not end"));
             }
             markers = next;
         }
@@ -287,11 +144,24 @@ impl BucketStore {
         let seconds = (self.access.clock.wall().0 / 1_000_000).saturating_add(period.as_secs() + 1);
         let until =
             i64::try_from(seconds).ok().and_then(|it| jiff::Timestamp::from_second(it).ok());
-        let until = until.ok_or_else(|| self.error("cannot lock objects for so long"))?;
-        Ok([
-            ("x-amz-object-lock-mode", "COMPLIANCE".to_owned()),
-            ("x-amz-object-lock-retain-until-date", until.to_string()),
-        ])
+        let until = until.ok_or_else(|| self.client.error("cannot lock objects for so long"))?;
+        Ok([(LOCK_MODE, "COMPLIANCE".to_owned()), (LOCKED_UNTIL, until.to_string())])
+    }
+
+    /// Whether an object's headers show a lock that had not ended `ago` before now. S3 still
+    /// reports the mode of a lock that has ended.
+    fn was_locked(&self, headers: &HeaderMap, ago: Duration) -> bool {
+        let until = headers.get(LOCKED_UNTIL).and_then(|it| it.to_str().ok()?.parse().ok());
+        let until_us = until.map(|until: jiff::Timestamp| until.as_microsecond());
+        let then = Duration::from_micros(self.access.clock.wall().0).saturating_sub(ago);
+        until_us.is_some_and(|until| u128::try_from(until).is_ok_and(|it| it > then.as_micros()))
+    }
+
+    /// Whether a lock or a legal hold explains why a version cannot be deleted.
+    fn is_protected(&self, object: &ObjectVersion) -> Result<bool, ArchiveError> {
+        let headers = self.client.send(&self.of_version(Method::HEAD, object))?.headers;
+        let is_held = headers.get("x-amz-object-lock-legal-hold").is_some_and(|it| it == "ON");
+        Ok(is_held || self.was_locked(&headers, CLOCK_SKEW_MAX))
     }
 }
 
@@ -304,17 +174,17 @@ impl ObjectStore for BucketStore {
             StoreUse::Erasable => ("versioning", "GetBucketVersioning", "Status"),
         };
         let query = vec![(resource, String::new())];
-        let response = self.send(&BucketRequest { query, ..BucketRequest::default() })?;
+        let response = self.client.send(&BucketRequest { query, ..BucketRequest::default() })?;
         let code = text_of(&response.body, "Code");
         let is_enabled = code.as_deref() != Some("ObjectLockConfigurationNotFoundError")
-            && text_of(&self.accepted(response, operation)?.body, field).as_deref()
+            && text_of(&self.client.accepted(response, operation)?.body, field).as_deref()
                 == Some("Enabled");
         match (purpose, is_enabled) {
-            (StoreUse::WriteOnce, false) => Err(self.error(
+            (StoreUse::WriteOnce, false) => Err(self.client.error(
                 "has no Object Lock, so its objects could be deleted; enable Object Lock, or use \
                  another bucket for `archive.url`",
             )),
-            (StoreUse::Erasable, true) => Err(self.error(
+            (StoreUse::Erasable, true) => Err(self.client.error(
                 "has versioning, so erased keys could remain in it; use a bucket without \
                  versioning for `archive.keys_url`",
             )),
@@ -336,7 +206,11 @@ impl ObjectStore for BucketStore {
         if let Some(period) = lock {
             headers.extend(self.lock_headers(period)?);
         }
-        let response = self.send(&BucketRequest {
+        let BucketAccess { encryption, kms_key, .. } = &self.access;
+        headers.extend(encryption.clone().map(|it| ("x-amz-server-side-encryption", it)));
+        let kms_key = kms_key.clone();
+        headers.extend(kms_key.map(|it| ("x-amz-server-side-encryption-aws-kms-key-id", it)));
+        let response = self.client.send(&BucketRequest {
             method: Method::PUT,
             key: format!("{}{key}", self.prefix),
             headers,
@@ -346,22 +220,24 @@ impl ObjectStore for BucketStore {
         if response.status == StatusCode::PRECONDITION_FAILED {
             return Ok(false);
         }
-        self.accepted(response, "PutObject").map(|_| true)
+        self.client.accepted(response, "PutObject").map(|_| true)
     }
 
     fn read(&self, object: &ObjectVersion, bytes_max: u64) -> Result<ObjectContent, ArchiveError> {
         let mut request = self.of_version(Method::GET, object);
         request.bytes_max = Some(bytes_max);
-        let response = self.send(&request)?;
-        if response.status == StatusCode::NOT_FOUND {
+        let response = self.client.send(&request)?;
+        // MinIO also responds with 404 if the object's KMS key is gone.
+        let is_about_object = |code: String| code.starts_with("NoSuch");
+        if response.status == StatusCode::NOT_FOUND
+            && text_of(&response.body, "Code").is_none_or(is_about_object)
+        {
             return Err(ObjectFault::Missing.of(&object.key).into());
         }
-        let response = self.accepted(response, "GetObject")?;
-        let mode = response.headers.get("x-amz-object-lock-mode");
-        Ok(ObjectContent {
-            lacks_lock: mode.is_none_or(|mode| mode != "COMPLIANCE"),
-            bytes: response.body,
-        })
+        let response = self.client.accepted(response, "GetObject")?;
+        let is_locked = response.headers.get(LOCK_MODE).is_some_and(|mode| mode == "COMPLIANCE")
+            && self.was_locked(&response.headers, Duration::ZERO);
+        Ok(ObjectContent { lacks_lock: !is_locked, bytes: response.body })
     }
 
     fn versions(&self, prefix: &str) -> Result<Vec<ObjectVersion>, ArchiveError> {
@@ -378,12 +254,14 @@ impl ObjectStore for BucketStore {
     }
 
     fn delete(&self, object: &ObjectVersion) -> Result<bool, ArchiveError> {
-        let response = self.send(&self.of_version(Method::DELETE, object))?;
+        let response = self.client.send(&self.of_version(Method::DELETE, object))?;
         match response.status {
             // S3 refuses to delete a locked version with 403, and MinIO with 400.
-            StatusCode::FORBIDDEN | StatusCode::BAD_REQUEST => Ok(false),
+            StatusCode::FORBIDDEN | StatusCode::BAD_REQUEST if self.is_protected(object)? => {
+                Ok(false)
+            }
             StatusCode::NOT_FOUND => Ok(true),
-            _ => self.accepted(response, "DeleteObject").map(|_| true),
+            _ => self.client.accepted(response, "DeleteObject").map(|_| true),
         }
     }
 }

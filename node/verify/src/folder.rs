@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use tempfile::TempDir;
 
-use tollbook_archive::{ArchiveError, ObjectFault, ObjectProblem, is_archive, unpack_folder};
+use tollbook_archive::{
+    ArchiveError, ObjectFault, ObjectProblem, UnpackPurpose, is_archive, unpack_folder,
+};
 use tollbook_audit::check::Check;
 use tollbook_audit::dir::VerifyOptions;
 use tollbook_audit::payload::verify_with_payloads;
@@ -38,13 +40,13 @@ impl LogChoiceArgs {
     /// Fails for an archive with a damaged or missing object.
     pub fn open(&self, dir: &Path) -> Result<OpenedLog, CommandFailure> {
         self.check(dir)?;
-        self.unpack(dir).map_err(not_unpacked)
+        self.unpack(dir, UnpackPurpose::Read).map_err(not_unpacked)
     }
 
     /// Verifies the log in `dir`. A damaged or missing object of an archive is the finding.
     pub fn verify(&self, dir: &Path, options: &VerifyOptions) -> Result<Report, CommandFailure> {
         self.check(dir)?;
-        match self.unpack(dir) {
+        match self.unpack(dir, UnpackPurpose::Verify) {
             Ok(log) => Ok(verify_with_payloads(log.path(), options)),
             Err(ArchiveError::Object(problem)) => {
                 let stop = VerifyFailure::at_file(result_of(&problem), &problem.key, Check::Read);
@@ -65,7 +67,7 @@ impl LogChoiceArgs {
         Ok(())
     }
 
-    fn unpack(&self, dir: &Path) -> Result<OpenedLog, ArchiveError> {
+    fn unpack(&self, dir: &Path, purpose: UnpackPurpose) -> Result<OpenedLog, ArchiveError> {
         let named = dir.to_owned();
         if !is_archive(dir) {
             let unpacked = None;
@@ -80,7 +82,8 @@ impl LogChoiceArgs {
             "unpacking the archive into the temporary folder `{}`; set TMPDIR to use another disk",
             folder.path().display()
         ));
-        let mut problems = unpack_folder(dir, self.log_id.as_deref(), folder.path())?.problems;
+        let mut problems =
+            unpack_folder(dir, self.log_id.as_deref(), (folder.path(), purpose))?.problems;
         problems.sort_by_key(|problem| result_of(problem) != VerificationResult::Tampered);
         let mut problems = problems.into_iter();
         let Some(worst) = problems.next() else {
@@ -102,10 +105,14 @@ const fn result_of(problem: &ObjectProblem) -> VerificationResult {
         ObjectFault::Changed
         | ObjectFault::DeleteMarked
         | ObjectFault::Overwritten
+        | ObjectFault::ExpiresEarly
+        | ObjectFault::WrongPayloads(_)
         | ObjectFault::TooLarge => VerificationResult::Tampered,
-        ObjectFault::Missing | ObjectFault::NotLocked | ObjectFault::NotRecorded => {
-            VerificationResult::Incomplete
-        }
+        ObjectFault::LacksDayKey(_)
+        | ObjectFault::LacksPayloads(_)
+        | ObjectFault::Missing
+        | ObjectFault::NotLocked
+        | ObjectFault::NotRecorded => VerificationResult::Incomplete,
     }
 }
 

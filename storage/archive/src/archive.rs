@@ -7,8 +7,9 @@ use tollbook_audit::next_frame;
 
 use crate::compression;
 use crate::error::{ArchiveError, ObjectFault, ObjectProblem};
-use crate::layout::{self, ArchivedFile, COMPRESSED, FILE_BYTES_MAX, FileKind, INDEX};
+use crate::layout::{self, ArchivedFile, COMPRESSED, EDGE, FILE_BYTES_MAX, FileKind, INDEX, NOTE};
 use crate::layout::{OBJECT_BYTES_MAX, PART_BYTES_MAX, RECORDS};
+use crate::parallel::{FETCHED_AT_ONCE, fetch_each};
 use crate::store::{ObjectStore, ObjectVersion, originals};
 
 /// One audit log's objects in a folder or bucket.
@@ -102,6 +103,21 @@ impl Archive {
         originals(&*self.store, &file.folder(&self.log), problems)
     }
 
+    /// The size of the checkpoint before the newest. An upload stores its checkpoint before its
+    /// payloads, and the day keys of its last records can wait for the next. So only the records
+    /// below this size must have both.
+    pub(crate) fn settled_size(&self) -> Result<u64, ArchiveError> {
+        let mut sizes = Vec::new();
+        for segment in self.files(FileKind::Segment)?.into_iter().rev() {
+            let objects = self.objects(ArchivedFile::Segment(segment), &mut Vec::new())?;
+            sizes.extend(objects.iter().rev().filter_map(|it| layout::number(it.name(), NOTE)));
+            if let Some(size) = sizes.get(1) {
+                return Ok(*size);
+            }
+        }
+        Ok(0)
+    }
+
     /// The bytes are checked only against their zstd checksum.
     pub fn read_part(&self, part: &Part) -> Result<Vec<u8>, ArchiveError> {
         Ok(compression::read(&*self.store, &part.object, PART_BYTES_MAX)?.0)
@@ -121,12 +137,12 @@ impl Archive {
             ArchivedFile::Payloads(_) => None,
         };
         let mut length = 0;
-        for part in parts {
+        for (part, bytes) in fetch_each(parts, FETCHED_AT_ONCE, |part| self.read_part(part)) {
             if part.offset > length {
                 return Err(self.missing(file, length).into());
             }
             let changed = || ObjectFault::Changed.of(&part.object.key);
-            let bytes = self.read_part(part)?;
+            let bytes = bytes?;
             if part.offset < length || length + bytes.len() as u64 > FILE_BYTES_MAX {
                 return Err(changed().into());
             }
@@ -159,6 +175,13 @@ impl Archive {
         let object = objects.iter().find(|object| object.key == key);
         let read = |object| Ok(compression::read(&*self.store, object, OBJECT_BYTES_MAX)?.0);
         object.map(read).transpose()
+    }
+
+    /// The first record that was not pruned, going by object names, which nobody has signed.
+    pub(crate) fn claimed_beginning(&self) -> Result<u64, ArchiveError> {
+        let edges = self.store.versions(&format!("{INDEX}/{}/{EDGE}", self.log))?;
+        let first = |it: &ObjectVersion| layout::number(it.name().strip_prefix(EDGE)?, COMPRESSED);
+        Ok(edges.iter().filter_map(first).max().unwrap_or(0))
     }
 
     fn index_key(&self, name: &str) -> String {

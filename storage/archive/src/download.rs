@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::archive::Archive;
-use crate::error::{ArchiveError, ObjectProblem};
+use crate::error::{ArchiveError, ObjectProblem, excuse_delete_markers};
 use crate::folder::FolderStore;
 use crate::keys::KeyStore;
 use crate::layout::{ArchivedFile, FileKind, INDEX, OBJECT_BYTES_MAX, PART_BYTES_MAX, STATE};
@@ -26,7 +26,7 @@ pub fn download(
     // A snapshot is stored after the record of its digest, so these are copied before the records.
     copy_all(&format!("{STATE}/{}/", archive.log), OBJECT_BYTES_MAX)?;
     copy_all(&format!("{INDEX}/{}/", archive.log), OBJECT_BYTES_MAX)?;
-    if let Some(keys) = keys {
+    if let Some(keys) = keys.clone() {
         KeyStore::list(keys, &archive.log)?.copy_to(&local)?;
     }
     let segments = archive.files(FileKind::Segment)?.into_iter().map(ArchivedFile::Segment);
@@ -36,5 +36,10 @@ pub fn download(
         tell(&format!("file {} of {}", done + 1, files.len()));
         copy_all(&file.folder(&archive.log), PART_BYTES_MAX)?;
     }
+    // The newest of the copied records can have keys that did not exist at the start.
+    if let Some(keys) = keys {
+        KeyStore::list(keys, &archive.log)?.copy_day_keys_to(&local)?;
+    }
+    excuse_delete_markers(&mut problems, archive.claimed_beginning()?);
     Ok(problems)
 }

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+use crate::layout::record_of;
+
 /// Why the archive could not be read or written.
 #[derive(Debug, Error)]
 pub enum ArchiveError {
@@ -62,6 +64,15 @@ pub struct ObjectProblem {
     pub fault: ObjectFault,
 }
 
+/// Drops the delete markers of objects that only the records below `first_needed` need. A lifecycle
+/// rule adds those some days before it deletes an object.
+pub(crate) fn excuse_delete_markers(problems: &mut Vec<ObjectProblem>, first_needed: u64) {
+    problems.retain(|problem| {
+        problem.fault != ObjectFault::DeleteMarked
+            || record_of(&problem.key).is_none_or(|record| record >= first_needed)
+    });
+}
+
 /// What is wrong with an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ObjectFault {
@@ -75,10 +86,21 @@ pub enum ObjectFault {
     Overwritten,
     #[error("has a delete marker; its first version was read")]
     DeleteMarked,
-    #[error("is not locked; check that the bucket has Object Lock")]
+    #[error(
+        "is not locked now; check that the bucket has Object Lock, and that `archive.lock_period` \
+         is longer than `archive.keep_local`"
+    )]
     NotLocked,
     #[error("has no digest in the audit log, so it was not used")]
     NotRecorded,
+    #[error("lacks payloads that have not expired, from record {0} on")]
+    LacksPayloads(u64),
+    #[error("has payloads that differ from their records, from record {0} on")]
+    WrongPayloads(u64),
+    #[error("is missing or lacks a key that was not erased, which record {0} needs")]
+    LacksDayKey(u64),
+    #[error("says that payloads have expired which the audit log still retains")]
+    ExpiresEarly,
 }
 
 impl ObjectFault {

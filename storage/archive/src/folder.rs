@@ -10,6 +10,7 @@ use tollbook_audit::dir::sync_parents;
 
 use crate::compression::stored_bytes_max;
 use crate::error::{ArchiveError, ObjectFault};
+use crate::parallel::{at_once, fetch_each};
 use crate::store::{ObjectContent, ObjectStore, ObjectVersion, StoreUse};
 
 /// A folder in which each object is a file.
@@ -33,11 +34,12 @@ impl FolderStore {
     ) -> Result<(), ArchiveError> {
         let present: BTreeSet<String> =
             self.versions(prefix)?.into_iter().map(|it| it.key).collect();
-        for object in objects.iter().filter(|it| !present.contains(&it.key)) {
+        let lacking: Vec<_> = objects.iter().filter(|it| !present.contains(&it.key)).collect();
+        let copy = |object: &&ObjectVersion| {
             let content = store.read(object, stored_bytes_max(bytes_max))?;
-            self.create(&object.key, &content.bytes, None)?;
-        }
-        Ok(())
+            self.create(&object.key, &content.bytes, None).map(drop)
+        };
+        fetch_each(&lacking, at_once(bytes_max), copy).try_for_each(|(_, copied)| copied)
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, ArchiveError> {

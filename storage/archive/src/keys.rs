@@ -144,8 +144,8 @@ impl KeyStore {
         for (_, object) in self.named(kind).filter(|(_, it)| !stays(it.name())) {
             if !self.store.delete(object)? {
                 return Err(ArchiveError::Store(format!(
-                    "the bucket of `archive.keys_url` refuses to delete `{}`, so erased keys \
-                     remain; allow `s3:DeleteObjectVersion` on it",
+                    "the bucket of `archive.keys_url` has locked `{}`, so erased keys remain; use \
+                     a bucket without Object Lock",
                     object.key.escape_debug()
                 )));
             }
@@ -153,22 +153,45 @@ impl KeyStore {
         Ok(())
     }
 
-    /// Makes the folder's erasable objects the same as these. A running node replaces them, so the
-    /// copy begins again if one is gone.
-    pub(crate) fn copy_to(mut self, local: &FolderStore) -> Result<(), ArchiveError> {
-        let mut attempts = 1;
+    /// Makes the folder's erasable objects the same as these.
+    pub(crate) fn copy_to(self, local: &FolderStore) -> Result<(), ArchiveError> {
+        self.copy_named("", local)
+    }
+
+    /// The same for the day keys alone.
+    pub(crate) fn copy_day_keys_to(self, local: &FolderStore) -> Result<(), ArchiveError> {
+        self.copy_named(DAY, local)
+    }
+
+    /// A running node replaces these objects, so the copy begins again if one is gone.
+    fn copy_named(mut self, kind: &str, local: &FolderStore) -> Result<(), ArchiveError> {
+        let (prefix, mut attempts) = (format!("{}{kind}", self.folder), 1);
         loop {
-            self.listed.retain(|it| !it.is_delete_marker);
-            match local.copy_from(&*self.store, &self.folder, &self.listed, OBJECT_BYTES_MAX) {
+            self.listed.retain(|it| !it.is_delete_marker && it.key.starts_with(&prefix));
+            match local.copy_from(&*self.store, &prefix, &self.listed, OBJECT_BYTES_MAX) {
                 Err(ArchiveError::Object(_)) if attempts < COPY_ATTEMPTS => attempts += 1,
                 copied => break copied?,
             }
-            self.listed = self.store.versions(&self.folder)?;
+            self.listed = self.store.versions(&prefix)?;
         }
         let current: BTreeSet<&String> = self.listed.iter().map(|it| &it.key).collect();
-        let copies = local.versions(&self.folder)?;
+        let copies = local.versions(&prefix)?;
         let mut replaced = copies.iter().filter(|it| !current.contains(&it.key));
         replaced.try_for_each(|object| local.delete(object).map(drop))
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.listed.is_empty()
+    }
+
+    /// The key of the mark that [`Self::expired_before`] reads.
+    pub(crate) fn expiry_key(&self, before: u64) -> String {
+        format!("{}{EXPIRED}{before:020}", self.folder)
+    }
+
+    /// The key of a day's object, with `*` for its hash.
+    pub(crate) fn day_key_pattern(&self, day: u64) -> String {
+        format!("{}{DAY}{day:06}-*{COMPRESSED}", self.folder)
     }
 
     /// The index of the first record whose payload is retained.

@@ -7,6 +7,7 @@ pub(crate) const INDEX: &str = "index";
 pub(crate) const KEYS: &str = "keys";
 
 pub(crate) const COMPRESSED: &str = ".zst";
+pub(crate) const EDGE: &str = "edge-";
 pub(crate) const NOTE: &str = ".note";
 
 /// The most bytes of a log file in one object, before compression.
@@ -66,7 +67,19 @@ pub(crate) fn log_folder(log_id: &str) -> String {
 
 /// The name of the index object with the tree's edge after `size` records.
 pub(crate) fn edge_name(size: u64) -> String {
-    format!("edge-{size:020}")
+    format!("{EDGE}{size:020}")
+}
+
+/// The index of the record that a key is named after: a file's first, or the one after a state.
+pub(crate) fn record_of(key: &str) -> Option<u64> {
+    let name = key.split('/').nth(2)?;
+    let name = name.strip_prefix(EDGE).unwrap_or(name);
+    number(name.strip_suffix(COMPRESSED).unwrap_or(name), "")
+}
+
+/// The key of the state after `size` records.
+pub(crate) fn state_key(log: &str, size: u64) -> String {
+    format!("{STATE}/{log}/{size:020}{COMPRESSED}")
 }
 
 /// The number in a name of 20 digits and `suffix`.

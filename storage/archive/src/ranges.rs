@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
 
 use crate::archive::{Archive, Part};
 use crate::compression;
 use crate::error::{ArchiveError, ObjectFault};
 use crate::layout::{ArchivedFile, PART_BYTES_MAX};
+use crate::parallel::fetch_each;
 
 /// The memory for decompressed parts.
 const CACHED_BYTES_MAX: usize = 64 << 20;
@@ -90,33 +90,16 @@ impl RangeReader {
         let end = parts.partition_point(|part| part.offset < range.end);
         let wanted = parts.get(first.saturating_sub(1)..end).unwrap_or_default();
         let mut bytes = Vec::new();
-        for group in wanted.chunks(FETCHED_AT_ONCE) {
-            for (part, content) in group.iter().zip(self.fetch_all(archive, group)) {
-                let (content, at) = (content?, range.start + bytes.len() as u64);
-                let Some(skipped) = at.checked_sub(part.offset) else {
-                    return Err(archive.missing(part.file, at).into());
-                };
-                let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-                let rest = content.get(size(skipped)..).unwrap_or_default();
-                bytes.extend(rest.get(..size(range.end - at)).unwrap_or(rest));
-            }
+        for (part, content) in fetch_each(wanted, FETCHED_AT_ONCE, |it| self.fetch(archive, it)) {
+            let (content, at) = (content?, range.start + bytes.len() as u64);
+            let Some(skipped) = at.checked_sub(part.offset) else {
+                return Err(archive.missing(part.file, at).into());
+            };
+            let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+            let rest = content.get(size(skipped)..).unwrap_or_default();
+            bytes.extend(rest.get(..size(range.end - at)).unwrap_or(rest));
         }
         Ok(bytes)
-    }
-
-    fn fetch_all(&self, archive: &Archive, parts: &[Part]) -> Vec<Result<Arc<[u8]>, ArchiveError>> {
-        if let [part] = parts {
-            return vec![self.fetch(archive, part)];
-        }
-        thread::scope(|scope| {
-            let start = |part| {
-                thread::Builder::new().spawn_scoped(scope, move || self.fetch(archive, part))
-            };
-            let threads: Vec<_> = parts.iter().map(start).collect();
-            let failed = || ArchiveError::Store("cannot run a thread to read the archive".into());
-            let results = threads.into_iter().map(|thread| thread.ok()?.join().ok());
-            results.map(|result| result.unwrap_or_else(|| Err(failed()))).collect()
-        })
     }
 
     fn fetch(&self, archive: &Archive, part: &Part) -> Result<Arc<[u8]>, ArchiveError> {

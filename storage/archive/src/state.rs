@@ -19,6 +19,8 @@ use crate::store::{ObjectStore, ObjectVersion, originals};
 /// The `action` of the `access` record that has a snapshot's digest.
 pub const RECORD_ACTION: &str = "archive_state";
 
+/// The `action` of the `access` record which says that a state is in the archive.
+pub const STORED_ACTION: &str = "archive_state_stored";
 /// How many bytes of rows are read at once.
 const PAGE_BYTES: usize = 256 << 10;
 /// A digest is recorded within seconds of its snapshot, so within this many records.
@@ -96,6 +98,12 @@ impl RowSnapshot {
         format!("sha256={}", self.digest())
     }
 
+    /// The `query` of the record that is written once this state is stored.
+    #[must_use]
+    pub fn stored_query(&self) -> String {
+        format!("size={}", self.size)
+    }
+
     pub(crate) fn compressed(&self) -> Result<Vec<u8>, ArchiveError> {
         if self.bytes.len() as u64 > OBJECT_BYTES_MAX {
             let message = "the state is larger than 1 GiB, so it cannot be archived; use backups";
@@ -156,7 +164,7 @@ pub(crate) fn newest_recorded<'a>(
 impl Archive {
     /// Stores a snapshot of [`RowSnapshot::of_state`].
     pub fn put_state(&self, snapshot: &RowSnapshot) -> Result<(), ArchiveError> {
-        let key = format!("{STATE}/{}/{:020}{COMPRESSED}", self.log, snapshot.size);
+        let key = layout::state_key(&self.log, snapshot.size);
         self.create(&key, &snapshot.compressed()?).map(drop)
     }
 

@@ -25,7 +25,7 @@ pub trait ObjectStore: fmt::Debug + Send + Sync {
     /// The names of the folders in `folder`, which ends with `/`.
     fn folders(&self, folder: &str) -> Result<Vec<String>, ArchiveError>;
 
-    /// Deletes one version permanently. Returns false if the store refuses, as for a locked one.
+    /// Deletes one version permanently. Returns false if it is locked.
     fn delete(&self, object: &ObjectVersion) -> Result<bool, ArchiveError>;
 }
 
@@ -58,7 +58,7 @@ impl ObjectVersion {
 #[derive(Debug)]
 pub struct ObjectContent {
     pub bytes: Vec<u8>,
-    /// Whether a bucket reports no compliance lock for it. Never true in a folder.
+    /// Whether a bucket reports no compliance lock that lasts. Never true in a folder.
     pub lacks_lock: bool,
 }
 

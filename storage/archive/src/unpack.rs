@@ -1,5 +1,7 @@
 //! Turns an archive into the files of a backup, which every reader and verifier can open.
 
+mod compare;
+
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -7,22 +9,34 @@ use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
-use tollbook_audit::dir::{Records, TileWriter, TreeEdge};
+use tollbook_audit::dir::{TileWriter, TreeEdge};
+use tollbook_audit::layout as local;
 use tollbook_audit::payload::{EXPIRED_FILE, format_expired};
-use tollbook_audit::read::{RecordKind, RecordView};
-use tollbook_audit::{ARCHIVE_ACTOR, layout as local};
-use tollbook_state::{codec, join_archived_rows};
+use tollbook_state::{State, codec, join_archived_rows};
 
 use crate::archive::{Archive, FrameEnd, Part, parts_among};
-use crate::error::{ArchiveError, ObjectFault, ObjectProblem};
+use crate::error::{ArchiveError, ObjectFault, ObjectProblem, excuse_delete_markers};
 use crate::folder::FolderStore;
 use crate::keys::KeyStore;
 use crate::layout::{self, ArchivedFile, FileKind, NOTE, RECORDS, TEXT_BYTES_MAX, edge_name};
+use crate::parallel::{FETCHED_AT_ONCE, fetch_each};
+use crate::required::RequiredObjects;
 use crate::state::{ArchivedState, newest_recorded};
 use crate::store::{ObjectStore, ObjectVersion};
 
 /// The state's file in a backup.
 const STATE_FILE: &str = "state";
+
+/// What an archive is unpacked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnpackPurpose {
+    /// The records and the newest state.
+    Restore,
+    /// Also the payloads.
+    Read,
+    /// Also all checkpoints and states. Any object that the records require must exist.
+    Verify,
+}
 
 /// What an archive had. Nothing has been checked against a trust file yet.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +49,8 @@ pub struct Unpacked {
     pub state: Option<ArchivedState>,
     /// The newest credentials and known values, which are part of that file.
     pub secrets: Option<ArchivedState>,
+    /// When verifying: the payloads and day keys from this record on may not be uploaded yet.
+    pub settled: u64,
     /// The objects that somebody has changed, deleted or overwritten, as far as they could be done
     /// without. A missing or changed part of a segment is an error instead.
     pub problems: Vec<ObjectProblem>,
@@ -51,11 +67,11 @@ pub fn is_archive(folder: &Path) -> bool {
 pub fn unpack_folder(
     folder: &Path,
     log: Option<&str>,
-    into: &Path,
+    into: (&Path, UnpackPurpose),
 ) -> Result<Unpacked, ArchiveError> {
     let store: Arc<dyn ObjectStore> = Arc::new(FolderStore::new(folder));
     let archive = Archive::find(Arc::clone(&store), log)?;
-    unpack(&archive, Some(store), (into, true), &mut |_| {})
+    unpack(&archive, Some(store), into, &mut |_| {})
 }
 
 /// Writes `log/`, `trust.policy` and `state` into an empty folder. The files are not synced. `tell`
@@ -63,18 +79,21 @@ pub fn unpack_folder(
 pub fn unpack(
     archive: &Archive,
     keys: Option<Arc<dyn ObjectStore>>,
-    (into, with_payloads): (&Path, bool),
+    (into, purpose): (&Path, UnpackPurpose),
     tell: &mut dyn FnMut(&str),
 ) -> Result<Unpacked, ArchiveError> {
     fs::create_dir_all(into).map_err(ArchiveError::at(into))?;
     let mut unpacking = Unpacking {
         archive,
+        purpose,
         into,
         log: into.join("log"),
         problems: Vec::new(),
         next_part: None,
         signed: 0,
     };
+    // Asked first, so that the listings below have all that these records require.
+    let settled = if purpose == UnpackPurpose::Verify { archive.settled_size()? } else { 0 };
     // A snapshot is stored after the record of its digest, so these are read before the records.
     let states = archive.states(&mut unpacking.problems)?;
     let copies = tempfile::tempdir_in(into).map_err(ArchiveError::at(into))?;
@@ -84,21 +103,37 @@ pub fn unpack(
     }
     let keys = KeyStore::list(Arc::new(local), &archive.log)?;
     let first_record = unpacking.records(tell)?;
-    if with_payloads {
+    let (state, secrets) = unpacking.state(&states, &keys)?;
+    if purpose == UnpackPurpose::Verify {
+        let required = RequiredObjects::read(into, first_record, unpacking.signed);
+        let stored = read_state(into)?;
+        let retained = unpacking.first_retained(&required, &stored, &keys)?;
+        unpacking.payloads(retained, tell)?;
+        tell("comparing the payloads, keys and states with the records");
+        let keys = Some((&keys, &stored)).filter(|_| state.is_some() && !keys.is_empty());
+        let first = retained.max(first_record).max(required.pruned_before);
+        unpacking.compare_payloads((first, settled), &required, keys);
+        unpacking.compare_states(&states, settled, &required)?;
+    } else if purpose == UnpackPurpose::Read {
         unpacking.payloads(keys.expired_before(), tell)?;
     }
-    let (state, secrets) = unpacking.state(&states, &keys)?;
+    if unpacking.problems.iter().any(|it| it.fault == ObjectFault::DeleteMarked) {
+        let pruned = RequiredObjects::read(into, first_record, unpacking.signed).pruned_before;
+        excuse_delete_markers(&mut unpacking.problems, pruned);
+    }
     Ok(Unpacked {
         log: archive.log.clone(),
         first_record,
         state,
         secrets,
+        settled,
         problems: unpacking.problems,
     })
 }
 
 struct Unpacking<'a> {
     archive: &'a Archive,
+    purpose: UnpackPurpose,
     into: &'a Path,
     log: PathBuf,
     problems: Vec<ObjectProblem>,
@@ -174,18 +209,9 @@ impl Unpacking<'_> {
         Ok(end)
     }
 
-    /// Whether a checkpoint covers the record of a pruning up to `first`. The verifier would also
-    /// accept that of an eviction, which is no reason for the archive to lack records.
+    /// Whether a checkpoint covers the record of a pruning up to `first`.
     fn was_pruned(&self, first: u64) -> bool {
-        let eviction = format!(r#","actor":"{ARCHIVE_ACTOR}","#);
-        let allows = |record: &[u8]| {
-            RecordView::parse(record).is_ok_and(|view| view.pruned >= Some(first))
-                && str::from_utf8(record).is_ok_and(|text| !text.contains(&eviction))
-        };
-        let records = Records::open(self.into, first).into_iter().flatten();
-        let records = records.map_while(Result::ok);
-        let mut signed = records.take_while(|(index, _)| *index < self.signed);
-        signed.any(|(_, record)| RecordKind::Prune.is_of(&record) && allows(&record))
+        RequiredObjects::read(self.into, first, self.signed).pruned_before >= first
     }
 
     /// The hashes that stand for the records below `first`. The verifier checks them.
@@ -194,21 +220,24 @@ impl Unpacking<'_> {
         Ok(bytes.and_then(|bytes| codec::decode(&bytes).ok()))
     }
 
-    /// Saves a segment's newest checkpoint and its trust file. Returns that checkpoint's size.
+    /// Saves a segment's trust file, and its newest checkpoint or all. Returns the newest's size.
     fn checkpoint(&self, objects: &[ObjectVersion]) -> Result<Option<u64>, ArchiveError> {
-        let read = |object| self.archive.store.read(object, TEXT_BYTES_MAX);
+        let read = |object: &ObjectVersion| self.archive.store.read(object, TEXT_BYTES_MAX);
         if let Some(trust) = objects.iter().find(|it| it.name() == local::TRUST) {
             write(&self.into.join(local::TRUST), &read(trust)?.bytes)?;
         }
-        let mut notes = objects.iter().rev();
-        let Some((size, note)) = notes.find_map(|it| Some((layout::number(it.name(), NOTE)?, it)))
-        else {
-            return Ok(None);
-        };
-        let (note, name) = (read(note)?.bytes, local::note_name(size));
-        write(&self.log.join(local::CHECKPOINTS).join(name), &note)?;
-        write(&self.log.join(local::CHECKPOINT), &note)?;
-        Ok(Some(size))
+        let notes = objects.iter().filter_map(|it| Some((layout::number(it.name(), NOTE)?, it)));
+        let wanted = if self.purpose == UnpackPurpose::Verify { usize::MAX } else { 1 };
+        let notes: Vec<_> = notes.rev().take(wanted).collect();
+        let newest = notes.first().map(|(size, _)| *size);
+        for ((size, _), note) in fetch_each(&notes, FETCHED_AT_ONCE, |(_, note)| read(note)) {
+            let note = note?.bytes;
+            write(&self.log.join(local::CHECKPOINTS).join(local::note_name(*size)), &note)?;
+            if Some(*size) == newest {
+                write(&self.log.join(local::CHECKPOINT), &note)?;
+            }
+        }
+        Ok(newest)
     }
 
     fn write_file(
@@ -271,6 +300,15 @@ impl Unpacking<'_> {
         write(&self.into.join(STATE_FILE), &bytes)?;
         Ok((Some(state), secrets))
     }
+}
+
+/// The state that was unpacked, or an empty one if the archive has none that can be read.
+fn read_state(into: &Path) -> Result<State, ArchiveError> {
+    let path = into.join(STATE_FILE);
+    let bytes = if path.exists() { fs::read(&path) } else { Ok(Vec::new()) };
+    let bytes = bytes.map_err(ArchiveError::at(&path))?;
+    let state = bytes.split_last_chunk::<32>().and_then(|(it, _)| State::from_bytes(it).ok());
+    Ok(state.unwrap_or_default())
 }
 
 fn create(path: &Path) -> Result<File, ArchiveError> {

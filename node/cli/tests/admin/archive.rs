@@ -1,12 +1,14 @@
 //! Continuous archiving to a folder. `tests/custody` has the tests with a real bucket.
 
+mod replay;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use tollbook_archive::{ObjectFault, unpack_folder};
+use tollbook_archive::{ObjectFault, UnpackPurpose, unpack_folder};
 use tollbook_audit::dir::{Records, segments};
 use tollbook_audit::layout::segment_name;
 use tollbook_daemon::offline::backup::read_state;
@@ -25,9 +27,13 @@ struct Archiving {
 
 impl Archiving {
     fn of(size: usize) -> Self {
+        Self::with(size, "")
+    }
+
+    fn with(size: usize, more_settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let url = format!("file://{}", folder.path().display());
-        let settings = format!("[archive]\nurl = \"{url}\"\ninterval = \"200ms\"\n");
+        let settings = format!("[archive]\nurl = \"{url}\"\ninterval = \"200ms\"\n{more_settings}");
         let fixture = ClusterFixture::of(size, &settings);
         fixture.server("s", &[json!({"tools": [tool("pay", "")]})]);
         fixture.run("credential set api --from env:VALUE", 0);
@@ -66,9 +72,29 @@ impl Archiving {
     /// A new leader archives the state at once.
     fn archive_state(&mut self) {
         let before = eventually(|| Some(self.files("state").len()).filter(|count| *count > 0));
-        self.fixture.nodes[0].terminate();
-        self.fixture.nodes[0].restart();
+        let leader = self.leader();
+        self.fixture.nodes[leader].terminate();
+        self.fixture.nodes[leader].restart();
         eventually(|| (self.files("state").len() > before).then_some(()));
+    }
+
+    fn leader(&self) -> usize {
+        let id = eventually(|| self.fixture.json("cluster status")["leader"].as_u64());
+        usize::try_from(id).unwrap() - 1
+    }
+
+    /// Restores and starts a new node. Also returns the command's result.
+    fn restore(&self) -> (Node, Value) {
+        let new = self.fixture.home.path().join("new");
+        drop(fs::remove_dir_all(&new));
+        let (from, key, dir) = (self.folder.path().display(), self.seal_key(), new.display());
+        let line = format!(
+            "archive restore --url {from} --grants keep --dir {dir} {key} --output json \
+             --listen 127.0.0.1:0 --admin 127.0.0.1:0 --peer 127.0.0.1:0"
+        );
+        let output = run(&Vec::from_iter(line.split_whitespace()));
+        assert_eq!(code(&output), 0, "{output:?}");
+        (Node::serve(&new), serde_json::from_slice(&output.stdout).unwrap())
     }
 
     fn files(&self, kind: &str) -> Vec<PathBuf> {
@@ -105,8 +131,7 @@ fn the_next_leader_continues_and_the_parts_are_the_nodes_files() {
     let mut it = Archiving::of(3);
     it.pay(0);
     it.wait_for(0);
-    let leader = it.fixture.json("cluster status")["leader"].as_u64();
-    let leader = usize::try_from(leader.unwrap()).unwrap() - 1;
+    let leader = it.leader();
     it.fixture.nodes[leader].kill();
     let survivor = (leader + 1) % 3;
     it.pay(survivor);
@@ -127,30 +152,22 @@ fn the_next_leader_continues_and_the_parts_are_the_nodes_files() {
 }
 
 #[test]
-fn a_restore_starts_locked_and_lists_what_the_state_lacks() {
+fn a_restore_starts_locked_and_has_the_changes_after_the_state() {
     let mut it = Archiving::of(1);
     it.pay(0);
     it.archive_state();
     it.fixture.run("grant revoke s", 0);
     it.fixture.run("credential set later --from env:VALUE", 0);
     it.wait_for(0);
-    let new = it.fixture.home.path().join("new");
-    let (key, dir) = (it.seal_key(), new.display());
-    let addresses = "--listen 127.0.0.1:0 --admin 127.0.0.1:0";
-    let restore = format!("archive restore --url ARCHIVE --grants keep --dir {dir} {addresses}");
-    let shown = eventually(|| {
-        drop(fs::remove_dir_all(&new));
-        let (code, shown) = it.run(&format!("{restore} {key}"));
-        assert_eq!(code, 0, "{shown}");
-        (!shown.contains("credential_set")).then_some(shown)
+    // Credentials are uploaded a moment after the records.
+    let node = eventually(|| {
+        let (node, shown) = it.restore();
+        (shown["missing_changes"] == json!([])).then_some(node)
     });
-    assert_eq!(shown.matches("missing change").count(), 1, "{shown}");
-    assert_has(&shown, "grant_revoke s");
-
-    let node = Node::serve(&new);
     let credentials = stdout(&node.run(&["credential", "list"]));
     assert!(credentials.contains("api") && credentials.contains("later"), "{credentials}");
-    assert_has(&it.agent.at(&node).call("pay", &json!({})), "[LOCKED]");
+    assert_eq!(node.json(&["lock", "list"]).as_array().unwrap().len(), 1);
+    assert_has(&it.agent.at(&node).call("pay", &json!({})), "revoked");
 }
 
 #[test]
@@ -162,7 +179,7 @@ fn erased_arguments_cannot_be_read_from_the_archive() {
     let search = format!("audit calls ARCHIVE --arg to={ARGUMENT} {}", it.seal_key());
     eventually(|| it.run(&search).1.contains("pay").then_some(()));
     let unpacked = it.fixture.home.path().join("unpacked");
-    unpack_folder(it.folder.path(), None, &unpacked).unwrap();
+    unpack_folder(it.folder.path(), None, (&unpacked, UnpackPurpose::Read)).unwrap();
     let state = read_state(&unpacked).unwrap().state;
     let keys = state.sealed_days().map(|(grant, day)| state.day_key(&grant, day));
     let mut secrets = Vec::from_iter(keys.map(|key| match key {
@@ -181,6 +198,7 @@ fn erased_arguments_cannot_be_read_from_the_archive() {
     it.fixture.run("audit erase --user ann --since 2020-01-01 --until 2100-01-01", 0);
     eventually(|| (holders(&secrets, "") == 0).then_some(()));
     assert!(!it.run(&search).1.contains("pay "));
+    it.wait_for(0);
     // Write-once storage has no credential either.
     secrets.extend(state.credentials().map(|one| one.sealed.clone()));
     for kind in ["records", "payloads", "state"] {
@@ -226,6 +244,57 @@ fn a_missing_changed_or_oversized_object_is_named() {
         fs::write(file, bytes).unwrap();
     }
     assert_eq!(verify().0, 0);
+}
+
+#[test]
+fn both_verifiers_name_what_the_records_require_and_the_archive_lacks() {
+    let mut it = Archiving::of(1);
+    for _ in 0..2 {
+        it.pay(0);
+        it.wait_for(0);
+    }
+    it.archive_state();
+    // Two more uploads, so that none of the above belongs to the last.
+    for name in ["one", "two"] {
+        it.fixture.run(&format!("credential set {name} --from env:VALUE"), 0);
+        it.wait_for(0);
+    }
+    it.fixture.nodes[0].kill();
+    let (payloads, keys, states) = (it.files("payloads"), it.files("keys"), it.files("state"));
+    let day = keys.iter().find(|it| it.to_string_lossy().contains("/day-")).unwrap();
+    let expired = day.with_file_name(format!("expired-{:020}", 1000));
+    let mut notes = it.files("records");
+    notes.retain(|it| it.extension().is_some_and(|it| it == "note"));
+    let content = |file: &PathBuf| fs::read(file).ok();
+    let gone = || payloads.iter().map(|file| (file, None));
+    let swapped = [(&payloads[0], content(&payloads[1])), (&payloads[1], content(&payloads[0]))];
+    let damages: [(Vec<_>, &str); 7] = [
+        (gone().collect(), "lacks payloads that have not expired"),
+        (swapped.into(), "has payloads that differ"),
+        (gone().chain([(&expired, Some(Vec::new()))]).collect(), "says that payloads have expired"),
+        (vec![(day, None)], "lacks a key that was not erased"),
+        (vec![(states.last().unwrap(), None)], "is missing"),
+        (vec![(&states[0], content(day))], "has no digest"),
+        (vec![(&notes[0], content(&notes[1]))], ".note"),
+    ];
+    let put = |file: &PathBuf, bytes: Option<Vec<u8>>| {
+        bytes.map_or_else(|| fs::remove_file(file), |it| fs::write(file, it)).unwrap();
+    };
+    for (changes, wanted) in damages {
+        let before: Vec<_> = changes.iter().map(|(file, _)| (*file, content(file))).collect();
+        for (file, bytes) in changes {
+            put(file, bytes);
+        }
+        for command in ["archive verify --url ARCHIVE", "audit verify ARCHIVE"] {
+            let (code, shown) = it.run(command);
+            assert!(matches!(code, 3 | 4), "{command}, {wanted}: {shown}");
+            assert_has(&shown, wanted);
+        }
+        for (file, bytes) in before {
+            put(file, bytes);
+        }
+    }
+    assert_eq!(it.run("archive verify --url ARCHIVE").0, 0);
 }
 
 #[test]

@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use tollbook_archive::{
-    ArchiveError, KeyStore, RECORD_ACTION, RowSnapshot, StateRows, UploadSource, Uploader,
+    ArchiveError, KeyStore, RECORD_ACTION, RowSnapshot, STORED_ACTION, StateRows, UploadSource,
+    Uploader,
 };
 use tollbook_audit::payload::expired_before;
 use tollbook_base::clock::Moment;
@@ -157,6 +158,7 @@ impl UploadRound {
         let is_archived = |(_, record): &&(RowSnapshot, u64)| *record < uploader.size();
         if let Some((state, _)) = memory.state.as_ref().filter(is_archived) {
             uploader.archive().put_state(state)?;
+            self.record(STORED_ACTION, state.stored_query())?;
             memory.state = None;
         }
         let keys = keys.and_then(|(keys, _)| match memory.secrets.as_ref().filter(is_archived) {
@@ -168,9 +170,9 @@ impl UploadRound {
         }
         let damaged = self.with_source(|source| uploader.upload_payloads(source))?;
         let has_evicted = self.has_evicted_payloads()?;
-        self.with_source(|source| uploader.delete_expired_payloads(source, has_evicted))?;
+        let deleted = self.with_source(|it| uploader.delete_expired_payloads(it, has_evicted));
         memory.uploader = Some(uploader);
-        keys.and(recorded)?;
+        keys.and(recorded).and(deleted)?;
         damaged.map_or(Ok(()), |record| Err(ArchiveError::LocalPayload(record)))
     }
 
@@ -184,14 +186,17 @@ impl UploadRound {
         let now = self.node()?.identity.clock.moment();
         if memory.state_due.is_none() {
             let state = self.with_rows(RowSnapshot::of_state)?;
-            let record = self.record(&state)?;
+            let record = self.record(RECORD_ACTION, state.record_query())?;
             (memory.state, memory.state_due) =
                 (Some((state, record)), Some(now.after(STATE_EVERY)));
         }
         let waiting = memory.secrets.take();
         if let Some(secrets) = secrets {
             let same = waiting.filter(|(it, _)| it.record_query() == secrets.record_query());
-            let record = || Ok::<_, ArchiveError>((secrets.clone(), self.record(secrets)?));
+            let record = || {
+                let index = self.record(RECORD_ACTION, secrets.record_query());
+                index.map(|index| (secrets.clone(), index))
+            };
             memory.secrets = Some(same.map_or_else(record, Ok)?);
         }
         let records = [&memory.state, &memory.secrets].into_iter().flatten();
@@ -215,19 +220,16 @@ impl UploadRound {
     }
 
     /// Returns the index of the record.
-    fn record(&self, snapshot: &RowSnapshot) -> Result<u64, ArchiveError> {
-        let command = Command::Access {
-            actor: GATEWAY_ACTOR.to_owned(),
-            action: RECORD_ACTION.to_owned(),
-            query: snapshot.record_query(),
-        };
+    fn record(&self, action: &str, query: String) -> Result<u64, ArchiveError> {
+        let command =
+            Command::Access { actor: GATEWAY_ACTOR.to_owned(), action: action.to_owned(), query };
         let replica = self.node()?.gateway.replica.clone();
         let why = match self.on_runtime(async move { replica.commit(&command).await })? {
             Ok(CommandResult::Recorded { first, .. }) => return Ok(first),
             Ok(other) => other.to_string(),
             Err(error) => error.to_string(),
         };
-        Err(ArchiveError::Store(format!("cannot record the state's digest: {why}")))
+        Err(ArchiveError::Store(format!("cannot record the archived state: {why}")))
     }
 
     /// Waits for a task. Unlike `block_on`, that is safe while the runtime shuts down.

@@ -3,6 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tollbook_export::bucket::AwsRole;
+
+use super::Address;
+
 /// The `[archive]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveSettings {
@@ -15,6 +19,16 @@ pub struct ArchiveSettings {
     pub region: String,
     /// A reference to the buckets' access key.
     pub credentials: Option<String>,
+    /// The kind of AWS role that takes the access key's place.
+    pub role: Option<String>,
+    /// Whether a bucket's name is sent in the host name.
+    pub virtual_hosted: bool,
+    /// The server-side encryption that uploads ask for, and its KMS key.
+    pub encryption: Option<String>,
+    pub kms_key: Option<String>,
+    /// The HTTP proxy for the buckets and STS, and a reference to its `NAME:PASSWORD`.
+    pub proxy: Option<Address>,
+    pub proxy_credentials: Option<String>,
     /// How long a bucket locks records and states.
     pub lock_period: Option<Duration>,
     /// The time between the starts of two uploads.
@@ -31,6 +45,12 @@ impl Default for ArchiveSettings {
             keys_url: None,
             region: "us-east-1".to_owned(),
             credentials: None,
+            role: None,
+            virtual_hosted: false,
+            encryption: None,
+            kms_key: None,
+            proxy: None,
+            proxy_credentials: None,
             lock_period: None,
             interval: Duration::from_secs(30),
             keep_local: None,
@@ -49,6 +69,13 @@ impl ArchiveSettings {
         url.to_file_path().ok().filter(|_| url.scheme() == "file")
     }
 
+    /// The role that the node assumes. An access key takes precedence, so that a command on
+    /// another machine can use a node's configuration file.
+    #[must_use]
+    pub fn assumed_role(&self) -> Option<AwsRole> {
+        AwsRole::parse(self.role.as_deref()?).filter(|_| self.credentials.is_none())
+    }
+
     /// A setting that any use of the archive lacks, and the one that needs it.
     pub(super) fn missing(&self) -> Option<(&'static str, &'static str)> {
         let is_bucket =
@@ -57,7 +84,9 @@ impl ArchiveSettings {
             Some(("archive.url", "archive.keys_url"))
         } else if self.keep_local.is_some() && self.url.is_none() {
             Some(("archive.url", "archive.keep_local"))
-        } else if self.credentials.is_some() {
+        } else if self.proxy_credentials.is_some() && self.proxy.is_none() {
+            Some(("archive.proxy", "archive.proxy_credentials"))
+        } else if self.credentials.is_some() || self.role.is_some() {
             None
         } else if is_bucket(&self.url) {
             Some(("archive.credentials", "archive.url"))

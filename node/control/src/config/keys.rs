@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, TextValidator};
 use super::text_formats::{
-    COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, LEVEL, LOG_ORIGIN, NAME, NETWORK, ORIGIN,
-    PLUGIN, PROXY_CREDENTIALS, S3_KEY, SSO_URL, STORE,
+    AWS_ROLE, COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, KMS_KEY, LEVEL, LOG_ORIGIN, NAME,
+    NETWORK, ORIGIN, PLUGIN, PROXY_CREDENTIALS, S3_ENCRYPTION, S3_KEY, SSO_URL, STORE,
 };
+use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, TextValidator};
 use super::values::{WANTED_COUNT, WANTED_SIZE, address, bytes, count, list, text, word};
 use super::{Address, Config, GivenValue, LogFormat, StdioMode, read_duration};
 use super::{write_duration, write_size};
@@ -138,6 +138,20 @@ pub const KEYS: &[Setting] = &[
     key("archive", "keys_url", SettingValue::OptionText(|c| &mut c.archive.keys_url, STORE)),
     key("archive", "region", SettingValue::Text(|c| &mut c.archive.region, NAME)),
     key("archive", "credentials", SettingValue::OptionText(|c| &mut c.archive.credentials, S3_KEY)),
+    key("archive", "role", SettingValue::OptionText(|c| &mut c.archive.role, AWS_ROLE)),
+    key("archive", "virtual_hosted", SettingValue::Switch(|c| &mut c.archive.virtual_hosted)),
+    key(
+        "archive",
+        "encryption",
+        SettingValue::OptionText(|c| &mut c.archive.encryption, S3_ENCRYPTION),
+    ),
+    key("archive", "kms_key", SettingValue::OptionText(|c| &mut c.archive.kms_key, KMS_KEY)),
+    key("archive", "proxy", SettingValue::OptionAddress(|c| &mut c.archive.proxy)),
+    key(
+        "archive",
+        "proxy_credentials",
+        SettingValue::OptionText(|c| &mut c.archive.proxy_credentials, PROXY_CREDENTIALS),
+    ),
     key("archive", "lock_period", SettingValue::Retention(|c| &mut c.archive.lock_period)),
     key("archive", "interval", SettingValue::Time(|c| &mut c.archive.interval)),
     key("archive", "keep_local", SettingValue::Retention(|c| &mut c.archive.keep_local)),

@@ -1,6 +1,6 @@
 //! Validators for string settings, each with the hint that is shown for an invalid value.
 
-use tollbook_export::bucket::split_bucket_url;
+use tollbook_export::bucket::{AwsRole, split_bucket_url};
 use tollbook_gate::sender::parse_network;
 use tollbook_upstream::Target;
 use tollbook_upstream::secret::{FixedHeader, Reference};
@@ -74,6 +74,18 @@ pub(super) const S3_KEY: TextValidator = TextValidator {
     good: SEAL_KEY.good,
     wanted: "`file:PATH`, `cred:NAME` or `env:VARIABLE`, which holds \
              `ACCESS_KEY_ID:SECRET_ACCESS_KEY`",
+};
+pub(super) const AWS_ROLE: TextValidator = TextValidator {
+    good: |text| AwsRole::parse(text).is_some(),
+    wanted: "`web-identity`, `container` or `instance`",
+};
+pub(super) const S3_ENCRYPTION: TextValidator = TextValidator {
+    good: |text| ["AES256", "aws:kms", "aws:kms:dsse"].contains(&text),
+    wanted: "`AES256`, `aws:kms` or `aws:kms:dsse`",
+};
+pub(super) const KMS_KEY: TextValidator = TextValidator {
+    good: |text| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()),
+    wanted: "the ARN, ID or alias of a KMS key",
 };
 pub(super) const STORE: TextValidator = TextValidator {
     good: |text| ArchiveSettings::folder(text).is_some() || split_bucket_url(text).is_some(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 
 use crate::stdio_homes::{shared_home_warning, users_of_shared_home};
+use tollbook_export::bucket::AwsRole;
 use tollbook_gate::gateway::Gateway;
 use tollbook_state::command::Upstream;
 use tollbook_state::{Server, State};
@@ -51,6 +52,22 @@ pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
         .chain(late)
         .chain(gateway.replica.read(shared_homes))
         .collect()
+}
+
+/// Warns of the stdio servers that can ask the machine's metadata service for the archive's role.
+pub(super) fn check_role(state: &State, role: Option<AwsRole>) -> Option<Diagnosis> {
+    role.filter(|role| *role != AwsRole::WebIdentity)?;
+    let is_unlimited = |server: &&Server| {
+        server.upstream.stdio().is_some_and(|it| it.network().is_none_or(|limit| limit.observe))
+    };
+    let servers = state.servers().filter(is_unlimited);
+    let names: Vec<&str> = servers.map(|server| server.name.as_str()).collect();
+    let message = format!(
+        "these stdio servers have no network limit, so they can obtain the credentials of \
+         `archive.role`: {}; limit the hosts that they can reach",
+        names.join(", ")
+    );
+    (!names.is_empty()).then(|| Diagnosis::warning("archive", message))
 }
 
 fn shared_homes(state: &State) -> Vec<Diagnosis> {

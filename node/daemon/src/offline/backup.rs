@@ -304,6 +304,11 @@ impl Backup {
         lines
     }
 
+    /// The number of records that a checkpoint covers.
+    pub const fn signed(&self) -> u64 {
+        signed(&self.report)
+    }
+
     /// Whether only the records added since an earlier backup were verified.
     pub fn is_update(&self) -> bool {
         let finding = self.report.finding.as_ref();

@@ -35,7 +35,7 @@ use self::objects::{
 };
 
 /// The actor of the changes in the new log.
-const ACTOR: &str = "restore";
+pub(super) const ACTOR: &str = "restore";
 
 /// How a restore treats the backup's grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

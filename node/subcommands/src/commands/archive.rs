@@ -9,15 +9,16 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use tempfile::TempDir;
 
-use tollbook_archive::{Archive, ArchiveError, ObjectProblem, ObjectStore, Unpacked};
+use tollbook_archive::{
+    Archive, ArchiveError, ObjectFault, ObjectProblem, ObjectStore, UnpackPurpose, Unpacked,
+};
 use tollbook_audit::payload::add_payloads;
-use tollbook_base::clock::Clock;
 use tollbook_base::times::time;
 use tollbook_control::archive::ArchiveStores;
 use tollbook_control::config::ArchiveSettings;
 use tollbook_control::dir::Dir;
 use tollbook_daemon::offline::backup::{Backup, BackupError, open_archive};
-use tollbook_evidence::history::changes_since;
+use tollbook_daemon::offline::replay::{LaterRecords, replay};
 
 use super::backup::{NewClusterArgs, create_cluster, of_backup, origin, payload_rows};
 use super::run::failure;
@@ -25,10 +26,10 @@ use super::{Exit, Failure, Output, note, out, warn};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ArchiveCommand {
-    /// Verify the archive's audit log, state and payloads
+    /// Verify the archive's audit log, states, payloads and keys
     ///
-    /// Exits with 3 if an object is missing, changed, overwritten or has a delete marker. Needs
-    /// room for the whole log in `TMPDIR`.
+    /// Exits with 3 if an object that the audit log requires is missing, changed, overwritten or
+    /// has a delete marker. Needs room for the whole log in `TMPDIR`.
     #[command(after_help = "Example:\n  \
         tollbook archive verify --config /etc/tollbook/tollbook.toml --trust trust.policy")]
     Verify {
@@ -57,8 +58,9 @@ pub(super) enum ArchiveCommand {
     },
     /// Create a new cluster from the archive, after the loss of every node
     ///
-    /// The new cluster starts with all calls locked. The command lists the changes that the audit
-    /// log has and the archived state lacks. Needs room for the whole log in `TMPDIR`.
+    /// The new cluster starts with all calls locked. The command replays the records that are newer
+    /// than the archived state, and lists the changes that it cannot rebuild. Needs room for the
+    /// whole log in `TMPDIR`.
     #[command(after_help = "Example:\n  \
         tollbook archive restore --config tollbook.toml --dir gateway --grants keep \
         --recovery-key key")]
@@ -90,10 +92,15 @@ pub(super) struct ArchiveConfigArgs {
     config: Option<PathBuf>,
 }
 
-type ArchiveWithKeys = (Archive, Option<Arc<dyn ObjectStore>>);
+struct OpenedArchive {
+    archive: Archive,
+    keys: Option<Arc<dyn ObjectStore>>,
+    /// Whether `archive.keys_url` says that there are keys. A downloaded copy may have none.
+    must_have_keys: bool,
+}
 
 impl ArchiveSourceArgs {
-    fn open(self, config: Option<&PathBuf>) -> Result<ArchiveWithKeys, Failure> {
+    fn open(self, config: Option<&PathBuf>) -> Result<OpenedArchive, Failure> {
         let dir = Dir::at("").with_config_file(config.map(PathBuf::as_path));
         let mut config = dir.config_before_init()?.config;
         if let Some(mut url) = self.url {
@@ -105,10 +112,14 @@ impl ArchiveSourceArgs {
             config.archive.url = Some(url);
         }
         let unset = "no archive is named; use `--config` with `archive.url`, or `--url`";
-        let stores = ArchiveStores::open(&config, None, Clock::default()).map_err(of_archive)?;
+        let stores = ArchiveStores::for_command(&config, warn).map_err(of_archive)?;
         let stores = stores.ok_or_else(|| of_archive(ArchiveError::Store(unset.to_owned())))?;
         let archive = Archive::find(stores.write_once, self.log_id.as_deref());
-        Ok((archive.map_err(of_archive)?, stores.erasable))
+        Ok(OpenedArchive {
+            archive: archive.map_err(of_archive)?,
+            keys: stores.erasable,
+            must_have_keys: config.archive.keys_url.is_some(),
+        })
     }
 }
 
@@ -116,12 +127,12 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
     match command {
         ArchiveCommand::Verify { source, settings, trust } => {
             let (folder, unpacked, mut backup) =
-                read(source.open(settings.config.as_ref())?, trust, true)?;
+                read(source.open(settings.config.as_ref())?, trust, UnpackPurpose::Verify)?;
             add_payloads(folder.path(), &mut backup.report);
             show(&unpacked, &backup, output)
         }
         ArchiveCommand::Download { folder, source, settings } => {
-            let (archive, keys) = source.open(settings.config.as_ref())?;
+            let OpenedArchive { archive, keys, .. } = source.open(settings.config.as_ref())?;
             let made = std::fs::create_dir_all(&folder).map_err(ArchiveError::at(&folder));
             let problems =
                 made.and_then(|()| tollbook_archive::download(&archive, keys, &folder, &mut note));
@@ -133,8 +144,8 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
         }
         ArchiveCommand::Restore { source, cluster, trust } => {
             let has_key = cluster.key()?.is_some();
-            let (folder, unpacked, backup) =
-                read(source.open(cluster.config.as_ref())?, trust, false)?;
+            let (folder, unpacked, mut backup) =
+                read(source.open(cluster.config.as_ref())?, trust, UnpackPurpose::Restore)?;
             texts(&unpacked.problems).iter().for_each(|it| warn(it));
             let lost = "the archive has no credentials; check `archive.keys_url`";
             match unpacked.secrets {
@@ -142,9 +153,13 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
                 None => warn(lost),
                 Some(_) => {}
             }
-            let [state, secrets] =
-                [unpacked.state, unpacked.secrets].map(|it| it.map_or(0, |it| it.size));
-            let missing = changes_since(folder.path(), state, secrets);
+            note("replaying the records that are newer than the state");
+            let later = LaterRecords {
+                log: folder.path(),
+                signed: backup.signed(),
+                secrets: unpacked.secrets.map_or(0, |it| it.size),
+            };
+            let missing = replay(&mut backup.state, later);
             let missing =
                 missing.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))?;
             create_cluster(&backup, *cluster, (true, Some(missing)), output)?;
@@ -160,18 +175,23 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
 
 /// Unpacks the archive into a temporary folder, and verifies it.
 fn read(
-    (archive, keys): ArchiveWithKeys,
+    OpenedArchive { archive, keys, must_have_keys }: OpenedArchive,
     trust: Option<PathBuf>,
-    with_payloads: bool,
+    purpose: UnpackPurpose,
 ) -> Result<(TempDir, Unpacked, Backup), Failure> {
     // The audit log and the state are confidential, and other users can list `TMPDIR`.
     let private = Permissions::from_mode(0o700);
     let folder = tempfile::Builder::new().permissions(private).tempdir();
     let folder = folder.map_err(ArchiveError::at(&std::env::temp_dir()));
     let folder = folder.map_err(of_archive)?;
-    let unpacked =
-        tollbook_archive::unpack(&archive, keys, (folder.path(), with_payloads), &mut note);
-    let unpacked = unpacked.map_err(of_archive)?;
+    let unpacked = tollbook_archive::unpack(&archive, keys, (folder.path(), purpose), &mut note);
+    let mut unpacked = unpacked.map_err(of_archive)?;
+    let is_due = unpacked.state.is_some_and(|state| state.recorded_at < unpacked.settled);
+    if must_have_keys && is_due && unpacked.secrets.is_none() {
+        unpacked
+            .problems
+            .push(ObjectFault::Missing.of(&format!("keys/{}/secrets-*", unpacked.log)));
+    }
     note("verifying the archive");
     let backup = open_archive(folder.path(), &unpacked, trust).map_err(|error| {
         texts(&unpacked.problems).iter().for_each(|it| warn(it));
@@ -198,13 +218,23 @@ fn show(unpacked: &Unpacked, backup: &Backup, output: Output) -> Result<Exit, Fa
     ];
     rows.extend(report.payloads.iter().flat_map(payload_rows));
     rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
-    rows.extend(backup.not_checked().into_iter().map(|line| ("not checked", line)));
+    let mut not_checked = backup.not_checked();
+    if report.payloads.as_ref().is_some_and(|it| it.damaged + it.not_included > 0) {
+        not_checked.push(format!(
+            "the payloads of the last upload, from record {} on, which may not have arrived yet",
+            unpacked.settled
+        ));
+    }
+    if unpacked.secrets.is_none() {
+        not_checked.push("the day keys, without which no payload can be read".to_owned());
+    }
+    rows.extend(not_checked.iter().map(|line| ("not checked", line.clone())));
     let shown = json!({
         "audit_log": serde_json::from_str::<serde_json::Value>(&report.to_json()).ok(),
         "state_taken": time(backup.state.now()),
         "has_keys": unpacked.secrets.is_some(),
         "problems": problems,
-        "not_checked": backup.not_checked(),
+        "not_checked": not_checked,
     });
     out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
 }

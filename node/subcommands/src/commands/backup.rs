@@ -15,6 +15,7 @@ use tollbook_base::times::time;
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_value};
 use tollbook_daemon::offline::backup::{self, BackupError};
+use tollbook_daemon::offline::replay::MissingChange;
 use tollbook_daemon::offline::restore::{self, Grants, RestoreChoices, RestoreError, RestoreKey};
 use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::token::{Token, TokenClass};
@@ -180,9 +181,9 @@ struct RestoredNode {
     trust_policy: String,
     state_signed: bool,
     not_checked: Vec<String>,
-    /// From an archive: the changes that its audit log has and its state lacks.
+    /// From an archive: the recorded changes that could not be rebuilt.
     #[serde(skip_serializing_if = "Option::is_none")]
-    missing_changes: Option<Vec<RecordedChange>>,
+    missing_changes: Option<Vec<MissingChange>>,
 }
 
 pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure> {
@@ -301,7 +302,7 @@ fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
 pub(super) fn create_cluster(
     backup: &backup::Backup,
     restore: NewClusterArgs,
-    (is_locked, missing_changes): (bool, Option<Vec<RecordedChange>>),
+    (is_locked, missing_changes): (bool, Option<Vec<MissingChange>>),
     output: Output,
 ) -> Result<(), Failure> {
     let (former, opens) = (origin(backup), restore.key()?);
@@ -360,11 +361,13 @@ fn restored_rows(made: &RestoredNode) -> Vec<(&'static str, String)> {
         ("admin token", made.admin_token_file.clone()),
         ("trust file", made.trust_policy.clone()),
     ];
-    rows.extend(made.missing_changes.iter().flatten().map(|change| {
+    for MissingChange { change, disabled, repeat } in made.missing_changes.iter().flatten() {
         let RecordedChange { time, actor, action, .. } = change;
         let (subject, summary) = (change.subject(), change.summary());
-        ("missing change", format!("{time} {actor}: {action} {subject} {summary}"))
-    }));
+        rows.push(("missing change", format!("{time} {actor}: {action} {subject} {summary}")));
+        rows.extend(disabled.clone().map(|what| ("  disabled", what)));
+        rows.push(("  to repeat", repeat.clone()));
+    }
     rows
 }
 
@@ -409,6 +412,13 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
             "known values were not restored ({}), which needs `--seal-key` or `--recovery-key`; \
              policies treat them as unknown until they are added again",
             made.lost_known_values
+        ));
+    }
+    if made.missing_changes.is_some() {
+        return note(&format!(
+            "calls and changes after the archive's last record are lost; start the node with \
+             `tollbook serve --dir {}`",
+            made.dir
         ));
     }
     if grants == Grants::Keep && made.grants > 0 {

@@ -162,7 +162,7 @@ fn list(all: &[LockInfo], output: Output) -> Result<(), Failure> {
 pub(super) fn advise_after_recovery(is_locked: bool) {
     if is_locked {
         note(
-            "all calls are locked; repeat the revocations and locks that were lost, then see \
+            "all calls are locked; repeat any changes that were lost, then see \
              `tollbook lock list` and `tollbook lock remove`",
         );
     }

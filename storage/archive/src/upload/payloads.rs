@@ -11,6 +11,7 @@ use super::{UploadSource, Uploader};
 use crate::archive::Archive;
 use crate::error::ArchiveError;
 use crate::layout::{ArchivedFile, FileKind, PART_BYTES_MAX};
+use crate::required::time_of;
 
 /// For how many uploads a damaged payload is left to the node's repair. A part is written once, so
 /// a hole in it is permanent.
@@ -103,12 +104,6 @@ impl PendingPayloads<'_> {
         let age = Duration::from_micros(self.source.now.0.saturating_sub(time));
         Ok(self.source.payload_retention.saturating_sub(age).max(LOCK_MIN))
     }
-}
-
-/// The field `t`. No text can imitate it, because a record escapes its quotes.
-fn time_of(record: &[u8]) -> Option<u64> {
-    let (_, rest) = str::from_utf8(record).ok()?.split_once(",\"t\":")?;
-    rest.split_once(',')?.0.parse().ok()
 }
 
 fn open_records(source: &UploadSource<'_>, from: u64) -> Result<Records, ArchiveError> {

@@ -1,0 +1,277 @@
+//! Brings an archived state up to the archive's last signed record, before it is restored.
+//!
+//! Each record becomes the command that wrote it, and the state machine applies that in memory at
+//! the record's time. Records have no secrets, so some changes cannot be rebuilt. If such a change
+//! may have restricted access, its object is disabled.
+
+mod changes;
+mod grants;
+mod locks;
+mod tools;
+mod usage;
+mod users;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::Serialize;
+use thiserror::Error;
+use uuid::Uuid;
+
+use tollbook_audit::dir::{Records, RecordsError};
+use tollbook_audit::read::RecordKind;
+use tollbook_base::times::read_rfc_3339;
+use tollbook_evidence::history::{History, HistoryError, RecordedChange};
+use tollbook_state::command::{
+    Batch, BatchId, Command, ConsoleCommand, GrantId, LockTarget, Micros, ServerId, TwoPersonMode,
+};
+use tollbook_state::{CommandResult, EntryMeta, Payload, State, codec};
+
+use self::usage::PendingUsage;
+use super::restore::ACTOR;
+
+/// Why the records could not be replayed.
+#[derive(Debug, Error)]
+pub enum ReplayError {
+    #[error("cannot open the archive's records")]
+    Open(#[from] std::io::Error),
+    #[error("cannot read the archive's records")]
+    Records(#[from] RecordsError),
+    #[error(transparent)]
+    History(#[from] HistoryError),
+    /// A restore that went on would allow more than the lost cluster did.
+    #[error("cannot replay {0} from the archive's records; restore from a backup")]
+    Refused(&'static str),
+}
+
+/// A change that the restored cluster lacks.
+#[derive(Clone, Debug, Serialize)]
+pub struct MissingChange {
+    #[serde(flatten)]
+    pub change: RecordedChange,
+    /// What stays disabled until the change is repeated.
+    pub disabled: Option<String>,
+    /// The command that repeats it.
+    pub repeat: String,
+}
+
+/// The records of an archive that its state does not include.
+#[derive(Clone, Copy, Debug)]
+pub struct LaterRecords<'a> {
+    /// The unpacked and verified archive.
+    pub log: &'a Path,
+    /// The size of the newest accepted checkpoint.
+    pub signed: u64,
+    /// The number of records whose changes the credentials and known values include.
+    pub secrets: u64,
+}
+
+/// Applies the signed records after `state` to it, and returns the changes that it still lacks.
+pub fn replay(
+    state: &mut State,
+    later: LaterRecords<'_>,
+) -> Result<Vec<MissingChange>, ReplayError> {
+    let first = state.head().map_or(0, tollbook_audit::Head::size);
+    let mut replay = StateReplay::new(state, later.secrets)?;
+    // Texts and renames stand after the records that depend on them.
+    each_record(later, first, |index, record| replay.look_ahead(index, record))?;
+    each_record(later, first, |index, record| replay.record(index, record))?;
+    replay.finish()
+}
+
+fn each_record(
+    later: LaterRecords<'_>,
+    first: u64,
+    mut take: impl FnMut(u64, &[u8]) -> Result<(), ReplayError>,
+) -> Result<(), ReplayError> {
+    for record in Records::open(later.log, first)? {
+        let (index, record) = record?;
+        if index >= later.signed {
+            break;
+        }
+        take(index, &record)?;
+    }
+    Ok(())
+}
+
+/// What became of a recorded change.
+enum ChangeResult {
+    /// The state has it, or it does not concern a restored cluster.
+    Done,
+    /// The state lacks it, which allows no call that the lost cluster denied.
+    Missing,
+    /// The same, because this part of the object was disabled.
+    Disabled(&'static str),
+    /// The state lacks it, so these calls must be locked.
+    Locked(LockTarget),
+}
+
+struct StateReplay<'a> {
+    state: &'a mut State,
+    /// The time of the record that is being replayed.
+    t: Micros,
+    secrets: u64,
+    texts: History,
+    /// The former and the new name of each rename, by its time.
+    renames: BTreeMap<u64, Vec<(String, String)>>,
+    /// Off during the replay, because the recorded changes had their approvals.
+    two_person: TwoPersonMode,
+    usage: PendingUsage,
+    /// The user and the server of each grant that a sign-in created after the state.
+    sso_grants: BTreeMap<GrantId, (String, Option<ServerId>)>,
+    /// For each user, a revoked grant through which the state knows the user.
+    stand_ins: BTreeMap<String, GrantId>,
+    missing: Vec<(MissingChange, Option<LockTarget>)>,
+}
+
+impl<'a> StateReplay<'a> {
+    fn new(state: &'a mut State, secrets: u64) -> Result<Self, ReplayError> {
+        let mut replay = Self {
+            t: state.now(),
+            two_person: state.two_person(),
+            state,
+            secrets,
+            texts: History::default(),
+            renames: BTreeMap::new(),
+            usage: PendingUsage::default(),
+            sso_grants: BTreeMap::new(),
+            stand_ins: BTreeMap::new(),
+            missing: Vec::new(),
+        };
+        replay.set_two_person(TwoPersonMode::Never)?;
+        Ok(replay)
+    }
+
+    fn look_ahead(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
+        if RecordKind::Text.is_of(record) {
+            self.texts.add(index, record)?;
+        } else if RecordKind::Admin.is_of(record) {
+            let change = RecordedChange::parse(index, record)?;
+            if change.action == "owner_rename" {
+                self.renames.entry(change.t).or_default().push((change.target, change.name));
+            }
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
+        if RecordKind::Intent.is_of(record) {
+            self.intent(parse(index, record)?)
+        } else if RecordKind::Outcome.is_of(record) {
+            self.outcome(parse(index, record)?)
+        } else if RecordKind::Erase.is_of(record) {
+            self.erase(&parse(index, record)?);
+            Ok(())
+        } else if RecordKind::Manifest.is_of(record) {
+            self.manifest(parse(index, record)?);
+            Ok(())
+        } else if RecordKind::Admin.is_of(record) {
+            let change = RecordedChange::parse(index, record)?;
+            self.advance_to(change.t)?;
+            let result = self.change(&change)?;
+            self.note(change, result);
+            Ok(())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn note(&mut self, change: RecordedChange, result: ChangeResult) {
+        let (disabled, lock) = match result {
+            ChangeResult::Done => return,
+            ChangeResult::Missing => (None, None),
+            ChangeResult::Disabled(what) => (Some(what.to_owned()), None),
+            ChangeResult::Locked(target) => (None, Some(target)),
+        };
+        let mut repeat = changes::repeating_command(&change);
+        // The records of tools name their server only by its ID.
+        if let Some(server) = server_id(&change.target).and_then(|id| self.state.server(&id)) {
+            repeat = format!("{repeat} {}", server.name);
+        }
+        self.missing.push((MissingChange { change, disabled, repeat }, lock));
+    }
+
+    fn finish(mut self) -> Result<Vec<MissingChange>, ReplayError> {
+        self.flush_usage()?;
+        let mut missing = Vec::new();
+        for (mut change, target) in std::mem::take(&mut self.missing) {
+            if let Some(target) = target {
+                let lock = self.lock_for_repair(target)?;
+                change.disabled = lock.map(|id| format!("the calls that lock {id} stops"));
+            }
+            missing.push(change);
+        }
+        self.set_two_person(self.two_person)?;
+        Ok(missing)
+    }
+
+    fn set_two_person(&mut self, setting: TwoPersonMode) -> Result<(), ReplayError> {
+        let (actor, reason) = (ACTOR.to_owned(), Some(ACTOR.to_owned()));
+        if self.state.two_person() != setting {
+            self.run(ConsoleCommand::Force { actor, setting, reason });
+        }
+        let is_set = self.state.two_person() == setting;
+        is_set.then_some(()).ok_or(ReplayError::Refused("the two-person setting"))
+    }
+
+    /// Applies a command as an entry of its own, and returns whether the state has accepted it.
+    fn run(&mut self, command: impl Into<Command>) -> bool {
+        let last = self.state.applied();
+        let (term, log_index) = last.map_or((0, 1), |it| (it.term, it.log_index + 1));
+        // No real node has the number 0, so no batch of the lost cluster has this ID.
+        let place = BatchId { node: 0, boot: 1, sequence: log_index };
+        let batch = codec::encode_batch(&Batch { place, commands: vec![command.into()] });
+        let meta = EntryMeta { term, log_index, node: place.node, stamp: Some(self.t) };
+        let receipts = self.state.apply(meta, Payload::Batch(&batch)).receipts;
+        matches!(
+            receipts.and_then(|it| it.results.into_iter().next()),
+            Some(CommandResult::Put { .. } | CommandResult::Recorded { .. })
+        )
+    }
+
+    /// [`ChangeResult::Done`] if there is a command and the state accepts it.
+    fn run_or(
+        &mut self,
+        command: Option<impl Into<Command>>,
+        otherwise: ChangeResult,
+    ) -> ChangeResult {
+        if command.is_some_and(|command| self.run(command)) {
+            return ChangeResult::Done;
+        }
+        otherwise
+    }
+
+    /// The text whose digest is the change's field `digest`.
+    fn text_of(&self, change: &RecordedChange) -> Option<String> {
+        Some(self.texts.text(after(change, "digest")?).ok()?.1.to_owned())
+    }
+}
+
+fn parse<T: serde::de::DeserializeOwned>(index: u64, record: &[u8]) -> Result<T, HistoryError> {
+    serde_json::from_slice(record).map_err(|_| HistoryError::Malformed(index))
+}
+
+/// A field's value after the change, if it is set.
+fn after<'c>(change: &'c RecordedChange, name: &str) -> Option<&'c str> {
+    let field = change.fields.iter().find(|field| field.name == name)?;
+    Some(field.after.as_str()).filter(|value| !value.is_empty())
+}
+
+fn time_after(change: &RecordedChange, name: &str) -> Option<Micros> {
+    read_rfc_3339(after(change, name)?)
+}
+
+/// The items of a list field. `None` if the record had no room for all of them.
+fn list_after(change: &RecordedChange, name: &str) -> Option<Vec<String>> {
+    let list = after(change, name).unwrap_or_default();
+    let items = list.split(", ").filter(|item| !item.is_empty()).map(str::to_owned);
+    (!list.ends_with('…')).then(|| items.collect())
+}
+
+fn grant_id(text: &str) -> Option<GrantId> {
+    text.as_bytes().try_into().ok().map(GrantId)
+}
+
+fn server_id(text: &str) -> Option<ServerId> {
+    Uuid::try_parse(text).ok().map(|id| ServerId(id.into_bytes()))
+}

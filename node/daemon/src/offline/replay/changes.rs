@@ -1,0 +1,207 @@
+//! Decides what each kind of recorded change needs, and replays those of servers, policies and
+//! settings.
+
+use tollbook_evidence::history::RecordedChange;
+use tollbook_gate::decide::policies::policy_put;
+use tollbook_state::command::{
+    CaptureLevel, CaptureSetting, Command, ExportCommand, IssuerCommand, LegalHold, LockTarget,
+    OAuthCommand, PolicyDigest, ShadowCommand, TwoPersonMode, UserId, VaultCommand,
+};
+use tollbook_state::{GATEWAY_ACTOR, State};
+
+use super::{
+    ACTOR, ChangeResult, ReplayError, StateReplay, after, grant_id, list_after, server_id,
+    time_after,
+};
+
+impl StateReplay<'_> {
+    pub(super) fn change(&mut self, change: &RecordedChange) -> Result<ChangeResult, ReplayError> {
+        self.rename_first()?;
+        let all_calls = || ChangeResult::Locked(LockTarget::default());
+        Ok(match change.object {
+            // A restored cluster has its own members, and no requests or sign-ins. The changes
+            // that a plan or a review has made have records of their own.
+            "cluster" | "configuration" | "confirmation" | "proposal" | "review" | "sign_in" => {
+                ChangeResult::Done
+            }
+            "credential" | "set" if change.index < self.secrets => ChangeResult::Done,
+            "credential" => self.credential_change(change),
+            "set" => set_change(change),
+            "grant" => self.grant_change(change)?,
+            "endpoint" if change.actor == GATEWAY_ACTOR => ChangeResult::Done,
+            "endpoint" => ChangeResult::Missing,
+            "label" if change.action == "labels_add" => self.labels_add(change),
+            "label" => self.review(change)?,
+            "lock" => self.lock_change(change)?,
+            "role" => self.role_change(change),
+            "scim" => self.scim_change(change)?,
+            "suspension" => self.suspension(change)?,
+            "user" => self.user_change(change)?,
+            "oauth" | "pinning" | "server" | "tool" => self.server_change(change),
+            "two_person" if change.action == "break_glass" => ChangeResult::Done,
+            "two_person" => {
+                let is_set = |mode: &TwoPersonMode| Some(mode.name()) == after(change, "mode");
+                let mode = TwoPersonMode::ALL.into_iter().find(is_set);
+                self.two_person = mode.ok_or(ReplayError::Refused("the two-person setting"))?;
+                ChangeResult::Done
+            }
+            "capture" | "destination" | "hold" | "retention" | "shadow" => {
+                self.run_or(self.setting_command(change), ChangeResult::Missing)
+            }
+            // This includes any kind that is added later.
+            _ => self.run_or(self.rule_command(change), all_calls()),
+        })
+    }
+
+    /// Drops the missing changes of an object that this change has ended or replaced.
+    pub(super) fn forget_missing(&mut self, change: &RecordedChange) {
+        self.missing.retain(|(it, _)| {
+            (it.change.object, &it.change.target) != (change.object, &change.target)
+        });
+    }
+
+    /// A record hides what may be secret in a server's definition, so none can be rebuilt.
+    fn server_change(&mut self, change: &RecordedChange) -> ChangeResult {
+        let known = server_id(&change.target).filter(|id| self.state.server(id).is_some());
+        let locked = ChangeResult::Locked(LockTarget { server: known, ..LockTarget::default() });
+        let actor = ACTOR.to_owned();
+        if change.action == "server_remove" {
+            self.missing.retain(|(it, _)| it.change.target != change.target);
+        }
+        match (&*change.action, known) {
+            ("server_remove", Some(server)) => {
+                self.run_or(Some(Command::ServerRemove { actor, server, expected: None }), locked)
+            }
+            ("oauth_disconnect", Some(server)) => {
+                self.run_or(Some(OAuthCommand::ConnectorRemove { actor, server }), locked)
+            }
+            ("server_remove" | "tools_reject", _) => ChangeResult::Done,
+            ("tools_accept", _) if change.actor == GATEWAY_ACTOR => ChangeResult::Done,
+            ("tools_accept", _) | (_, None) => ChangeResult::Missing,
+            (_, Some(_)) => locked,
+        }
+    }
+
+    /// A replaced value may have leaked, so it is not restored.
+    fn credential_change(&mut self, change: &RecordedChange) -> ChangeResult {
+        let is_own = change.actor == GATEWAY_ACTOR && change.action == "credential_set";
+        if is_own || !change.action.starts_with("credential_") {
+            return ChangeResult::Done;
+        }
+        let (name, owner) = (change.name.clone(), change.value("user").map(str::to_owned));
+        let remove = VaultCommand::CredentialRemove { actor: ACTOR.to_owned(), name, owner };
+        match (&*change.action, self.run(Command::Vault(remove))) {
+            ("credential_remove", _) => ChangeResult::Done,
+            (_, true) => ChangeResult::Disabled("the credential's former value"),
+            (_, false) => ChangeResult::Missing,
+        }
+    }
+
+    /// The command for a change of what decides calls.
+    fn rule_command(&self, change: &RecordedChange) -> Option<Command> {
+        let (actor, name) = (ACTOR.to_owned(), change.target.clone());
+        Some(match &*change.action {
+            "policy_put" => {
+                let text = self.text_of(change)?;
+                let policy = tollbook_policy::load(&text).ok()?;
+                Command::PolicyPut(policy_put(ACTOR, &name, &text, &policy))
+            }
+            "policy_remove" => Command::PolicyRemove { actor, name, expected: None },
+            "sign_in_rules" => OAuthCommand::RulesPut { actor, text: self.text_of(change)? }.into(),
+            "issuer_put" => {
+                let settings = serde_json::from_str(&self.text_of(change)?).ok()?;
+                let expected = issuer_revision(self.state, &name);
+                IssuerCommand::Put { actor, name, settings, expected }.into()
+            }
+            "issuer_remove" => IssuerCommand::Remove { actor, name }.into(),
+            _ => return None,
+        })
+    }
+
+    /// The command for a change that decides no call.
+    fn setting_command(&self, change: &RecordedChange) -> Option<Command> {
+        let (actor, name) = (ACTOR.to_owned(), change.target.clone());
+        let retention_us = after(change, "retention_seconds")
+            .and_then(|seconds| seconds.parse::<u64>().ok()?.checked_mul(1_000_000));
+        Some(match &*change.action {
+            "capture_set" => {
+                let setting = CaptureSetting {
+                    level: CaptureLevel::parse(after(change, "level")?)?,
+                    limit_bytes: after(change, "limit_bytes")?.parse().ok()?,
+                    retention_us: retention_us?,
+                };
+                Command::CapturePut { actor, setting }
+            }
+            "retention_set" => ExportCommand::RetentionPut { actor, retention_us }.into(),
+            "hold_put" => {
+                let hold = LegalHold {
+                    name,
+                    // Without the whole list, the hold covers all users.
+                    users: list_after(change, "users").unwrap_or_default(),
+                    from: time_after(change, "from"),
+                    until: time_after(change, "until"),
+                    reason: after(change, "reason").unwrap_or_default().to_owned(),
+                };
+                ExportCommand::HoldPut { actor, hold }.into()
+            }
+            "hold_remove" => ExportCommand::HoldRemove { actor, name }.into(),
+            "destination_remove" => ExportCommand::DestinationRemove { actor, name }.into(),
+            "shadow_put" => {
+                let text = self.text_of(change)?;
+                let digest = PolicyDigest(tollbook_policy::load(&text).ok()?.digest());
+                ShadowCommand::Put { actor, name, digest, text }.into()
+            }
+            "shadow_remove" => ShadowCommand::Remove { actor, name }.into(),
+            _ => return None,
+        })
+    }
+}
+
+fn issuer_revision(state: &State, name: &str) -> u64 {
+    state.issuer(name).map_or(0, |issuer| issuer.revision)
+}
+
+/// Known values are at most seconds behind the records, so a removal only locks their holder.
+fn set_change(change: &RecordedChange) -> ChangeResult {
+    match &*change.action {
+        "set_add" if change.value("call").is_some() => ChangeResult::Done,
+        "set_add" | "set_reset" => ChangeResult::Missing,
+        _ => ChangeResult::Locked(LockTarget {
+            user: UserId::parse(&change.target),
+            grant: grant_id(&change.target),
+            ..LockTarget::default()
+        }),
+    }
+}
+
+/// The command that repeats a change, without its arguments.
+pub(super) fn repeating_command(change: &RecordedChange) -> String {
+    let is_new = change.fields.iter().all(|field| field.before.is_empty());
+    let words = match (&*change.action, change.object) {
+        ("grant_put", _) if change.value("parent").is_some() => "grant add-server",
+        ("grant_put", _) if is_new => "grant create",
+        ("grant_rotate", _) => "grant rotate",
+        ("grant_revoke", _) => "grant revoke",
+        (_, "grant") => "grant set",
+        (_, "endpoint") => "grant add-server",
+        ("server_put", _) if is_new => "server add",
+        ("server_remove", _) => "server remove",
+        ("tools_accept", _) => "server accept",
+        ("oauth_connect", _) => "server connect-oauth",
+        ("oauth_disconnect", _) => "server disconnect-oauth",
+        (_, "pinning" | "server") => "server set",
+        (_, "credential") => "credential set",
+        (_, "role") => "role add",
+        ("scim_token", _) => "scim token",
+        (_, "scim" | "suspension") => return "let the identity provider send it again".to_owned(),
+        ("destination_put", _) => "destination add",
+        (_, "lock") => "lock add",
+        ("set_add", _) => "set add",
+        ("set_reset", _) => "set reset",
+        (_, "set") => "set remove",
+        ("owner_remove", _) => "user remove",
+        ("owner_allow", _) => "user allow",
+        _ => "apply",
+    };
+    format!("tollbook {words}")
+}

@@ -1,0 +1,232 @@
+//! Replays what calls have used: quotas and label counters. Amounts are summed first, so that a
+//! million calls need only a few commands.
+
+use std::collections::{BTreeMap, HashMap};
+
+use serde::Deserialize;
+
+use tollbook_evidence::history::RecordedChange;
+use tollbook_policy::Policy;
+use tollbook_state::command::{Command, GrantId, Micros, ToolCommand, Window};
+use tollbook_state::{Account, Counter, CounterKey, UserKey, limits, windows};
+
+use super::{ACTOR, ChangeResult, ReplayError, StateReplay, grant_id, server_id};
+
+const HOUR_US: u64 = 3_600_000_000;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ReplayedIntent {
+    call: String,
+    t: u64,
+    grant: String,
+    owner: Option<String>,
+    server: String,
+    method: String,
+    tool: Option<String>,
+    verdict: String,
+    policy: Option<ReplayedPolicy>,
+    #[serde(default)]
+    reservations: Vec<ReplayedAmount>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ReplayedPolicy {
+    name: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct ReplayedAmount {
+    counter: String,
+    window: String,
+    scope: String,
+    window_start: u64,
+    amount: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ReplayedOutcome {
+    call: String,
+    t: u64,
+    grant: String,
+    #[serde(default)]
+    refunds: Vec<ReplayedAmount>,
+    #[serde(default)]
+    seen: Vec<(String, u64)>,
+}
+
+/// The usage that the state does not have yet.
+#[derive(Debug, Default)]
+pub(super) struct PendingUsage {
+    quotas: BTreeMap<CounterKey, u64>,
+    /// The bytes of the present hour, by grant and label.
+    labels: BTreeMap<(GrantId, String), u64>,
+    /// The reservations of each call without an outcome.
+    open: HashMap<String, Vec<(CounterKey, u64)>>,
+    /// The users of the grants that the state does not have.
+    owners: HashMap<GrantId, String>,
+    /// By digest.
+    policies: HashMap<[u8; 32], Option<Policy>>,
+}
+
+impl StateReplay<'_> {
+    pub(super) fn advance_to(&mut self, t: u64) -> Result<(), ReplayError> {
+        if t / HOUR_US != self.t.0 / HOUR_US {
+            self.flush_usage()?;
+        }
+        self.t = Micros(t);
+        Ok(())
+    }
+
+    pub(super) fn intent(&mut self, intent: ReplayedIntent) -> Result<(), ReplayError> {
+        let Some(grant) = grant_id(&intent.grant).filter(|_| intent.verdict == "allow") else {
+            return Ok(());
+        };
+        self.advance_to(intent.t)?;
+        if let Some(owner) = intent.owner.as_ref().filter(|_| self.state.grant(&grant).is_none()) {
+            self.usage.owners.insert(grant, owner.clone());
+        }
+        // A call that can return labelled data counts one byte when it is admitted.
+        for label in self.labels_of(&intent) {
+            self.add_seen(grant, label, 1);
+        }
+        let mut held = Vec::new();
+        for reserved in &intent.reservations {
+            let key = self.counter_key(&intent, grant, reserved);
+            let key = key.ok_or(ReplayError::Refused("a quota"))?;
+            let used = self.usage.quotas.entry(key.clone()).or_default();
+            *used = used.saturating_add(reserved.amount);
+            held.push((key, reserved.amount));
+        }
+        if !held.is_empty() {
+            self.usage.open.insert(intent.call, held);
+        }
+        Ok(())
+    }
+
+    /// A refund of what the state has already counted is left out, which errs on the safe side.
+    pub(super) fn outcome(&mut self, outcome: ReplayedOutcome) -> Result<(), ReplayError> {
+        self.advance_to(outcome.t)?;
+        let held = self.usage.open.remove(&outcome.call).filter(|_| !outcome.refunds.is_empty());
+        for (key, amount) in held.into_iter().flatten() {
+            if let Some(used) = self.usage.quotas.get_mut(&key) {
+                *used = used.saturating_sub(amount);
+            }
+        }
+        if let Some(grant) = grant_id(&outcome.grant) {
+            for (label, bytes) in outcome.seen {
+                self.add_seen(grant, label, bytes);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn labels_add(&mut self, change: &RecordedChange) -> ChangeResult {
+        if let Some(grant) = grant_id(&change.target) {
+            for label in change.name.split(',') {
+                self.add_seen(grant, label.to_owned(), change.revision);
+            }
+        }
+        ChangeResult::Done
+    }
+
+    /// Resets a label counter. The target is a user, or a grant without one.
+    pub(super) fn review(&mut self, change: &RecordedChange) -> Result<ChangeResult, ReplayError> {
+        self.flush_usage()?;
+        let grant = grant_id(&change.target).and_then(|id| self.state.grant(&id));
+        let of_user = || Account::Owner(UserKey::of(&change.target).into());
+        let account = grant.map_or_else(of_user, |grant| self.state.account_of(grant));
+        let review = change.name.split_once(": ").map(|(label, reason)| ToolCommand::Review {
+            actor: ACTOR.to_owned(),
+            account,
+            label: label.to_owned(),
+            reason: reason.to_owned(),
+        });
+        Ok(self.run_or(review, ChangeResult::Missing))
+    }
+
+    /// Adds the pending usage to the state.
+    pub(super) fn flush_usage(&mut self) -> Result<(), ReplayError> {
+        let mut quotas = std::mem::take(&mut self.usage.quotas);
+        for (key, stored) in self.state.counters() {
+            if let Some(used) = quotas.get_mut(key) {
+                *used = used.saturating_add(stored);
+            }
+        }
+        let current = quotas.into_iter().filter(|(key, used)| self.t < key.end && *used > 0);
+        let counter = |(key, used): (_, u64)| Counter { key, used: used.min(limits::AMOUNT_MAX) };
+        for some in Vec::from_iter(current.map(counter)).chunks(limits::COUNTERS_PUT) {
+            let put = Command::CountersPut { actor: ACTOR.to_owned(), counters: some.to_vec() };
+            self.run(put).then_some(()).ok_or(ReplayError::Refused("a quota"))?;
+        }
+        for ((mut grant, label), bytes) in std::mem::take(&mut self.usage.labels) {
+            if let Some(owner) = self.usage.owners.get(&grant).cloned() {
+                grant = self.stand_in(&owner)?;
+            } else if self.state.grant(&grant).is_none() {
+                // A new grant without a user is not restored, and nothing shares its counters.
+                continue;
+            }
+            let labels = [label.into()].into_iter().collect();
+            let seen = ToolCommand::Seen { grant, labels, bytes };
+            self.run(seen).then_some(()).ok_or(ReplayError::Refused("a label counter"))?;
+        }
+        Ok(())
+    }
+
+    /// Follows a rename, for the grants that the state does not have.
+    pub(super) fn rename_new_owners(&mut self, from: &str, to: &str) {
+        let of_sso = self.sso_grants.values_mut().map(|(owner, _)| owner);
+        for owner in self.usage.owners.values_mut().chain(of_sso) {
+            if UserKey::matches(owner, from) {
+                to.clone_into(owner);
+            }
+        }
+    }
+
+    fn add_seen(&mut self, grant: GrantId, label: String, bytes: u64) {
+        let seen = self.usage.labels.entry((grant, label)).or_default();
+        *seen = seen.saturating_add(bytes);
+    }
+
+    fn labels_of(&mut self, intent: &ReplayedIntent) -> Vec<String> {
+        let tool = intent.tool.as_deref();
+        let has_result =
+            tool.is_some() || matches!(&*intent.method, "resources/read" | "prompts/get");
+        let stored = intent.policy.as_ref().and_then(|named| self.state.policy(&named.name));
+        let Some(stored) = stored.filter(|_| has_result) else {
+            return Vec::new();
+        };
+        let compiled = self.usage.policies.entry(stored.digest.0);
+        match compiled.or_insert_with(|| tollbook_policy::load(&stored.text).ok()) {
+            Some(policy) => policy.inspection(tool).labels().map(String::from).collect(),
+            None => Vec::new(),
+        }
+    }
+
+    fn counter_key(
+        &self,
+        intent: &ReplayedIntent,
+        grant: GrantId,
+        reserved: &ReplayedAmount,
+    ) -> Option<CounterKey> {
+        let account = match (&*reserved.scope, &intent.owner) {
+            ("grant", _) => Account::Grant(grant),
+            ("policy", _) => Account::Policy(intent.policy.as_ref()?.name.clone()),
+            ("server", _) => Account::Server(server_id(&intent.server)?),
+            ("owner", Some(owner)) => Account::Owner(UserKey::of(owner).into()),
+            ("owner", None) => {
+                let holder = self.state.grant(&grant).map(|it| self.state.token_holder(it).id);
+                Account::Ownerless(holder.unwrap_or(grant))
+            }
+            _ => return None,
+        };
+        let window = match &*reserved.window {
+            "minute" => Window::Minute,
+            "hour" => Window::Hour,
+            "day" => Window::Day,
+            "month" => Window::Month,
+            _ => return None,
+        };
+        let windows::Span { start, end } = windows::span(window, Micros(reserved.window_start));
+        Some(CounterKey { end, start, window, account, counter: reserved.counter.clone() })
+    }
+}
