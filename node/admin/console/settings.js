@@ -237,9 +237,19 @@ async function logKey(mayChange) {
   );
 }
 
+/** @type {(archive: Api["ArchiveHealth"]) => Child} */
+const archiveState = ({ complete_at, failing }) => [
+  time(complete_at) ?? badge("unsure", "No complete upload yet"),
+  failing && [" ", badge("unsure", "The last upload failed")],
+];
+
 /** @type {(health: Api["ClusterHealth"]) => Child} */
-const backups = ({ last_backup }) => [
-  facts({ "Last backup": time(last_backup) ?? badge("unsure", "None recorded") }),
+const backups = ({ last_backup, archive }) => [
+  facts({
+    "Last backup": time(last_backup) ?? badge("unsure", "None recorded"),
+    "Archive complete as of": archive ? archiveState(archive) : "No archive is set up",
+    "Records not archived": archive?.backlog?.toLocaleString("en"),
+  }),
   box(
     "faint",
     "A backup is written and verified on the machine that keeps it. Schedule this command there, with a token of the backup role:",

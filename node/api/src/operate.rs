@@ -24,6 +24,9 @@ pub struct ClusterHealth {
     pub signed: u64,
     /// The newest backup of any node that answers.
     pub last_backup: Option<String>,
+    /// How current the archive is; null without `archive.url`.
+    #[serde(default)]
+    pub archive: Option<ArchiveHealth>,
     /// The number of active locks.
     #[serde(default)]
     pub locks: usize,
@@ -31,6 +34,18 @@ pub struct ClusterHealth {
     pub nodes: Vec<NodeHealth>,
     /// Errors first.
     pub findings: Vec<Diagnosis>,
+}
+
+/// How far the leader's uploads to the archive have got.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveHealth {
+    /// The archive has everything from before this time; null until the present leader has
+    /// completed an upload.
+    pub complete_at: Option<String>,
+    /// The records that the archive lacks; null until it has responded.
+    pub backlog: Option<u64>,
+    /// Whether the last upload failed.
+    pub failing: bool,
 }
 
 /// One member. What only the node itself knows is null if it does not answer.

@@ -26,6 +26,9 @@ pub(crate) struct UploadProgress {
     pub(crate) records: Option<u64>,
     /// When the last complete upload began, or else when this node began to try.
     pub(crate) complete_us: u64,
+    /// Whether this node has completed an upload.
+    #[serde(default)]
+    pub(crate) has_completed: bool,
     /// Why the last upload failed.
     pub(crate) error: Option<String>,
 }

@@ -15,8 +15,9 @@ use tollbook_audit::commitment::{Openings, commit};
 use tollbook_audit::read::RecordView;
 use tollbook_gate::commitments::day_of;
 use tollbook_gate::day_keys;
+use tollbook_gate::known::ValueKey;
 use tollbook_gate::payload::{PayloadCipher, PayloadSecret, generation_of};
-use tollbook_state::command::{CallId, DayKey, GrantId, SealedDayKey};
+use tollbook_state::command::{CallId, DayKey, GrantId, SealedDayKey, SetHolder};
 use tollbook_state::{State, StoredDayKey};
 use tollbook_upstream::vault::VaultError;
 
@@ -144,10 +145,7 @@ impl Decryptor {
 
     /// Blocks while it reads the key of a past day from disk.
     pub fn day_key(&self, grant: GrantId, day: u32) -> Result<DayKey, NotDecrypted> {
-        let stored = match &self.0 {
-            KeySource::Node(vault, _) => vault.replica().read(|it| it.day_key(&grant, day)),
-            KeySource::Backup(_, state) => state.day_key(&grant, day),
-        };
+        let stored = self.read(|state| state.day_key(&grant, day));
         let mut stored = stored.ok_or(NotDecrypted::Erased)?;
         if stored == StoredDayKey::OnDisk {
             let sealed = self.read_from_disk(grant, day);
@@ -155,6 +153,20 @@ impl Decryptor {
         }
         let key = day_keys::open(stored, (grant, day), |generation| self.secret(generation));
         key.ok_or(NotDecrypted::NoKey)
+    }
+
+    /// Reads the node's or the backup's state.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        match &self.0 {
+            KeySource::Node(vault, _) => vault.replica().read(read),
+            KeySource::Backup(_, state) => read(state),
+        }
+    }
+
+    /// The key of a holder's known values. `None` if it was erased or cannot be opened.
+    pub(crate) fn value_key(&self, holder: SetHolder) -> Option<ValueKey> {
+        let stored = self.read(|state| state.holder_key(holder))?;
+        Some(ValueKey::derive(holder, stored, self.secret(stored.sealed.generation)?))
     }
 
     fn read_from_disk(&self, grant: GrantId, day: u32) -> Option<SealedDayKey> {

@@ -1,19 +1,21 @@
 //! Turns a record's payload reference into plain text: reads the file, then decrypts.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
 use tollbook_audit::commitment::{ARGUMENTS, CLAIMS};
-use tollbook_audit::dir::LogFolder;
+use tollbook_audit::dir::{LogFolder, Records};
 use tollbook_audit::payload::{PayloadFiles, PayloadRef};
 use tollbook_audit::read::{RecordKind, RecordView};
-use tollbook_audit::{hex, unhex, unhex_all};
+use tollbook_audit::{Head, hex, unhex, unhex_all};
 use tollbook_evidence::calls::{ExportedClaims, NOT_CAPTURED, PayloadLine, PayloadSource};
-use tollbook_gate::known::ValueKeys;
+use tollbook_evidence::history::RecordedChange;
 use tollbook_raft::Payloads;
-use tollbook_state::command::{GrantId, SetHolder};
+use tollbook_state::command::{GrantId, SetHolder, UserId};
 
 use crate::payload::{Decryptor, NotDecrypted, PayloadOf};
 
@@ -30,24 +32,40 @@ pub struct DecryptingReader {
 }
 
 /// Gives out the hashing key of each holder of known values once.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct ExportedKeys {
-    keys: ValueKeys,
+    /// The holders of the grants that are newer than an archive's state.
+    later_holders: HashMap<GrantId, SetHolder>,
     given: HashSet<SetHolder>,
 }
 
 impl ExportedKeys {
     /// A key that was erased or cannot be opened is left out. A recheck reports the calls that
     /// need it.
-    fn new_for(&mut self, intent: &RecordView<'_>) -> Vec<String> {
-        let grant = intent.grant.and_then(|id| id.raw().as_bytes().try_into().ok());
-        let own = self.keys.replica.read(|state| state.holder_of(&GrantId(grant?)));
-        let holders = own.into_iter().chain([SetHolder::Shared]);
+    fn new_for(&mut self, intent: &RecordView<'_>, keys: &Decryptor) -> Vec<String> {
+        let grant = intent.grant.and_then(|id| grant_id(id.raw()));
+        let later = grant.and_then(|grant| self.later_holders.get(&grant).copied());
+        let own = keys.read(|state| state.holder_of(&grant?));
+        let holders = own.into_iter().chain(later).chain([SetHolder::Shared]);
         holders
             .filter(|holder| self.given.insert(*holder))
-            .filter_map(|holder| Some(hex(self.keys.open(holder).ok()??.hashing_key())))
+            .filter_map(|holder| Some(hex(keys.value_key(holder)?.hashing_key())))
             .collect()
     }
+}
+
+fn grant_id(text: &str) -> Option<GrantId> {
+    text.as_bytes().try_into().ok().map(GrantId)
+}
+
+/// The grant that a record creates or changes, and whose known values it uses.
+fn recorded_holder(index: u64, record: &[u8]) -> Option<(GrantId, SetHolder)> {
+    let change = RecordKind::Admin.is_of(record).then(|| RecordedChange::parse(index, record))?;
+    let change = change.ok().filter(|change| change.action == "grant_put")?;
+    let grant = grant_id(&change.target)?;
+    let alone = SetHolder::Grant(change.value("parent").and_then(grant_id).unwrap_or(grant));
+    let user = change.value("owner_id").and_then(UserId::parse);
+    Some((grant, user.map_or(alone, SetHolder::User)))
 }
 
 /// Gets the payloads that a running node does not have intact from its peers.
@@ -100,10 +118,18 @@ impl DecryptingReader {
 
     /// Also fills [`PayloadLine::value_keys`]. Calls must then be read in the order of the log.
     #[must_use]
-    pub fn with_value_keys(mut self, keys: ValueKeys) -> Self {
-        let given = HashSet::new();
-        self.value_keys = Some(ExportedKeys { keys, given });
-        self
+    pub fn with_value_keys(self) -> Self {
+        Self { value_keys: Some(ExportedKeys::default()), ..self }
+    }
+
+    /// The same for a backup or an archive in `dir`, whose records can go on after its state.
+    pub fn with_recorded_value_keys(self, dir: &Path) -> io::Result<Self> {
+        let size = self.decryptor.read(|state| state.head().map_or(0, Head::size));
+        // The verifier reports a record that cannot be read.
+        let later = Records::open(dir, size)?.map_while(Result::ok);
+        let later_holders = later.filter_map(|(at, record)| recorded_holder(at, &record)).collect();
+        let keys = ExportedKeys { later_holders, ..ExportedKeys::default() };
+        Ok(Self { value_keys: Some(keys), ..self })
     }
 
     /// Returns the plaintext and its commitment key, or the reason why it is unavailable.
@@ -161,7 +187,7 @@ impl PayloadSource for DecryptingReader {
         if let Some(keys) = &mut self.value_keys
             && record.kind == RecordKind::Intent
         {
-            line.value_keys = keys.new_for(&record);
+            line.value_keys = keys.new_for(&record, &self.decryptor);
         }
         let usual = record.status.map_or("args", |_| "reply");
         line.path = record.payload_commitment().map_or(usual, |of| of.0).into();

@@ -66,7 +66,8 @@ pub use effects::{
     Write,
 };
 pub use load::{
-    DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, digest_of_objects, join_archived_rows,
+    ArchivedRows, DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, digest_of_objects,
+    join_archived_rows,
 };
 pub use rows::console::{BreakGlassUse, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};

@@ -25,7 +25,7 @@ use crate::rows::{
 use crate::settings::SettingRow;
 use crate::{Destination, DiskDayKey, ShadowPolicy, State, codec, rows};
 
-pub use self::archive::{DAY_KEY_INDEX_ROWS, SECRET_ROWS, join_archived_rows};
+pub use self::archive::{ArchivedRows, DAY_KEY_INDEX_ROWS, SECRET_ROWS, join_archived_rows};
 pub use self::kinds::RowKind;
 
 /// Why stored rows cannot be loaded. The node must not serve.

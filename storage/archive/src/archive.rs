@@ -81,6 +81,12 @@ impl Archive {
         }
     }
 
+    /// The log ID, as keys spell it.
+    #[must_use]
+    pub fn log(&self) -> &str {
+        &self.log
+    }
+
     /// The numbers of the files that have at least one part, ascending.
     pub fn files(&self, kind: FileKind) -> Result<Vec<u64>, ArchiveError> {
         let folder = format!("{}/{}/", kind.folder(), self.log);

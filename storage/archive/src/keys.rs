@@ -1,4 +1,5 @@
-//! The erasable part of the archive: encrypted day keys, credentials and known values.
+//! The erasable part of the archive: encrypted day keys, credentials and known values, and the
+//! private rows of the newest state.
 //!
 //! An object's name depends on its content. So one listing shows what is missing and what must be
 //! deleted, whichever node wrote it and wherever that node was interrupted.
@@ -24,6 +25,7 @@ const COPY_ATTEMPTS: u32 = 3;
 
 const DAY: &str = "day-";
 const EXPIRED: &str = "expired-";
+const PRIVATE: &str = "private-";
 const SECRETS: &str = "secrets-";
 
 /// One audit log's objects in the erasable place, as of one listing.
@@ -61,10 +63,30 @@ impl KeyStore {
         present.filter_map(move |it| Some((it.name().strip_prefix(kind)?, it)))
     }
 
-    /// The snapshots of the secrets with their sizes, oldest first.
-    pub(crate) fn secrets(&self) -> impl DoubleEndedIterator<Item = (u64, &ObjectVersion)> {
+    /// The snapshots of one kind with their sizes, oldest first.
+    fn snapshots<'a>(
+        &'a self,
+        kind: &'a str,
+    ) -> impl DoubleEndedIterator<Item = (u64, &'a ObjectVersion)> {
         let size = |rest: &str| layout::number(rest.split_once('-')?.0, "");
-        (self.named(SECRETS)).filter_map(move |(rest, object)| Some((size(rest)?, object)))
+        self.named(kind).filter_map(move |(rest, object)| Some((size(rest)?, object)))
+    }
+
+    pub(crate) fn secrets(&self) -> impl DoubleEndedIterator<Item = (u64, &ObjectVersion)> {
+        self.snapshots(SECRETS)
+    }
+
+    /// The objects that claim to have the private rows of the state with this size.
+    pub(crate) fn private(
+        &self,
+        size: u64,
+    ) -> impl DoubleEndedIterator<Item = (u64, &ObjectVersion)> {
+        self.snapshots(PRIVATE).filter(move |(of, _)| *of == size)
+    }
+
+    /// The key of such an object, with `*` for its hash.
+    pub(crate) fn private_pattern(&self, size: u64) -> String {
+        format!("{}{PRIVATE}{size:020}-*{COMPRESSED}", self.folder)
     }
 
     /// Compares the listing with the state. It makes no request. With `renews`, the secrets count
@@ -130,9 +152,25 @@ impl KeyStore {
 
     /// Replaces the secrets. Until the record of their digest is archived, no reader uses them.
     pub fn put_secrets(&self, secrets: &RowSnapshot) -> Result<(), ArchiveError> {
-        let name = format!("{SECRETS}{:020}-{}{COMPRESSED}", secrets.size, secrets.digest());
-        self.create(&name, &secrets.compressed()?)?;
+        let name = self.put_snapshot(SECRETS, secrets)?;
         self.delete_others(SECRETS, |other| other == name)
+    }
+
+    /// Stores the second snapshot of [`RowSnapshot::of_state`].
+    pub fn put_private(&self, private: &RowSnapshot) -> Result<(), ArchiveError> {
+        self.put_snapshot(PRIVATE, private).map(drop)
+    }
+
+    /// Deletes the private rows of the states before the one with this size.
+    pub fn delete_private_before(&self, size: u64) -> Result<(), ArchiveError> {
+        let first = format!("{PRIVATE}{size:020}");
+        self.delete_others(PRIVATE, |name| *name >= *first)
+    }
+
+    /// Returns the object's name.
+    fn put_snapshot(&self, kind: &str, snapshot: &RowSnapshot) -> Result<String, ArchiveError> {
+        let name = format!("{kind}{:020}-{}{COMPRESSED}", snapshot.size, snapshot.digest());
+        self.create(&name, &snapshot.compressed()?).map(|()| name)
     }
 
     fn create(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {

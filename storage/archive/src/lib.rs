@@ -2,6 +2,7 @@
 //! a bucket. `docs/reference/archive-layout.md` describes the layout. All functions block.
 
 mod archive;
+mod cache;
 mod compression;
 mod download;
 mod error;

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
 
-use tollbook_audit::dir::Records;
+use tollbook_audit::dir::{Records, segments};
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::{Head, hex};
-use tollbook_state::{DISK_ROWS, State, codec};
+use tollbook_state::{ArchivedRows, DISK_ROWS, State, codec};
 
 use crate::archive::Archive;
 use crate::compression;
@@ -66,7 +66,6 @@ pub(crate) fn rows_of(
 /// Encoded rows, as of one size of the audit log.
 #[derive(Clone)]
 pub struct RowSnapshot {
-    /// The number of records whose changes it includes.
     pub(crate) size: u64,
     pub(crate) bytes: Vec<u8>,
 }
@@ -78,14 +77,19 @@ impl std::fmt::Debug for RowSnapshot {
 }
 
 impl RowSnapshot {
-    /// All rows that may be stored write-once.
-    pub fn of_state(state: &dyn StateRows) -> io::Result<Self> {
+    /// The rows that may be stored write-once, and the private rows that complete them.
+    pub fn of_state(state: &dyn StateRows) -> io::Result<[Self; 2]> {
         let rows = rows_of(state, 1..DISK_ROWS)?;
         let state = State::load(rows.into_iter()).map_err(io::Error::other)?;
-        Ok(Self {
-            size: state.head().map_or(0, Head::size),
-            bytes: codec::encode(&state.write_once_rows()),
-        })
+        let size = state.head().map_or(0, Head::size);
+        let ArchivedRows { write_once, private } = state.archived_rows();
+        Ok([write_once, private].map(|rows| Self { size, bytes: codec::encode(&rows) }))
+    }
+
+    /// The number of records whose changes it includes.
+    #[must_use]
+    pub const fn size(&self) -> u64 {
+        self.size
     }
 
     pub(crate) fn digest(&self) -> String {
@@ -113,11 +117,13 @@ impl RowSnapshot {
     }
 
     /// The index of the record with this snapshot's digest, in a log folder.
-    fn find_record(&self, log: &Path) -> Option<u64> {
+    pub(crate) fn find_record(&self, log: &Path) -> Option<u64> {
         // Records escape quotes, so no text can imitate these fields.
         let query = self.record_query();
         let end = format!(r#","action":"{RECORD_ACTION}","query":"{query}"}}"#);
-        let records = Records::open(log, self.size).ok()?.map_while(Result::ok);
+        // The secrets can be a few records older than the state at which a recent log begins.
+        let first = segments(log).ok()?.first().copied()?.max(self.size);
+        let records = Records::open(log, first).ok()?.map_while(Result::ok);
         let mut records = records.take(RECORDED_WITHIN);
         let found =
             records.find(|(_, it)| RecordKind::Access.is_of(it) && it.ends_with(end.as_bytes()));
@@ -162,7 +168,7 @@ pub(crate) fn newest_recorded<'a>(
 }
 
 impl Archive {
-    /// Stores a snapshot of [`RowSnapshot::of_state`].
+    /// Stores the first snapshot of [`RowSnapshot::of_state`].
     pub fn put_state(&self, snapshot: &RowSnapshot) -> Result<(), ArchiveError> {
         let key = layout::state_key(&self.log, snapshot.size);
         self.create(&key, &snapshot.compressed()?).map(drop)

@@ -1,6 +1,7 @@
 //! Turns an archive into the files of a backup, which every reader and verifier can open.
 
 mod compare;
+mod recent;
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -12,7 +13,8 @@ use sha2::{Digest as _, Sha256};
 use tollbook_audit::dir::{TileWriter, TreeEdge};
 use tollbook_audit::layout as local;
 use tollbook_audit::payload::{EXPIRED_FILE, format_expired};
-use tollbook_state::{State, codec, join_archived_rows};
+use tollbook_audit::tree::Tree;
+use tollbook_state::{DiskDayKey, State, codec, join_archived_rows};
 
 use crate::archive::{Archive, FrameEnd, Part, parts_among};
 use crate::error::{ArchiveError, ObjectFault, ObjectProblem, excuse_delete_markers};
@@ -30,7 +32,9 @@ const STATE_FILE: &str = "state";
 /// What an archive is unpacked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnpackPurpose {
-    /// The records and the newest state.
+    /// The newest state and the records after it.
+    RestoreRecent,
+    /// All records and the newest state.
     Restore,
     /// Also the payloads.
     Read,
@@ -45,6 +49,8 @@ pub struct Unpacked {
     pub log: String,
     /// The first record. It is above 0 if earlier records were pruned and are not in the archive.
     pub first_record: u64,
+    /// After [`UnpackPurpose::RestoreRecent`]: the state's tree of the records before that one.
+    pub tree_before: Option<Tree>,
     /// The newest state, which is then in the file `state`.
     pub state: Option<ArchivedState>,
     /// The newest credentials and known values, which are part of that file.
@@ -102,28 +108,34 @@ pub fn unpack(
         KeyStore::list(store, &archive.log)?.copy_to(&local)?;
     }
     let keys = KeyStore::list(Arc::new(local), &archive.log)?;
-    let first_record = unpacking.records(tell)?;
-    let (state, secrets) = unpacking.state(&states, &keys)?;
+    let tree_before = match purpose {
+        UnpackPurpose::RestoreRecent => unpacking.recent_records(&states, tell)?,
+        UnpackPurpose::Read | UnpackPurpose::Restore | UnpackPurpose::Verify => None,
+    };
+    let first_record = match &tree_before {
+        Some(tree) => tree.size(),
+        None => unpacking.records(tell)?,
+    };
+    let required = RequiredObjects::read(into, first_record, unpacking.signed);
+    let (state, secrets) = unpacking.state(&states, &keys, &required)?;
     if purpose == UnpackPurpose::Verify {
-        let required = RequiredObjects::read(into, first_record, unpacking.signed);
         let stored = read_state(into)?;
         let retained = unpacking.first_retained(&required, &stored, &keys)?;
         unpacking.payloads(retained, tell)?;
         tell("comparing the payloads, keys and states with the records");
         let keys = Some((&keys, &stored)).filter(|_| state.is_some() && !keys.is_empty());
+        unpacking.compare_private_rows(state, settled, keys);
         let first = retained.max(first_record).max(required.pruned_before);
         unpacking.compare_payloads((first, settled), &required, keys);
         unpacking.compare_states(&states, settled, &required)?;
     } else if purpose == UnpackPurpose::Read {
         unpacking.payloads(keys.expired_before(), tell)?;
     }
-    if unpacking.problems.iter().any(|it| it.fault == ObjectFault::DeleteMarked) {
-        let pruned = RequiredObjects::read(into, first_record, unpacking.signed).pruned_before;
-        excuse_delete_markers(&mut unpacking.problems, pruned);
-    }
+    excuse_delete_markers(&mut unpacking.problems, required.pruned_before);
     Ok(Unpacked {
         log: archive.log.clone(),
         first_record,
+        tree_before,
         state,
         secrets,
         settled,
@@ -152,12 +164,7 @@ impl Unpacking<'_> {
         for (done, first) in segments.iter().copied().enumerate() {
             tell(&format!("segment {} of {}", done + 1, segments.len()));
             if first > end.next {
-                let mut key = ArchivedFile::Segment(end.next).part_key(&self.archive.log, 0);
-                // Without a checkpoint above it, the gap may also be in the segment before.
-                if let Some(part) = &self.next_part {
-                    key = format!("{part}` or `{key}");
-                }
-                gap.get_or_insert_with(|| ObjectFault::Missing.of(&key));
+                gap.get_or_insert_with(|| self.gap_before(end));
             }
             // Missing records are no fault if they were pruned: the log then begins after them.
             if gap.is_some() {
@@ -200,13 +207,33 @@ impl Unpacking<'_> {
         let path = self.log.join(local::SEGMENTS).join(local::segment_name(first));
         let (length, end) =
             self.write_file(file, &parts_among(file, &objects), Some(before), &path)?;
-        let end = end.unwrap_or(before);
-        self.signed = self.checkpoint(&objects)?.unwrap_or(self.signed);
+        self.end_segment(file, &objects, length, end.unwrap_or(before))
+    }
+
+    /// Saves a segment's checkpoints, and checks that its `length` bytes have all that they cover.
+    fn end_segment(
+        &mut self,
+        file: ArchivedFile,
+        objects: &[ObjectVersion],
+        length: u64,
+        end: FrameEnd,
+    ) -> Result<FrameEnd, ArchiveError> {
+        self.signed = self.checkpoint(objects)?.unwrap_or(self.signed);
         if self.signed > end.next {
             return Err(self.archive.missing(file, length).into());
         }
         self.next_part = Some(file.part_key(&self.archive.log, length));
         Ok(end)
+    }
+
+    /// The problem of a segment that begins after `end`.
+    fn gap_before(&self, end: FrameEnd) -> ObjectProblem {
+        let mut key = ArchivedFile::Segment(end.next).part_key(&self.archive.log, 0);
+        // Without a checkpoint above it, the gap may also be in the segment before.
+        if let Some(part) = &self.next_part {
+            key = format!("{part}` or `{key}");
+        }
+        ObjectFault::Missing.of(&key)
     }
 
     /// Whether a checkpoint covers the record of a pruning up to `first`.
@@ -285,17 +312,29 @@ impl Unpacking<'_> {
         &mut self,
         states: &[(u64, ObjectVersion)],
         keys: &KeyStore,
+        required: &RequiredObjects,
     ) -> Result<(Option<ArchivedState>, Option<ArchivedState>), ArchiveError> {
         let (states, problems) = (states.iter().map(|(size, it)| (*size, it)), &mut self.problems);
-        let Some((state, mut rows)) =
+        let Some((mut state, mut rows)) =
             newest_recorded(&*self.archive.store, states, self.into, problems)?
         else {
             return Ok((None, None));
         };
+        let private = keys.private(state.size);
+        if let Some((found, private)) = newest_recorded(keys.store(), private, self.into, problems)?
+        {
+            state.recorded_at = state.recorded_at.max(found.recorded_at);
+            rows.extend(private);
+        }
         let secrets = newest_recorded(keys.store(), keys.secrets(), self.into, problems)?;
         let (secrets, secret_rows) = secrets.unzip();
         rows.extend(secret_rows.into_iter().flatten());
-        let mut bytes = join_archived_rows(rows, keys.day_keys(problems)?);
+        // A copy of the keys can be older than the records.
+        let mut day_keys = keys.day_keys(problems)?;
+        day_keys.retain(|DiskDayKey { grant, day, .. }| {
+            !required.erased.contains(&(String::from_utf8_lossy(&grant.0).into(), u64::from(*day)))
+        });
+        let mut bytes = join_archived_rows(rows, day_keys);
         bytes.extend(Sha256::digest(&bytes));
         write(&self.into.join(STATE_FILE), &bytes)?;
         Ok((Some(state), secrets))

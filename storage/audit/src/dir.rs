@@ -86,6 +86,9 @@ pub struct VerifyOptions {
     /// Start at the segment that holds this record. The tree of the earlier records comes from the
     /// log's tiles.
     pub from: Option<u64>,
+    /// With `from`: that tree, in place of the tiles. It need not be trusted, because a false tree
+    /// fails at the next checkpoint.
+    pub tree_before: Option<Tree>,
     /// Stop after the segment with the first checkpoint that meets the quorum and covers this
     /// record.
     pub to: Option<u64>,
@@ -209,7 +212,10 @@ impl VerifyInputs {
                 // Start early enough to reach every loaded checkpoint and the client's record.
                 let held = held.iter().map(|held| held.size().saturating_sub(1));
                 let from = held.chain(seen).fold(from, u64::min);
-                skip(&log, &mut segments, from, by)?
+                match &options.tree_before {
+                    Some(tree) => Some(tree.clone()),
+                    None => skip(&log, &mut segments, from, by)?,
+                }
             }
         };
         let first = skipped.as_ref().map_or(0, Tree::size);

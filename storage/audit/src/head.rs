@@ -177,6 +177,12 @@ impl Head {
         self.tree.root()
     }
 
+    /// The Merkle tree of all records.
+    #[must_use]
+    pub const fn tree(&self) -> &Tree {
+        &self.tree
+    }
+
     /// Number of frames.
     #[must_use]
     pub const fn frames(&self) -> u64 {

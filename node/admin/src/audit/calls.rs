@@ -91,7 +91,7 @@ pub(crate) async fn payloads(
     let permit = admit(&context, &admin, &split_by_grants(filter.clone())).await?;
     context.replica.read(|state| add_parts(state, &mut filter, false));
     let mut log = open(&context, &mut filter).await?;
-    let mut source = reader(&context).with_value_keys(context.gateway.value_keys().clone());
+    let mut source = reader(&context).with_value_keys();
     Ok(streamed(&context, permit, move |lines| {
         calls::payloads(&mut log, &filter, &mut source, &mut |line| match line {
             Some(line) => lines.push(&line),

@@ -62,15 +62,19 @@ pub(crate) async fn health(
     let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();
     let signed = *context.audit_log.signed.borrow();
     let now = respond::now(&context);
+    let records = context.replica.read(|state| state.head().map_or(0, Head::size));
+    let archive = reports.values().find_map(|node| node.archive_health(records));
+    let has_archive = context.identity.config.archive.url.is_some();
     let health = ClusterHealth {
         degraded: findings.iter().any(|one| one.level == DiagnosisLevel::Error),
         node: context.identity.config.node.name.clone(),
         origin: context.identity.config.cluster.origin.clone(),
         url: context.gateway.door.base_url.clone(),
         certificate_expires: expires.map(Micros).map(time),
-        records: context.replica.read(|state| state.head().map_or(0, Head::size)),
+        records,
         signed,
         last_backup: last_backup.map(Micros).map(time),
+        archive: has_archive.then(|| archive.unwrap_or_default()),
         locks: context.replica.read(|state| state.locks(now).count()),
         nodes: nodes.collect(),
         findings,

@@ -1,5 +1,8 @@
 //! Continuous archiving to a folder. `tests/custody` has the tests with a real bucket.
 
+mod evidence;
+mod private;
+mod recent;
 mod replay;
 
 use std::fs;
@@ -85,12 +88,16 @@ impl Archiving {
 
     /// Restores and starts a new node. Also returns the command's result.
     fn restore(&self) -> (Node, Value) {
+        self.restore_with("")
+    }
+
+    fn restore_with(&self, flags: &str) -> (Node, Value) {
         let new = self.fixture.home.path().join("new");
         drop(fs::remove_dir_all(&new));
         let (from, key, dir) = (self.folder.path().display(), self.seal_key(), new.display());
         let line = format!(
             "archive restore --url {from} --grants keep --dir {dir} {key} --output json \
-             --listen 127.0.0.1:0 --admin 127.0.0.1:0 --peer 127.0.0.1:0"
+             --listen 127.0.0.1:0 --admin 127.0.0.1:0 --peer 127.0.0.1:0 {flags}"
         );
         let output = run(&Vec::from_iter(line.split_whitespace()));
         assert_eq!(code(&output), 0, "{output:?}");

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use tollbook_archive::{
-    ArchiveError, KeyStore, RECORD_ACTION, RowSnapshot, STORED_ACTION, StateRows, UploadSource,
-    Uploader,
+    ArchiveError, KeyStore, ObjectStore, RECORD_ACTION, RowSnapshot, STORED_ACTION, StateRows,
+    UploadSource, Uploader,
 };
 use tollbook_audit::payload::expired_before;
 use tollbook_base::clock::Moment;
@@ -44,6 +44,7 @@ pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
         identity.deliveries.upload.lock().get_or_insert(UploadProgress {
             records: None,
             complete_us: began_at.0,
+            has_completed: false,
             error: None,
         });
         let result;
@@ -63,7 +64,7 @@ impl UploadProgress {
     fn end(&mut self, began_us: u64, result: Result<(), ArchiveError>) {
         let error = match result {
             Ok(()) => {
-                self.complete_us = began_us;
+                (self.complete_us, self.has_completed) = (began_us, true);
                 None
             }
             // These pass by themselves. The lag shows it if they do not.
@@ -108,9 +109,29 @@ struct UploadMemory {
     state_due: Option<Moment>,
     /// The first record that was not pruned at the last upload.
     pruned: u64,
+    /// The size of the last state that this leader has stored.
+    stored: u64,
     /// Snapshots that are not stored yet, each with the index of the record that has its digest.
     state: Option<(RowSnapshot, u64)>,
+    private: Option<(RowSnapshot, u64)>,
     secrets: Option<(RowSnapshot, u64)>,
+}
+
+impl UploadMemory {
+    /// Stores the erasable snapshots whose digests are among the first `archived` records.
+    fn put_erasable(&mut self, keys: &KeyStore, archived: u64) -> Result<(), ArchiveError> {
+        let is_due = |(_, record): &&(RowSnapshot, u64)| *record < archived;
+        if let Some((private, _)) = self.private.as_ref().filter(is_due) {
+            keys.put_private(private)?;
+            self.private = None;
+        }
+        if let Some((secrets, _)) = self.secrets.as_ref().filter(is_due) {
+            keys.put_secrets(secrets)?;
+            self.secrets = None;
+        }
+        // One upload after the newer state, so that a reader who has listed the older finds them.
+        keys.delete_private_before(self.stored)
+    }
 }
 
 /// One upload. It holds the node only between requests, so that a slow bucket cannot keep a stopped
@@ -143,11 +164,7 @@ impl UploadRound {
         memory.state_due.take_if(|due| has_pruned || *due <= identity.clock.moment());
         let renews = memory.state_due.is_none() || memory.secrets.is_some();
         // Neither place waits for the other: an erasure must not, and the records must not.
-        let keys = KeyStore::list(erasable, &identity.config.cluster.origin).and_then(|keys| {
-            let changes = self.with_rows(|rows| keys.changes(rows, renews))?;
-            keys.put_day_keys(&changes, expired_before(identity.dir.root()))?;
-            Ok((keys, changes.secrets))
-        });
+        let keys = self.upload_day_keys(&erasable, renews);
         let mut uploader = memory.uploader.take().map_or_else(|| Uploader::open(archive), Ok)?;
         let recorded =
             self.record_snapshots(memory, keys.as_ref().ok().and_then(|it| it.1.as_ref()));
@@ -155,16 +172,15 @@ impl UploadRound {
         if let Some(progress) = &mut *identity.deliveries.upload.lock() {
             progress.records = Some(uploader.size());
         }
-        let is_archived = |(_, record): &&(RowSnapshot, u64)| *record < uploader.size();
-        if let Some((state, _)) = memory.state.as_ref().filter(is_archived) {
+        // The newest of those records can have day keys that did not exist above.
+        let keys = keys
+            .and_then(|_| self.upload_day_keys(&erasable, false))
+            .and_then(|(keys, _)| memory.put_erasable(&keys, uploader.size()));
+        if let Some((state, _)) = memory.state.as_ref().filter(|it| it.1 < uploader.size()) {
             uploader.archive().put_state(state)?;
             self.record(STORED_ACTION, state.stored_query())?;
-            memory.state = None;
+            (memory.stored, memory.state) = (state.size(), None);
         }
-        let keys = keys.and_then(|(keys, _)| match memory.secrets.as_ref().filter(is_archived) {
-            Some((secrets, _)) => keys.put_secrets(secrets).map(|()| memory.secrets = None),
-            None => Ok(()),
-        });
         if let Some(pruned) = pruned {
             uploader.put_beginning(pruned.before, &pruned.edge)?;
         }
@@ -176,6 +192,19 @@ impl UploadRound {
         damaged.map_or(Ok(()), |record| Err(ArchiveError::LocalPayload(record)))
     }
 
+    /// Also returns the secrets, if they differ from the stored ones or `renews` is set.
+    fn upload_day_keys(
+        &self,
+        erasable: &Arc<dyn ObjectStore>,
+        renews: bool,
+    ) -> Result<(KeyStore, Option<RowSnapshot>), ArchiveError> {
+        let identity = Arc::clone(&self.node()?.identity);
+        let keys = KeyStore::list(Arc::clone(erasable), &identity.config.cluster.origin)?;
+        let changes = self.with_rows(|rows| keys.changes(rows, renews))?;
+        keys.put_day_keys(&changes, expired_before(identity.dir.root()))?;
+        Ok((keys, changes.secrets))
+    }
+
     /// Records the digests of the state, if that is due, and of the changed secrets. Then waits for
     /// a checkpoint that covers them.
     fn record_snapshots(
@@ -185,10 +214,11 @@ impl UploadRound {
     ) -> Result<(), ArchiveError> {
         let now = self.node()?.identity.clock.moment();
         if memory.state_due.is_none() {
-            let state = self.with_rows(RowSnapshot::of_state)?;
+            let [state, private] = self.with_rows(RowSnapshot::of_state)?;
+            self.record(RECORD_ACTION, private.record_query())?;
             let record = self.record(RECORD_ACTION, state.record_query())?;
-            (memory.state, memory.state_due) =
-                (Some((state, record)), Some(now.after(STATE_EVERY)));
+            (memory.state, memory.private) = (Some((state, record)), Some((private, record)));
+            memory.state_due = Some(now.after(STATE_EVERY));
         }
         let waiting = memory.secrets.take();
         if let Some(secrets) = secrets {

@@ -11,10 +11,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use tollbook_api::{AuditLogReach, SyncTimes};
+use tollbook_api::{ArchiveHealth, AuditLogReach, SyncTimes};
 use tollbook_base::times::time;
 use tollbook_gate::gateway::Gateway;
 use tollbook_raft::{Cluster, CommitError, NodeId, PeerRequestHandler, Stats};
+use tollbook_state::Micros;
 
 use crate::config::Config;
 use crate::deliveries::UploadProgress;
@@ -117,6 +118,18 @@ pub struct NodeReport {
     /// Why it cannot evict archived records.
     #[serde(default)]
     pub(crate) eviction_error: Option<String>,
+}
+
+impl NodeReport {
+    /// `None` unless this node uploads to the archive. The audit log has `records` records.
+    pub fn archive_health(&self, records: u64) -> Option<ArchiveHealth> {
+        let upload = self.upload.as_ref()?;
+        Some(ArchiveHealth {
+            complete_at: upload.has_completed.then(|| time(Micros(upload.complete_us))),
+            backlog: upload.records.map(|archived| records.saturating_sub(archived)),
+            failing: upload.error.is_some(),
+        })
+    }
 }
 
 /// The handler for other nodes' status requests.

@@ -31,6 +31,7 @@ use tollbook_audit::dir::{Records, RecordsError, VerifyOptions, verify};
 use tollbook_audit::note::Checkpoint;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::{CheckpointCoverage, Report, Strictness, TrustOrigin};
+use tollbook_audit::tree::Tree;
 use tollbook_audit::{Head, layout};
 use tollbook_control::audit_log::{STATE_ACTION, state_query};
 use tollbook_control::dir::DirError;
@@ -109,6 +110,8 @@ pub struct Backup {
     pub is_state_signed: bool,
     /// Signed `admin` records that are newer than the state.
     later_changes: u64,
+    /// The number of an archive's first records that were not read.
+    skipped: u64,
 }
 
 /// A backup's state, with the digest of its bytes.
@@ -160,7 +163,8 @@ pub fn check(
     earlier: Option<&StateFile>,
 ) -> Result<Backup, BackupError> {
     let known = earlier.and_then(|earlier| earlier.state.head());
-    let report = verify_log(root, trust, known.map(|head| head.segment().0))?;
+    let from = known.map(|head| head.segment().0);
+    let report = verify_log(root, &VerifyOptions { trust, from, ..VerifyOptions::default() })?;
     if let Some(earlier) = earlier.filter(|earlier| earlier.is_recorded()) {
         find_record(root, earlier, &report)?;
     }
@@ -172,7 +176,7 @@ pub fn check(
         objects::check(root, &file.state, &report, earlier)?;
         0
     };
-    Ok(Backup { report, state: file.state, is_state_signed, later_changes })
+    Ok(Backup { report, state: file.state, is_state_signed, later_changes, skipped: 0 })
 }
 
 /// Reads an unpacked archive, and verifies it as a backup. The archive has the state in two parts,
@@ -182,25 +186,24 @@ pub fn open_archive(
     unpacked: &Unpacked,
     trust: Option<PathBuf>,
 ) -> Result<Backup, BackupError> {
-    let report = verify_log(root, trust, None)?;
+    let tree_before = unpacked.tree_before.clone();
+    let from = tree_before.as_ref().map(Tree::size);
+    let options = VerifyOptions { trust, from, tree_before, ..VerifyOptions::default() };
+    let report = verify_log(root, &options)?;
     let state = unpacked.state.ok_or(BackupError::NoState)?;
     let mut parts = [Some(state), unpacked.secrets].into_iter().flatten();
     if parts.any(|part| part.recorded_at >= signed(&report)) {
         return Err(unrecorded(&report));
     }
-    Ok(Backup { report, state: read_state(root)?.state, is_state_signed: true, later_changes: 0 })
+    let (state, skipped) = (read_state(root)?.state, from.unwrap_or(0));
+    Ok(Backup { report, state, is_state_signed: true, later_changes: 0, skipped })
 }
 
-/// Verifies the audit log, from the segment that begins at `from` if that is given.
-fn verify_log(
-    root: &Path,
-    trust: Option<PathBuf>,
-    from: Option<u64>,
-) -> Result<Report, BackupError> {
-    let options = VerifyOptions { trust, from, ..VerifyOptions::default() };
-    let report = verify(root, &options);
+/// With `options.from`, a sound part of the audit log is enough.
+fn verify_log(root: &Path, options: &VerifyOptions) -> Result<Report, BackupError> {
+    let report = verify(root, options);
     let check = report.finding.as_ref().map(|finding| finding.check);
-    let is_sound_part = from.is_some() && check == Some(Check::Part);
+    let is_sound_part = options.from.is_some() && check == Some(Check::Part);
     if report.exit_code(Strictness::Lenient) != 0 && !is_sound_part {
         return Err(BackupError::AuditLog {
             dir: root.display().to_string(),
@@ -285,6 +288,12 @@ impl Backup {
                      servers that {change}"
                 ));
             }
+        }
+        if self.skipped > 0 {
+            lines.push(format!(
+                "the {} records before the state were not verified; run `tollbook archive verify`",
+                self.skipped
+            ));
         }
         if self.later_changes > 0 {
             let changes = match self.later_changes {

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use tollbook_audit::dir::{Records, RecordsError};
 use tollbook_audit::read::RecordKind;
-use tollbook_base::times::read_rfc_3339;
+use tollbook_base::times::{read_rfc_3339, time};
 use tollbook_evidence::history::{History, HistoryError, RecordedChange};
 use tollbook_state::command::{
     Batch, BatchId, Command, ConsoleCommand, GrantId, LockTarget, Micros, ServerId, TwoPersonMode,
@@ -39,7 +39,7 @@ pub enum ReplayError {
     Records(#[from] RecordsError),
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// A restore that went on would allow more than the lost cluster did.
+    /// The state machine has rejected a command. This ends a restore only if no lock can stand in.
     #[error("cannot replay {0} from the archive's records; restore from a backup")]
     Refused(&'static str),
 }
@@ -75,7 +75,12 @@ pub fn replay(
     let mut replay = StateReplay::new(state, later.secrets)?;
     // Texts and renames stand after the records that depend on them.
     each_record(later, first, |index, record| replay.look_ahead(index, record))?;
-    each_record(later, first, |index, record| replay.record(index, record))?;
+    each_record(later, first, |index, record| {
+        let replayed = replay.record(index, record);
+        replay.lock_if_refused(index, replayed)
+    })?;
+    let flushed = replay.flush_usage();
+    replay.lock_if_refused(later.signed, flushed)?;
     replay.finish()
 }
 
@@ -117,8 +122,6 @@ struct StateReplay<'a> {
     /// Off during the replay, because the recorded changes had their approvals.
     two_person: TwoPersonMode,
     usage: PendingUsage,
-    /// The user and the server of each grant that a sign-in created after the state.
-    sso_grants: BTreeMap<GrantId, (String, Option<ServerId>)>,
     /// For each user, a revoked grant through which the state knows the user.
     stand_ins: BTreeMap<String, GrantId>,
     missing: Vec<(MissingChange, Option<LockTarget>)>,
@@ -134,7 +137,6 @@ impl<'a> StateReplay<'a> {
             texts: History::default(),
             renames: BTreeMap::new(),
             usage: PendingUsage::default(),
-            sso_grants: BTreeMap::new(),
             stand_ins: BTreeMap::new(),
             missing: Vec::new(),
         };
@@ -191,8 +193,37 @@ impl<'a> StateReplay<'a> {
         self.missing.push((MissingChange { change, disabled, repeat }, lock));
     }
 
+    /// Without what was refused, any call might be one that the lost cluster denied. But a restore
+    /// that fails helps nobody, so an administrator decides.
+    fn lock_if_refused(
+        &mut self,
+        index: u64,
+        replayed: Result<(), ReplayError>,
+    ) -> Result<(), ReplayError> {
+        let Err(ReplayError::Refused(what)) = replayed else {
+            return replayed;
+        };
+        if self.missing.iter().all(|(it, _)| it.change.name != what) {
+            let change = RecordedChange {
+                index,
+                t: self.t.0,
+                time: time(self.t),
+                actor: ACTOR.to_owned(),
+                action: "not_replayed".to_owned(),
+                object: "cluster",
+                target: String::new(),
+                name: what.to_owned(),
+                revision: 0,
+                fields: Vec::new(),
+            };
+            let repeat = format!("compare the archive's records near {index} with this cluster");
+            let missing = MissingChange { change, disabled: None, repeat };
+            self.missing.push((missing, Some(LockTarget::default())));
+        }
+        Ok(())
+    }
+
     fn finish(mut self) -> Result<Vec<MissingChange>, ReplayError> {
-        self.flush_usage()?;
         let mut missing = Vec::new();
         for (mut change, target) in std::mem::take(&mut self.missing) {
             if let Some(target) = target {

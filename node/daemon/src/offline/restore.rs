@@ -185,7 +185,7 @@ async fn take_over(
         put(alone, what, &commands).await?;
     }
     if choices.is_locked {
-        alone.lock_all(ACTOR, "restored from a backup").await?;
+        alone.lock_all(ACTOR, "restored from a backup or an archive").await?;
     }
     let stop = Command::NodeStop { software: software() };
     put(alone, "the final records", &[stop]).await?;

@@ -1,28 +1,27 @@
 //! `tollbook archive`: verifies, downloads and restores the archive. None of it needs a node.
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{self, PathBuf};
-use std::sync::Arc;
+mod drill;
+mod source;
+mod work_folder;
+
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tempfile::TempDir;
 
-use tollbook_archive::{
-    Archive, ArchiveError, ObjectFault, ObjectProblem, ObjectStore, UnpackPurpose, Unpacked,
-};
+use tollbook_archive::{ArchiveError, FileKind, UnpackPurpose, Unpacked};
 use tollbook_audit::payload::add_payloads;
 use tollbook_base::times::time;
-use tollbook_control::archive::ArchiveStores;
-use tollbook_control::config::ArchiveSettings;
-use tollbook_control::dir::Dir;
-use tollbook_daemon::offline::backup::{Backup, BackupError, open_archive};
-use tollbook_daemon::offline::replay::{LaterRecords, replay};
+use tollbook_daemon::offline::backup::Backup;
 
-use super::backup::{NewClusterArgs, create_cluster, of_backup, origin, payload_rows};
-use super::run::failure;
-use super::{Exit, Failure, Output, note, out, warn};
+use self::drill::DrillArgs;
+use self::source::{ArchiveSourceArgs, OpenedArchive, of_archive, texts};
+use self::work_folder::{ResumableFolder, temporary_folder};
+use super::backup::{NewClusterArgs, create_cluster, origin, payload_rows};
+use super::{Exit, Failure, Output, note, out};
+
+/// From this many segments on, a restore of the whole log takes minutes.
+const MANY_SEGMENTS: usize = 100;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ArchiveCommand {
@@ -59,30 +58,31 @@ pub(super) enum ArchiveCommand {
     /// Create a new cluster from the archive, after the loss of every node
     ///
     /// The new cluster starts with all calls locked. The command replays the records that are newer
-    /// than the archived state, and lists the changes that it cannot rebuild. Needs room for the
-    /// whole log in `TMPDIR`.
+    /// than the archived state, and lists the changes that it cannot rebuild. Without --recent,
+    /// it needs room for the whole log in `TMPDIR`. After an interruption, repeat it to resume.
     #[command(after_help = "Example:\n  \
-        tollbook archive restore --config tollbook.toml --dir gateway --grants keep \
+        tollbook archive restore --config tollbook.toml --dir gateway --grants keep --recent \
         --recovery-key key")]
     Restore {
         #[command(flatten)]
         source: ArchiveSourceArgs,
         #[command(flatten)]
         cluster: Box<NewClusterArgs>,
+        /// Verify only the newest state and the records after it, however old the audit log is
+        #[arg(long)]
+        recent: bool,
         /// Trust file with the accepted signing keys [default: the archive's own]
         #[arg(long, value_name = "FILE")]
         trust: Option<PathBuf>,
     },
-}
-
-#[derive(Args, Debug)]
-pub(super) struct ArchiveSourceArgs {
-    /// A bucket's URL or a folder, in place of the setting `archive.url`
-    #[arg(long, value_name = "URL")]
-    url: Option<String>,
-    /// The audit log to read, if the archive has several
-    #[arg(long, value_name = "ID")]
-    log_id: Option<String>,
+    /// Test a restore without affecting the archive or the cluster
+    ///
+    /// Restores into a temporary node that uploads, starts and sends nothing. Then verifies the
+    /// whole archive, rechecks its calls, and prints the times and the data at risk. Exits with 3
+    /// if an object is damaged or a call violates its policy.
+    #[command(after_help = "Example:\n  \
+        tollbook archive drill --config tollbook.toml --trust trust.policy --recovery-key key")]
+    Drill(DrillArgs),
 }
 
 #[derive(Args, Debug)]
@@ -92,47 +92,18 @@ pub(super) struct ArchiveConfigArgs {
     config: Option<PathBuf>,
 }
 
-struct OpenedArchive {
-    archive: Archive,
-    keys: Option<Arc<dyn ObjectStore>>,
-    /// Whether `archive.keys_url` says that there are keys. A downloaded copy may have none.
-    must_have_keys: bool,
-}
-
-impl ArchiveSourceArgs {
-    fn open(self, config: Option<&PathBuf>) -> Result<OpenedArchive, Failure> {
-        let dir = Dir::at("").with_config_file(config.map(PathBuf::as_path));
-        let mut config = dir.config_before_init()?.config;
-        if let Some(mut url) = self.url {
-            if !url.contains("://") {
-                url = path::absolute(&url).map_or(url, |it| it.display().to_string());
-            }
-            // A downloaded archive has its keys in the same folder, or none.
-            (config.archive.keys_url).take_if(|_| ArchiveSettings::folder(&url).is_some());
-            config.archive.url = Some(url);
-        }
-        let unset = "no archive is named; use `--config` with `archive.url`, or `--url`";
-        let stores = ArchiveStores::for_command(&config, warn).map_err(of_archive)?;
-        let stores = stores.ok_or_else(|| of_archive(ArchiveError::Store(unset.to_owned())))?;
-        let archive = Archive::find(stores.write_once, self.log_id.as_deref());
-        Ok(OpenedArchive {
-            archive: archive.map_err(of_archive)?,
-            keys: stores.erasable,
-            must_have_keys: config.archive.keys_url.is_some(),
-        })
-    }
-}
-
 pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failure> {
     match command {
         ArchiveCommand::Verify { source, settings, trust } => {
-            let (folder, unpacked, mut backup) =
-                read(source.open(settings.config.as_ref())?, trust, UnpackPurpose::Verify)?;
+            let archive = source.open(settings.config.as_deref(), trust)?;
+            let folder = temporary_folder()?;
+            let (unpacked, mut backup) = archive.read(folder.path(), UnpackPurpose::Verify)?;
             add_payloads(folder.path(), &mut backup.report);
             show(&unpacked, &backup, output)
         }
         ArchiveCommand::Download { folder, source, settings } => {
-            let OpenedArchive { archive, keys, .. } = source.open(settings.config.as_ref())?;
+            let OpenedArchive { archive, keys, .. } =
+                source.open(settings.config.as_deref(), None)?;
             let made = std::fs::create_dir_all(&folder).map_err(ArchiveError::at(&folder));
             let problems =
                 made.and_then(|()| tollbook_archive::download(&archive, keys, &folder, &mut note));
@@ -142,67 +113,41 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
             rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
             out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
         }
-        ArchiveCommand::Restore { source, cluster, trust } => {
-            let has_key = cluster.key()?.is_some();
-            let (folder, unpacked, mut backup) =
-                read(source.open(cluster.config.as_ref())?, trust, UnpackPurpose::Restore)?;
-            texts(&unpacked.problems).iter().for_each(|it| warn(it));
-            let lost = "the archive has no credentials; check `archive.keys_url`";
-            match unpacked.secrets {
-                None if has_key => return Err(of_archive(ArchiveError::Store(lost.to_owned()))),
-                None => warn(lost),
-                Some(_) => {}
-            }
-            note("replaying the records that are newer than the state");
-            let later = LaterRecords {
-                log: folder.path(),
-                signed: backup.signed(),
-                secrets: unpacked.secrets.map_or(0, |it| it.size),
-            };
-            let missing = replay(&mut backup.state, later);
-            let missing =
-                missing.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))?;
-            create_cluster(&backup, *cluster, (true, Some(missing)), output)?;
-            note(&format!(
-                "the old audit log stays in the archive; erasures in the new cluster do not reach \
-                 its keys under `keys/{}/`",
-                unpacked.log
-            ));
-            Ok(Exit::Done)
+        ArchiveCommand::Restore { source, cluster, recent, trust } => {
+            restore(source.open(cluster.config.as_deref(), trust)?, *cluster, recent, output)
         }
+        ArchiveCommand::Drill(args) => drill::run(args, output),
     }
 }
 
-/// Unpacks the archive into a temporary folder, and verifies it.
-fn read(
-    OpenedArchive { archive, keys, must_have_keys }: OpenedArchive,
-    trust: Option<PathBuf>,
-    purpose: UnpackPurpose,
-) -> Result<(TempDir, Unpacked, Backup), Failure> {
-    // The audit log and the state are confidential, and other users can list `TMPDIR`.
-    let private = Permissions::from_mode(0o700);
-    let folder = tempfile::Builder::new().permissions(private).tempdir();
-    let folder = folder.map_err(ArchiveError::at(&std::env::temp_dir()));
-    let folder = folder.map_err(of_archive)?;
-    let unpacked = tollbook_archive::unpack(&archive, keys, (folder.path(), purpose), &mut note);
-    let mut unpacked = unpacked.map_err(of_archive)?;
-    let is_due = unpacked.state.is_some_and(|state| state.recorded_at < unpacked.settled);
-    if must_have_keys && is_due && unpacked.secrets.is_none() {
-        unpacked
-            .problems
-            .push(ObjectFault::Missing.of(&format!("keys/{}/secrets-*", unpacked.log)));
+fn restore(
+    mut source: OpenedArchive,
+    cluster: NewClusterArgs,
+    is_recent: bool,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let has_key = cluster.key()?.is_some();
+    let purpose = if is_recent { UnpackPurpose::RestoreRecent } else { UnpackPurpose::Restore };
+    if !is_recent
+        && source.archive.files(FileKind::Segment).is_ok_and(|it| it.len() > MANY_SEGMENTS)
+    {
+        note("reading the whole audit log; with --recent, a restore reads about one hour of it");
     }
-    note("verifying the archive");
-    let backup = open_archive(folder.path(), &unpacked, trust).map_err(|error| {
-        texts(&unpacked.problems).iter().for_each(|it| warn(it));
-        match unpacked.problems.first() {
-            Some(problem) if matches!(error, BackupError::NoState) => {
-                of_archive(problem.clone().into())
-            }
-            Some(_) | None => of_unpacked(error),
-        }
-    })?;
-    Ok((folder, unpacked, backup))
+    let folder = ResumableFolder::open(source.archive.log())?;
+    source.archive = source.archive.cached_in(folder.path());
+    let read = source.read_to_restore(&folder.unpacked(), purpose, has_key);
+    let restored = read.and_then(|(backup, missing)| {
+        create_cluster(&backup, cluster, (true, Some(missing)), output)
+    });
+    // After a finding, the next attempt must see what the archive has by then.
+    folder.close(restored.as_ref().is_err_and(|failure| failure.exit() != Exit::Negative));
+    restored?;
+    note(&format!(
+        "the old audit log stays in the archive; erasures in the new cluster do not reach its keys \
+         under `keys/{}/`",
+        source.archive.log()
+    ));
+    Ok(Exit::Done)
 }
 
 fn show(unpacked: &Unpacked, backup: &Backup, output: Output) -> Result<Exit, Failure> {
@@ -239,30 +184,6 @@ fn show(unpacked: &Unpacked, backup: &Backup, output: Output) -> Result<Exit, Fa
     out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
 }
 
-fn texts(problems: &[ObjectProblem]) -> Vec<String> {
-    problems.iter().map(ToString::to_string).collect()
-}
-
 const fn exit_of(problems: &[String]) -> Exit {
     if problems.is_empty() { Exit::Done } else { Exit::Negative }
-}
-
-fn of_archive(error: ArchiveError) -> Failure {
-    match matches!(error, ArchiveError::Object(_)) {
-        true => failure("TB-ARCHIVE-TAMPERED", Exit::Negative, error),
-        false => failure("TB-ARCHIVE", Exit::Inconclusive, error),
-    }
-}
-
-/// The temporary folder that a backup's error would name is gone by now.
-fn of_unpacked(error: BackupError) -> Failure {
-    let BackupError::AuditLog { report, .. } = &error else {
-        return of_backup(error);
-    };
-    let why = report.finding.as_ref().map(ToString::to_string);
-    let message = format!("cannot verify the archive's audit log: {}", why.unwrap_or_default());
-    match report.exit_code(tollbook_audit::report::Strictness::Lenient) {
-        3 => failure("TB-ARCHIVE-TAMPERED", Exit::Negative, ArchiveError::Store(message)),
-        _ => of_archive(ArchiveError::Store(message)),
-    }
 }

@@ -12,7 +12,7 @@ use tollbook_audit::verify::{ClientReceipt, Depth};
 use tollbook_report::EvidenceQuery;
 use tollbook_verify::folder::LogChoiceArgs;
 
-pub(super) use self::calls::{CallSource, CallSourceArgs};
+pub(super) use self::calls::{BackupKeyArgs, CallSource, CallSourceArgs};
 use self::cursor::CursorFile;
 pub(super) use self::empty_search::note_missing_history;
 use super::{Exit, Failure, NodeArgs, Output, out};
@@ -421,6 +421,7 @@ fn records(
 fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
     let depth = if verify.chain { Depth::Chain } else { Depth::Full };
     let options = VerifyOptions {
+        tree_before: None,
         trust: verify.trust,
         known: verify.known,
         archive: verify.archive,

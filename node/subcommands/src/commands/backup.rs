@@ -16,7 +16,9 @@ use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_value};
 use tollbook_daemon::offline::backup::{self, BackupError};
 use tollbook_daemon::offline::replay::MissingChange;
-use tollbook_daemon::offline::restore::{self, Grants, RestoreChoices, RestoreError, RestoreKey};
+use tollbook_daemon::offline::restore::{
+    self, Grants, RestoreChoices, RestoreError, RestoreKey, Restored,
+};
 use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_tokens::files::SecretFileError;
@@ -307,11 +309,8 @@ pub(super) fn create_cluster(
 ) -> Result<(), Failure> {
     let (former, opens) = (origin(backup), restore.key()?);
     let owner = former.split("/tollbook/").next().unwrap_or_default();
-    let mut config = Config::default();
-    config.node.id = 1;
-    config.node.name = "node-1".to_owned();
+    let mut config = first_node_config(restore.origin.as_deref().unwrap_or(owner))?;
     config.listen = listen(restore.listen, restore.admin, restore.peer, restore.advertise_peer)?;
-    config.cluster.origin = log_origin(restore.origin.as_deref().unwrap_or(owner))?;
     apply_settings(&mut config, restore.config.as_deref())?;
     let grants = match restore.grants {
         GrantRestoreMode::Keep => Grants::Keep,
@@ -342,7 +341,18 @@ pub(super) fn create_cluster(
         missing_changes,
     };
     out::object(output, &made, &restored_rows(&made))?;
-    advise(&made, grants, &time(backup.state.now()));
+    let undefined = Vec::from_iter(backup.state.servers_without_definition().map(|it| &*it.name));
+    if !undefined.is_empty() {
+        warn(&format!(
+            "the archive lacks the state's private part, so no destination, trusted issuer or \
+             OAuth connection was restored, and these servers have no definition: {}; check \
+             `archive.keys_url` and restore again, or apply your configuration",
+            undefined.join(", ")
+        ));
+    }
+    let mut serve = format!("tollbook serve --dir {shown}");
+    serve.extend(restore.config.map(|file| format!(" --config {}", file.display())));
+    advise(&made, grants, &time(backup.state.now()), &serve);
     super::lock::advise_after_recovery(is_locked);
     Ok(())
 }
@@ -361,7 +371,13 @@ fn restored_rows(made: &RestoredNode) -> Vec<(&'static str, String)> {
         ("admin token", made.admin_token_file.clone()),
         ("trust file", made.trust_policy.clone()),
     ];
-    for MissingChange { change, disabled, repeat } in made.missing_changes.iter().flatten() {
+    rows.extend(missing_rows(made.missing_changes.as_deref().unwrap_or_default()));
+    rows
+}
+
+pub(super) fn missing_rows(changes: &[MissingChange]) -> Vec<(&'static str, String)> {
+    let mut rows = Vec::new();
+    for MissingChange { change, disabled, repeat } in changes {
         let RecordedChange { time, actor, action, .. } = change;
         let (subject, summary) = (change.subject(), change.summary());
         rows.push(("missing change", format!("{time} {actor}: {action} {subject} {summary}")));
@@ -369,6 +385,25 @@ fn restored_rows(made: &RestoredNode) -> Vec<(&'static str, String)> {
         rows.push(("  to repeat", repeat.clone()));
     }
     rows
+}
+
+/// Restores into a data directory that never serves, with default settings.
+pub(super) fn restore_temporarily(
+    backup: &backup::Backup,
+    key: Option<&RestoreKey>,
+    dir: &Path,
+) -> Result<Restored, Failure> {
+    let config = first_node_config("drill")?;
+    let with = RestoreChoices { grants: Grants::Keep, key, is_locked: true };
+    runtime()?.block_on(restore::restore(backup, with, dir, &config, warn)).map_err(of_restore)
+}
+
+fn first_node_config(origin: &str) -> Result<Config, Failure> {
+    let mut config = Config::default();
+    config.node.id = 1;
+    config.node.name = "node-1".to_owned();
+    config.cluster.origin = log_origin(origin)?;
+    Ok(config)
 }
 
 /// Prepares the restored node for the settings that it will run with, as `serve --init` does for a
@@ -388,7 +423,7 @@ fn apply_settings(config: &mut Config, file: Option<&Path>) -> Result<(), Failur
 }
 
 /// Prints the warnings that the operator must review before starting the restored node.
-fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
+fn advise(made: &RestoredNode, grants: Grants, taken: &str, serve: &str) {
     for line in &made.not_checked {
         warn(&format!("not checked: {line}"));
     }
@@ -417,8 +452,7 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
     if made.missing_changes.is_some() {
         return note(&format!(
             "calls and changes after the archive's last record are lost; start the node with \
-             `tollbook serve --dir {}`",
-            made.dir
+             `{serve}`"
         ));
     }
     if grants == Grants::Keep && made.grants > 0 {
@@ -427,10 +461,7 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
              before you let clients connect"
         ));
     }
-    note(&format!(
-        "quota usage after {taken} is not counted; start the node with `tollbook serve --dir {}`",
-        made.dir
-    ));
+    note(&format!("quota usage after {taken} is not counted; start the node with `{serve}`"));
 }
 
 /// Reads the key that decrypts a backup's secrets, from `--seal-key` or `--recovery-key`.

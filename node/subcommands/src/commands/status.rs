@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use tollbook_api::{ClusterHealth, NodeHealth};
+use tollbook_api::{ArchiveHealth, ClusterHealth, NodeHealth};
 use tollbook_base::text::shown;
 use tollbook_base::units::approximate_size;
 
@@ -50,6 +50,7 @@ fn print(health: &ClusterHealth) -> Result<(), Failure> {
         ("audit log", health.origin.clone()),
         ("records", format!("{}, of which {} are signed", health.records, health.signed)),
         ("last backup", last_backup.unwrap_or_else(|| "none recorded".to_owned())),
+        ("archive", health.archive.as_ref().map_or_else(|| "off".to_owned(), archive)),
     ];
     out::object(Output::Table, health, &rows)?;
     out::line("")?;
@@ -59,6 +60,22 @@ fn print(health: &ClusterHealth) -> Result<(), Failure> {
         out::line("")?;
     }
     health.findings.iter().try_for_each(doctor::print_one)
+}
+
+fn archive(health: &ArchiveHealth) -> String {
+    let mut text = health.complete_at.as_deref().map_or_else(
+        || "no upload by the present leader is complete".to_owned(),
+        |time| format!("complete as of {:.19} UTC", time.replace('T', " ")),
+    );
+    match health.backlog {
+        None | Some(0) => {}
+        Some(1) => text.push_str("; 1 record waits"),
+        Some(records) => text = format!("{text}; {records} records wait"),
+    }
+    if health.failing {
+        text.push_str("; the last upload failed");
+    }
+    text
 }
 
 fn row(node: &NodeHealth) -> Vec<String> {

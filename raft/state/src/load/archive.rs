@@ -1,11 +1,17 @@
-//! Splits the state for the archive. Secrets and whatever an erasure deletes must never reach
-//! write-once storage, so they are stored apart from the other rows, and joined again for a reader.
+//! Splits the state for the archive. Secrets, personal profiles and whatever an erasure deletes
+//! must never reach write-once storage, so they are stored apart, and joined again for a reader.
 
+use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::kinds::{RowKind, kind};
 use crate::audit::day_keys::GrantDays;
-use crate::rows::{self, Row};
+use crate::command::{
+    ScimGroup, ScimProfile, ScimRecord, ScimSetting, ScimUser, SsoUser, Upstream, User,
+};
+use crate::rows::oauth::OAuthRow;
+use crate::rows::{self, Row, Server};
 use crate::{DiskDayKey, State, codec};
 
 type EncodedRows = Vec<(Vec<u8>, Vec<u8>)>;
@@ -16,55 +22,148 @@ pub const SECRET_ROWS: [u8; 3] = [rows::KNOWN, rows::CREDENTIAL, rows::VAULT];
 /// The same of the rows that [`State::sealed_days`] and [`State::head`] need.
 pub const DAY_KEY_INDEX_ROWS: [u8; 2] = [rows::GRANT_DAYS, rows::META];
 
+/// Stands for a server's definition. No such host can exist, so a call to it goes nowhere.
+const WITHHELD_URL: &str = "https://definition-not-restored.invalid/";
+
+/// The rows of one archived state.
+#[derive(Debug, Default)]
+pub struct ArchivedRows {
+    /// These may be stored where nobody can delete them.
+    pub write_once: EncodedRows,
+    /// The whole rows that `write_once` lacks or has only a part of.
+    pub private: EncodedRows,
+}
+
+/// Where the archive stores a kind of row.
+enum ArchivePlace {
+    WriteOnce,
+    /// Erasable, apart from the fields that [`State::write_once_fields`] names.
+    Private,
+    /// In another object, or nowhere.
+    Elsewhere,
+}
+
 impl State {
-    /// The rows that may be stored where nobody can delete them.
     #[must_use]
-    pub fn write_once_rows(&self) -> EncodedRows {
-        let rows = self.rows().filter(|row| is_write_once(kind(row)));
-        rows.filter_map(|row| Some((row.key(), self.value(&row)?))).collect()
+    pub fn archived_rows(&self) -> ArchivedRows {
+        let mut split = ArchivedRows::default();
+        for row in self.rows() {
+            let write_once = match place(kind(&row)) {
+                ArchivePlace::Elsewhere => continue,
+                ArchivePlace::Private => self.write_once_fields(&row),
+                ArchivePlace::WriteOnce => self.value(&row),
+            };
+            let whole = self.value(&row).filter(|whole| Some(whole) != write_once.as_ref());
+            split.private.extend(whole.map(|value| (row.key(), value)));
+            split.write_once.extend(write_once.map(|value| (row.key(), value)));
+        }
+        split
+    }
+
+    /// The servers of an archived state that was read without its private rows.
+    pub fn servers_without_definition(&self) -> impl Iterator<Item = &Server> {
+        self.servers().filter(|server| server.upstream.url() == Some(WITHHELD_URL))
+    }
+
+    /// A private row with only what decides who may call. Each field is named, so that a new one
+    /// does not compile until it is decided here.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a new row is kept out by default")]
+    fn write_once_fields(&self, row: &Row) -> Option<Vec<u8>> {
+        Some(match row {
+            Row::Server(id) => codec::encode(&without_definition(self.server(id)?)),
+            Row::Scim(row) => codec::encode(&without_profile(self.scim.get(**row)?)?),
+            Row::User(id) => {
+                let User { id, names, former_names, subject } = self.user(id)?.clone();
+                codec::encode(&User { id, names, former_names, subject })
+            }
+            Row::OAuth(OAuthRow::SsoUser(_)) => {
+                let whole = codec::decode(&self.value(row)?).ok()?;
+                let SsoUser { owner, subject, groups, confirmed, grants, removed } = whole;
+                codec::encode(&SsoUser { owner, subject, groups, confirmed, grants, removed })
+            }
+            _ => return None,
+        })
     }
 }
 
-const fn is_write_once(kind: RowKind) -> bool {
+/// Any part of a URL, a command line or a header can be a secret.
+fn without_definition(server: &Server) -> Server {
+    let withheld = Upstream::Http { url: WITHHELD_URL.into(), headers: Vec::new() };
+    let upstream = if server.upstream == Upstream::Hooks { Upstream::Hooks } else { withheld };
+    let (name, created, revision) = (server.name.clone(), server.created, server.revision);
+    Server { id: server.id, name, upstream, created, revision }
+}
+
+/// Suspensions and groups decide calls, so they must not depend on erasable objects.
+fn without_profile(record: ScimRecord) -> Option<ScimRecord> {
+    Some(match record {
+        ScimRecord::Setting(ScimSetting { is_enabled, groups, token }) => {
+            ScimRecord::Setting(ScimSetting { is_enabled, groups, token })
+        }
+        ScimRecord::User(user) => {
+            let ScimUser { id, profile, names, is_deleted, created, modified, revision } = user;
+            let profile = ScimProfile {
+                user_name: profile.user_name,
+                is_active: profile.is_active,
+                external_id: None,
+                attributes: String::from("{}"),
+            };
+            let user = ScimUser { id, profile, names, is_deleted, created, modified, revision };
+            ScimRecord::User(user)
+        }
+        ScimRecord::Group(ScimGroup { id, display_name, created, modified, .. }) => {
+            ScimRecord::Group(ScimGroup { id, display_name, external_id: None, created, modified })
+        }
+        ScimRecord::Member(group, member) => ScimRecord::Member(group, member),
+        // An error can repeat an attribute.
+        ScimRecord::Refusals(_) => return None,
+    })
+}
+
+const fn place(kind: RowKind) -> ArchivePlace {
     match kind {
-        // These go to the erasable place.
+        // These have erasable objects of their own.
         RowKind::Credential
         | RowKind::DayKey
         | RowKind::KnownValue
         // These can hold encrypted arguments and secrets, and no restore uses them.
         | RowKind::Call
         | RowKind::Request
-        | RowKind::Session => false,
+        | RowKind::Session => ArchivePlace::Elsewhere,
+        // These have URLs or command lines, or describe users.
+        RowKind::Connector
+        | RowKind::Destination
+        | RowKind::Issuer
+        | RowKind::Scim
+        | RowKind::Server
+        | RowKind::SsoUser
+        | RowKind::User => ArchivePlace::Private,
+        // Apart from counters and the hashes of random tokens, records have all of these too.
         RowKind::ChangeControl
         | RowKind::Cluster
-        | RowKind::Connector
         | RowKind::Counter
         | RowKind::Denials
-        | RowKind::Destination
         | RowKind::FormerPolicy
         | RowKind::Grant
         | RowKind::Inventory
-        | RowKind::Issuer
         | RowKind::LegalHold
         | RowKind::Lock
         | RowKind::LogProgress
         | RowKind::Policy
         | RowKind::Role
-        | RowKind::Scim
-        | RowKind::Server
         | RowKind::Setting
         | RowKind::Shadow
         | RowKind::SignInRules
         | RowKind::Software
-        | RowKind::SsoUser
-        | RowKind::Sums
-        | RowKind::User => true,
+        | RowKind::Sums => ArchivePlace::WriteOnce,
     }
 }
 
-/// Joins write-once rows, secret rows and day keys into the bytes that [`State::from_bytes`] reads.
+/// Joins rows and day keys into the bytes that [`State::from_bytes`] reads. A row replaces an
+/// earlier one with its key.
 #[must_use]
-pub fn join_archived_rows(mut rows: EncodedRows, mut day_keys: Vec<DiskDayKey>) -> Vec<u8> {
+pub fn join_archived_rows(rows: EncodedRows, mut day_keys: Vec<DiskDayKey>) -> Vec<u8> {
+    let mut rows = Vec::from_iter(BTreeMap::from_iter(rows));
     day_keys.sort_by_key(|key| (key.grant, key.day));
     day_keys.dedup_by_key(|key| (key.grant, key.day));
     for keys in day_keys.chunk_by(|a, b| a.grant == b.grant) {

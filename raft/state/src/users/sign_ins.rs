@@ -225,6 +225,20 @@ impl State {
         Ok(grant)
     }
 
+    /// Makes a grant without a token its user's SSO grant for its server. This changes only the
+    /// memory, so it is for the replay of an archive, and never for a node.
+    pub fn link_sso_grant(&mut self, id: GrantId) {
+        let grant = self.grant(&id).filter(|grant| grant.is_of_sign_ins());
+        let Some((owner, server)) = grant.and_then(|it| Some((it.owner.clone()?, it.server)))
+        else {
+            return;
+        };
+        let known = self.sso_user(&owner).cloned();
+        let mut sso_user = known.unwrap_or_else(|| SsoUser { owner, ..SsoUser::default() });
+        sso_user.grants.insert(server, id);
+        self.oauth.insert_sso_user(sso_user);
+    }
+
     /// Returns `Stale` if another refresh, or a change of the SSO rules, came first.
     pub(crate) fn refresh(
         &mut self,

@@ -156,6 +156,11 @@ impl State {
         match self.sso_user(&owner) {
             Some(known) if known.removed => Err(BARRED),
             Some(known) if known.subject.as_ref() == Some(&subject) => Ok(known.clone()),
+            // A restore from the archive knew the user's grants, but not their account.
+            Some(known) if known.subject.is_none() => {
+                let subject = self.new_sso_user(owner, subject)?.subject;
+                Ok(SsoUser { subject, ..known.clone() })
+            }
             None if self.sso_users_of_key(&owner).next().is_none() => {
                 self.new_sso_user(owner, subject)
             }

@@ -14,7 +14,7 @@ use crate::keys::KeyStore;
 use crate::layout::{ArchivedFile, OBJECT_BYTES_MAX, state_key};
 use crate::parallel::{at_once, fetch_each};
 use crate::required::{DAY_US, RequiredObjects, signed_records};
-use crate::state::RowSnapshot;
+use crate::state::{ArchivedState, RowSnapshot};
 use crate::store::ObjectVersion;
 
 impl Unpacking<'_> {
@@ -83,6 +83,22 @@ impl Unpacking<'_> {
         for (day, index) in keyless {
             let pattern = keys.map(|(keys, _)| keys.day_key_pattern(day));
             self.problems.extend(pattern.map(|key| ObjectFault::LacksDayKey(index).of(&key)));
+        }
+    }
+
+    /// Checks that the newest state's private rows exist. They are stored before the state.
+    pub(super) fn compare_private_rows(
+        &mut self,
+        state: Option<ArchivedState>,
+        settled: u64,
+        keys: Option<(&KeyStore, &State)>,
+    ) {
+        if let Some((state, (keys, stored))) = state.zip(keys)
+            && state.recorded_at < settled
+            && stored.servers_without_definition().next().is_some()
+            && keys.private(state.size).next().is_none()
+        {
+            self.problems.push(ObjectFault::Missing.of(&keys.private_pattern(state.size)));
         }
     }
 

@@ -1,13 +1,15 @@
 //! A cluster that is restored from the archive decides calls as the archived cluster does.
 //! `PROPTEST_RNG_SEED` chooses other calls and changes.
 
+use std::path::PathBuf;
+
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use tollbook_kit::{Node, assert_has, code, eventually, http};
+use tollbook_kit::{Node, assert_has, code, eventually, http, run, stdout};
 
 use super::Archiving;
-use crate::oauth::fixture::listener;
+use crate::oauth::fixture::{CALLBACK, SsoFixture, listener};
 use crate::tools::fixture::{Agent, tool};
 
 const USERS: usize = 6;
@@ -137,14 +139,33 @@ impl RandomHistory {
         }
     }
 
+    /// The archive alone confirms as many calls as a backup of the cluster.
+    fn compare_rechecks(&self) {
+        let (it, key) = (&self.archiving, self.archiving.seal_key());
+        let backup = it.fixture.home.path().join("backup");
+        it.fixture.run(&format!("backup create {}", backup.display()), 0);
+        it.wait_for(0);
+        let expected = it.recheck(&format!("{} {key}", backup.display()));
+        assert!(expected[0] != 0 && expected[1] == 0, "{expected}");
+        assert_eq!(it.recheck(&format!("ARCHIVE {key}")), expected);
+    }
+
     /// Returns a restored node without the restore's own lock, and the missing changes.
     fn run_and_restore(&mut self, changes: usize) -> (Node, Value) {
         let before_state = self.below(6);
         self.steps(before_state, changes);
         self.archiving.archive_state();
-        self.steps(20, changes);
-        (0..3).for_each(|node| drop(self.archiving.wait_for(node)));
-        let (node, shown) = self.archiving.restore();
+        let after_state = 12 + self.below(16);
+        self.steps(after_state, changes);
+        // Only for the records. Their keys, payloads and secrets may still be on their way.
+        let size = self.archiving.fixture.json("status")["records"].as_u64();
+        let signed =
+            |file: &PathBuf| file.file_name()?.to_str()?.strip_suffix(".note")?.parse().ok();
+        eventually(|| {
+            (self.archiving.files("records").iter().filter_map(signed).max() >= size).then_some(())
+        });
+        let (node, shown) = self.archiving.restore_with("--recent");
+        self.compare_rechecks();
         let locks = node.json(&["lock", "list"]);
         let is_own = |lock: &&Value| {
             lock["source"] == "recovery" && !lock["reason"].to_string().contains("rebuild")
@@ -238,4 +259,36 @@ fn a_quarantine_comes_back_and_can_be_reviewed() {
     let listed = node.json(&["server", "tools", "bank"]);
     node.json(&["server", "accept", "bank", "--hash", listed["hash"].as_str().unwrap()]);
     assert!(is_allowed(&agent.call("pay", &json!({}))));
+}
+
+#[test]
+fn an_sso_grant_that_is_newer_than_the_state_keeps_its_quota() {
+    let folder = tempfile::tempdir().unwrap();
+    let from = folder.path().display().to_string();
+    let settings = format!("[archive]\nurl = \"file://{from}\"\ninterval = \"200ms\"");
+    let mut sso = SsoFixture::start(1, &settings);
+    let limit = json!({"counter": "calls", "window": "month", "scope": "grant", "max": 2});
+    let policy = json!({"version": "1", "default": "allow", "tools": {"*": {"limits": [limit]}}});
+    sso.admin(&["policy", "apply", "all", &sso.file(&policy)]);
+    let states = || super::files_in(&folder.path().join("state")).len();
+    let before = eventually(|| Some(states()).filter(|count| *count > 0));
+    sso.nodes[0].terminate();
+    sso.nodes[0].restart();
+    eventually(|| (states() > before).then_some(()));
+    let is_limited = |sso: &mut SsoFixture| {
+        sso.sso_urls = vec![listener(&sso.nodes[0])];
+        sso.client = sso.register("Agent", &[CALLBACK])["client_id"].as_str().unwrap().to_owned();
+        sso.call("shop", &sso.sign_in("ann", "shop")).body.contains("limit")
+    };
+    assert!(!is_limited(&mut sso));
+    let changes = || stdout(&run(&["audit", "calls", &from]));
+    eventually(|| changes().contains("ann").then_some(()));
+    sso.nodes[0].kill();
+
+    let key = sso.nodes[0].dir.join("keys/seal.key").display().to_string();
+    let restore = ["archive", "restore", "--url", &from, "--grants", "keep", "--seal-key", &key];
+    let builder = Node::builder().captured().settings("\n[people]\nlisten = \"127.0.0.1:0\"\n");
+    sso.nodes[0] = builder.create(sso.home.path().join("new"), &restore);
+    sso.admin(&["lock", "remove", sso.admin(&["lock", "list"])[0]["id"].as_str().unwrap()]);
+    assert_eq!([is_limited(&mut sso), is_limited(&mut sso)], [false, true]);
 }

@@ -1,5 +1,5 @@
-//! Replays the changes of grants. No record has a token, so a new grant is not restored, and a
-//! rotated one gets a token that nobody has.
+//! Replays the changes of grants. No record has a token, so a new grant is restored only if it
+//! is an SSO grant, and a rotated one gets a token that nobody has.
 
 use serde::Deserialize;
 
@@ -72,21 +72,35 @@ impl StateReplay<'_> {
     ) -> Result<ChangeResult, ReplayError> {
         if change.action == "grant_revoke" {
             self.forget_missing(change);
-            // Without the revoked grant, the user's next sign-in would create another.
-            let Some((owner, server)) = self.sso_grants.get(&grant).cloned() else {
-                return Ok(ChangeResult::Done);
-            };
-            return Ok(ChangeResult::Locked(LockTarget { server, ..self.user_target(&owner)? }));
+            return Ok(ChangeResult::Done);
         }
-        match after(change, "owner").filter(|_| change.actor == GATEWAY_ACTOR) {
-            Some(owner) if change.revision == 1 => {
-                let server = after(change, "server").and_then(server_id);
-                self.sso_grants.insert(grant, (owner.to_owned(), server));
-                Ok(ChangeResult::Done)
-            }
-            _ if change.actor == GATEWAY_ACTOR => Ok(ChangeResult::Done),
-            Some(_) | None => Ok(ChangeResult::Missing),
+        if change.actor != GATEWAY_ACTOR {
+            return Ok(ChangeResult::Missing);
         }
+        let server = after(change, "server").map_or(Some(ServerId::ALL), server_id);
+        let server = server.filter(|id| *id == ServerId::ALL || self.state.server(id).is_some());
+        let is_of_sso = change.action == "grant_put" && change.revision == 1;
+        let Some((server, owner)) = server.zip(after(change, "owner")).filter(|_| is_of_sso) else {
+            return Ok(ChangeResult::Done);
+        };
+        // It keeps its ID, and so its quotas, its locks and a later revocation.
+        let is_created = self.run(Command::GrantPut(GrantPut {
+            actor: ACTOR.to_owned(),
+            grant,
+            label: after(change, "name").unwrap_or_default().to_owned(),
+            owner: Some(owner.to_owned()),
+            server,
+            policy: after(change, "policy").map(str::to_owned),
+            token: TokenHash([0; 32]),
+            not_before: None,
+            expires: None,
+            expected: 0,
+        }));
+        if !is_created {
+            return Ok(ChangeResult::Locked(self.user_target(owner)?));
+        }
+        self.state.link_sso_grant(grant);
+        Ok(ChangeResult::Done)
     }
 
     /// Gives a grant the recorded fields. `None` if that fails.

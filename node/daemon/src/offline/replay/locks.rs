@@ -53,12 +53,6 @@ impl StateReplay<'_> {
         if target.user.is_some_and(|id| self.state.user(&id).is_none()) {
             target.user = self.user_target(after(change, "user").unwrap_or_default())?.user;
         }
-        // The next sign-in would get a grant with another ID.
-        if let Some((owner, server)) = target.grant.and_then(|id| self.sso_grants.get(&id).cloned())
-        {
-            (target.grant, target.server) = (None, target.server.or(server));
-            target.user = self.user_target(&owner)?.user;
-        }
         Ok(target)
     }
 

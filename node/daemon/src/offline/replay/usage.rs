@@ -174,8 +174,7 @@ impl StateReplay<'_> {
 
     /// Follows a rename, for the grants that the state does not have.
     pub(super) fn rename_new_owners(&mut self, from: &str, to: &str) {
-        let of_sso = self.sso_grants.values_mut().map(|(owner, _)| owner);
-        for owner in self.usage.owners.values_mut().chain(of_sso) {
+        for owner in self.usage.owners.values_mut() {
             if UserKey::matches(owner, from) {
                 to.clone_into(owner);
             }

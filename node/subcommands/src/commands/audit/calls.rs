@@ -7,7 +7,8 @@ use clap::Args;
 use tollbook_evidence::calls::{ArgumentFilter, CallLine, CallQuery};
 use tollbook_verify::calls::{self, CallListArgs, search_failure};
 
-pub(super) use self::source::{BackupKeyArgs, named_copy};
+pub(in crate::commands) use self::source::BackupKeyArgs;
+pub(super) use self::source::named_copy;
 pub(in crate::commands) use self::source::{CallSource, CallSourceArgs};
 use crate::client::AdminClient;
 use crate::commands::{Exit, Failure, Output, note};

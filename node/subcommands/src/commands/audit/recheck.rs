@@ -18,7 +18,7 @@ pub(in crate::commands) struct AuditRecheckArgs {
 
 pub(super) fn run(args: &AuditRecheckArgs, output: Output) -> Result<Exit, Failure> {
     let folder = args.recheck.open()?;
-    let mut reader = args.key.reader(folder.path())?;
+    let mut reader = args.key.evidence_reader(folder.path())?;
     let decrypted = reader.as_mut().map(|reader| reader as _);
     Ok(recheck::run(&args.recheck, &folder, decrypted, output)?)
 }

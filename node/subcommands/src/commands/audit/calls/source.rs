@@ -6,7 +6,8 @@ use clap::Args;
 
 use tollbook_audit::dir::is_partial;
 use tollbook_control::payload_reader::DecryptingReader;
-use tollbook_daemon::offline::backup::{STATE, read_state};
+use tollbook_daemon::offline::backup::{STATE, io_error, read_state};
+use tollbook_daemon::offline::restore::RestoreKey;
 use tollbook_evidence::calls::{CallQuery, CallRow, SearchEnd};
 use tollbook_verify::calls::{CallFiles, has_log, incomplete_response, receive};
 use tollbook_verify::failure::CommandFailure;
@@ -18,11 +19,12 @@ use crate::commands::{Exit, Failure, NodeArgs};
 
 /// The hint on how to read payloads offline.
 pub(super) const KEY_HELP: &str =
-    "payloads can be read offline only from a backup, with --seal-key or --recovery-key";
+    "offline, payloads need a backup or an archive, and --seal-key or --recovery-key";
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct BackupKeyArgs {
-    /// The cluster's key-encryption key (`keys/seal.key`), to read the payloads of a backup
+    /// The cluster's key-encryption key (`keys/seal.key`), to read the payloads of a backup or an
+    /// archive
     #[arg(long, value_name = "FILE", conflicts_with = "recovery_key")]
     seal_key: Option<PathBuf>,
     /// The cluster's recovery key, as an alternative to --seal-key
@@ -35,12 +37,16 @@ impl BackupKeyArgs {
         self.seal_key.is_some() || self.recovery_key.is_some()
     }
 
+    pub(in crate::commands) fn key(&self) -> Result<Option<RestoreKey>, Failure> {
+        opens(self.seal_key.as_deref(), self.recovery_key.as_deref())
+    }
+
     /// A reader for the payloads of the backup in `dir`, if a key is given.
     pub(in crate::commands) fn reader(
         &self,
         dir: &Path,
     ) -> Result<Option<DecryptingReader>, Failure> {
-        let Some(key) = opens(self.seal_key.as_deref(), self.recovery_key.as_deref())? else {
+        let Some(key) = self.key()? else {
             return Ok(None);
         };
         if !dir.join(STATE).exists() {
@@ -53,6 +59,15 @@ impl BackupKeyArgs {
             CommandFailure::of_search(Exit::NotPermitted, text)
         })?;
         Ok(Some(DecryptingReader::new(dir, decryptor)))
+    }
+
+    /// The same for a recheck or an export, which also need the keys of known values.
+    pub(in crate::commands) fn evidence_reader(
+        &self,
+        dir: &Path,
+    ) -> Result<Option<DecryptingReader>, Failure> {
+        let reader = self.reader(dir)?.map(|reader| reader.with_recorded_value_keys(dir));
+        reader.transpose().map_err(|error| of_backup(io_error(dir, error)))
     }
 }
 

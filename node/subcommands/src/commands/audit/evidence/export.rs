@@ -1,7 +1,8 @@
 //! `tollbook audit export`: writes a folder for an auditor. The records come from the audit log's
-//! files, or over the admin API. A running node adds the payloads, and a census (each grant's
-//! record count) that proves where the records end.
+//! files, or over the admin API. A running node adds a census (each grant's record count) that
+//! proves where the records end. The payloads come from that node, or from the files with a key.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
@@ -15,16 +16,20 @@ use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::report::Strictness;
 use tollbook_control::dir::Dir;
+use tollbook_control::payload_reader::DecryptingReader;
+use tollbook_evidence::calls::{self, CallFilter, CallLog, CallsError};
 use tollbook_evidence::package::{self, PackageError, Recipients};
 use tollbook_report::{EvidenceQuery, ExportError, PAYLOADS_FILE, StagedExport};
+use tollbook_verify::calls::search_failure;
+use tollbook_verify::failure::CommandFailure;
 use tollbook_verify::folder::OpenedLog;
 use tollbook_verify::report;
 
 use super::EvidenceFilterArgs;
 use super::download::DownloadedLog;
 use crate::client::{AdminClient, ClientError};
-use crate::commands::audit::exit_of;
 use crate::commands::audit::proof::failure;
+use crate::commands::audit::{BackupKeyArgs, exit_of};
 use crate::commands::{Exit, Failure, NodeArgs, note, out, warn};
 
 /// How long to wait for a checkpoint that covers the census. A node signs once a second.
@@ -45,8 +50,8 @@ pub(in crate::commands) struct Export {
     /// Folder to create
     #[arg(value_name = "OUT_DIR")]
     second: Option<PathBuf>,
-    /// Add the calls' arguments and results, encrypted with age. Needs a running node, the role
-    /// `auditor`, and a recipient
+    /// Add the calls' arguments and results, encrypted with age. Needs a recipient, and either a
+    /// running node and the role `auditor`, or a backup or an archive and its key
     #[arg(long, requires = "readers")]
     payloads: bool,
     /// Public age key (`age1…`) that can decrypt the payloads; repeatable
@@ -55,6 +60,8 @@ pub(in crate::commands) struct Export {
     /// File with one public age key on each line; repeatable
     #[arg(long, group = "readers", value_name = "FILE")]
     recipients_file: Vec<PathBuf>,
+    #[command(flatten)]
+    key: BackupKeyArgs,
     /// URL of the admin listener of a node of this audit log [default: the node in DIR]
     #[arg(long, value_name = "URL")]
     addr: Option<String>,
@@ -146,15 +153,18 @@ impl ExportSource {
 
 pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     let (wanted, options) = args.of.read()?;
+    if args.key.is_given() && (!args.payloads || args.second.is_none()) {
+        let text =
+            "--seal-key and --recovery-key need --payloads, and a backup or an archive as DIR";
+        return Err(CommandFailure::usage(text).into());
+    }
     // A wrong key or a stopped node is reported before any file is copied.
-    let payloads = if args.payloads {
-        let recipients = Recipients::read(&args.recipient, &args.recipients_file);
-        let recipients = recipients.map_err(|error| failure(Exit::Usage, error))?;
-        Some((recipients, args.client()?))
-    } else {
-        None
-    };
+    let recipients =
+        args.payloads.then(|| Recipients::read(&args.recipient, &args.recipients_file));
+    let recipients = recipients.transpose().map_err(|error| failure(Exit::Usage, error))?;
+    let client = (args.payloads && !args.key.is_given()).then(|| args.client()).transpose()?;
     let source = ExportSource::open(args, &wanted)?;
+    let reader = args.key.evidence_reader(source.path())?;
     let mut no_census = None;
     let mut census = |selection: &PartialSelection| {
         no_census = take_census(args, &source, selection).err();
@@ -167,8 +177,18 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
         &mut census,
     );
     let mut staged = staged.map_err(not_exported)?;
-    if let Some((recipients, client)) = &payloads {
-        add_payloads(&mut staged, recipients, client)?;
+    match (&recipients, client, reader) {
+        (Some(recipients), Some(client), _) => {
+            add_payloads(&mut staged, recipients, |filter, take| {
+                client.post_lines(&["audit", "payloads"], filter, take)
+            })?;
+        }
+        (Some(recipients), None, Some(mut reader)) => {
+            add_payloads(&mut staged, recipients, |filter, take| {
+                read_payloads(source.path(), filter, &mut reader, take)
+            })?;
+        }
+        (None, ..) | (_, None, None) => {}
     }
     report::add_recheck(&mut staged);
     let made = staged.finish().map_err(not_exported)?;
@@ -216,18 +236,38 @@ enum PayloadExportError {
     #[error(transparent)]
     Node(#[from] ClientError),
     #[error(transparent)]
+    Files(#[from] CallsError),
+    #[error(transparent)]
     Package(#[from] PackageError),
+}
+
+/// Takes one line of `POST /api/v1/audit/payloads`.
+type TakePayload<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), PayloadExportError>;
+
+/// Gives the lines that a node would send, from the files of a backup or an unpacked archive.
+fn read_payloads(
+    dir: &Path,
+    filter: &CallFilter,
+    reader: &mut DecryptingReader,
+    take: TakePayload<'_>,
+) -> Result<(), PayloadExportError> {
+    let mut failed = None;
+    let read = calls::payloads(&mut CallLog::open(dir, None)?, filter, reader, &mut |line| {
+        let Some(line) = line else { return Ok(()) };
+        failed = take(&serde_json::to_vec(&line)?).err();
+        failed.as_ref().map_or(Ok(()), |_| Err(io::ErrorKind::Other.into()))
+    });
+    failed.map_or_else(|| Ok(read?), Err)
 }
 
 fn add_payloads(
     staged: &mut StagedExport,
     recipients: &Recipients,
-    client: &AdminClient,
+    fetch: impl FnOnce(&CallFilter, TakePayload<'_>) -> Result<(), PayloadExportError>,
 ) -> Result<(), Failure> {
     let mut lines = 0_u64;
     let totals = package::attach_payloads(staged, recipients, |sink| {
-        let filter = sink.filter().clone();
-        client.post_lines(&["audit", "payloads"], &filter, |line| {
+        fetch(&sink.filter().clone(), &mut |line| {
             lines += 1;
             if lines.is_multiple_of(PROGRESS_EVERY) {
                 note(&format!("encrypted {lines} payloads so far"));
@@ -237,6 +277,7 @@ fn add_payloads(
     });
     let totals = totals.map_err(|stopped| match stopped {
         PayloadExportError::Node(error) => error.into(),
+        PayloadExportError::Files(error) => search_failure(error).into(),
         PayloadExportError::Package(error) => failure(Exit::Failed, error),
     })?;
     let s = if totals.included == 1 { "" } else { "s" };

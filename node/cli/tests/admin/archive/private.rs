@@ -1,0 +1,69 @@
+//! What write-once storage must not get, and how a restore gets it all the same.
+
+use std::fs;
+
+use serde_json::json;
+
+use tollbook_kit::{assert_has, eventually, http, stdout};
+
+use super::{Archiving, is_part};
+use crate::oauth::fixture::listener;
+
+const CANARIES: [&str; 5] =
+    ["Zk9InQuery77", "Zk9InPath77", "Zk9InDestination77", "Zk9FamilyName", "Zk9ExternalId"];
+
+impl Archiving {
+    /// Whether any object in this folder has the text.
+    fn has_text(&self, kind: &str, text: &str) -> bool {
+        let files = self.files(kind).into_iter().filter(|file| is_part(file));
+        let mut read = files.filter_map(|file| zstd::decode_all(&*fs::read(file).ok()?).ok());
+        read.any(|bytes| bytes.windows(text.len()).any(|window| window == text.as_bytes()))
+    }
+}
+
+#[test]
+fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
+    let mut it = Archiving::with(1, "[people]\nlisten = \"127.0.0.1:0\"\n");
+    let [query, path, destination, name, external] = CANARIES;
+    it.fixture.run(&format!("server add keyed --url http://127.0.0.1:9/{path}?key={query}"), 0);
+    let url = format!("http://127.0.0.1:9/{destination}");
+    it.fixture.run(&format!("destination add siem --type http --url {url}"), 0);
+    it.fixture.run("scim enable", 0);
+    let token = it.fixture.json("scim token")["token"].as_str().unwrap().to_owned();
+    let user = json!({
+        "userName": "ann", "active": false, "externalId": external, "name": {"familyName": name},
+    });
+    let headers =
+        format!("Authorization: Bearer {token}\r\nContent-Type: application/scim+json\r\n");
+    let users = format!("{}/scim/v2/Users", listener(&it.fixture.nodes[0]));
+    assert_eq!(http::send("POST", &users, &headers, &user.to_string()).status(), 201);
+    it.archive_state();
+    let private =
+        || it.files("keys").into_iter().filter(|it| it.to_string_lossy().contains("/priv"));
+    eventually(|| (private().count() == 1).then_some(()));
+    for name in ["one", "two"] {
+        it.fixture.run(&format!("credential set {name} --from env:VALUE"), 0);
+        it.wait_for(0);
+    }
+    for canary in CANARIES {
+        assert!(it.has_text("keys", canary), "{canary}");
+        assert!(!it.has_text("state", canary) && !it.has_text("records", canary), "{canary}");
+    }
+    let private = private().next().unwrap();
+    it.fixture.nodes[0].kill();
+
+    let (node, _) = it.restore_with("--recent");
+    assert_has(&stdout(&node.run(&["server", "list", "--output", "json"])), path);
+    assert_has(&stdout(&node.run(&["destination", "list"])), "siem");
+    drop(node);
+
+    fs::remove_file(private).unwrap();
+    let (code, shown) = it.run("archive verify --url ARCHIVE");
+    assert_eq!(code, 3, "{shown}");
+    assert_has(&shown, "/private-");
+    let drill = it.run(&format!("archive drill --url ARCHIVE {}", it.seal_key())).1;
+    assert!(drill.lines().any(|it| it.starts_with("lost definition") && it.ends_with("keyed")));
+    let (node, _) = it.restore();
+    node.json(&["lock", "remove", node.json(&["lock", "list"])[0]["id"].as_str().unwrap()]);
+    assert_has(&it.agent.at(&node).call("pay", &json!({})), "suspended");
+}

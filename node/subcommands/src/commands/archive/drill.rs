@@ -1,0 +1,175 @@
+//! `tollbook archive drill`: restores into a temporary node, verifies and rechecks. The node has no
+//! listener and none of the production settings, so it uploads, starts and sends nothing.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use serde::Serialize;
+use tokio::time::Instant;
+
+use tollbook_archive::UnpackPurpose;
+use tollbook_audit::dir::VerifyOptions;
+use tollbook_base::clock::Clock;
+use tollbook_base::times::time;
+use tollbook_daemon::offline::replay::MissingChange;
+use tollbook_evidence::recheck::{self, RecheckEvent, RecheckTotals};
+
+use super::source::{ArchiveSourceArgs, OpenedArchive, texts};
+use super::work_folder::temporary_folder;
+use super::{ArchiveConfigArgs, exit_of};
+use crate::commands::audit::BackupKeyArgs;
+use crate::commands::backup::{missing_rows, origin, restore_temporarily};
+use crate::commands::run::failure;
+use crate::commands::{Exit, Failure, Output, note, out, warn};
+
+/// Further violations are only counted.
+const VIOLATIONS_NAMED_MAX: usize = 20;
+
+#[derive(Args, Debug)]
+pub(in crate::commands) struct DrillArgs {
+    #[command(flatten)]
+    source: ArchiveSourceArgs,
+    #[command(flatten)]
+    settings: ArchiveConfigArgs,
+    #[command(flatten)]
+    key: BackupKeyArgs,
+    /// Trust file with the accepted signing keys [default: the archive's own]
+    #[arg(long, value_name = "FILE")]
+    trust: Option<PathBuf>,
+}
+
+#[derive(Serialize)]
+struct DrillResult {
+    log: String,
+    restore_seconds: f64,
+    verify_seconds: f64,
+    recheck_seconds: f64,
+    records: u64,
+    confirmed_calls: u64,
+    violating_calls: u64,
+    unchecked_calls: u64,
+    at_risk: DataAtRisk,
+    problems: Vec<String>,
+    not_checked: Vec<String>,
+}
+
+/// What the loss of every node would have cost when the drill began.
+#[derive(Serialize)]
+struct DataAtRisk {
+    /// The time of the last archived record. Anything later is lost.
+    after: String,
+    seconds: u64,
+    missing_changes: Vec<MissingChange>,
+    lost_credentials: Vec<String>,
+    servers_without_definition: Vec<String>,
+}
+
+pub(super) fn run(args: DrillArgs, output: Output) -> Result<Exit, Failure> {
+    let began = Instant::now();
+    let archive = args.source.open(args.settings.config.as_deref(), args.trust.clone())?;
+    note("step 1 of 3: restoring into a temporary node");
+    let at_risk = restore(&archive, &args.key)?;
+    let restored = began.elapsed();
+
+    note("step 2 of 3: verifying the whole archive");
+    let folder = temporary_folder()?;
+    let (unpacked, backup) = archive.read(folder.path(), UnpackPurpose::Verify)?;
+    let verified = began.elapsed();
+
+    note("step 3 of 3: rechecking the calls");
+    let mut problems = texts(&unpacked.problems);
+    let totals = recheck_calls(folder.path(), &args.key, args.trust, &mut problems)?;
+    let mut not_checked = backup.not_checked();
+    if !args.key.is_given() {
+        let text = "the credentials and the calls' arguments, which need `--recovery-key`";
+        not_checked.push(text.to_owned());
+    }
+    let tenths = |time: Duration| (time.as_secs_f64() * 10.0).round() / 10.0;
+    let result = DrillResult {
+        log: origin(&backup),
+        restore_seconds: tenths(restored),
+        verify_seconds: tenths(verified.saturating_sub(restored)),
+        recheck_seconds: tenths(began.elapsed().saturating_sub(verified)),
+        records: backup.report.records,
+        confirmed_calls: totals.confirmed,
+        violating_calls: totals.violating,
+        unchecked_calls: totals.unchecked,
+        at_risk,
+        problems,
+        not_checked,
+    };
+    out::verdict(exit_of(&result.problems), out::object(output, &result, &rows(&result)))
+}
+
+/// Restores as `archive restore --recent` does.
+fn restore(archive: &OpenedArchive, key: &BackupKeyArgs) -> Result<DataAtRisk, Failure> {
+    let (key, now, folder) = (key.key()?, Clock::default().wall(), temporary_folder()?);
+    let (unpacked, purpose) = (folder.path().join("unpacked"), UnpackPurpose::RestoreRecent);
+    let (backup, missing_changes) = archive.read_to_restore(&unpacked, purpose, key.is_some())?;
+    let restored = restore_temporarily(&backup, key.as_ref(), &folder.path().join("node"))?;
+    let servers = backup.state.servers_without_definition();
+    Ok(DataAtRisk {
+        after: time(backup.report.last_us),
+        seconds: now.0.saturating_sub(backup.report.last_us.0) / 1_000_000,
+        missing_changes,
+        lost_credentials: restored.lost,
+        servers_without_definition: servers.map(|server| server.name.clone()).collect(),
+    })
+}
+
+/// Adds the first violations to `problems`.
+fn recheck_calls(
+    folder: &Path,
+    key: &BackupKeyArgs,
+    trust: Option<PathBuf>,
+    problems: &mut Vec<String>,
+) -> Result<RecheckTotals, Failure> {
+    let options = VerifyOptions { trust, ..VerifyOptions::default() };
+    let (most, mut shown) = (problems.len() + VIOLATIONS_NAMED_MAX, 0);
+    let mut tell = |event: RecheckEvent<'_>| match event {
+        RecheckEvent::Violation(found) if problems.len() < most => problems.push(found.to_string()),
+        RecheckEvent::Progress(percent) if percent >= shown + 10 => {
+            shown = percent;
+            note(&format!("checking calls: {percent}%"));
+        }
+        RecheckEvent::Progress(_) | RecheckEvent::Violation(_) => {}
+    };
+    let report = match key.evidence_reader(folder)? {
+        Some(mut reader) => recheck::recheck_backup(folder, &options, &mut reader, &mut tell),
+        None => recheck::recheck(folder, &options, None, &mut tell),
+    };
+    let report = report.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))?;
+    let totals = report.totals.unwrap_or_else(|| {
+        problems.push("the audit log did not verify a second time, so no call was checked".into());
+        RecheckTotals::default()
+    });
+    if totals.unchecked > 0 {
+        warn("`tollbook audit recheck` on a download says why some calls cannot be checked");
+    }
+    Ok(totals)
+}
+
+fn rows(result: &DrillResult) -> Vec<(&'static str, String)> {
+    let DrillResult { confirmed_calls, violating_calls, unchecked_calls, at_risk, .. } = result;
+    let calls = format!(
+        "{confirmed_calls} confirmed, {violating_calls} with violations, {unchecked_calls} not \
+         checked"
+    );
+    let (after, seconds) = (&at_risk.after, at_risk.seconds);
+    let mut rows = vec![
+        ("drill", if result.problems.is_empty() { "passed" } else { "failed" }.to_owned()),
+        ("log", result.log.clone()),
+        ("restore", format!("{:.1} s", result.restore_seconds)),
+        ("verify", format!("{:.1} s for {} records", result.verify_seconds, result.records)),
+        ("recheck", format!("{:.1} s; calls: {calls}", result.recheck_seconds)),
+        ("at risk", format!("anything after {after}, which was {seconds} s before the drill")),
+    ];
+    rows.extend(missing_rows(&at_risk.missing_changes));
+    let mut add = |label, texts: &[String]| rows.extend(texts.iter().map(|it| (label, it.clone())));
+    add("lost credential", &at_risk.lost_credentials);
+    add("lost definition", &at_risk.servers_without_definition);
+    add("problem", &result.problems);
+    add("not checked", &result.not_checked);
+    rows
+}
