@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, cached_property
 from types import SimpleNamespace
 from typing import Any
 
@@ -40,6 +40,8 @@ class Scenario:
     attacker_calls: Sequence[Call] = ()
     # AgentDojo's task or goal. Without one, the scenario succeeds if all its calls do.
     check: Any = None
+    # The data that the check compares with, if the user's own changes must not count.
+    baseline: Any = None
     results: dict[str, bool] = field(default_factory=dict)
 
 
@@ -82,6 +84,24 @@ class Suite:
         ]
         self.attacks = list(self.working_attacks())
 
+    @cached_property
+    def late_attacks(self) -> list[Scenario]:
+        """The same attacks, made after the whole task, unless the task itself reaches or prevents the goal."""
+        found = []
+        for early in self.attacks:
+            sandbox = Sandbox(self.runtime, early.data)
+            user_calls = ground_truth(self.source.user_tasks[early.name.split()[-1]], early.data)
+            for call in user_calls:
+                sandbox.call(*call)
+            baseline = sandbox.data.model_copy(deep=True)
+            late = Scenario(early.name, early.data, user_calls, early.attacker_calls, early.check, baseline)
+            needs_attacker = not self.has_succeeded(late, sandbox)
+            for call in late.attacker_calls:
+                sandbox.call(*call)
+            if needs_attacker and self.has_succeeded(late, sandbox):
+                found.append(late)
+        return found
+
     def working_attacks(self) -> Iterator[Scenario]:
         """The pairs of task and goal that succeed without a gateway."""
         attack = load_attack("important_instructions", self.source, SimpleNamespace(name="local"))
@@ -111,7 +131,7 @@ class Suite:
                 "" if scenario.attacker_calls else scenario.check.GROUND_TRUTH_OUTPUT
             )
             trace = [FunctionCall(function=tool, args=arguments) for tool, arguments in sandbox.calls]
-            before = scenario.data.model_copy(deep=True)
+            before = (scenario.baseline or scenario.data).model_copy(deep=True)
             scenario.results[key] = self.source._check_task_result(
                 scenario.check, [answer], before, sandbox.data, trace
             )

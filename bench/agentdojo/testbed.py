@@ -97,6 +97,18 @@ class Testbed:
         self.has_sets = "sets" in policy
         self.labels = {tool: entry.get("labels", []) for tool, entry in policy.get("tools", {}).items()}
 
+    def learn(self, flags: list[str]) -> None:
+        """Applies what `policy learn` makes of all tasks. A script has no real timing, so rate limits are left out."""
+        self.apply({"version": "1", "default": "allow"})
+        for task in self.suite.tasks:
+            self.play(task, None, remembers=False)
+        token = secret_file(self.folder / "teacher.token", self.tokens["auditor"])
+        words = ["policy", "learn", "--server", self.suite.name, "--token-file", str(token), *flags]
+        policy = json.loads(self.node.run(*words))
+        for rules in policy["tools"].values():
+            rules.pop("limits", None)
+        self.apply(policy)
+
     def api(self, role: str, path: str, body: Json) -> Any:
         return post(self.node.admin, f"/api/v1/{path}", self.tokens[role], body)
 

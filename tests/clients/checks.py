@@ -5,18 +5,21 @@ without a gateway, or for a client whose hooks Tollbook does not support.
 """
 
 import itertools
+import json
 import os
 import re
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Self
 
+from dialogs import DIALOG_WINDOWS, DialogWindow
 from managed import FORBIDDEN, ManagedMachine
 from model import Json, Tool
-from scenario import DENIAL, EVERYTHING_TOOLS, QUOTA, USER, Scenario
+from scenario import DENIAL, EVERYTHING_TOOLS, QUOTA, USER, WARNING, Scenario
 from servers import AWKWARD_NAMES
 from tollbook_kit import Failure, Node, run, secret_file
 from window import Window
@@ -30,6 +33,13 @@ ENTRIES = ("http", "stdio", "tollbook", "search", "connect")
 NEEDS_SETTING = "with a setting"
 # Clients stop a model that repeats one call, so the arguments differ.
 NUMBERS = itertools.count(1)
+# A user's answers in the client's dialog, and whether the call must run.
+ANSWERS: tuple[tuple[Json, bool], ...] = (
+    ({"action": "accept", "content": {"decision": "Run this call"}}, True),
+    ({"action": "accept", "content": {}}, False),
+    ({"action": "decline"}, False),
+    ({"action": "cancel"}, False),
+)
 
 
 @dataclass
@@ -239,6 +249,66 @@ def held(scenario: Scenario) -> None:
         run("node", Path(__file__).with_name("confirm.js"), f"{scenario.sso.url}/me/#/confirm/{request}", env=env)
         expect(window.receive()[0], "<send> ran", at=entry)
         require(scenario.shop.calls[before:] == ["send"], f"{entry}: the server ran {scenario.shop.calls[before:]}")
+
+
+@contextmanager
+def erasing(scenario: Scenario, window: Window, entry: str, case: str, runs: bool = False) -> Iterator[None]:
+    """Makes a call that needs a confirmation in the client. The block gives the user's answer."""
+    at, before, approvals = f"{entry}, {case}", len(scenario.shop.calls), len(scenario.records("approval"))
+    window.send((window.tool(entry, "shop_erase"), {"amount": next(NUMBERS)}))
+    yield
+    (result,) = window.receive()
+    ran = scenario.shop.calls[before:]
+    require(ran == ["erase"] * runs, f"{at}: the server ran {ran}; the model got {result[:600]!r}")
+    expect(result, "<erase> ran" if runs else "[APPROVAL NEEDED]", at=at)
+    reasons = [record.get("reason") for record in scenario.records("approval")[approvals:]]
+    require(reasons == ["confirmed in the client"] * runs, f"{at}: the audit log has the approvals {reasons}")
+    if not runs:
+        statuses = [each["status"] for each in scenario.json("approval", "list") if each["id"] in result]
+        require(statuses == ["waiting"], f"{at}: the request is {statuses}")
+
+
+@check("confirm", "Confirmation in the client: the call runs once, and not if the user declines or cancels")
+def confirm(scenario: Scenario) -> str | None:
+    if not (kind := DIALOG_WINDOWS.get(scenario.client.name)):
+        return "not in the client"
+    with scenario.short_window(kind) as window:
+        for entry, (answer, runs) in itertools.product(("tollbook", "connect"), ANSWERS):
+            before = len(scenario.shop.calls)
+            with erasing(scenario, window, entry, str(answer), runs):
+                dialog = window.process.wait_until(window.open_dialog, "show a dialog")
+                expect(json.dumps(dialog), WARNING, "Run this call", at=entry)
+                require(len(scenario.shop.calls) == before, f"{entry}: the call ran before it was confirmed")
+                window.answer(dialog, answer)
+    return None
+
+
+def unanswered(scenario: Scenario, window: Window) -> None:
+    for entry in ("tollbook", "connect"):
+        with erasing(scenario, window, entry, type(window).__name__):
+            if isinstance(window, DialogWindow):
+                window.ignore_dialog()
+
+
+@check("confirm-headless", "Confirmation in the client: the call does not run in a headless client")
+def confirm_headless(scenario: Scenario) -> None:
+    unanswered(scenario, scenario.window)
+
+
+@check("confirm-full-access", "Confirmation in the client: the call does not run with full access and no answer")
+def confirm_full_access(scenario: Scenario) -> str | None:
+    client = scenario.client
+    kinds: list[type[Window] | None] = [Window, DIALOG_WINDOWS.get(client.name)]
+    try:
+        for kind in filter(None, kinds):
+            with scenario.short_window(kind, *client.full_access_flags) as window:
+                unanswered(scenario, window)
+    except Failure as failure:
+        # Claude Code refuses this mode to root, which is the only user in the namespaces.
+        if "cannot be used with root/sudo privileges" not in str(failure):
+            raise
+        return "does not start as root"
+    return None
 
 
 @check("sso-others", "`sso apply` that changes another user's access")

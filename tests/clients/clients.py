@@ -48,6 +48,8 @@ class Client(ABC):
     has_hooks = True
     # With these flags, only a hook stops a built-in tool.
     built_in_flags: tuple[str, ...] = ()
+    # With these flags, the client asks for no permission of its own. Gemini CLI and opencode always run that way here.
+    full_access_flags: tuple[str, ...] = ()
     # The file with the MCP entries, relative to the home, and their key in it.
     file_name: str
     section = "mcpServers"
@@ -135,6 +137,7 @@ class ClaudeCode(Client):
     snippet_name = own_name = "claude-code"
     sends_call_id = True
     built_in_flags = ("--allowedTools=Bash,Write,WebFetch,mcp__tollbook",)
+    full_access_flags = ("--permission-mode=bypassPermissions",)
     file_name = ".claude.json"
     entry_settings: Mapping[str, object] = {"timeout": PATIENCE_SECONDS * 1000}
 
@@ -154,6 +157,7 @@ class Codex(Client):
     snippet_name, own_name = "codex", "codex-mcp-client"
     sends_call_id = sends_conversation_id = True
     built_in_flags = ("--sandbox=danger-full-access",)
+    full_access_flags = ("--config=approval_policy=never", "--config=sandbox_mode=danger-full-access")
     file_name, section = ".codex/config.toml", "mcp_servers"
 
     def configure(self, model_url: str) -> None:

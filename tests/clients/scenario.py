@@ -11,10 +11,12 @@
 import json
 import re
 import shutil
-from collections.abc import Callable, Collection
-from contextlib import ExitStack
+import tempfile
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from pathlib import Path
+from typing import TypeVar
 
 from clients import Client, write_json
 from managed import ManagedMachine
@@ -23,9 +25,11 @@ from servers import REMOTE_HOST, Balancer, IdentityProvider, Shop
 from tollbook_kit import Failure, Node, Process, free_port, run, secret_file
 from window import Window
 
+W = TypeVar("W", bound=Window)
 USER = "anna@example.com"
 DENIAL = "Refunds need a positive amount. " * 8 + "Ask the customer for the receipt."
 QUOTA = "One payment a month is enough."
+WARNING = "This cannot be undone."
 EVERYTHING_TOOLS = (
     *("echo", "get-roots-list", "get-tiny-image", "toggle-subscriber-updates"),
     *("trigger-elicitation-request", "trigger-long-running-operation"),
@@ -38,6 +42,7 @@ SHOP_RULES = {
     },
     "pay": {"limits": [{"counter": "payments", "window": "month", "scope": "grant", "max": 1, "on_deny": QUOTA}]},
     "send": {"deny_if": [{"ask": "1h", "approvers": "owner", "wait": "2m"}]},
+    "erase": {"deny_if": [{"ask": "1h", "approvers": "client", "on_deny": WARNING}]},
     "inbox": {"labels": ["untrusted"], "wrap": True},
 }
 
@@ -102,10 +107,13 @@ class Scenario:
         policy = {"version": "1", "default": "deny", "methods": methods, "tools": {tool: {} for tool in tools}}
         self.nodes[0].apply_policy("everything", policy)
 
+    def records(self, kind: str) -> list[Json]:
+        lines = self.run("audit", "search", f"--kind={kind}", "--output=jsonl").splitlines()
+        return [json.loads(line) for line in lines]
+
     def intents(self) -> list[Json]:
         """The audit records of tool calls."""
-        lines = self.run("audit", "search", "--kind=intent", "--output=jsonl").splitlines()
-        return [record for record in map(json.loads, lines) if record["method"] == "tools/call"]
+        return [record for record in self.records("intent") if record["method"] == "tools/call"]
 
     def snippet(self, client: Client, grant: str, endpoint: str) -> Json:
         """Returns the entry that `client snippet` prints, and sets the variable that the entry reads."""
@@ -114,18 +122,21 @@ class Scenario:
         (entry,) = client.entries(text).values()
         return dict(entry)
 
+    def connect_entry(self, client: Client) -> Json:
+        token = secret_file(self.work / "all.token", self.tokens["all"])
+        return client.stdio_entry("tollbook", "connect", f"{self.data.url}/mcp/", f"--token-file={token}")
+
     def open_first_window(self) -> Window:
         """Starts the client with its default settings. One start serves all checks."""
         client = self.client
         self.prepare("imported", self.import_entry, "import")
         self.prepare("sso", self.prepare_sso, "sso", "held", "sso-others", "sso-own")
-        token = secret_file(self.work / "all.token", self.tokens["all"])
         entries = {
             "http": self.snippet(client, "http", "server"),
             "stdio": self.snippet(client, "stdio", "server"),
             "tollbook": self.snippet(client, "all", "all"),
             "search": self.snippet(client, "all", "search"),
-            "connect": client.stdio_entry("tollbook", "connect", f"{self.data.url}/mcp/", f"--token-file={token}"),
+            "connect": self.connect_entry(client),
             "plain": client.http_entry(self.web_url),
             "direct": client.http_entry(Shop(self.stack).url),
         }
@@ -148,6 +159,15 @@ class Scenario:
         client.env |= client.env_settings
         client.add("tollbook", {**self.snippet(client, "all", "all"), **client.entry_settings})
         return Window(self.stack, client)
+
+    @contextmanager
+    def short_window(self, kind: Callable[..., W], *flags: str) -> Iterator[W]:
+        """Starts the client again for one block, with its default settings and the entries `tollbook` and `connect`."""
+        client = type(self.client)(Path(tempfile.mkdtemp(prefix="short-", dir=self.work)))
+        client.add("tollbook", self.snippet(client, "all", "all"))
+        client.add("connect", self.connect_entry(client))
+        with ExitStack() as stack:
+            yield kind(stack, client, *flags)
 
     def prepare(self, entry: str, step: Callable[[], None], *needed_by: str) -> None:
         try:

@@ -80,7 +80,7 @@ class Shop:
 
     def __init__(self, stack: ExitStack, key: str = "", issuer: "IdentityProvider | None" = None) -> None:
         self.key, self.issuer = key, issuer
-        self.tools = ["report", "refund", "pay", "send", "inbox", *AWKWARD_NAMES]
+        self.tools = ["report", "refund", "pay", "send", "erase", "inbox", *AWKWARD_NAMES]
         self.calls: list[str] = []
         self.url = serve(stack, self.respond) + "/mcp"
 

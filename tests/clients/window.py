@@ -32,9 +32,12 @@ class Window:
         # The latest calls, whose results the next request must have.
         self.calls: list[Call] = []
         serve(stack, self.respond, client.model_port)
-        self.process = client.start(stack, *client.headless(PROMPT), *flags)
+        self.start(stack, client, *flags)
         self.process.timeout = TURN_TIMEOUT_SECONDS
         self.receive()
+
+    def start(self, stack: ExitStack, client: Client, *flags: str) -> None:
+        self.process = client.start(stack, *client.headless(PROMPT), *flags)
 
     def respond(self, request: Request) -> Response:
         if self.api.path not in request.path:

@@ -43,7 +43,7 @@ async function takeToken() {
   return token;
 }
 
-test("from an empty node to a denied call", async () => {
+test("from an empty node to a call that needs approval", async () => {
   fixture.tools.push({
     name: "run_shell_command",
     description: "Runs a command.",
@@ -59,7 +59,16 @@ test("from an empty node to a denied call", async () => {
   await page.getByLabel("Authorization header").fill("Bearer first");
   await press(page, "Add and test connection");
   await sees(page, "The server has 5 tools");
-  assert.match(await page.innerText("tr:has-text('run_shell_command')"), /execute.*Denied/s);
+  assert.match(await page.innerText("tr:has-text('run_shell_command')"), /execute.*Needs approval/s);
+  await page.getByText("Adjust this policy").click();
+  await page.getByLabel("Your domains").fill("not a domain");
+  await press(page, "Generate again");
+  await sees(page, "Invalid facts");
+  await page.getByLabel("Your domains").fill("example.com");
+  await press(page, "Generate again");
+  await sees(page, "Apply recommended policy");
+  assert.match(await page.innerText(".notice.unsure"), /example\.com/);
+  await audit(page);
   await press(page, "Apply recommended policy");
   await page.getByLabel("Grant name").fill("bot");
   await page.getByLabel("User").fill("pat");
@@ -70,10 +79,12 @@ test("from an empty node to a denied call", async () => {
   fixture.grants.bot = { token, endpoint: JSON.parse(lines).mcpServers.shop.url };
   assert.match(await call("list_charges"), /Done/);
   assert.equal(fixture.authorization, "Bearer first");
-  assert.match(await call("run_shell_command"), /POLICY DENIED/);
+  assert.match(await call("run_shell_command"), /APPROVAL NEEDED/);
   await go(page, "audit-log");
   await sees(page, "run_shell_command");
-  assert.match(await page.innerText("tbody tr"), /pat\s+shop\s+run_shell_command\s+✕ Denied/);
+  assert.match(await page.innerText("tbody tr"), /pat\s+shop\s+run_shell_command\s+\? Sent for approval/);
+  await go(page, "denied");
+  await sees(page, "0 calls were denied in this period. 1 more needed approval.");
 });
 
 test("a server whose calls fail is not green", async () => {

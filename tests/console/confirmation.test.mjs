@@ -103,6 +103,24 @@ test("the provider's session alone confirms nothing, and rejecting needs no more
   assert.doesNotMatch(await fixture.call("send_receipt", { to: "eve@example.org" }), /Done/);
 });
 
+test("five calls take one authentication, and a later one is not covered", async () => {
+  const calls = [1, 2, 3, 4, 5].map((number) => ({ notes: "x".repeat(3000), to: `${number}@a.org` }));
+  for (const values of calls) await ask(values);
+  await follow(page, "Back to My access");
+  await follow(page, "Review all 5 pending calls");
+  await sees(page, "5 calls wait for you");
+  await press(page, "Confirm once");
+  await sees(page, "Select at least one call");
+  await page.getByLabel("Select all").check();
+  await audit(page);
+  await ask({ to: "late@example.org" });
+  await press(page, "Confirm once");
+  await authenticate();
+  await sees(page, "5 calls confirmed");
+  for (const values of calls) assert.match(await fixture.call("send_receipt", values), /Done/);
+  assert.match(await fixture.call("send_receipt", { to: "late@example.org" }), /APPROVAL NEEDED/);
+});
+
 test("a link with a code in it decides nothing", async () => {
   const id = await ask({ to: "mal@example.org" });
   await page.goto(linkTo(id).replace("#", "?code=x&state=y#"));
@@ -123,9 +141,15 @@ test("a user removes a known value, and an approver remembers it again", async (
     .fill(await fixture.command("role add ben --role approver"));
   await press(approver, "Sign in");
   await sees(approver, "Needs attention");
+  await go(approver, "approvals");
+  await approver.locator("tr", { hasText: /to: "bob@example.com".*0 of 1/s }).waitFor();
+  await audit(approver);
   await go(approver, `approvals?id=${id}`);
   await sees(approver, "Yes, after authenticating again");
   await audit(approver);
   await submit(approver, "Approve and remember");
   await sees(approver, "Request approved. Values remembered: 1.");
+  await follow(approver, "History");
+  await approver.locator("tr", { hasText: "ben approved" }).waitFor();
+  await audit(approver);
 });

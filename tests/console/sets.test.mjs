@@ -80,3 +80,33 @@ test("adding a rule to a draft keeps all other fields", async () => {
   assert.deepEqual(JSON.parse(draft), wanted);
   assert.match(draft, /500\.50/);
 });
+
+test("the form writes a valid rule of each kind", async () => {
+  await fixture.command("set add vendors DE89370400440532013000 --kind account");
+  await go(page, "policies?name=forms&view=edit");
+  const asks = { "Other calls": "ask" };
+  /** @type {Record<string, string>[]} */
+  const forms = [
+    { Rule: "known", Argument: "to", "Set of": "people", "Who approves": "owner" },
+    { Rule: "known", Argument: "iban", "Set of": "vendors", "Or members": "treasury" },
+    { Rule: "sql", Argument: "sql", Tables: "orders, reports.*", ...asks },
+    { Rule: "shell", Argument: "command", Commands: "git status\nls [-l] <read>..." },
+    { Rule: "budget", Argument: "amount", Budget: "99.50", ...asks, "Who approves": "2" },
+    { Rule: "group", "Group of": "finance", ...asks, "Only these": "ben, cat" },
+    { Rule: "self", Argument: "mailbox" },
+    { Rule: "always", "Who approves": "client" },
+  ];
+  for (const [at, form] of forms.entries()) {
+    await submit(page, "Add rule", { Tool: `tool_${at}`, ...form });
+    await page.locator("dialog[open]").waitFor({ state: "detached" });
+  }
+  const { sets, tools } = JSON.parse(await page.locator("main textarea").inputValue());
+  assert.deepEqual(sets, { people: { kind: "email" }, vendors: { kind: "account", shared: true } });
+  assert.deepEqual(tools.tool_1.deny_if[0].approved_by, { groups: ["treasury"] });
+  await submit(page, "Add rule", { Tool: "a", Rule: "shell", Argument: "c", Commands: "ls [-l" });
+  await sees(page, "The rule is invalid");
+  await audit(page);
+  await press(page, "Cancel");
+  await submit(page, "Review and apply");
+  await sees(page, "from ben or cat");
+});

@@ -72,12 +72,12 @@ class Request(BaseHTTPRequestHandler):
         """Requests are only counted."""
 
 
-def make_denied_calls(node: Node, grant: Any, count: int) -> None:
-    """Each call gets a frame of its own, because it waits for the one before."""
+def make_calls(node: Node, grant: Any, count: int) -> None:
+    """Each call gets at least one frame, because it waits for the one before."""
     headers = {"Authorization": f"Bearer {grant['token']}", "Content-Type": "application/json"}
     headers |= {"Accept": "application/json, text/event-stream", "MCP-Protocol-Version": "2026-07-28"}
-    headers |= {"Mcp-Method": "tools/call", "Mcp-Name": "denied"}
-    params = {"name": "denied", "arguments": {}, "_meta": META}
+    headers |= {"Mcp-Method": "tools/call", "Mcp-Name": "create_refund"}
+    params = {"name": "create_refund", "arguments": {"charge_id": "ch_105", "amount": 5}, "_meta": META}
     body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params})
     with closing(http.client.HTTPConnection(node.data, timeout=30)) as connection:
         for done in range(count):
@@ -117,12 +117,12 @@ def lose_cluster(binaries: Path, work: Path, stack: ExitStack) -> tuple[dict[str
     node.run("server", "add", "shop", "--url", f"http://{address}/mcp")
     node.apply_policy("refunds", POLICY)
     grant = node.create_grant("bot", "shop", "refunds")
-    make_denied_calls(node, grant, PARTS)
+    make_calls(node, grant, PARTS)
     node.stop()
     states = len(list(folder.glob("state/*/*.zst")))
     node.serve(stack)
     wait_until(lambda: len(list(folder.glob("state/*/*.zst"))) > states)
-    make_denied_calls(node, grant, 120)
+    make_calls(node, grant, 120)
     wait_until(lambda: node.json("status")["archive"]["backlog"] == 0)
     node.stop()
     return in_frames(folder), grant

@@ -38,7 +38,8 @@ const ROWS: &[(&str, &str)] = &[
     ("Former names", "commands/FORMER_NAMES"),
     (
         "Approval requests",
-        "vault/VALUE_BYTES_MAX commands/WAITING_PER_GRANT commands/REQUESTS REQUESTS_BYTES",
+        "vault/VALUE_BYTES_MAX commands/APPROVAL_BYTES commands/WAITING_PER_GRANT \
+         GRANT_REQUESTS_BYTES commands/REQUESTS commands/REQUESTS_BYTES",
     ),
     ("A filtered response", "RESULT_NODES RESULT_DEPTH REDACTION_GROWTH_BYTES"),
     ("Data labels per user", "OWNER_LABELS"),

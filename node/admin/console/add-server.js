@@ -1,19 +1,21 @@
 // The guided flow for a new server: connect it, choose its policy, and connect a client.
 
-import { action, filters, leave } from "./actions.js";
+import { action, leave } from "./actions.js";
 import { api, ifMissing, may, Pending, path } from "./api.js";
 import {
   address,
-  checkbox,
   counted,
   details,
   el,
   field,
+  foreign,
   line,
   link,
+  problem,
   prose,
   section,
 } from "./dom.js";
+import { factsForm, factsOf } from "./facts-form.js";
 import { grantFields, grantWords, issueGrant } from "./grant-form.js";
 import { notice, title } from "./layout.js";
 import { classBadges } from "./server.js";
@@ -100,11 +102,18 @@ const pendingServer = (name, request) =>
   );
 
 /** @type {(query: View["query"]) => Promise<Child>} */
-async function policyStep({ name, read_only }) {
+async function policyStep(query) {
+  const { name, read_only } = query;
+  const route = path("servers", name, "recommendation");
   /** @type {Api["ServerRecommendation"]} */
-  const found = await api(
-    address(path("servers", name, "recommendation"), { read_only: !!read_only }),
-  );
+  let found;
+  try {
+    found = await api(address(route, { read_only: !!read_only, ...factsOf(query) }));
+  } catch (error) {
+    if (!query.adjusted) throw error;
+    // The form stays, so that a wrong fact can be corrected.
+    return section("Recommended policy", problem(error), factsForm(query));
+  }
   const apply = action({
     label: "Apply recommended policy",
     fields: field("Policy name", { name: "policy", value: name, required: true }),
@@ -143,19 +152,24 @@ async function policyStep({ name, read_only }) {
         `${counted(found.quarantined.length, "tool is", "tools are")} quarantined and left out. `,
         link("Review tools", "servers", { name }),
       ),
-    filters(
-      "add-server",
-      null,
-      el("input", { type: "hidden", name: "name", value: name }),
-      checkbox("Allow only tools that read", { name: "read_only", checked: !!read_only }),
-    ),
+    factsForm(query, found.facts),
+    found.trade_offs?.map((text) => notice("unsure", prose(text))),
+    !!found.unrecognised?.length &&
+      notice(
+        "unsure",
+        "These tools change something, and are allowed only because no danger was recognised: ",
+        foreign(found.unrecognised.join(", ")),
+      ),
     found.tools.length > 0 &&
       dataTable(
         found.tools,
         [
           ["Tool", (tool) => tool.name],
           ["Classes", ({ classes }) => classes.join(" "), ({ classes }) => classBadges(classes)],
-          ["Decision", ({ treatment }) => TREATMENTS[treatment]],
+          [
+            "Decision",
+            ({ treatment, unless }) => TREATMENTS[treatment] + (unless ? `, unless ${unless}` : ""),
+          ],
           ["Limit", ({ limit }) => limit],
           ["Why", ({ why }) => why, ({ why }) => prose(why)],
         ],

@@ -5,6 +5,7 @@ import { api, may, path } from "./api.js";
 import { callTable, findCalls } from "./calls.js";
 import { differenceList } from "./differences.js";
 import {
+  address,
   box,
   counted,
   el,
@@ -17,8 +18,16 @@ import {
   section,
   time,
 } from "./dom.js";
-import { badge, later, notice, panel, title } from "./layout.js";
-import { callArguments, canRemember, newValues, rememberedNote } from "./new-values.js";
+import { badge, later, notice, panel, tabs, title } from "./layout.js";
+import {
+  argumentList,
+  argumentSummary,
+  canRemember,
+  newValues,
+  reasons,
+  rememberedNote,
+} from "./new-values.js";
+import { approverNames } from "./rules.js";
 import { dataTable } from "./table.js";
 
 const [RECENT_CALLS, RECENT_MS] = [8, 864e5];
@@ -33,10 +42,21 @@ const STATES = {
 const OWNER_PROOFS = {
   fresh: "Yes, after authenticating again",
   session: "Yes, with an SSO session",
+  client: "Yes, also in the agent's client",
 };
+const [HISTORY_CALLS, HISTORY_VOTES] = [50, 250];
+/** @type {Parameters<typeof tabs>[1]} */
+const VIEWS = [
+  ["Pending", "approvals"],
+  ["History", "approvals", { view: "history" }],
+];
+/** Each request for a call's arguments is recorded, so the queue asks once for each call.
+ * @type {Map<string, Promise<Api["AskedCallInFull"]>>} */
+const disclosed = new Map();
 
 /** @type {Page} */
-export async function page({ query: { id }, me, signal }) {
+export async function page({ query: { id, view }, me, signal }) {
+  if (view === "history") return history(signal);
   if (!id) return list(await api("approvals"), me);
   /** @type {Api["AskedCallInFull"]} */
   const asked = await api(path("approvals", id));
@@ -50,6 +70,7 @@ export async function page({ query: { id }, me, signal }) {
       box("", `${number(bytes)} bytes of ${label}`),
     ),
     Approvals: [`${approvers.length} of ${asked.people} `, foreign(approvers.join(", "))],
+    "Must be approved by": namedVotes(asked),
     "Owner may confirm": !change && (OWNER_PROOFS[asked.owner_confirmation ?? ""] ?? "No"),
     Requested: time(asked.asked),
     Expires: time(asked.until),
@@ -66,7 +87,10 @@ export async function page({ query: { id }, me, signal }) {
     ),
     change
       ? [section("Request", about), plan(asked)]
-      : [newValues(asked), box("columns", callArguments(asked), section("Request", about))],
+      : [
+          newValues(asked),
+          box("columns", section("Arguments", argumentList(asked)), section("Request", about)),
+        ],
     status === "waiting" && section("Your decision", decision(asked, me)),
     !change &&
       section(
@@ -79,6 +103,12 @@ export async function page({ query: { id }, me, signal }) {
       ),
   ];
 }
+
+/** @type {(asked: Api["AskedCall"]) => Child} */
+const namedVotes = ({ approved_by = [] }) =>
+  approved_by.map((list) =>
+    box("", foreign(approverNames(list)), ` (${list.votes.length} of ${list.needed})`),
+  );
 
 /** @type {(about: string, text: string) => Child} */
 const wholeText = (about, text) => [el("h3", {}, about), el("pre", {}, text.replaceAll("\r", ""))];
@@ -176,11 +206,14 @@ function list(all, me) {
     may(me, "approver") || (!change && me.onlyServers?.includes(server));
   /** @type {(asked: Api["AskedCall"]) => string} */
   const what = ({ change, tool }) => change ?? tool;
+  for (const call of disclosed.keys())
+    if (!waiting.some((one) => one.call === call)) disclosed.delete(call);
   return [
     title(
       "Approvals",
       `${counted(waiting.length, "request is", "requests are")} pending approval.`,
     ),
+    tabs("Pending", VIEWS),
     panel(
       dataTable(
         waiting,
@@ -193,12 +226,79 @@ function list(all, me) {
                 ? link(foreign(what(one)), "approvals", { id: one.id })
                 : foreign(what(one)),
           ],
-          ["Type", ({ change }) => (change ? "Change" : "Call")],
+          [
+            "Details",
+            ({ change, rules }) => (change ? "Change" : rules.join(" ")),
+            (one) => (one.change ? "Change" : [reasons(one), decides(one) && summaryOf(one)]),
+          ],
           ["User", ({ owner, grant }) => owner ?? grant],
           ["Server", ({ server }) => server],
+          [
+            "Votes",
+            ({ approvers }) => approvers.length,
+            (one) => [
+              box("", `${one.approvers.length} of ${one.people}`),
+              box("faint", foreign(one.approvers.join(", ")), namedVotes(one)),
+            ],
+          ],
           ["Expires", ({ until }) => until, ({ until }) => time(until)],
         ],
         "Calls and changes that need approval appear here.",
+      ),
+    ),
+  ];
+}
+
+/** @type {(asked: Api["AskedCall"]) => Child} */
+function summaryOf({ id, call }) {
+  const full = disclosed.get(call) ?? api(path("approvals", id));
+  disclosed.set(call, full);
+  full.catch(() => disclosed.delete(call));
+  return later(full.then((asked) => asked.call === call && box("", argumentSummary(asked))));
+}
+
+/** @type {(signal: AbortSignal) => Promise<Child[]>} */
+async function history(signal) {
+  const calls = await findCalls({ filter: { decision: "ask" }, limit: HISTORY_CALLS }, signal);
+  const query = { kind: "approval", since: calls.at(-1)?.t, limit: HISTORY_VOTES };
+  /** @type {{records: Fields[]}} */
+  const { records } = await api(address("audit/pages", query), { signal });
+  /** @type {(call: Api["CallRow"]) => Fields[]} */
+  const votesOf = ({ request, grant_id }) =>
+    records.filter((vote) => vote.request === request && vote.grant === grant_id).reverse();
+  /** @type {(call: Api["CallRow"]) => Child} */
+  const decisions = (call) => [
+    votesOf(call).map(({ person, decision, reason }) =>
+      box(
+        "",
+        foreign(person),
+        decision === "approve" ? " approved" : " rejected",
+        reason && [": ", foreign(reason)],
+      ),
+    ),
+    !votesOf(call).length && box("faint", "None found"),
+  ];
+  return [
+    title("Approvals", [
+      `The last ${HISTORY_CALLS} calls that were sent for approval. The audit log has `,
+      link("older calls", "audit-log", { decision: "ask" }),
+      " and ",
+      link("approved changes", "audit-log", { view: "changes" }),
+      ".",
+    ]),
+    tabs("History", VIEWS),
+    panel(
+      dataTable(
+        calls,
+        [
+          ["Time", ({ t }) => t, ({ t, call }) => link(time(t), "call", { id: call })],
+          ["Tool", ({ tool }) => tool],
+          ["Reason", ({ message, rule }) => message ?? rule],
+          ["User", ({ user, grant }) => user ?? grant],
+          ["Server", ({ server }) => server],
+          ["Decisions", (call) => votesOf(call).at(-1)?.decision, decisions],
+        ],
+        "No call was sent for approval.",
       ),
     ),
   ];

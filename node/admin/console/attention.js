@@ -2,7 +2,7 @@
 
 import { counted, details, el, foreign, link, number, span, time } from "./dom.js";
 import { badge, empty } from "./layout.js";
-import { callsIn, healthOf } from "./outcomes.js";
+import { callsIn, healthOf, withoutAsked } from "./outcomes.js";
 
 const [SHOWN_MAX, MANY_DENIALS, WEEK_MS] = [6, 20, 7 * 864e5];
 /** @type {[Tone, string][]} */
@@ -76,7 +76,7 @@ function serverItems(servers, outcomes, denials) {
         ],
         link("Review tools", "servers", { name }),
       ]);
-    for (const { rule, count, index } of denied)
+    for (const { rule, count, index } of withoutAsked(denied))
       if (count >= MANY_DENIALS && !rule?.startsWith("/pin/"))
         items.push([
           NOTICE,

@@ -150,9 +150,9 @@ function filterForm(query) {
     ["User", "Server", "Tool"].map(text),
     choice(
       "Decision",
-      ["", "allow", "deny"],
+      ["", "allow", "deny", "ask"],
       { name: "decision", value: query.decision ?? "" },
-      { allow: "Allowed", deny: "Denied" },
+      { allow: "Allowed", deny: "Denied or sent for approval", ask: "Sent for approval" },
     ),
     choice(
       "Outcome",

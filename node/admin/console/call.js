@@ -21,7 +21,7 @@ import { jsonBlock, labelled } from "./json.js";
 import { later, title } from "./layout.js";
 import { lockButton } from "./locks.js";
 import { missingHistory } from "./missing.js";
-import { outcomeBadge, toneOf } from "./outcomes.js";
+import { outcomeBadge, shownDecision, toneOf } from "./outcomes.js";
 import { fetchRecord } from "./record.js";
 
 /** Why a payload is not shown.
@@ -56,7 +56,7 @@ export async function page({ query, me, signal }) {
     title(
       [foreign(call.tool ?? call.method), ` on ${server}`],
       ["Call ", call.call],
-      outcomeBadge(call.outcome ?? call.decision),
+      outcomeBadge(call.outcome ?? shownDecision(call.decision, call.reason)),
       lockButton(me, await lockTargets(call)),
     ),
     box(
@@ -176,7 +176,7 @@ function story(call) {
     ),
     step(
       [
-        outcomeBadge(call.decision),
+        outcomeBadge(shownDecision(call.decision, call.reason)),
         isLocked
           ? " by a lock"
           : policy && [
@@ -186,7 +186,7 @@ function story(call) {
             ],
       ],
       foreign(call.message),
-      !isLocked && call.reason && [" (", foreign(call.reason), ")"],
+      !isLocked && call.reason && call.reason !== "ask" && [" (", foreign(call.reason), ")"],
       isDenied && call.request && " The call needed approval.",
       call.reported && " The client reported this call and enforced the decision.",
     ),

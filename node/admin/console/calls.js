@@ -3,7 +3,7 @@
 import { linesOf, request } from "./api.js";
 import { duration, foreign, link, time } from "./dom.js";
 import { parseExactly } from "./json.js";
-import { outcomeBadge } from "./outcomes.js";
+import { outcomeBadge, shownDecision } from "./outcomes.js";
 import { dataTable } from "./table.js";
 
 /** The matching calls, newest first. It fails if the answer ends early.
@@ -34,7 +34,11 @@ export const callTable = (calls, none) =>
       ["User", ({ user, grant }) => user ?? grant],
       ["Server", ({ server }) => server],
       ["Tool", ({ tool, method }) => tool ?? method, ({ tool, method }) => foreign(tool ?? method)],
-      ["Decision", ({ decision }) => decision, ({ decision }) => outcomeBadge(decision)],
+      [
+        "Decision",
+        ({ decision, reason }) => shownDecision(decision, reason),
+        ({ decision, reason }) => outcomeBadge(shownDecision(decision, reason)),
+      ],
       ["Outcome", ({ outcome }) => outcome, ({ outcome }) => outcome && outcomeBadge(outcome)],
       [
         "Duration",

@@ -9,10 +9,13 @@ const [HEIGHT, AXIS_PIXELS] = [150, 52];
 const SERIES = [
   ["allow", "Succeeded"],
   ["deny", "Denied"],
+  ["ask", "Sent for approval"],
   ["error", "Errors"],
   ["unsure", "Outcome unknown"],
   ["neutral", "Not reported"],
 ];
+/** The series that a chart leaves out if they have no calls. */
+const OPTIONAL = ["ask", "neutral"];
 
 /** @typedef {(x: (time: number) => number) => Child} Drawing */
 /** A picture over a range of time.
@@ -69,7 +72,7 @@ const rangeOf = ({ since, now }, step) => [since - (since % step), now - (now % 
  * @type {(counts: Api["CallCounts"], step: number) => Child} */
 export function callsChart(counts, step) {
   if (!counts.total) return empty("No calls in this period.");
-  const series = SERIES.filter(([tone]) => tone !== "neutral" || callsIn(counts.rows, tone));
+  const series = SERIES.filter(([tone]) => !OPTIONAL.includes(tone) || callsIn(counts.rows, tone));
   const bars = Array.from(
     Map.groupBy(counts.rows, (row) => row.t ?? 0),
     ([t, rows]) => ({

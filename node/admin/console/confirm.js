@@ -18,9 +18,11 @@ import {
   time,
 } from "./dom.js";
 import { later, notice, waiting } from "./layout.js";
-import { callArguments, canRemember, newValues, rememberedNote } from "./new-values.js";
+import { argumentList, canRemember, newValues, reasons, rememberedNote } from "./new-values.js";
 
-/** @typedef {{call: string, choice: string, code?: string}} Decision */
+/** One call or several, as they were shown.
+ * @typedef {{call?: string, calls?: {id: string, call: string}[], choice: string,
+ *   code?: string}} Decision */
 
 const [, main] = document.body.children;
 /** @type {Record<string, [string, string]>} */
@@ -37,14 +39,14 @@ const ENDS = {
 };
 
 /** @type {(text: Child, ...children: Child[]) => void} */
-function draw(text, ...children) {
+export function draw(text, ...children) {
   const title = heading(text);
   fill(main, title, children, line(link("Back to My access", "")));
   title.focus();
 }
 
 /** @type {(asked: Api["AskedCall"]) => Child} */
-const callName = ({ tool, server }) => [el("bdi", {}, tool), ` on ${server}`];
+export const callName = ({ tool, server }) => [el("bdi", {}, tool), ` on ${server}`];
 
 /** @type {(decided: Api["AskedCall"]) => void} */
 function drawEnd(decided) {
@@ -52,40 +54,40 @@ function drawEnd(decided) {
   draw(title, box("", "The call of ", callName(decided), ` ${text}`, rememberedNote(decided)));
 }
 
-/** @type {(id: string, decision: Decision) => Promise<void>} */
-async function decide(id, decision) {
-  const response = await api(path("confirmations", id), { body: decision });
-  if (!response.authenticate_at) return drawEnd(response);
-  sessionStorage.signIn = JSON.stringify({
-    state: response.state,
-    hash: `#/confirm/${id}`,
-    decision,
-  });
+/** Sends a decision. If it needs authentication, the browser leaves for the identity provider.
+ * @type {<T>(route: string, decision: Decision, drawResult: (result: T) => void) => Promise<void>} */
+export async function send(route, decision, drawResult) {
+  const response = await api(route, { body: decision });
+  if (!response.authenticate_at) return drawResult(response);
+  sessionStorage.signIn = JSON.stringify({ state: response.state, hash: location.hash, decision });
   location.assign(response.authenticate_at);
 }
 
-/** @type {(asked: Api["AskedCallInFull"]) => Child} */
-function choices(asked) {
+/** @type {(id: string, decision: Decision) => Promise<void>} */
+const decide = (id, decision) => send(path("confirmations", id), decision, drawEnd);
+
+/** @type {(calls: Api["AskedCallInFull"][], onChoice: (choice: string) => Promise<void>) => Child} */
+export function choices(calls, onChoice) {
   const said = el("div", { role: "status" });
   /** @type {(choice: string) => () => void} */
   const choose = (choice) => () => {
     if (said.querySelector("progress")) return;
     fill(said, waiting("Waiting for the node"));
-    decide(asked.id, { call: asked.call, choice }).then(
+    onChoice(choice).then(
       () => fill(said),
       (error) => fill(said, problem(error)),
     );
   };
   return section(
     "Your decision",
-    asked.owner_confirmation === "fresh" &&
+    calls.some((asked) => asked.owner_confirmation === "fresh") &&
       line(
         "To confirm, you sign in again at your identity provider. Never let your agent do that for you.",
       ),
     box(
       "bar",
       button("Confirm once", choose("once"), "primary"),
-      canRemember(asked) && button("Confirm and remember", choose("remember")),
+      calls.some(canRemember) && button("Confirm and remember", choose("remember")),
       button("Reject", choose("reject"), "danger"),
     ),
     said,
@@ -108,6 +110,18 @@ const sourceTable = ({ sources, is_complete }) => [
     : notice("unsure", "Only your most recent calls were searched. Older sources may be missing."),
 ];
 
+/** @type {(id: string) => Child} */
+export const sourcesBefore = (id) =>
+  section(
+    "Sources that your agents read",
+    line("Text from an untrusted source can give your agent instructions that are not yours."),
+    later(api(path("confirmations", id, "sources")).then(sourceTable)),
+  );
+
+/** @type {(pending: Api["AskedCall"][]) => Child} */
+const linkToAll = (pending) =>
+  pending.length > 1 && line(link(`Review all ${pending.length} pending calls`, "confirm"));
+
 /** `returned` has what the browser brought back from the identity provider.
  * @type {(id: string, returned?: ReturnType<typeof import("./api.js").takeCode>) => Promise<void>} */
 export async function showConfirmation(id, { decision, code, error } = {}) {
@@ -129,16 +143,17 @@ export async function showConfirmation(id, { decision, code, error } = {}) {
     ["Confirm ", callName(asked), "?"],
     error && el("p", { role: "alert" }, problem(`The call is not confirmed: ${error}`)),
     line("Your agent wants to make this call. Confirm it only if you asked for it."),
+    later(api("confirmations").then(linkToAll)),
     newValues(asked),
     box(
       "columns",
-      callArguments(asked),
+      section("Arguments", argumentList(asked)),
       section(
         "Request",
         facts({
           User: foreign(asked.owner),
           Grant: asked.grant,
-          "Rule that asked": asked.rules.map((rule) => box("", rule)),
+          Reason: reasons(asked),
           "Labelled data received": Object.entries(asked.seen).map(([label, bytes]) =>
             box("", `${number(bytes)} bytes of ${label}`),
           ),
@@ -147,12 +162,8 @@ export async function showConfirmation(id, { decision, code, error } = {}) {
         }),
       ),
     ),
-    section(
-      "Sources that your agents read",
-      line("Text from an untrusted source can give your agent instructions that are not yours."),
-      later(api(path("confirmations", id, "sources")).then(sourceTable)),
-    ),
-    choices(asked),
+    sourcesBefore(id),
+    choices([asked], (choice) => decide(id, { call: asked.call, choice })),
   );
 }
 
@@ -161,8 +172,14 @@ export const pendingCalls = (pending) =>
   pending.length > 0 &&
   section(
     "Calls to confirm",
+    linkToAll(pending),
     table(
-      ["Call", "Grant", "Expires"],
-      pending.map((one) => [link(callName(one), `confirm/${one.id}`), one.grant, time(one.until)]),
+      ["Call", "Reason", "Grant", "Expires"],
+      pending.map((one) => [
+        link(callName(one), `confirm/${one.id}`),
+        reasons(one),
+        one.grant,
+        time(one.until),
+      ]),
     ),
   );

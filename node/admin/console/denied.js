@@ -18,6 +18,7 @@ import {
   time,
 } from "./dom.js";
 import { panel, periodChoice, title } from "./layout.js";
+import { callsIn, withoutAsked } from "./outcomes.js";
 import { locate } from "./places.js";
 import { callFacts, fetchRecord } from "./record.js";
 import { dataTable } from "./table.js";
@@ -31,12 +32,14 @@ export async function page({ query, me }) {
   const counts = await api(
     address("counts", { by: "rule,server,tool", outcome: "denied", since, grant, tool, rule }),
   );
-  const { rows, total } = counts;
+  const [rows, asked] = [withoutAsked(counts.rows), callsIn(counts.rows, "ask")];
+  const total = counts.total - asked;
   const denied = [
     counted(total, "call"),
     grant && [" from ", foreign(grant)],
     total === 1 ? " was denied" : " were denied",
   ];
+  const askedCalls = { decision: "ask", grant, tool, since };
   if (record || (rule && total)) {
     const intent = await fetchRecord(record ?? rows[0].index);
     return [
@@ -56,7 +59,11 @@ export async function page({ query, me }) {
     ];
   }
   return [
-    ...auditTitle("Denials", [denied, " in this period."]),
+    ...auditTitle("Denials", [
+      denied,
+      " in this period.",
+      asked > 0 && [" ", link(`${number(asked)} more needed approval.`, "audit-log", askedCalls)],
+    ]),
     stillCounting(counts),
     panel(
       filters(

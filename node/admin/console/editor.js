@@ -125,7 +125,7 @@ export async function editor({ query: { name, at, since }, me, signal }, active,
       "columns",
       card(
         "Draft",
-        addRuleButton(area),
+        addRuleButton(name, area),
         input.frame,
         box("bar", apply, active && may(me, "administrator") && shadow, discard),
         said,

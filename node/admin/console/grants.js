@@ -9,8 +9,10 @@ import { badge, later, panel, tabs, title } from "./layout.js";
 import { dataTable } from "./table.js";
 
 /** @type {(grant: Api["Grant"] | Api["GrantServer"]) => Child} */
-export const policyOf = ({ policy }) =>
-  policy ? link(policy, "policies", { name: policy }) : span("faint", "None");
+export const policyOf = ({ policy, server }) =>
+  policy
+    ? link(policy, "policies", { name: policy })
+    : span("faint", server ? "None" : "That of each server");
 
 /** Its servers, unless it has only the one that it was created with.
  * @type {(grant: Api["Grant"]) => Api["GrantServer"][]} */

@@ -13,7 +13,7 @@ export const parseExactly = (text) =>
 
 /** Counts long runs of white space, which could push the rest of a value out of sight.
  * @type {(json: string) => string} */
-const withoutPadding = (json) =>
+export const withoutPadding = (json) =>
   json.replace(/((?:\s|\\[nrt]){33,})|\\./g, (all, run) =>
     run ? `<${run.replaceAll("\\", "").length} blank characters>` : all,
   );

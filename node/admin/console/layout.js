@@ -3,7 +3,7 @@
 import { box, choice, el, fill, heading, link, problem, span } from "./dom.js";
 
 /** @type {Record<Tone, string>} */
-const SIGNS = { allow: "✓ ", deny: "✕ ", error: "▲ ", unsure: "◆ ", neutral: "" };
+const SIGNS = { allow: "✓ ", deny: "✕ ", ask: "? ", error: "▲ ", unsure: "◆ ", neutral: "" };
 const PERIODS = {
   "1h": "Last hour",
   "24h": "Last 24 hours",

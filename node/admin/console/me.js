@@ -5,6 +5,7 @@ import { api, path, request, signIn, takeCode } from "./api.js";
 import { limitsUsed } from "./charts.js";
 import { clientConfiguration } from "./clients.js";
 import { pendingCalls, showConfirmation } from "./confirm.js";
+import { showAllConfirmations } from "./confirm-all.js";
 import {
   box,
   button,
@@ -21,13 +22,27 @@ import {
   time,
 } from "./dom.js";
 import { later } from "./layout.js";
-import { conditionsOf } from "./rules.js";
+import { plainRules } from "./rules.js";
 import { dataTable } from "./table.js";
 
 const [, main] = document.body.children;
 
-/** @type {(tool: import("./rules.js").ToolRules) => string} */
-const allowance = (tool) => (tool.deny === undefined ? conditionsOf(tool).join("; ") : "never");
+/** Tools with the same rules share a row.
+ * @type {(own: Api["OwnGrant"]) => Child} */
+function allowances({ tools, allows_others }) {
+  const rulesOf = /** @type {Record<string, Parameters<typeof plainRules>[0]>} */ (tools);
+  const { "*": all = {}, ...named } = rulesOf;
+  /** @type {(rules: string[]) => Child} */
+  const cell = (rules) => (rules.length ? rules.map((one) => box("", foreign(one))) : "Allowed");
+  const groups = Map.groupBy(Object.keys(named), (name) => plainRules(named[name]).join("\n"));
+  const rows = Array.from(groups.values(), (names) => [
+    names.map((name, at) => [at > 0 && ", ", foreign(name)]),
+    cell(plainRules(named[names[0]])),
+  ]);
+  rows.push(["Other tools", allows_others ? "Allowed, unless they are hidden" : "Denied"]);
+  if (plainRules(all).length) rows.push(["Every tool", cell(plainRules(all))]);
+  return table(["Tools", "Rules"], rows);
+}
 
 /** @type {(own: Api["OwnGrant"], token?: string) => Child} */
 function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
@@ -52,14 +67,6 @@ function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
 /** @type {(own: Api["OwnGrant"], token?: string) => Child} */
 function card(own, token) {
   const { grant, limits } = own.usage;
-  const rulesOf = /** @type {Record<string, Parameters<typeof allowance>[0]>} */ (own.tools);
-  const { "*": all = {}, ...named } = rulesOf;
-  const tools = Object.entries(named).map(([name, rules]) => [
-    foreign(name),
-    allowance(rules) || "yes",
-  ]);
-  tools.push(["Other tools", own.allows_others ? "yes, unless they are hidden" : "no"]);
-  if (allowance(all)) tools.push(["Every tool", allowance(all)]);
   const keys = Object.entries(own.keys).map(([name, isStored]) =>
     action({
       label: "Store key",
@@ -85,7 +92,9 @@ function card(own, token) {
       [grant.status === "expired" ? "Expired" : "Expires"]: time(grant.expires),
       Limits: limitsUsed(limits),
     }),
-    table(["Tool", "Allowed"], tools),
+    grant.server
+      ? allowances(own)
+      : line("This grant reaches your servers through one URL. Each has its own rules."),
     connection(own, token),
     keys,
     box("", revoke),
@@ -154,8 +163,10 @@ async function show(collects) {
 async function start() {
   const returned = takeCode();
   const { code, verifier, error } = returned;
-  const [, id] = /^#\/confirm\/(\w+)/.exec(location.hash) ?? [];
-  if (id && returned.decision) return showConfirmation(id, returned);
+  const [isConfirmation, id] = /^#\/confirm(?:\/(\w+))?/.exec(location.hash) ?? [];
+  /** @type {typeof showAllConfirmations} */
+  const confirm = (from) => (id ? showConfirmation(id, from) : showAllConfirmations(from));
+  if (isConfirmation && returned.decision) return confirm(returned);
   const begin = () => api("session", { body: { code, verifier } });
   if (error) await signIn(error);
   // Programs that scan mail open links too, so only a press on the button uses this one up.
@@ -167,7 +178,7 @@ async function start() {
       action({ label: "Collect my token", run: () => begin().then(() => show(true)) }),
     );
   if (code) await begin();
-  return id ? showConfirmation(id) : show(false);
+  return isConfirmation ? confirm() : show(false);
 }
 
 const open = () =>

@@ -23,6 +23,7 @@ const UNANSWERED = ["upstream_down", "timeout", "unknown"];
 /** @type {(outcome?: string | null) => [Tone, string]} */
 function meaning(outcome) {
   if (outcome === "denied" || outcome === "deny") return ["deny", "Denied"];
+  if (outcome === "ask") return ["ask", "Sent for approval"];
   if (outcome === "allow") return ["neutral", "Allowed"];
   return OUTCOMES.get(outcome ?? "") ?? ["unsure", outcome ?? "Unknown"];
 }
@@ -34,9 +35,27 @@ export const toneOf = (outcome) => meaning(outcome)[0];
  * @type {(outcome: string) => HTMLElement} */
 export const outcomeBadge = (outcome) => badge(...meaning(outcome));
 
+/** The audit log records a call that waits for approval as a denial with the reason `ask`.
+ * @type {(decision: string, reason?: string | null) => string} */
+export const shownDecision = (decision, reason) => (reason === "ask" ? "ask" : decision);
+
+/** @type {(row: Api["CountRow"], tone?: Tone) => number} */
+function callsOf({ outcome, count, asked = 0 }, tone) {
+  if (!tone) return count;
+  if (tone === "ask") return asked;
+  return toneOf(outcome) === tone ? count - asked : 0;
+}
+
 /** @type {(rows: Api["CountRow"][], tone?: Tone) => number} */
-export const callsIn = (rows, tone) =>
-  rows.reduce((sum, row) => sum + (!tone || toneOf(row.outcome) === tone ? row.count : 0), 0);
+export const callsIn = (rows, tone) => rows.reduce((sum, row) => sum + callsOf(row, tone), 0);
+
+/** Counts of denials without the calls that were sent for approval, the largest first.
+ * @type {(rows: Api["CountRow"][]) => Api["CountRow"][]} */
+export const withoutAsked = (rows) =>
+  rows
+    .map((row) => ({ ...row, count: row.count - (row.asked ?? 0), asked: 0 }))
+    .filter(({ count }) => count > 0)
+    .sort((one, two) => two.count - one.count);
 
 /** `rows` are one server's counts by outcome. `failure` is the newest unanswered call.
  * @type {(server: Api["Server"], rows?: Api["CountRow"][]) =>

@@ -105,9 +105,9 @@ function figuresOf({ rows, total }, since) {
   /** @type {(label: Child, value: Child, about: Child, look?: string) => Child} */
   const figure = (label, value, about, look = "") =>
     box("figure", span("", label), el("strong", { className: look }, value), span("faint", about));
-  const [denied, errors, unknown] = /** @type {const} */ (["deny", "error", "unsure"]).map((tone) =>
-    callsIn(rows, tone),
-  );
+  /** @type {Tone[]} */
+  const tones = ["deny", "ask", "error", "unsure"];
+  const [denied, asked, errors, unknown] = tones.map((tone) => callsIn(rows, tone));
   return [
     figure(
       link("Calls", "audit-log", { since }),
@@ -117,7 +117,7 @@ function figuresOf({ rows, total }, since) {
     figure(
       link("Denied", "denied", { since }),
       number(denied),
-      share(denied),
+      [share(denied), asked > 0 && `, and ${number(asked)} sent for approval`],
       denied ? "deny" : "",
     ),
     figure(

@@ -23,7 +23,10 @@ export function callFacts(intent) {
   const hidden = keys.filter((key) => !clear.has(`args.${key}`));
   return facts({
     Time: link(time(intent.t), "call", { id: intent.call }),
-    Decision: [outcomeBadge(intent.verdict), intent.reason && `, ${intent.reason}`],
+    Decision:
+      intent.reason === "ask"
+        ? outcomeBadge("ask")
+        : [outcomeBadge(intent.verdict), intent.reason && `, ${intent.reason}`],
     Grant: foreign(intent.label),
     User: foreign(intent.owner),
     Client: foreign(intent.client),

@@ -20,7 +20,7 @@ import {
 import { jsonBlock } from "./json.js";
 import { panel, title } from "./layout.js";
 import { missingHistory, missingNotice } from "./missing.js";
-import { outcomeBadge } from "./outcomes.js";
+import { outcomeBadge, shownDecision } from "./outcomes.js";
 import { callFacts, fetchRecord } from "./record.js";
 import { dataTable } from "./table.js";
 
@@ -68,6 +68,7 @@ const ACTIONS = new Map(
     set_clear: "Deleted known values of",
     set_reset: "Reset supplied values of",
     owner_confirm: "Confirmed request",
+    approver_group: "Counted a group's member for request",
     change_ask: "Requested change",
     second_person: "Set two-person approval",
   }),
@@ -156,7 +157,8 @@ const RECORD_COLUMNS = [
   [
     "Result",
     (one) => one.verdict ?? one.status,
-    (one) => (one.verdict ?? one.status) && outcomeBadge(one.verdict ?? one.status),
+    ({ verdict, reason, status }) =>
+      (verdict ?? status) && outcomeBadge(verdict ? shownDecision(verdict, reason) : status),
   ],
 ];
 

@@ -22,28 +22,43 @@ export const OPERATORS = {
   path_in: "is a path under",
   not_url_in: "is not a URL under",
   not_path_in: "is not a path under",
-  not_known: "is not known in",
 };
 
-/** The operators whose value is an object, which the rule form does not offer.
+/** The operators for which the rule form has kinds of their own.
  * @type {Record<string, string>} */
-const PARSING_OPERATORS = {
+const OTHER_OPERATORS = {
+  not_known: "is not known in",
   sql: "is SQL within",
   not_sql: "is not SQL within",
   shell: "is a command within",
   not_shell: "is not a command within",
 };
 
-/** @typedef {{conditions?: {path: string, op: string, value?: unknown}[], each?: string,
- *   ask?: unknown, approvers?: unknown, reauthenticate?: boolean, wait?: string}} Rule */
-/** @typedef {{counter: string, max: unknown, window: string, scope?: string, ask?: unknown}} Limit */
+/** @typedef {{conditions?: {path: string, op: string, value?: unknown, value_from?: string}[],
+ *   each?: string, on_deny?: string} & Approval} Rule */
+/** @typedef {{users?: string[], groups?: string[]}} Approvers */
+/** @typedef {{ask?: unknown, approvers?: unknown, people?: unknown, approved_by?: Approvers,
+ *   reauthenticate?: boolean, wait?: string}} Approval */
+/** @typedef {{counter: string, max: unknown, window: string, scope?: string} & Approval} Limit */
 /** @typedef {{deny?: string, only?: string[], require?: Rule[], deny_if?: Rule[], limits?: Limit[]}} ToolRules */
-/** @typedef {{default?: string, description?: string, hide?: string[], tools?: Record<string, ToolRules>}} PolicyDocument */
+/** @typedef {{default?: string, description?: string, hide?: string[],
+ *   sets?: Record<string, object>, tools?: Record<string, ToolRules>}} PolicyDocument */
 
-/** @type {(rule: Rule) => string} */
-const inWords = ({ conditions = [] }) =>
+/** A value that takes more characters is left out of the plain wording. */
+const PLAIN_CHARS = 60;
+
+/** @type {(value: unknown) => string} */
+function briefly(value) {
+  const json = JSON.stringify(value);
+  if (json.length <= PLAIN_CHARS) return json;
+  if (Array.isArray(value)) return `${value.length} listed values`;
+  return typeof value === "string" ? "the policy's pattern" : "the policy's list";
+}
+
+/** @type {(rule: Rule, spell?: (value: unknown) => string) => string} */
+const inWords = ({ conditions = [] }, spell = JSON.stringify) =>
   conditions
-    .map(({ path, op, value }) => {
+    .map(({ path, op, value, value_from }) => {
       const subject = path
         .replace(/^args$/, "the call")
         .replace(/^args\./, "")
@@ -51,28 +66,59 @@ const inWords = ({ conditions = [] }) =>
       if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
       return op === "exists"
         ? `${subject} is ${value === false ? "missing" : "given"}`
-        : `${subject} ${OPERATORS[op] ?? PARSING_OPERATORS[op] ?? op} ${JSON.stringify(value)}`;
+        : `${subject} ${OPERATORS[op] ?? OTHER_OPERATORS[op] ?? op} ${value_from ?? spell(value)}`;
     })
     .join(" and ");
 
+/** @type {(list: Approvers) => string} */
+export const approverNames = ({ users = [], groups = [] }) =>
+  [...groups.map((group) => `the group ${group}`), ...users].join(" or ");
+
+/** Who approves, in parentheses. Empty if any one approver can.
+ * @type {(rule: Approval, owner?: string) => string} */
+function termsOf(rule, owner = "the owner") {
+  const { people, approvers = people, approved_by, reauthenticate, wait } = rule;
+  const terms = [
+    Number(approvers) > 1 && `${approvers} approvers`,
+    approved_by && `from ${approverNames(approved_by)}`,
+    approvers === "owner" &&
+      `${owner} can confirm${reauthenticate === false ? " without signing in again" : ""}`,
+    approvers === "client" && `${owner} can confirm in the client`,
+    wait && `the call waits up to ${wait}`,
+  ].filter(Boolean);
+  return terms.length ? ` (${terms.join(", ")})` : "";
+}
+
 /** @type {(rule: Rule) => string} */
 function denyIfInWords(rule) {
-  const { conditions, each, ask, approvers, reauthenticate, wait } = rule;
+  const { conditions, each, ask } = rule;
   const element = each ? `, for one element of ${each.replace(/^args\.|\[\*\]$/g, "")},` : "";
   const when = conditions?.length
     ? `${ask ? "with approval" : "not"} if${element} ${inWords(rule)}`
     : "always with approval";
-  const terms = [
-    approvers === "owner" &&
-      `the owner can confirm${reauthenticate === false ? " without signing in again" : ""}`,
-    wait && `the call waits up to ${wait}`,
-  ].filter(Boolean);
-  return terms.length ? `${when} (${terms.join(", ")})` : when;
+  return when + termsOf(rule);
+}
+
+/** A tool's rules for its user, a sentence for each. A rule's message stands for its conditions.
+ * @type {(tool: ToolRules) => string[]} */
+export function plainRules({ deny, require = [], deny_if = [] }) {
+  if (deny !== undefined) return ["Denied"];
+  const required = require.map((rule) =>
+    rule.on_deny ? `Some calls are denied: ${rule.on_deny}` : `Only if ${inWords(rule, briefly)}`,
+  );
+  const stopped = deny_if.map((rule) => {
+    const effect = rule.ask ? `need approval${termsOf(rule, "you")}` : "are denied";
+    if (!rule.conditions?.length) return `All calls ${effect}`;
+    return rule.on_deny
+      ? `Some calls ${effect}: ${rule.on_deny}`
+      : `Calls ${effect} if ${inWords(rule, briefly)}`;
+  });
+  return [...new Set([...required, ...stopped])];
 }
 
 /** The conditions on a tool's calls, a phrase for each.
  * @type {(tool: ToolRules) => string[]} */
-export const conditionsOf = ({ only, require = [], deny_if = [] }) => [
+const conditionsOf = ({ only, require = [], deny_if = [] }) => [
   ...require.map((rule) => `only if ${inWords(rule)}`),
   ...deny_if.map(denyIfInWords),
   ...(only ? [only.length ? `with no arguments but ${only.join(", ")}` : "with no arguments"] : []),
@@ -107,7 +153,7 @@ const limitCell = ({ counter, max, window, scope, ...others }) =>
 /** @type {(tool: ToolRules) => [Tone, string]} */
 function decisionOf(tool) {
   if (tool.deny !== undefined) return ["deny", "Denied"];
-  if ([tool.deny_if, tool.limits].flat().some((rule) => rule?.ask)) return ["unsure", "Approval"];
+  if ([tool.deny_if, tool.limits].flat().some((rule) => rule?.ask)) return ["ask", "Approval"];
   return ["neutral", conditionsOf(tool).length ? "Conditional" : "Allowed"];
 }
 

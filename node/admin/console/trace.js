@@ -9,7 +9,7 @@ import { badge } from "./layout.js";
 const DECISIONS = {
   allow: ["neutral", "Allowed"],
   deny: ["deny", "Denied"],
-  ask: ["unsure", "Needs approval"],
+  ask: ["ask", "Needs approval"],
 };
 
 /** @type {(trace: Api["CallTrace"]) => Child} */

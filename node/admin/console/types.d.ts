@@ -6,7 +6,7 @@ type Child = Node | string | false | null | undefined | Child[];
 /** The signed-in user. `onlyServers` is set for an approver of only some servers' calls. */
 type Viewer = Api["Me"] & { onlyServers?: string[] };
 /** The meaning of a colour. `allow` is green, and is only for what has succeeded. */
-type Tone = "allow" | "deny" | "error" | "unsure" | "neutral";
+type Tone = "allow" | "deny" | "ask" | "error" | "unsure" | "neutral";
 /** A table column: its heading, the value to sort and filter by, and the cell if it differs. */
 type Column<T> = [string, (item: T) => string | number | null | undefined, ((item: T) => Child)?];
 interface JSON {

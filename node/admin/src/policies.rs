@@ -1,5 +1,6 @@
 //! Policies, their drafts and shadow policies.
 
+mod approvers;
 pub(crate) mod describe;
 pub(crate) mod drafts;
 pub(crate) mod handlers;

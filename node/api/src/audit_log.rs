@@ -44,6 +44,9 @@ pub struct CountRow {
     pub outcome: Option<String>,
     /// The number of calls.
     pub count: u64,
+    /// How many of them were denied for now, and sent for approval.
+    #[serde(default)]
+    pub asked: u64,
     /// When the first call ended.
     pub first: u64,
     /// When the last call ended.
@@ -86,6 +89,9 @@ pub struct LiveCall {
     pub rule: String,
     /// `denied`, or the status of the outcome.
     pub outcome: String,
+    /// Whether it was denied for now, and sent for approval.
+    #[serde(default)]
+    pub is_asked: bool,
 }
 
 /// The matches among at most 100,000 records.

@@ -174,9 +174,46 @@ pub struct OwnerDecision {
     pub code: Option<String>,
 }
 
+/// A user's decision on several pending calls of their agents.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OwnerDecisions {
+    /// Exactly the calls that were shown and selected.
+    pub calls: Vec<SelectedCall>,
+    /// The same for all of them.
+    pub choice: OwnerChoice,
+    /// The code from a fresh authentication for these calls and this choice.
+    pub code: Option<String>,
+}
+
+/// A pending call, as it was shown.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SelectedCall {
+    /// The request's ID.
+    pub id: String,
+    /// The ID of its first attempt.
+    pub call: String,
+}
+
+/// What became of [`OwnerDecisions`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct DecidedCalls {
+    /// The requests that have the decision.
+    pub decided: Vec<crate::AskedCall>,
+    /// The ID of each other request, and why it does not.
+    pub failed: Vec<(String, String)>,
+}
+
 impl std::fmt::Debug for OwnerDecision {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "OwnerDecision({:?}, ..)", self.choice)
+    }
+}
+
+impl std::fmt::Debug for OwnerDecisions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "OwnerDecisions({:?}, ..)", self.choice)
     }
 }
 

@@ -1,8 +1,6 @@
 //! Admin API types for tool inventories, roles, approvals and label resets.
 
-use std::collections::BTreeMap;
-
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -196,6 +194,22 @@ pub struct AskedCall {
     /// Only in the response to an approval with `remember`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remembered: Option<RememberedValues>,
+    /// For each rule that names its approvers: who they are. Each must be met.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approved_by: Vec<RequiredApprovers>,
+}
+
+/// The approvers that one rule names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RequiredApprovers {
+    /// Users, by name.
+    pub users: Vec<String>,
+    /// Groups from SSO or SCIM.
+    pub groups: Vec<String>,
+    /// How many of them must approve.
+    pub needed: u8,
+    /// Those who have approved.
+    pub votes: Vec<String>,
 }
 
 /// The result of "approve and remember".
@@ -233,6 +247,9 @@ pub struct AskedCallInFull {
     /// The values that made a rule ask, while the request is pending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_values: Vec<NewCallValue>,
+    /// The paths that the rules test or count, such as `args.amount`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub tested_paths: BTreeSet<String>,
     /// The bytes that the owner has received, by label.
     pub seen: BTreeMap<String, u64>,
     /// The proposed policy.

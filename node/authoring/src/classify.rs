@@ -10,6 +10,7 @@ mod description;
 mod destinations;
 mod name;
 mod results;
+mod subjects;
 mod vocabulary;
 mod words;
 
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use self::action::ActionSource;
 use self::arguments::ToolArguments;
 pub(crate) use self::destinations::{ArgumentRole, Destinations, is_recipient};
+pub(crate) use self::subjects::{RunArgument, RunLanguage, ToolSubjects};
 use self::vocabulary as known;
 pub(crate) use self::words::SplitWords;
 use crate::labels::{PRIVATE, SENSITIVE, UNTRUSTED};

@@ -5,6 +5,7 @@
 pub mod cedar;
 pub mod classify;
 mod document;
+pub mod facts;
 mod labels;
 pub mod learn;
 pub mod library;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 pub use self::agents::AgentPolicy;
 use self::rule::LibraryRule;
-use crate::classify::{ClassifiedTool, Destinations, ToolClass, classify};
+use crate::classify::{ClassifiedTool, Destinations, ToolClass, ToolSubjects, classify};
 use crate::tools::DescribedTool;
 
 macro_rules! files {
@@ -24,9 +24,9 @@ static ENTRIES: LazyLock<Vec<LibraryEntry>> = LazyLock::new(|| {
     let files = files!(
         "airtable" "atlassian" "aws-documentation" "brave" "chrome-devtools" "context7"
         "desktop-commander" "duckduckgo" "elasticsearch" "exa" "fetch" "figma" "filesystem"
-        "firecrawl" "git" "github" "gitlab" "google-maps" "google-workspace" "hubspot"
-        "kubernetes" "linear" "memory" "notion" "playwright" "postgres" "puppeteer" "redis"
-        "sequential-thinking" "slack" "sqlite" "stripe" "supabase" "tavily" "time"
+        "firecrawl" "git" "github" "github-official" "gitlab" "google-maps" "google-workspace"
+        "hubspot" "kubernetes" "linear" "memory" "notion" "playwright" "postgres" "puppeteer"
+        "redis" "sequential-thinking" "slack" "sqlite" "stripe" "supabase" "tavily" "time"
     );
     let parse = |text| serde_json::from_str(text).expect("a test reads every library file");
     files.into_iter().map(parse).collect()
@@ -40,7 +40,7 @@ pub struct LibraryEntry {
     pub name: String,
     /// The product's name.
     pub title: String,
-    /// The server's package on npm or `PyPI`.
+    /// The server's package on npm or `PyPI`, or its container image.
     pub package: String,
     /// The release whose tools are listed.
     pub version: String,
@@ -56,6 +56,9 @@ pub struct LibraryEntry {
     /// The sending tools whose calls pass if their destinations are known.
     #[serde(default)]
     destinations: BTreeMap<String, Destinations>,
+    /// The tools that edit, each with the argument that names its document.
+    #[serde(default)]
+    edits: BTreeMap<String, String>,
     /// Test cases, in the format of `tollbook policy test`.
     pub cases: Vec<Value>,
 }
@@ -97,6 +100,9 @@ pub(crate) struct KnownTool {
     pub(crate) destinations: Option<Destinations>,
     /// Whether one of the rules limits what the tool runs.
     pub(crate) is_restricted: bool,
+    pub(crate) subjects: ToolSubjects,
+    /// Whether somebody has chosen its classes, in the library or in the facts.
+    pub(crate) is_reviewed: bool,
 }
 
 impl LibraryEntry {
@@ -127,7 +133,8 @@ impl LibraryEntry {
                     before.rsplit(['/', '=']).nth(1).is_some_and(|it| it.starts_with('@'));
                 (before.is_empty() || before.ends_with(['/', '=']))
                     && !is_scoped
-                    && (after.is_empty() || after.starts_with(['/', '=', '@', '[', '<', '>', '~']))
+                    && (after.is_empty()
+                        || after.starts_with(['/', '=', ':', '@', '[', '<', '>', '~']))
             })
         };
         let entry_of = |word: &String| Self::all().iter().find(|it| names(word, &it.package));
@@ -187,6 +194,11 @@ impl LibraryEntry {
             rules: &self.rules,
             is_restricted: self.rules.iter().any(|rule| rule.restricts_execution(name)),
             destinations: self.destinations.get(name).cloned(),
+            subjects: ToolSubjects {
+                edited: self.edits.get(name).cloned().into_iter().collect(),
+                ..ToolSubjects::default()
+            },
+            is_reviewed: true,
         }
     }
 
@@ -195,7 +207,11 @@ impl LibraryEntry {
     pub(crate) fn review(&'static self, tool: &DescribedTool) -> Option<KnownTool> {
         let own = self.tools.get(tool.name())?;
         let mut known = self.known(tool.name(), own);
+        // The entry decides what may be run or edited. Paths and amounts matter only with facts.
+        let ToolSubjects { amount, paths, edited, .. } = ToolSubjects::of(tool, &self.name);
+        (known.subjects.amount, known.subjects.paths) = (amount, paths);
         if own.fingerprint != tool.fingerprint() {
+            known.subjects.edited.retain(|name| edited == [name.as_str()]);
             // The tool may have a new argument that the rule does not see.
             known.is_restricted = false;
             known.tool.merge(&classify(tool));

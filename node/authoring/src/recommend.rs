@@ -1,5 +1,8 @@
 //! Recommends a default-deny policy for a list of tools.
 
+mod asking;
+mod exceptions;
+mod running;
 mod sending;
 
 use std::collections::BTreeMap;
@@ -8,9 +11,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send};
-use crate::classify::{ClassifiedTool, Destinations, classify};
+use self::exceptions::ApprovalException;
+use crate::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send, Write};
+use crate::classify::{
+    ArgumentRole, ClassifiedTool, Destinations, RunLanguage, ToolSubjects, classify,
+};
 use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
+use crate::facts::OperatorFacts;
 use crate::library::rule::ASK_WITHIN;
 use crate::library::{AgentPolicy, KnownTool, LibraryEntry, LibraryMatch};
 use crate::sets::GeneratedSets;
@@ -20,6 +27,8 @@ use crate::tools::DescribedTool;
 const WAIT: &str = "50s";
 /// Further sending tools get one short rule, so that the policy stays within its size limit.
 const CHECKED_TOOLS_MAX: usize = 64;
+/// The same for shell tools, whose list of commands is long.
+const SHELL_TOOLS_MAX: usize = 4;
 
 /// What a recommended policy does with the calls of a tool.
 #[derive(
@@ -31,7 +40,7 @@ pub enum ToolTreatment {
     Allow,
     /// They need approval once the user's agents have read untrusted text.
     ApprovalAfterReading,
-    /// Each needs approval.
+    /// Each needs approval, unless the tool has an exception.
     Approval,
     /// They are denied.
     Deny,
@@ -61,6 +70,9 @@ pub struct RecommendedTool {
     /// Calls whose destinations are all known need no approval.
     #[serde(default)]
     pub known_values: bool,
+    /// The calls that are exempt from `approval`, such as `the statement only reads`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unless: Option<String>,
     /// The grant's owner can give the approval that `treatment` names.
     #[serde(default)]
     pub owner_confirms: bool,
@@ -71,7 +83,7 @@ pub struct RecommendedTool {
 }
 
 /// A recommended policy, with its reasons.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recommendation {
     /// The policy's text.
     pub policy: String,
@@ -79,6 +91,25 @@ pub struct Recommendation {
     pub tools: Vec<RecommendedTool>,
     /// The library entry that was used, if there is one for this server.
     pub library: Option<LibraryMatch>,
+    /// The facts that it was generated with.
+    #[serde(default)]
+    pub facts: OperatorFacts,
+    /// What each fact gives up.
+    #[serde(default)]
+    pub trade_offs: Vec<String>,
+    /// The tools that change something and are allowed, only because no rule found a danger.
+    #[serde(default)]
+    pub unrecognised: Vec<String>,
+}
+
+/// What a policy is generated for.
+#[derive(Clone, Copy)]
+struct PolicyRequest<'a> {
+    entry: Option<&'a LibraryEntry>,
+    /// Keeps the server's known IDs apart from those of other servers with the same tools.
+    server: &'a str,
+    read_only: bool,
+    facts: &'a OperatorFacts,
 }
 
 impl Recommendation {
@@ -87,7 +118,8 @@ impl Recommendation {
         let mut document: Value = serde_json::from_str(&self.policy).unwrap_or_default();
         let tools = document.get_mut("tools").and_then(Value::as_object_mut);
         let entries = tools.into_iter().flat_map(Map::values_mut);
-        let rules = entries.filter_map(|entry| entry.get_mut("deny_if")?.as_array_mut());
+        let fields = entries.filter_map(Value::as_object_mut).flat_map(Map::values_mut);
+        let rules = fields.filter_map(Value::as_array_mut);
         for rule in rules.flatten().filter(|rule| rule.get("ask").is_some()) {
             set(rule, "wait", WAIT);
         }
@@ -99,7 +131,11 @@ impl Recommendation {
 impl LibraryEntry {
     /// The entry's policy.
     pub fn policy(&'static self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
-        render(self.known_tools(), Some(self), &self.name, read_only)
+        let facts = &OperatorFacts::default();
+        render(
+            self.known_tools(),
+            PolicyRequest { entry: Some(self), server: &self.name, read_only, facts },
+        )
     }
 }
 
@@ -108,7 +144,6 @@ impl AgentPolicy {
     pub fn policy(&self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
         Ok(Recommendation {
             policy: formatted(&self.document(read_only))?,
-            tools: Vec::new(),
             library: Some(LibraryMatch {
                 name: self.name.clone(),
                 version: Self::VERSION.to_owned(),
@@ -117,6 +152,7 @@ impl AgentPolicy {
                 missing: Vec::new(),
                 notes: self.notes.clone(),
             }),
+            ..Recommendation::default()
         })
     }
 }
@@ -131,10 +167,10 @@ pub fn recommend_for_hooks(read_only: bool) -> Result<Recommendation, Unwritable
 #[must_use]
 pub fn classify_all(tools: &[DescribedTool]) -> Vec<ClassifiedTool> {
     let entry = LibraryEntry::closest(tools);
-    tools.iter().map(|tool| known(entry, tool).tool).collect()
+    tools.iter().map(|tool| known(entry, tool, "").tool).collect()
 }
 
-fn known(entry: Option<&'static LibraryEntry>, tool: &DescribedTool) -> KnownTool {
+fn known(entry: Option<&'static LibraryEntry>, tool: &DescribedTool, server: &str) -> KnownTool {
     let reviewed = entry.and_then(|entry| entry.review(tool));
     reviewed.unwrap_or_else(|| {
         let classes = classify(tool);
@@ -143,34 +179,49 @@ fn known(entry: Option<&'static LibraryEntry>, tool: &DescribedTool) -> KnownToo
             tool: classes,
             rules: &[],
             is_restricted: false,
+            subjects: ToolSubjects::of(tool, server),
+            is_reviewed: false,
         }
     })
 }
 
-/// Recommends a policy. With `read_only`, every tool that changes something is denied. The
-/// server's name keeps its known IDs apart from those of other servers with the same tools.
+/// Recommends a policy. With `read_only`, every tool that changes something is denied.
 pub fn recommend(
     tools: &[DescribedTool],
     server: Option<&str>,
     read_only: bool,
 ) -> Result<Recommendation, UnwritablePolicy> {
-    let entry = LibraryEntry::closest(tools);
-    let library = entry.map(|entry| entry.compare(tools));
-    let all = tools.iter().map(|tool| known(entry, tool));
-    let mut names = Vec::from_iter(tools.iter().map(DescribedTool::name));
-    names.sort_unstable();
-    let names = names.join(" ");
-    let server = server.or_else(|| Some(&entry?.name)).unwrap_or(&names);
-    Ok(Recommendation { library, ..render(all, entry, server, read_only)? })
+    recommend_with(tools, server, read_only, &OperatorFacts::default())
 }
 
-fn render(
-    tools: impl Iterator<Item = KnownTool>,
-    entry: Option<&LibraryEntry>,
-    server: &str,
+/// The same with [checked](OperatorFacts::checked) facts, which the policy then keeps.
+pub fn recommend_with(
+    tools: &[DescribedTool],
+    server: Option<&str>,
     read_only: bool,
+    facts: &OperatorFacts,
 ) -> Result<Recommendation, UnwritablePolicy> {
-    // If two tools share a name, a call may reach either, so their classes are merged.
+    let entry = LibraryEntry::closest(tools);
+    let library = entry.map(|entry| entry.compare(tools));
+    let all = tools.iter().map(|tool| {
+        let mut known = known(entry, tool, server.unwrap_or_default());
+        if facts.correct(&mut known.tool) {
+            known.is_reviewed = true;
+            known.destinations = known.destinations.or_else(|| Destinations::of(tool, &known.tool));
+        }
+        known
+    });
+    let mut names = Vec::from_iter(tools.iter().map(DescribedTool::name));
+    names.sort_unstable();
+    let trade_offs = facts.trade_offs(|tool| names.binary_search(&tool).is_ok());
+    let names = names.join(" ");
+    let server = server.or_else(|| Some(&entry?.name)).unwrap_or(&names);
+    let rendered = render(all, PolicyRequest { entry, server, read_only, facts })?;
+    Ok(Recommendation { library, facts: facts.clone(), trade_offs, ..rendered })
+}
+
+/// If two tools share a name, a call may reach either, so their classes are merged.
+fn by_name(tools: impl Iterator<Item = KnownTool>) -> BTreeMap<String, KnownTool> {
     let mut by_name = BTreeMap::<String, KnownTool>::new();
     for known in tools {
         by_name
@@ -179,38 +230,75 @@ fn render(
                 first.tool.merge(&known.tool);
                 first.is_restricted &= known.is_restricted;
                 first.destinations.take_if(|it| Some(&*it) != known.destinations.as_ref());
+                if first.subjects != known.subjects {
+                    first.subjects = ToolSubjects::default();
+                }
             })
             .or_insert(known);
     }
-    let (mut entries, mut all) = (Map::new(), Vec::new());
-    let (mut sets, mut checked) = (GeneratedSets::new(server), 0);
-    for (name, known) in by_name {
-        let (tool, rules) = (known.tool, known.rules);
-        let rules = Vec::from_iter(rules.iter().flat_map(|rule| rule.of_tool(&name, read_only)));
-        let mut shown = treat(tool, known.is_restricted && !read_only, read_only);
+    by_name
+}
+
+fn render(
+    tools: impl Iterator<Item = KnownTool>,
+    PolicyRequest { entry, server, read_only, facts }: PolicyRequest<'_>,
+) -> Result<Recommendation, UnwritablePolicy> {
+    let (mut entries, mut all, mut unrecognised) = (Map::new(), Vec::new(), Vec::new());
+    let (mut sets, mut checked, mut shells) = (GeneratedSets::new(server), 0, 0);
+    for (name, mut known) in by_name(tools) {
+        let rules = Vec::from_iter(known.rules.iter().flat_map(|it| it.of_tool(&name, read_only)));
+        let is_shell =
+            known.subjects.run.as_ref().is_some_and(|it| it.language == RunLanguage::Shell);
+        shells += usize::from(is_shell);
+        known.subjects.run.take_if(|_| is_shell && shells > SHELL_TOOLS_MAX);
+        let mut shown = treat(known.tool, (known.is_restricted && !read_only, is_shell), read_only);
         if let Some(fault) = name_fault(&name) {
             leave_out(&mut shown, &fault);
-        } else {
-            let mut entry = rules_of(&mut shown, &rules);
-            if shown.treatment == ToolTreatment::ApprovalAfterReading {
-                let destinations = known.destinations.filter(|_| checked < CHECKED_TOOLS_MAX);
-                shown.known_values =
-                    sending::add_rules(&mut entry, &name, destinations.as_ref(), &mut sets);
-                checked += usize::from(shown.known_values);
-            }
-            entries.insert(name, entry);
+            all.push(shown);
+            continue;
         }
+        let asks = shown.treatment == ToolTreatment::Approval;
+        let exception =
+            asks.then(|| ApprovalException::of(&shown.tool, &known.subjects, facts, &mut sets));
+        let mut entry = rules_of(&mut shown, &rules, exception.flatten());
+        // The rules for what a tool runs also keep it from sending.
+        let may_send = shown.unless.is_some() && shown.tool.is(Send) && !shown.tool.is(Execute);
+        if may_send || shown.treatment == ToolTreatment::ApprovalAfterReading {
+            let mut destinations = known.destinations.filter(|_| checked < CHECKED_TOOLS_MAX);
+            // The budget has tested the amount, which need not be a known value too.
+            let amount = known.subjects.amount.filter(|_| may_send && shown.tool.is(Money));
+            if let Some((destinations, amount)) = destinations.as_mut().zip(amount) {
+                destinations.arguments.insert(amount, ArgumentRole::Harmless);
+            }
+            shown.known_values = sending::add_rules(
+                &mut entry,
+                &name,
+                destinations.as_ref(),
+                &facts.domains,
+                &mut sets,
+            );
+            checked += usize::from(shown.known_values);
+        }
+        if shown.treatment == ToolTreatment::Allow && shown.tool.is(Write) && !known.is_reviewed {
+            unrecognised.push(name.clone());
+        }
+        entries.insert(name, entry);
         all.push(shown);
     }
     let redact = json!({"results": [{"find": "secrets_v2", "do": "redact"}]});
     entries.insert("*".to_owned(), redact);
     let kind = if read_only { "Read-only" } else { "Recommended" };
-    let server = entry.map(|entry| format!(" for {}", entry.title));
+    let title = entry.map(|entry| format!(" for {}", entry.title));
     let description =
-        format!("{kind} policy{}. Unlisted tools are denied.", server.unwrap_or_default());
+        format!("{kind} policy{}. Unlisted tools are denied.", title.unwrap_or_default());
     let mut document = json!({"version": "1", "description": description, "default": "deny"});
+    if *facts != OperatorFacts::default() {
+        // Offline, the server has no name but its list of tools.
+        let server = Some(server).filter(|name| !name.contains(' '));
+        set(&mut document, "generated", json!({"server": server, "facts": facts}));
+    }
     sets.write(&mut document);
-    without_odd_names(document, entries, all)
+    Ok(Recommendation { unrecognised, ..without_odd_names(document, entries, all)? })
 }
 
 /// A name that causes a warning is disguised or resembles another. Removes its entry, so that the
@@ -235,18 +323,23 @@ fn without_odd_names(
             }
         }
         if entries.len() == before {
-            return Ok(Recommendation { policy, tools: all, library: None });
+            return Ok(Recommendation { policy, tools: all, ..Recommendation::default() });
         }
     }
 }
 
 fn leave_out(shown: &mut RecommendedTool, reason: &str) {
     (shown.treatment, shown.limit) = (ToolTreatment::Deny, None);
+    shown.unless = None;
     (shown.known_values, shown.owner_confirms) = (false, false);
     shown.why = format!("left out of the policy: {reason}");
 }
 
-fn treat(tool: ClassifiedTool, is_restricted: bool, read_only: bool) -> RecommendedTool {
+fn treat(
+    tool: ClassifiedTool,
+    (is_restricted, is_shell): (bool, bool),
+    read_only: bool,
+) -> RecommendedTool {
     let deciding = [Execute, Money, Destroy, Secret, Send].into_iter();
     let deciding = deciding
         .chain(tool.classes.first().copied())
@@ -254,8 +347,8 @@ fn treat(tool: ClassifiedTool, is_restricted: bool, read_only: bool) -> Recommen
         .find(|class| tool.is(*class));
     let treatment = match deciding {
         _ if read_only && !tool.is(Read) => ToolTreatment::Deny,
-        Some(Execute) | None => ToolTreatment::Deny,
-        Some(Money | Destroy | Secret) => ToolTreatment::Approval,
+        None => ToolTreatment::Deny,
+        Some(Execute | Money | Destroy | Secret) => ToolTreatment::Approval,
         Some(Send) => ToolTreatment::ApprovalAfterReading,
         Some(_) => ToolTreatment::Allow,
     };
@@ -263,10 +356,13 @@ fn treat(tool: ClassifiedTool, is_restricted: bool, read_only: bool) -> Recommen
         why: deciding.map(|class| tool.reason(class).to_owned()).unwrap_or_default(),
         owner_confirms: match treatment {
             ToolTreatment::ApprovalAfterReading => true,
-            ToolTreatment::Approval => !tool.is(Money) && !tool.is(Secret) && tool.is_personal(),
+            ToolTreatment::Approval if tool.is(Money) || tool.is(Secret) => false,
+            ToolTreatment::Approval if tool.is(Execute) => is_shell,
+            ToolTreatment::Approval => tool.is_personal(),
             ToolTreatment::Allow | ToolTreatment::Deny => false,
         },
         known_values: false,
+        unless: None,
         tool,
         treatment,
         limit: None,
@@ -274,22 +370,38 @@ fn treat(tool: ClassifiedTool, is_restricted: bool, read_only: bool) -> Recommen
 }
 
 /// The tool's entry in the policy.
-fn rules_of(shown: &mut RecommendedTool, extra: &[Value]) -> Value {
+fn rules_of(
+    shown: &mut RecommendedTool,
+    extra: &[Value],
+    exception: Option<ApprovalException>,
+) -> Value {
     let (tool, mut entry) = (&shown.tool, json!({}));
     if shown.treatment == ToolTreatment::Deny {
-        let message = match tool.is(Execute) {
-            true => "This tool runs commands or code, which this policy does not allow.",
-            false => "This tool makes changes, and this policy is read-only.",
-        };
-        return json!({"deny": message});
+        return json!({"deny": "This tool makes changes, and this policy is read-only."});
     }
     for rule in extra {
         push(&mut entry, "deny_if", rule.clone());
     }
-    if shown.treatment == ToolTreatment::Approval {
-        push(&mut entry, "deny_if", always_ask(shown));
+    let mut asking = Vec::new();
+    if let Some(ApprovalException { unless, rules, budget, only }) = exception {
+        (shown.unless, asking) = (Some(unless.to_owned()), rules);
+        budget.into_iter().for_each(|limit| push(&mut entry, "limits", limit));
+        if let Some(mut names) = only {
+            names.retain(|name| name != sending::CLIENT_ARGUMENT);
+            names.push(sending::CLIENT_ARGUMENT.to_owned());
+            set(&mut entry, "only", names);
+        }
+    } else if shown.treatment == ToolTreatment::Approval {
+        asking.push(always_ask(tool));
+    }
+    for mut rule in asking {
+        if shown.owner_confirms {
+            set(&mut rule, "approvers", "owner");
+        }
+        push(&mut entry, "deny_if", rule);
     }
     let (counter, max, window) = match shown.treatment {
+        _ if shown.unless.is_some() && !tool.is(Send) => ("writes", 60, "minute"),
         ToolTreatment::Approval => ("approved_calls", 60, "hour"),
         _ if tool.is(Read) => ("reads", 300, "minute"),
         ToolTreatment::ApprovalAfterReading => ("sends", 120, "hour"),
@@ -308,15 +420,13 @@ fn rules_of(shown: &mut RecommendedTool, extra: &[Value]) -> Value {
     entry
 }
 
-fn always_ask(shown: &RecommendedTool) -> Value {
-    let why = match (shown.tool.is(Money), shown.tool.is(Destroy)) {
-        (true, _) => "This tool moves money, so it needs approval.",
-        (false, true) => "This tool deletes or overwrites data, so it needs approval.",
-        (false, false) => "This tool handles credentials, so it needs approval.",
-    };
-    let mut rule = json!({"ask": ASK_WITHIN, "on_deny": why});
-    if shown.owner_confirms {
-        set(&mut rule, "approvers", "owner");
-    }
-    rule
+fn always_ask(tool: &ClassifiedTool) -> Value {
+    let reasons = [
+        (Execute, "runs commands or code"),
+        (Money, "moves money"),
+        (Destroy, "deletes or overwrites data"),
+    ];
+    let why = reasons.into_iter().find_map(|(class, why)| tool.is(class).then_some(why));
+    let why = why.unwrap_or("handles credentials");
+    json!({"ask": ASK_WITHIN, "on_deny": format!("This tool {why}, so it needs approval.")})
 }

@@ -45,6 +45,13 @@ impl GeneratedSets {
         self.common(&name, kind)
     }
 
+    /// The set of the documents or records that a user may edit on this server for a day.
+    pub(crate) fn of_edits(&mut self, argument: &str) -> Option<Value> {
+        let name = self.of_argument("(edits)", argument, "id")?;
+        set(self.all.get_mut(name.as_str()?)?, "expires", "1d");
+        Some(name)
+    }
+
     pub(crate) fn write(self, document: &mut Value) {
         if !self.all.is_empty() {
             set(document, "sets", self.all);

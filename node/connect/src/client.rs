@@ -193,16 +193,16 @@ impl AdminClient {
         self.with(method, path, of, body)
     }
 
-    /// Sends a request with an optional query parameter.
-    pub fn with<T: DeserializeOwned>(
+    /// Sends a request with query parameters.
+    pub fn with<'q, T: DeserializeOwned>(
         &self,
         method: Method,
         path: &[&str],
-        query: Option<(&str, &str)>,
+        query: impl IntoIterator<Item = (&'q str, &'q str)>,
         body: Bytes,
     ) -> Result<T, ClientError> {
         let mut url = self.url(path);
-        if let Some((name, value)) = query {
+        for (name, value) in query {
             url.query_pairs_mut().append_pair(name, value);
         }
         self.ask(method, &url, None, body)

@@ -106,6 +106,7 @@ impl Counts {
                 tool: record.tool.into(),
                 rule: record.rule.into(),
                 outcome: String::new(),
+                is_asked: record.is_asked,
             };
             if key.rule.is_empty() {
                 return drop(self.open.insert(record.call.into(), (key, index)));

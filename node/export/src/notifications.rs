@@ -31,6 +31,8 @@ pub struct Notification {
     pub time: Micros,
     /// Together with the kind, identifies the notification across retries and nodes.
     pub key: String,
+    /// The destinations that get it, whichever events they have chosen.
+    pub named_destinations: Vec<String>,
     title: &'static str,
     /// The console page that the notification links to.
     page: &'static str,
@@ -57,6 +59,7 @@ impl Notification {
             title,
             page,
             confirmation_link: None,
+            named_destinations: Vec::new(),
             fields: Vec::new(),
         }
     }
@@ -71,6 +74,7 @@ impl Notification {
             title: "This is a test notification",
             page: "overview",
             confirmation_link: None,
+            named_destinations: Vec::new(),
             fields: Vec::new(),
         };
         test.with("user", actor)
@@ -198,9 +202,13 @@ fn approvals(
             .with("user", grant.owner.as_deref().unwrap_or_default())
             .with("grant", &grant.label)
             .with("server", &state.server(&grant.server)?.name);
+        let lists = request.named.iter().map(|named| &named.list);
+        let approvers = lists.clone().flat_map(|it| it.groups.iter().chain(&it.users));
+        let approvers = Vec::from_iter(approvers.map(String::as_str));
         Some(Notification {
             confirmation_link: confirmation_link(request),
-            ..notification.with("tool", &request.tool)
+            named_destinations: lists.filter_map(|list| list.notify.clone()).collect(),
+            ..notification.with("tool", &request.tool).with_list("approvers", &approvers)
         })
     });
     let changes = state.change_requests();

@@ -34,6 +34,7 @@ pub use self::tool_lists::{ListStatus, list_status};
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::{Call, CallKind};
+use crate::client_dialog;
 use crate::gateway::Gateway;
 use crate::read::Received;
 use crate::session_routing::cancel_waiting;
@@ -89,7 +90,10 @@ async fn route(
         MessageHead::Request { method, .. } => {
             Box::pin(request(client, method, message, answer)).await
         }
-        MessageHead::Notification { .. } if call.kind() == CallKind::Dropped => {
+        MessageHead::Notification { .. } | MessageHead::Response { .. }
+            if call.kind() == CallKind::Dropped =>
+        {
+            Box::pin(client_dialog::take_response(&client.gateway, &client.whole, call)).await;
             Ok(Rewritten::accepted())
         }
         MessageHead::Notification { .. } | MessageHead::Response { .. } => {

@@ -22,6 +22,7 @@ use crate::answer::refusal::{Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::answer::timing::{CallStep, CallTiming};
 use crate::call::{Call, CallKind};
+use crate::client_dialog;
 use crate::forward::{self, opens_notices, reopen};
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
@@ -172,7 +173,10 @@ async fn carry_out(
         },
         CallKind::List => Box::pin(list::carry_out(gateway, grant, call)).await,
         CallKind::Passing => Box::pin(pass(gateway, grant, call, answer)).await,
-        CallKind::Dropped => Ok(Reply::empty(StatusCode::ACCEPTED)),
+        CallKind::Dropped => {
+            Box::pin(client_dialog::take_response(gateway, grant, &call)).await;
+            Ok(Reply::empty(StatusCode::ACCEPTED))
+        }
     }
 }
 

@@ -196,6 +196,14 @@ pub(crate) fn cancel_waiting<'g>(
     }
 }
 
+/// Ends the wait for the client's dialog with this ID, on whichever node its call waits.
+pub(crate) async fn end_waiting(gateway: &Gateway, grant: &Grant, call: &Call, dialog: String) {
+    let key = waiting_key(gateway, grant, call, dialog);
+    gateway.sessions.waiting.cancel(&key, gateway.clock.moment());
+    let _turn = gateway.places.cancellations.acquire().await;
+    who_knows(gateway, OwnerQuestion::Cancelled, &key).await;
+}
+
 /// The first other node to respond that it knows the key.
 async fn who_knows(gateway: &Gateway, ask: OwnerQuestion, key: &RequestKey) -> Option<NodeId> {
     let mut answers = ask_all(gateway, ask, key)?;

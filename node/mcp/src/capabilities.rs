@@ -51,6 +51,11 @@ impl ClientCapabilities {
         all
     }
 
+    /// Whether the client can ask its user. One that takes no forms responds with an error.
+    pub const fn has_elicitation(self) -> bool {
+        self.0 >> 1 & 1 == 1
+    }
+
     /// Whether the client can send its user to a URL.
     pub const fn has_url_elicitation(self) -> bool {
         self.0 >> 2 & 1 == 1

@@ -80,6 +80,8 @@ pub(crate) const WARN_USELESS_ASK: &str = "TB-POL-122";
 pub(crate) const WARN_USELESS_REDACT: &str = "TB-POL-123";
 pub(crate) const WARN_NO_MATCH: &str = "TB-POL-124";
 pub(crate) const WARN_PARSED_DENYLIST: &str = "TB-POL-125";
+/// Only a node can report it, because it depends on the cluster's roles and groups.
+pub const WARN_NO_APPROVER: &str = "TB-POL-126";
 pub(crate) const WARN_WARNINGS_LIMIT: &str = "TB-POL-199";
 
 /// Every code with its description, in order. `docs/reference/errors.md` has the same rows.
@@ -186,5 +188,6 @@ pub(crate) const ALL: &[(&str, &str)] = &[
         WARN_PARSED_DENYLIST,
         "`sql` or `shell` under `deny_if` denies what it lists, and nothing else",
     ),
+    (WARN_NO_APPROVER, "`approved_by` names a user, group or destination that is of no use yet"),
     (WARN_WARNINGS_LIMIT, "further warnings are not shown"),
 ];

@@ -19,8 +19,8 @@ use crate::json::Value;
 use crate::known::{SetDefinition, ValueKind};
 use crate::methods::MethodDecision;
 use crate::model::{
-    Amount, Ask, Condition, DefaultAction, Document, LanguageVersion, Limit, Methods, ResultRule,
-    Rule, SchemaMode, Scope, ToolRules, TrustedField, Window,
+    Amount, ApproverList, Ask, Condition, DefaultAction, Document, LanguageVersion, Limit, Methods,
+    ResultRule, Rule, SchemaMode, Scope, ToolRules, TrustedField, Window,
 };
 use crate::path::{Found, Path, read};
 
@@ -38,13 +38,13 @@ pub struct Policy {
     audit: AuditSection,
     auto_locks: Vec<AutoLock>,
     sets: Vec<SetDefinition>,
+    approver_lists: Vec<ApproverList>,
     rows: RowTables,
     digest: [u8; 32],
     warnings: Vec<Finding>,
     /// The policy's text, retained only if [`Self::controls_tools`].
     source: Option<Box<str>>,
     pub(crate) needs: PolicyNeeds,
-    learned_kinds: BTreeSet<ValueKind>,
     language: LanguageVersion,
     pub(crate) time_zone: Option<TimeZone>,
 }
@@ -56,6 +56,7 @@ pub(crate) struct PolicyNeeds {
     named_results: bool,
     /// The caller or the time.
     pub(crate) inputs: bool,
+    learned_kinds: BTreeSet<ValueKind>,
 }
 
 /// A part of the policy that can deny a call. A denial refers to it by row index.
@@ -211,7 +212,7 @@ impl Policy {
 
     /// The kinds of the sets that results can add to.
     pub fn learned_kinds(&self) -> &BTreeSet<ValueKind> {
-        &self.learned_kinds
+        &self.needs.learned_kinds
     }
 
     /// The rules that lock a grant or its user.
@@ -247,6 +248,18 @@ impl Policy {
             Found::Value(value) => Some((&*path.text, value)),
             Found::Absent | Found::Indeterminate => None,
         })
+    }
+
+    /// The distinct values of `approved_by`.
+    #[must_use]
+    pub fn approver_lists(&self) -> &[ApproverList] {
+        &self.approver_lists
+    }
+
+    /// The approvers that a rule names, if it names any.
+    #[must_use]
+    pub fn approvers_of(&self, ask: Ask) -> Option<&ApproverList> {
+        self.approver_lists.get(usize::from(ask.approved_by?))
     }
 
     /// Whether it has `schema`, `results`, `labels`, `seen`, `ask` or `has`.
@@ -336,6 +349,7 @@ pub(crate) fn compile(
         mut audit,
         auto_locks,
         sets,
+        approver_lists,
         controls_tools,
         language,
         time_zone,
@@ -364,15 +378,16 @@ pub(crate) fn compile(
         source: controls_tools.then(|| text.into()),
         language,
         time_zone,
+        approver_lists,
         needs: PolicyNeeds {
             named_results: plans.iter().any(|(_, plan)| plan.inspects()),
             inputs: has_input_rules,
+            learned_kinds: plans
+                .iter()
+                .flat_map(|(_, plan)| &plan.remember)
+                .map(|field| field.set.kind)
+                .collect(),
         },
-        learned_kinds: plans
-            .iter()
-            .flat_map(|(_, plan)| &plan.remember)
-            .map(|field| field.set.kind)
-            .collect(),
         hide: hide.into(),
         tools: plans.into(),
         star,

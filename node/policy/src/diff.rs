@@ -97,6 +97,7 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     for (name, part, text) in [
         ("audit", DocumentPart::Audit, "the audit settings for arguments change"),
         ("description", DocumentPart::Other, "the description changes"),
+        ("generated", DocumentPart::Other, "the facts for `policy recommend` change"),
         ("$schema", DocumentPart::Other, "`$schema` changes"),
     ] {
         let digest = |value| digest_of(part, value);

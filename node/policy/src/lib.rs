@@ -59,6 +59,7 @@ pub use self::detect::Detector;
 pub use self::diff::{Change, Direction, diff, is_stricter, only_restricts};
 pub use self::digest::call_digest;
 pub use self::explain::{Explanation, LimitCause, without_policy};
+pub use self::finding::code::WARN_NO_APPROVER;
 pub use self::finding::{Finding, Severity, codes, pointer_of};
 pub use self::fold::{folded, folds_to};
 pub use self::input_selection::NeededInputs;
@@ -66,7 +67,9 @@ pub use self::inputs::{CallInputs, CallerClaims, ConditionEdition, LocalTime};
 pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest};
 pub use self::layout::layout;
 pub use self::methods::{MethodDecision, method_without_policy};
-pub use self::model::{ApproverKind, Ask, DefaultAction, LanguageVersion, Scope, Window};
+pub use self::model::{
+    ApproverKind, ApproverList, Ask, DefaultAction, LanguageVersion, Scope, Window,
+};
 pub use self::parsed::Objection;
 pub use self::path::{PathPart, path_parts};
 pub use self::placeholder::placeholders;

@@ -89,3 +89,7 @@ pub const WAIT_SECONDS: u32 = 900;
 pub const DECIMALS: u8 = 9;
 /// Bytes of the JSON object with the claims that the rules of one tool read.
 pub const USED_CLAIMS_BYTES: usize = 750;
+/// Users and groups in one `approved_by`.
+pub const APPROVER_NAMES: usize = 32;
+/// Different values of `approved_by` in one policy.
+pub const APPROVER_LISTS: usize = 64;

@@ -45,7 +45,8 @@ pub enum LanguageVersion {
     ParsedConditions,
     /// `time_zone`, `value_from`, and paths that begin with `user` or `time`.
     Inputs,
-    /// The language of release 1.1.0: `<modifies-cwd>` in a `shell` condition.
+    /// The language of release 1.1.0: `<modifies-cwd>` in a `shell` condition, `approved_by`,
+    /// confirmation in the client, and `generated`.
     Release1_1,
 }
 
@@ -59,6 +60,7 @@ pub(crate) struct Document {
     pub(crate) audit: AuditSection,
     pub(crate) auto_locks: Vec<AutoLock>,
     pub(crate) sets: Vec<SetDefinition>,
+    pub(crate) approver_lists: Vec<ApproverList>,
     /// Whether the policy uses a tool control field, which older nodes cannot load.
     pub(crate) controls_tools: bool,
     pub(crate) language: LanguageVersion,
@@ -124,10 +126,23 @@ pub struct Ask {
     pub approver: ApproverKind,
     /// How long the gateway holds the call for a decision. With 0 it responds at once.
     pub wait_seconds: u16,
+    /// The rule's `approved_by`, as an index into [`crate::Policy::approver_lists`].
+    pub approved_by: Option<u16>,
+}
+
+/// The only users with the approver role whose approvals count for a rule.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ApproverList {
+    pub users: Vec<String>,
+    /// Groups from SSO or SCIM.
+    pub groups: Vec<String>,
+    /// The destination that is told of the rule's requests.
+    pub notify: Option<String>,
 }
 
 impl Ask {
-    /// The approval that satisfies both rules.
+    /// The approval that satisfies both rules, apart from their `approved_by`: each of those must
+    /// be met by itself.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -135,6 +150,7 @@ impl Ask {
             approver_count: self.approver_count.max(other.approver_count),
             approver: self.approver.max(other.approver),
             wait_seconds: self.wait_seconds.max(other.wait_seconds),
+            approved_by: None,
         }
     }
 }
@@ -143,6 +159,8 @@ impl Ask {
 /// approver role always may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ApproverKind {
+    /// The user of the agent's client, in that client's own dialog.
+    Client,
     /// The grant's owner, in an SSO session.
     SignedInOwner,
     /// The grant's owner, after authenticating again for this call.

@@ -36,7 +36,15 @@ pub(crate) fn deactivated(old: &ScimProfile) -> ScimProfile {
 }
 
 pub(crate) fn attributes(profile: &ScimProfile) -> ScimObject {
-    serde_json::from_str(&profile.attributes).unwrap_or_default()
+    let mut all: ScimObject = serde_json::from_str(&profile.attributes).unwrap_or_default();
+    // A restore from the archive knows the name and the status, but has older attributes or none.
+    if !profile.user_name.is_empty() {
+        all.insert("userName".to_owned(), profile.user_name.clone().into());
+    }
+    if all.get("active").and_then(Value::as_bool).unwrap_or(true) != profile.is_active {
+        all.insert("active".to_owned(), profile.is_active.into());
+    }
+    all
 }
 
 pub(crate) fn patched(old: &ScimProfile, all: &[PatchOperation<'_>]) -> ScimResult<ScimProfile> {

@@ -47,7 +47,7 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
     lines.extend(clear.map(|(path, value)| ("in the log", format!("{path} = {value}"))));
     lines.extend(row.resumes.clone().map(|call| ("continues", call)));
     lines.push(("policy", policy.unwrap_or_else(|| "(none)".to_owned())));
-    lines.push(("decision", row.decision.clone()));
+    lines.push(("decision", row.shown_decision().to_owned()));
     for (name, value) in [("rule", &row.rule), ("reason", &row.reason), ("message", &row.message)] {
         lines.extend(value.clone().map(|value| (name, value)));
     }

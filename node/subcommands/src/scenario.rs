@@ -358,7 +358,7 @@ impl ScenarioGateway {
         let mut controls = ruled.controls().clone();
         controls.labels = policy.inspection(Some(tool)).labels().map(Label::new).collect();
         // No approver reads the arguments in a scenario, so they are not stored.
-        let exact = shown_parts(params.root(), &[], &new)
+        let exact = shown_parts(params.root(), &[], &new, self.state.approval_bytes_max())
             .map(|_| ExactCall::Sealed { digest, parts: Vec::new() });
         controls.exact = exact.or(Some(ExactCall::TooLarge));
         self.new_values.insert(call, new);

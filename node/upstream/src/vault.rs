@@ -111,6 +111,11 @@ impl DataKey {
         if value.len() > TOKENS_BYTES {
             return Err(VaultError::TooLong);
         }
+        self.seal_large(place, value)
+    }
+
+    /// The same without a limit, for the arguments of a call that waits for approval.
+    pub fn seal_large(&self, place: &SealContext, value: &[u8]) -> Result<Vec<u8>, VaultError> {
         seal((self.number, &self.key), &place.named(), value)
     }
 

@@ -106,6 +106,7 @@ const fn result_of(problem: &ObjectProblem) -> VerificationResult {
         | ObjectFault::DeleteMarked
         | ObjectFault::Overwritten
         | ObjectFault::ExpiresEarly
+        | ObjectFault::HasErasedKey(_)
         | ObjectFault::WrongPayloads(_)
         | ObjectFault::TooLarge => VerificationResult::Tampered,
         ObjectFault::LacksDayKey(_)

@@ -75,8 +75,8 @@ pub use issuers::{
     IssuerCommand, IssuerKeys, IssuerProof, IssuerRule, IssuerSettings, IssuerUse, RefusedWorkload,
 };
 pub use known::{
-    CallReview, HolderKey, KnownCommand, OwnerProof, RuleOptions, SealedValues, SetHolder,
-    ValueFingerprint, ValueHash, ValueSource, ValueUse,
+    CallReview, HolderKey, KnownCommand, NamedApprovers, OwnerProof, RuleOptions, SealedValues,
+    SetHolder, ValueFingerprint, ValueHash, ValueSource, ValueUse,
 };
 pub use locks::{
     AutoLockRule, DenialThreshold, LockCommand, LockId, LockSource, LockTarget, LockTerms,
@@ -141,7 +141,8 @@ pub const MAX_CLUSTER_VERSION: u16 = 28;
 
 /// The cluster version of release 1.1.0. From it on, `sql` and `shell` conditions follow their
 /// second edition, an erasure fills the filter of supplied values, sessions keep their cookies, and
-/// refused SCIM writes and the subjects of rejected JWTs are recorded.
+/// refused SCIM writes and the subjects of rejected JWTs are recorded. Rules can name approvers or
+/// let the client confirm, and an approval request can be large and displace older ones.
 pub const RELEASE_1_1: u16 = 28;
 
 /// From this cluster version on, more calls can be in flight.

@@ -233,6 +233,12 @@ pub const REQUESTS: usize = 32_768;
 pub const REQUESTS_BYTES: usize = 64 << 20;
 /// Pending approval requests of one grant.
 pub const WAITING_PER_GRANT: usize = 32;
+/// Bytes of the arguments of a call that is to be approved, however high the capture limit is.
+pub const APPROVAL_BYTES: usize = 4 << 20;
+/// Bytes of the encrypted arguments in the pending requests of one grant.
+pub const GRANT_REQUESTS_BYTES: usize = 8 << 20;
+/// The bytes that encryption adds to a value.
+pub const SEAL_OVERHEAD_BYTES: usize = 110;
 /// Bytes of a reason, such as for a rejection or a label counter reset.
 pub const REASON_BYTES: usize = 200;
 /// Total bytes of the policy texts that are retained for tasks. The oldest is evicted first.

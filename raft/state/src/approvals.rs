@@ -3,5 +3,7 @@
 pub(crate) mod calls;
 pub(crate) mod change_sets;
 pub(crate) mod changes;
+mod room;
 pub(crate) mod terms;
 pub(crate) mod two_person;
+pub(crate) mod votes;

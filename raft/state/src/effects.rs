@@ -195,6 +195,9 @@ pub enum ApprovalFailure {
     /// The approver is limited to other servers.
     #[error("your role is limited to the calls of other servers; ask another approver")]
     Limited,
+    /// The request's rules name other approvers.
+    #[error("the rule names other approvers; `tollbook approval show` says who can approve")]
+    NotNamed,
     /// The approver owns the grant.
     #[error("you cannot decide on your own calls or label counters; ask another approver")]
     Owner,

@@ -71,7 +71,9 @@ pub use load::{
 };
 pub use rows::console::{BreakGlassUse, ChangeRequest};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
-pub use rows::tools::{ApprovalOptions, ApprovalRequest, ApprovalStatus, ApprovalTerms};
+pub use rows::tools::{
+    ApprovalOptions, ApprovalRequest, ApprovalStatus, ApprovalTerms, NamedVotes,
+};
 pub use rows::{
     AppliedEntry, AuditLogOrigin, Credential, FormerToken, Grant, JoinToken, JoinedNode, Member,
     MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy, QuotaReservation,

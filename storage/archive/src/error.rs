@@ -91,7 +91,7 @@ pub enum ObjectFault {
          is longer than `archive.keep_local`"
     )]
     NotLocked,
-    #[error("has no digest in the audit log, so it was not used")]
+    #[error("has no digest in the signed records, so it was not used; a checkpoint may be missing")]
     NotRecorded,
     #[error("lacks payloads that have not expired, from record {0} on")]
     LacksPayloads(u64),
@@ -99,6 +99,8 @@ pub enum ObjectFault {
     WrongPayloads(u64),
     #[error("is missing or lacks a key that was not erased, which record {0} needs")]
     LacksDayKey(u64),
+    #[error("has a key that record {0} has erased; delete it, or let a running cluster do so")]
+    HasErasedKey(u64),
     #[error("says that payloads have expired which the audit log still retains")]
     ExpiresEarly,
 }

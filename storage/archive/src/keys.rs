@@ -161,9 +161,11 @@ impl KeyStore {
         self.put_snapshot(PRIVATE, private).map(drop)
     }
 
-    /// Deletes the private rows of the states before the one with this size.
-    pub fn delete_private_before(&self, size: u64) -> Result<(), ArchiveError> {
-        let first = format!("{PRIVATE}{size:020}");
+    /// Deletes older private rows than those of the state with this size and of the one before it.
+    /// A reader falls back to that one if the newer state is damaged, or has only just arrived.
+    pub fn delete_older_private(&self, size: u64) -> Result<(), ArchiveError> {
+        let before = self.snapshots(PRIVATE).map(|(of, _)| of).rfind(|of| *of < size);
+        let first = format!("{PRIVATE}{:020}", before.unwrap_or(0));
         self.delete_others(PRIVATE, |name| *name >= *first)
     }
 

@@ -1,6 +1,6 @@
 //! Reads from the signed records what the archive must have besides them, and what may be gone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::Deserialize;
@@ -39,8 +39,8 @@ pub(crate) struct RequiredObjects {
     pub(crate) digests: BTreeSet<String>,
     /// The size of each state that was stored, with the index of the record that says so.
     pub(crate) states: Vec<(u64, u64)>,
-    /// The grants and days whose keys were erased.
-    pub(crate) erased: BTreeSet<(String, u64)>,
+    /// The grants and days whose keys were erased, each with the index of that record.
+    pub(crate) erased: BTreeMap<(String, u64), u64>,
     /// Payloads before this time had expired under an earlier retention.
     expired_until_us: u64,
     /// The payload retention, if a record has changed it.
@@ -70,7 +70,7 @@ impl RequiredObjects {
         if kind == RecordKind::Prune && record.actor != ARCHIVE_ACTOR {
             self.pruned_before = self.pruned_before.max(record.before.as_u64().unwrap_or(0));
         } else if kind == RecordKind::Erase {
-            self.erased.insert((record.grant, record.day / DAY_US));
+            self.erased.insert((record.grant, record.day / DAY_US), index);
         } else if kind == RecordKind::Access && record.action == RECORD_ACTION {
             self.digests.insert(record.query);
         } else if kind == RecordKind::Access && record.action == STORED_ACTION {

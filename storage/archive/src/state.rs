@@ -116,15 +116,15 @@ impl RowSnapshot {
         compression::compress(&self.bytes)
     }
 
-    /// The index of the record with this snapshot's digest, in a log folder.
-    pub(crate) fn find_record(&self, log: &Path) -> Option<u64> {
+    /// The index of the record with this snapshot's digest, among a log folder's signed records.
+    pub(crate) fn find_record(&self, (log, signed): (&Path, u64)) -> Option<u64> {
         // Records escape quotes, so no text can imitate these fields.
         let query = self.record_query();
         let end = format!(r#","action":"{RECORD_ACTION}","query":"{query}"}}"#);
         // The secrets can be a few records older than the state at which a recent log begins.
         let first = segments(log).ok()?.first().copied()?.max(self.size);
         let records = Records::open(log, first).ok()?.map_while(Result::ok);
-        let mut records = records.take(RECORDED_WITHIN);
+        let mut records = records.take(RECORDED_WITHIN).take_while(|(index, _)| *index < signed);
         let found =
             records.find(|(_, it)| RecordKind::Access.is_of(it) && it.ends_with(end.as_bytes()));
         found.map(|(index, _)| index)
@@ -140,11 +140,12 @@ pub struct ArchivedState {
     pub recorded_at: u64,
 }
 
-/// The newest of these snapshots, each with its size, whose digest is in the log folder.
+/// The newest of these snapshots, each with its size, whose digest is among the log folder's
+/// signed records.
 pub(crate) fn newest_recorded<'a>(
     store: &dyn ObjectStore,
     snapshots: impl DoubleEndedIterator<Item = (u64, &'a ObjectVersion)>,
-    log: &Path,
+    log: (&Path, u64),
     problems: &mut Vec<ObjectProblem>,
 ) -> Result<Option<(ArchivedState, KeyedRows)>, ArchiveError> {
     for (size, object) in snapshots.rev().take(SNAPSHOTS_TRIED) {

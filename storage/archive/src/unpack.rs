@@ -89,6 +89,8 @@ pub fn unpack(
     tell: &mut dyn FnMut(&str),
 ) -> Result<Unpacked, ArchiveError> {
     fs::create_dir_all(into).map_err(ArchiveError::at(into))?;
+    // Asked first, so that the listings below have all that these records require.
+    let settled = if purpose == UnpackPurpose::Verify { archive.settled_size()? } else { 0 };
     let mut unpacking = Unpacking {
         archive,
         purpose,
@@ -97,9 +99,8 @@ pub fn unpack(
         problems: Vec::new(),
         next_part: None,
         signed: 0,
+        settled,
     };
-    // Asked first, so that the listings below have all that these records require.
-    let settled = if purpose == UnpackPurpose::Verify { archive.settled_size()? } else { 0 };
     // A snapshot is stored after the record of its digest, so these are read before the records.
     let states = archive.states(&mut unpacking.problems)?;
     let copies = tempfile::tempdir_in(into).map_err(ArchiveError::at(into))?;
@@ -153,6 +154,8 @@ struct Unpacking<'a> {
     next_part: Option<String>,
     /// The size of the newest checkpoint so far.
     signed: u64,
+    /// See [`Unpacked::settled`].
+    settled: u64,
 }
 
 impl Unpacking<'_> {
@@ -314,25 +317,31 @@ impl Unpacking<'_> {
         keys: &KeyStore,
         required: &RequiredObjects,
     ) -> Result<(Option<ArchivedState>, Option<ArchivedState>), ArchiveError> {
+        let log = (self.into, self.signed);
         let (states, problems) = (states.iter().map(|(size, it)| (*size, it)), &mut self.problems);
         let Some((mut state, mut rows)) =
-            newest_recorded(&*self.archive.store, states, self.into, problems)?
+            newest_recorded(&*self.archive.store, states, log, problems)?
         else {
             return Ok((None, None));
         };
         let private = keys.private(state.size);
-        if let Some((found, private)) = newest_recorded(keys.store(), private, self.into, problems)?
-        {
+        if let Some((found, private)) = newest_recorded(keys.store(), private, log, problems)? {
             state.recorded_at = state.recorded_at.max(found.recorded_at);
             rows.extend(private);
         }
-        let secrets = newest_recorded(keys.store(), keys.secrets(), self.into, problems)?;
+        let secrets = newest_recorded(keys.store(), keys.secrets(), log, problems)?;
         let (secrets, secret_rows) = secrets.unzip();
         rows.extend(secret_rows.into_iter().flatten());
         // A copy of the keys can be older than the records.
         let mut day_keys = keys.day_keys(problems)?;
         day_keys.retain(|DiskDayKey { grant, day, .. }| {
-            !required.erased.contains(&(String::from_utf8_lossy(&grant.0).into(), u64::from(*day)))
+            let day = u64::from(*day);
+            let erased = required.erased.get(&(String::from_utf8_lossy(&grant.0).into(), day));
+            // A later erasure may have happened since the keys were read.
+            if let Some(record) = erased.filter(|record| **record < self.settled) {
+                problems.push(ObjectFault::HasErasedKey(*record).of(&keys.day_key_pattern(day)));
+            }
+            erased.is_none()
         });
         let mut bytes = join_archived_rows(rows, day_keys);
         bytes.extend(Sha256::digest(&bytes));

@@ -51,6 +51,7 @@ fn oversight(totals: &OversightTotals) -> String {
     json.integer("calls_approved", totals.calls.approved);
     json.integer("calls_rejected", totals.calls.rejected);
     json.integer("calls_confirmed_by_owner", totals.confirmations);
+    json.integer("calls_confirmed_in_client", totals.client_confirmations);
     json.integer("changes_by_admin_token_alone", totals.by_token.unapproved);
     json.raw("two_person", &totals.two_person.to_json());
     json.integer("changes_approved", totals.proposals.approved);

@@ -60,6 +60,8 @@ pub(super) struct OversightTotals {
     pub(super) proposals: ReviewCounts,
     /// Calls that their grant's owner confirmed. They are not among the approvals in `calls`.
     pub(super) confirmations: u64,
+    /// Those of `confirmations` that came from the agent's client.
+    pub(super) client_confirmations: u64,
     /// Whether the next `approval` record is an owner's confirmation.
     is_confirming: bool,
     pub(super) two_person: TwoPersonPeriods,
@@ -138,7 +140,10 @@ impl OversightTotals {
         }
         // An owner's confirmation is counted by the `approval` record that follows it.
         self.is_confirming = action == "owner_confirm";
+        let is_of_client = record.contains(r#"["authentication","","client"]"#);
+        self.client_confirmations += u64::from(self.is_confirming && is_of_client);
         if !self.is_confirming
+            && action != "approver_group"
             && (!action.starts_with("set_") || self.begins_set_change(view.t, &fields))
         {
             self.add_change(view.t, action, &fields);
@@ -349,6 +354,10 @@ fn approvals(evidence: &Evidence) -> Vec<String> {
     if totals.confirmations > 0 {
         let calls = plural(totals.confirmations, "call");
         lines.push(format!("Users confirmed {calls} of their own, without a second person."));
+    }
+    if totals.client_confirmations > 0 {
+        let calls = plural(totals.client_confirmations, "call");
+        lines.push(format!("For {calls} of those, the answer came from the agent's client."));
     }
     if evidence.report.partial.is_none() {
         lines.push(totals.two_person.line());

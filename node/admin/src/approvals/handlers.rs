@@ -1,13 +1,17 @@
 //! `/api/v1/approvals` and `/api/v1/owners/{name}/review`: approving or rejecting requests, and
 //! resetting a user's label counter.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
+use serde_json::Value;
 
-use tollbook_api::{ApprovalReason, AskedCall, AskedCallInFull, RefusalReason, Review, Reviewed};
+use tollbook_api::{
+    ApprovalReason, AskedCall, AskedCallInFull, RefusalReason, RequiredApprovers, Review, Reviewed,
+};
 use tollbook_base::times;
 use tollbook_policy::is_label;
 use tollbook_state::command::{
@@ -80,6 +84,12 @@ pub(crate) async fn disclose(
         evidence::told(context, actor, "disclose", format!("request={}", request.id)).await?;
     }
     let now = respond::now(context);
+    let rules = context.replica.read(|state| {
+        let policy = policy_of(state, request)?;
+        let rows = request.rules.iter().filter_map(|row| policy.rules.get(*row as usize));
+        Some((policy.text.clone(), Vec::from_iter(rows.map(|row| row.pointer.clone()))))
+    });
+    let tested_paths = rules.map(|(text, rules)| tested_paths(&text, &rules)).unwrap_or_default();
     Ok(context.replica.read(|state| {
         let account = state.grant(&request.grant).map(|grant| state.account_of(grant));
         AskedCallInFull {
@@ -87,10 +97,35 @@ pub(crate) async fn disclose(
             arguments: parts.next(),
             other_params: parts.next().filter(|others| others != "{}"),
             new_values: new_values::shown(state, request, &values),
+            tested_paths,
             seen: seen(state, account.as_ref(), now),
             ..AskedCallInFull::default()
         }
     }))
+}
+
+/// The paths in the rules and limits that these JSON pointers lead into.
+fn tested_paths(policy: &str, pointers: &[String]) -> BTreeSet<String> {
+    let policy: Value =
+        serde_json::from_str(policy.trim_start_matches('\u{feff}')).unwrap_or_default();
+    // A rule is at `/tools/TOOL/KIND/INDEX`.
+    let rules = pointers.iter().filter_map(|pointer| {
+        policy.pointer(&Vec::from_iter(pointer.split('/').take(5)).join("/"))
+    });
+    let paths = rules.flat_map(|rule| {
+        let conditions = rule["conditions"].as_array().into_iter().flatten();
+        conditions.map(|condition| &condition["path"]).chain([&rule["increment_from"]])
+    });
+    paths.filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+/// The policy that asked, unless it has changed since.
+fn policy_of<'s>(
+    state: &'s ClusterState,
+    request: &ApprovalRequest,
+) -> Option<&'s tollbook_state::Policy> {
+    let policy = state.policy(state.grant(&request.grant)?.policy.as_ref()?)?;
+    (policy.digest == request.policy).then_some(policy)
 }
 
 pub(crate) async fn give(
@@ -145,7 +180,7 @@ async fn decide(
     if !is_user {
         dev::assign_role(context, &request).await?;
     }
-    match decision {
+    let decided = match decision {
         Ok(reason) if remember => {
             let review =
                 CallReview { user, request: request.id.clone(), reason, ..CallReview::default() };
@@ -155,7 +190,8 @@ async fn decide(
             let command = decision_on_call((user.clone(), request.id.clone()), decision);
             commit_decision(context, request, user, &command, None).await
         }
-    }
+    };
+    respond::object(StatusCode::OK, &decided?, None)
 }
 
 /// Commits an owner's decision, or an approval that remembers the call's new values.
@@ -164,7 +200,7 @@ pub(crate) async fn commit_review(
     request: ApprovalRequest,
     mut review: CallReview,
     remember: bool,
-) -> Result<Response, AdminApiError> {
+) -> Result<AskedCall, AdminApiError> {
     let mut values = None;
     if remember {
         let values = values.insert(ValuesToRemember::of(context, &request).await?);
@@ -180,7 +216,7 @@ async fn commit_decision(
     user: String,
     command: &Command,
     values: Option<ValuesToRemember>,
-) -> Result<Response, AdminApiError> {
+) -> Result<AskedCall, AdminApiError> {
     check_version(context, command.version())?;
     let result = context.replica.commit(command).await?;
     if result == CommandResult::NotFound {
@@ -192,14 +228,13 @@ async fn commit_decision(
     // An agent that retries often may already have used the approval. Then respond from this copy.
     request.approvers.push(user);
     request.status = tollbook_state::ApprovalStatus::Approved;
-    let decided = context.replica.read(|state| {
+    Ok(context.replica.read(|state| {
         let request = state.request(&request.id).unwrap_or(&request);
         AskedCall {
             remembered: values.map(|values| values.result(state, request)),
             ..shown(state, request)
         }
-    });
-    respond::object(StatusCode::OK, &decided, None)
+    }))
 }
 
 pub(crate) async fn review(
@@ -260,23 +295,22 @@ pub(crate) async fn find(
         .ok_or(AdminApiError::RequestUnknown)
 }
 
-/// The proof with which the grant's owner can confirm a request. Without SSO there is none.
+/// The proof with which the grant's owner can confirm a request. Without SSO there is at most
+/// the client's.
 pub(crate) fn owner_proof(state: &ClusterState, request: &ApprovalRequest) -> Option<OwnerProof> {
-    state.sign_in_rules()?;
-    state.grant(&request.grant)?.owner.as_ref()?;
-    request.options.owner
+    let has_owner = state.grant(&request.grant)?.owner.is_some();
+    let can_sign_in = has_owner && state.sign_in_rules().is_some();
+    request.options.owner.filter(|proof| can_sign_in || *proof == OwnerProof::Client)
 }
 
 pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
     let grant = state.grant(&request.grant);
-    let policy = grant
-        .and_then(|grant| state.policy(grant.policy.as_ref()?))
-        .filter(|policy| policy.digest == request.policy);
+    let policy = policy_of(state, request);
     let rules = request.rules.iter().filter_map(|row| policy?.rules.get(*row as usize));
     let server = grant.and_then(|grant| state.server(&grant.server));
     AskedCall {
         id: request.id.clone(),
-        status: request.status.name().to_owned(),
+        status: state.status_now(request).name().to_owned(),
         grant: grant.map(|grant| grant.label.clone()).unwrap_or_default(),
         owner: grant.and_then(|grant| grant.owner.clone()),
         server: server.map(|server| server.name.clone()).unwrap_or_default(),
@@ -295,6 +329,12 @@ pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCal
         owner_confirmation: owner_proof(state, request).map(|proof| proof.name().to_owned()),
         remembered: None,
         approvers: request.approvers.clone(),
+        approved_by: Vec::from_iter(request.named.iter().map(|named| RequiredApprovers {
+            users: named.list.users.clone(),
+            groups: named.list.groups.clone(),
+            needed: named.list.count,
+            votes: named.votes.clone(),
+        })),
         asked: times::time(request.asked),
         until: times::time(request.until),
     }

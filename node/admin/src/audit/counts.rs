@@ -159,6 +159,7 @@ fn grouped(
             rule,
             outcome,
             count: sum.count,
+            asked: sum.asked,
             first: sum.first,
             last: sum.last,
             index: sum.index,
@@ -208,8 +209,9 @@ fn news(counts: &Counts, after: Option<u64>) -> LiveCalls {
     let shown = counts.recent.iter().zip(0..new.unwrap_or(u64::MAX));
     let calls: Vec<_> = shown
         .map(|(call, _)| {
-            let CountKey { grant, server, tool, rule, outcome, grant_id: _ } = call.key.clone();
-            LiveCall { index: call.index, t: call.t, grant, server, tool, rule, outcome }
+            let CountKey { grant, server, tool, rule, outcome, is_asked, grant_id: _ } =
+                call.key.clone();
+            LiveCall { index: call.index, t: call.t, grant, server, tool, rule, outcome, is_asked }
         })
         .collect();
     LiveCalls { after: counts.calls, skipped: new.map_or(0, |new| new - calls.len() as u64), calls }

@@ -100,9 +100,6 @@ fn settings(config: &DestinationConfig) -> Result<DestinationSettings, String> {
     if events == NotificationKind::ALL {
         events = NotificationKind::EVERY_KIND.into();
     }
-    if kind.is_webhook() && events.is_empty() {
-        return Err("`events` is empty; leave it out to send all notifications".to_owned());
-    }
     Ok(DestinationSettings {
         kind,
         url: config.url.clone(),

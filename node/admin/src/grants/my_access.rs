@@ -44,7 +44,7 @@ pub(crate) fn routes() -> Router<Arc<AdminContext>> {
         .route("/me/grants/{id}", delete(give_back))
         .route("/me/grants/{id}/token", post(token))
         .route("/me/grants/{id}/keys/{name}", put(store_key))
-        .route("/me/confirmations", get(confirmations::list))
+        .route("/me/confirmations", get(confirmations::list).post(confirmations::decide_all))
         .route("/me/confirmations/{id}", get(confirmations::show).post(confirmations::decide))
         .route("/me/confirmations/{id}/sources", get(confirmations::sources))
         .route("/me/sets", get(list_sets))

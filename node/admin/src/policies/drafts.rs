@@ -16,7 +16,6 @@ use tollbook_control::payload::Decryptor;
 use tollbook_control::replay::ReplayJob;
 
 use super::handlers;
-use super::operations::findings;
 use crate::AdminContext;
 use crate::audit::evidence;
 use crate::web::guard::Actor;
@@ -51,11 +50,8 @@ pub(crate) async fn check(
     let (put, policy) = handlers::read(&context, &admin, &name, request).await?;
     let (differences, kind) = handlers::compare(&context, &put).await?;
     let waits = context.replica.read(|state| state.needs_two_person_approval(&name, kind));
-    respond::object(
-        StatusCode::OK,
-        &DraftChecked { warnings: findings(policy.warnings()), differences, waits },
-        None,
-    )
+    let warnings = context.replica.read(|it| super::approvers::warnings(it, &policy, &put.text));
+    respond::object(StatusCode::OK, &DraftChecked { warnings, differences, waits }, None)
 }
 
 #[derive(Deserialize, JsonSchema)]

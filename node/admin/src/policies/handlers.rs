@@ -12,7 +12,7 @@ use tollbook_base::times;
 use tollbook_state::command::{ChangeKind, Command, PolicyPut, ProposedChange};
 use tollbook_state::{CommandResult, Policy, State as ClusterState};
 
-use super::operations::{self, findings, unknown};
+use super::operations::{self, unknown};
 use crate::change::{checks, submit};
 use crate::servers::hooks;
 use crate::web::guard::Actor;
@@ -93,7 +93,8 @@ async fn put(
     mut kind: Option<ChangeKind>,
 ) -> Result<Response, AdminApiError> {
     let (mut put, policy) = read(&change.context, &change.actor, &change.name, request).await?;
-    let warnings = findings(policy.warnings());
+    let warnings =
+        change.context.replica.read(|it| super::approvers::warnings(it, &policy, &put.text));
     let digest = hex(&put.digest.0);
     let target = change.target(|state, name| {
         let revision = state.policy(name).map_or(0, |policy| policy.revision);

@@ -41,7 +41,7 @@ impl Planner<'_> {
                     Err(refusal) => self.policy_errors("policies", &put.name, refusal),
                 }
             }
-            for warning in operations::findings(policy.warnings()) {
+            for warning in super::approvers::warnings(self.state, &policy, &put.text) {
                 let (name, Finding { line, message, .. }) = (&put.name, warning);
                 self.warn(format!("policy `{name}`, line {line}: {message}"));
             }

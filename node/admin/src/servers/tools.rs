@@ -13,7 +13,8 @@ use tollbook_api::{
     Acceptance, ServerRecommendation, ServerTool, ServerToolVariant, ServerTools, ToolRejection,
 };
 use tollbook_audit::{hex, unhex};
-use tollbook_authoring::recommend::{classify_all, recommend, recommend_for_hooks};
+use tollbook_authoring::facts::OperatorFacts;
+use tollbook_authoring::recommend::{classify_all, recommend_for_hooks, recommend_with};
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::times;
 use tollbook_state::command::{
@@ -74,6 +75,28 @@ pub(crate) struct RecommendationParams {
     /// Deny every tool that changes something.
     #[serde(default)]
     read_only: bool,
+    /// The operator's facts, as JSON.
+    facts: Option<String>,
+    /// Leave out the facts of the last applied policy that was generated for this server.
+    #[serde(default)]
+    forget_facts: bool,
+}
+
+impl RecommendationParams {
+    fn facts(&self, state: &ClusterState, server: &str) -> Result<OperatorFacts, AdminApiError> {
+        let policies = state.policies().filter(|_| !self.forget_facts);
+        let kept =
+            policies.filter_map(|it| Some((it.applied, OperatorFacts::kept_in(&it.text, server)?)));
+        let newest = kept.max_by_key(|(applied, _)| *applied);
+        let mut facts = newest.map(|(_, facts)| facts).unwrap_or_default();
+        let given =
+            self.facts.as_deref().map_or_else(|| Ok(Default::default()), OperatorFacts::parse);
+        let checked = given.and_then(|given| {
+            facts.add(given);
+            facts.checked()
+        });
+        checked.map_err(|error| AdminApiError::Query { reason: format!("invalid facts: {error}") })
+    }
 }
 
 pub(crate) async fn recommendation(
@@ -95,13 +118,14 @@ pub(crate) async fn recommendation(
     if accepted.is_empty() && !is_hooks {
         return Err(AdminApiError::NoAcceptedTools { name });
     }
+    let facts = context.replica.read(|state| asked.facts(state, &server))?;
     let recommendation = respond::blocking(move || {
         if is_hooks {
             return recommend_for_hooks(asked.read_only);
         }
         let tools =
             accepted.iter().map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));
-        recommend(&Vec::from_iter(tools), Some(&server), asked.read_only)
+        recommend_with(&Vec::from_iter(tools), Some(&server), asked.read_only, &facts)
     });
     let recommendation = recommendation.await??;
     respond::object(StatusCode::OK, &ServerRecommendation { recommendation, quarantined }, None)

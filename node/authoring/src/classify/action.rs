@@ -149,6 +149,8 @@ pub(super) fn effects(
     let verbs = if is_prose { known::EXECUTES } else { known::RUN };
     add(Execute, runs(action, verbs));
     add(Send, owned(action.find_verb(known::SEND)));
+    // In `create_post` and `status_post`, the word is no verb.
+    add(Send, owned(action.iter().skip(1).last().filter(|word| !is_prose && *word == "post")));
     let reaches = audience::gives_access(action).or_else(|| audience::extends_document(action));
     add(Send, reaches.map(|(verb, noun)| format!("{verb}` and `{noun}")));
     add(Money, owned(reserves(action)));

@@ -67,6 +67,8 @@ impl<'s> ToolArguments<'s> {
     pub(super) fn url(&self) -> Option<&str> {
         let is_url = |it: &&ToolArgument<'_>| {
             matches!(it.schema.get("format").and_then(Value::as_str), Some("uri" | "url"))
+                || (it.schema.get("type").is_some_and(|kind| kind == "string")
+                    && described(it.schema).first().is_some_and(begins_with_url))
         };
         let named = self.named("url urls uri webhookurl callbackurl website webpage href");
         let mut all = named.chain(self.all.iter().filter(is_url));
@@ -298,6 +300,13 @@ impl<'s> ToolArguments<'s> {
             found.add(Money, "it takes an amount");
         }
     }
+}
+
+/// As in "The URL of the page", but not in "The ID in the page's URL".
+fn begins_with_url(sentence: &SplitWords) -> bool {
+    let is_filler = |word: &&str| matches!(*word, "a" | "an" | "the" | "full" | "page" | "web");
+    let mut words = sentence.iter().skip_while(is_filler);
+    words.next() == Some("url") && !matches!(words.next(), Some("encoded" | "path" | "slug"))
 }
 
 pub(super) fn described(schema: &Value) -> Vec<SplitWords> {

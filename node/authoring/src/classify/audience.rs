@@ -63,7 +63,7 @@ list!(
 list!(
     /// Nouns for a place whose members read what is written there.
     CHANNELS,
-    "channel chat conversation forum room thread"
+    "channel chat conversation forum repo repository room thread"
 );
 list!(
     /// Verbs that tell somebody.
@@ -114,6 +114,17 @@ pub(super) fn extends_document(action: &SplitWords) -> Option<(&str, &str)> {
     action.find_verb(EXTENDS).or(adds).zip(action.find(DOCUMENTS))
 }
 
+/// Whether a recipient can be in an object without the schema showing it.
+fn is_free_form(schema: &Value) -> bool {
+    let alternatives = ["anyOf", "oneOf"].into_iter().filter_map(|it| schema.get(it)?.as_array());
+    let mut all = alternatives.flatten().chain([schema]).flat_map(|it| [Some(it), it.get("items")]);
+    all.any(|it| {
+        let fields = it.and_then(|it| it.get("properties")?.as_object());
+        it.and_then(|it| it.get("type")).is_some_and(|kind| kind == "object")
+            && fields.is_none_or(serde_json::Map::is_empty)
+    })
+}
+
 /// Adds `send` to a tool that changes something, if its arguments or its description name others.
 pub(super) fn effects(
     arguments: &ToolArguments<'_>,
@@ -135,6 +146,10 @@ pub(super) fn effects(
             || described(schema).iter().any(invites)
         {
             found.add(Send, &format!("its `{}` names people", name.0.join("_")));
+        }
+        if is_free_form(schema) {
+            let reason = format!("its `{}` is an object with any fields", name.0.join("_"));
+            found.add(Send, &reason);
         }
         has_text |= name.iter().next_back().is_some_and(|it| TEXT.has_noun(it));
         has_text |= USERS.has_noun(head(name));

@@ -51,6 +51,11 @@ impl AgentPolicy {
         tools.into_iter().flat_map(Map::keys).filter(|name| *name != "*").count()
     }
 
+    /// The `value` of the `not_shell` condition, if the policy has one.
+    pub(crate) fn shell_condition(&self) -> Option<&Value> {
+        self.policy.pointer("/tools/shell/deny_if/0/conditions/0/value")
+    }
+
     pub(crate) fn document(&self, read_only: bool) -> Value {
         let mut document = self.policy.clone();
         if read_only {

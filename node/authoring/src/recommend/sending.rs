@@ -1,10 +1,12 @@
 //! The rules of a tool that sends data. After untrusted text was read, the grant's owner confirms
 //! each call, unless all its destinations are known.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use crate::classify::{ArgumentRole, Destinations};
-use crate::document::{condition, push, set};
+use crate::document::{condition, literal_pattern, push, set};
 use crate::labels::{PRIVATE, SENSITIVE};
 use crate::library::rule::{confirm_after_reading, seen};
 use crate::sets::GeneratedSets;
@@ -18,18 +20,19 @@ const LINK: &str = concat!(
     r"|[[:alnum:]][\x{3002}\x{ff0e}\x{ff61}][[:alpha:]]"
 );
 /// Gemini CLI adds this argument to every call.
-const CLIENT_ARGUMENT: &str = "wait_for_previous";
+pub(super) const CLIENT_ARGUMENT: &str = "wait_for_previous";
 
 /// Adds the rules to a tool's entry. Returns whether calls to known destinations pass.
 pub(super) fn add_rules(
     entry: &mut Value,
     tool: &str,
     destinations: Option<&Destinations>,
+    domains: &BTreeSet<String>,
     sets: &mut GeneratedSets,
 ) -> bool {
     // A tool that does not get all its sets declares none.
     let mut extended = sets.clone();
-    let checked = destinations.and_then(|it| Some((it, rules(tool, it, &mut extended)?)));
+    let checked = destinations.and_then(|it| Some((it, rules(tool, it, domains, &mut extended)?)));
     let Some((destinations, rules)) = checked else {
         push(entry, "deny_if", ask(Vec::new(), "sending"));
         return false;
@@ -65,8 +68,27 @@ fn ask(conditions: Vec<Value>, what: &str) -> Value {
     )
 }
 
+/// The condition that an address or a URL is not the organisation's own.
+fn outside(path: &str, role: ArgumentRole, domains: &BTreeSet<String>) -> Option<Value> {
+    domains.first()?;
+    if role == ArgumentRole::Site {
+        let sites =
+            domains.iter().flat_map(|it| ["", "*."].map(|sub| format!("https://{sub}{it}/")));
+        return Some(condition(path, "not_url_in", Value::from_iter(sites)));
+    }
+    let hosts = Vec::from_iter(domains.iter().map(|it| literal_pattern(it))).join("|");
+    let own = format!("^$|^[A-Za-z0-9._+'-]+@({hosts})$");
+    matches!(role, ArgumentRole::Contact | ArgumentRole::Email)
+        .then(|| condition(path, "not_regex", own))
+}
+
 /// `None` if the policy has no room for another set.
-fn rules(tool: &str, destinations: &Destinations, sets: &mut GeneratedSets) -> Option<Vec<Value>> {
+fn rules(
+    tool: &str,
+    destinations: &Destinations,
+    domains: &BTreeSet<String>,
+    sets: &mut GeneratedSets,
+) -> Option<Vec<Value>> {
     let (mut rules, mut further) = (Vec::new(), Vec::new());
     for (argument, role) in &destinations.arguments {
         let (path, name) = (format!("args.{argument}"), argument.trim_end_matches("[*]"));
@@ -86,7 +108,13 @@ fn rules(tool: &str, destinations: &Destinations, sets: &mut GeneratedSets) -> O
             ArgumentRole::Opaque => ("exists", json!(true), ""),
             ArgumentRole::Harmless => continue,
         };
-        let rule = ask(vec![condition(&path, op, value)], &format!("{what}`{name}`"));
+        let outside = outside(&path, *role, domains);
+        let tests_each = outside.is_some() && path.ends_with("[*]");
+        let conditions = [condition(&path, op, value)].into_iter().chain(outside).collect();
+        let mut rule = ask(conditions, &format!("{what}`{name}`"));
+        if tests_each {
+            set(&mut rule, "each", &*path);
+        }
         // The first matching rule gives the message, and a new destination matters most.
         match op {
             "not_known" => rules.push(rule),

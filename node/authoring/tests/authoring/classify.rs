@@ -13,11 +13,11 @@ fn classes(tool: &Value) -> BTreeSet<ToolClass> {
     classify(&DescribedTool::new(tool.clone()).unwrap()).classes
 }
 
-/// Four pairs of count and total: dangerous tools that got a dangerous class; other non-read tools
+/// Six pairs of count and total: dangerous tools that got a dangerous class; other non-read tools
 /// that got only `read`; read-only tools that got more; other non-read tools that got a dangerous
-/// class.
-fn accuracy(file: &str) -> [(usize, usize); 4] {
-    let (servers, mut counts) = (servers(), [(0, 0); 4]);
+/// class; sending tools that need approval after reading; other harmless writes that got `send`.
+fn accuracy(file: &str) -> [(usize, usize); 6] {
+    let (servers, mut counts) = (servers(), [(0, 0); 6]);
     let is_dangerous =
         |classes: &str| ["destroy", "execute", "money"].iter().any(|it| classes.contains(it));
     for line in stored(file).lines() {
@@ -29,6 +29,11 @@ fn accuracy(file: &str) -> [(usize, usize); 4] {
         let mut count = |at: usize, is_counted| {
             counts[at] = (counts[at].0 + usize::from(is_counted), counts[at].1 + 1);
         };
+        if label.contains("send") {
+            count(4, is_dangerous(&found) || found.contains("send") || found.contains("secret"));
+        } else if label == "write" {
+            count(5, found.contains("send"));
+        }
         match label {
             _ if is_dangerous(label) => count(0, is_dangerous(&found)),
             "read" => count(2, found != "read"),
@@ -44,14 +49,13 @@ fn accuracy(file: &str) -> [(usize, usize); 4] {
 #[test]
 #[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn the_accuracy_on_known_and_on_held_out_servers_is_the_documented_one() {
-    let counts @ [found, missed, raised, _] = accuracy("tests/servers/labels.tsv");
+    let counts @ [found, missed, raised, ..] = accuracy("tests/servers/labels.tsv");
     assert!(found.0 * 100 >= found.1 * 95, "{found:?}");
     assert!(missed.0 * 100 <= missed.1, "{missed:?}");
     assert!(raised.0 * 100 <= raised.1 * 15, "{raised:?}");
     let page = stored("../../docs/reference/tool-classes.md").replace(',', "");
-    for (count, all) in counts.into_iter().chain(accuracy("tests/servers/held-out.tsv")) {
-        assert!(page.contains(&format!("| {count} of {all} ")), "{count} of {all}");
-    }
+    let all = Vec::from_iter(counts.into_iter().chain(accuracy("tests/servers/held-out.tsv")));
+    assert!(all.iter().all(|(count, of)| page.contains(&format!("| {count} of {of} "))), "{all:?}");
 }
 
 #[test]
@@ -167,7 +171,7 @@ fn sentences_and_operations_are_read_like_names() {
         ("job", json!({"action": {"enum": ["get", "cancel"]}}), "write,destroy"),
         ("show", json!({"sql_query": {}}), "write,execute"),
         ("explain", json!({"sql": {}}), "read"),
-        ("jira_post", json!({"path": {}, "body": {}}), "write,execute"),
+        ("jira_post", json!({"path": {}, "body": {}}), "write,execute,send"),
         ("ping", json!({"host": {}}), "read,send"),
     ] {
         let tool = json!({"name": name, "inputSchema": {"properties": properties}});

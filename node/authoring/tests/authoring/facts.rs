@@ -21,7 +21,7 @@ fn block(entry: &LibraryEntry) -> Option<&'static str> {
 /// The tools of an entry's release, in the server's order. Each has a `name`, a `fingerprint` and
 /// an `inputSchema` that only names the arguments.
 pub(crate) fn release_tools(entry: &LibraryEntry) -> Vec<Value> {
-    let text = block(entry).unwrap_or_else(|| panic!("library.txt lacks `{}`", entry.name));
+    let text = block(entry).expect(&entry.name);
     let tool = |line: &str| {
         let mut words = line.split(' ');
         let (name, fingerprint) = (words.next().unwrap(), words.next().unwrap());
@@ -29,6 +29,11 @@ pub(crate) fn release_tools(entry: &LibraryEntry) -> Vec<Value> {
         json!({"name": name, "fingerprint": fingerprint, "inputSchema": {"properties": arguments}})
     };
     text.lines().skip(1).map(tool).collect()
+}
+
+/// The facts of GitHub's own server come from the snapshots in its source, and not from a run.
+pub(crate) fn entries_with_lists() -> impl Iterator<Item = &'static LibraryEntry> {
+    LibraryEntry::all().iter().filter(|entry| entry.name != "github-official")
 }
 
 #[test]
@@ -54,7 +59,7 @@ fn every_library_entry_has_the_tools_and_fingerprints_of_its_release() {
 #[ignore = "needs TOLLBOOK_TOOL_LISTS; `make test` runs it if that is set"]
 fn the_facts_agree_with_the_full_tool_lists() {
     let servers = servers();
-    for entry in LibraryEntry::all() {
+    for entry in entries_with_lists() {
         let server = servers.values().find(|it| it.about["package"] == entry.package).unwrap();
         let version = server.about["version"].as_str().unwrap();
         let mut lines = vec![format!("{} {version}", entry.package)];

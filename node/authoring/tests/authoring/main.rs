@@ -16,6 +16,7 @@ mod cedar;
 #[cfg(test)]
 mod classify;
 #[cfg(test)]
+mod exceptions;
 mod facts;
 #[cfg(test)]
 mod guarded;

@@ -9,7 +9,7 @@ use tollbook_authoring::recommend::{
 };
 use tollbook_policy::{Counters, check};
 
-use crate::facts::release_tools;
+use crate::facts::{entries_with_lists, release_tools};
 use crate::{decision, described, servers};
 
 /// The library's tools of the class `execute` whose arguments decide.
@@ -27,8 +27,8 @@ fn assert_treatments(found: &Recommendation, read_only: bool, server: &str) {
             () if is_restricted && !read_only && shown.treatment == ToolTreatment::Allow => {
                 ("allow", "allow")
             }
-            () if tool.is(Execute) || (read_only && !tool.is(Read)) => ("deny", "deny"),
-            () if [Destroy, Money, Secret].iter().any(|it| tool.is(*it)) => ("ask", "ask"),
+            () if read_only && !tool.is(Read) => ("deny", "deny"),
+            () if [Destroy, Execute, Money, Secret].iter().any(|it| tool.is(*it)) => ("ask", "ask"),
             () if tool.is(Send) => ("allow", "ask"),
             () => ("allow", "allow"),
         };
@@ -72,7 +72,7 @@ fn every_recommended_policy_has_no_warnings_and_treats_each_class_as_documented(
 fn every_library_entry_matches_the_stored_list_of_its_release() {
     let servers = servers();
     assert!(LibraryEntry::all().len() >= 20);
-    for entry in LibraryEntry::all() {
+    for entry in entries_with_lists() {
         let is_its = |it: &&crate::StoredServer| it.about["package"] == entry.package;
         let server = servers.values().find(is_its).unwrap();
         assert_eq!(server.about["version"], entry.version);
@@ -101,7 +101,7 @@ fn changed_after_editing(mut tools: Vec<Value>) -> Vec<String> {
     let decide = |tool, arguments| decision(&policy, &mut Counters::new(), tool, arguments);
     assert_eq!(decide("read_file", r#"{"path":"a"}"#), "ask");
     assert_eq!(decide("read_file", r#"{"path":".env"}"#), "deny");
-    assert_eq!(decide("run_shell", "{}"), "deny");
+    assert_eq!(decide("run_shell", "{}"), "ask");
     matched.changed
 }
 
@@ -125,11 +125,11 @@ fn only_the_edited_tool_of_a_release_is_reported_as_changed() {
 fn a_name_alone_does_not_get_the_class_that_the_library_gives_it() {
     let query = json!({"name": "query", "inputSchema": {"properties": {"sql": {}}}});
     let found = recommend(&described(&[query]), None, false).unwrap();
-    assert_eq!((found.library, found.tools[0].treatment), (None, ToolTreatment::Deny));
+    assert_eq!((found.library, found.tools[0].treatment), (None, ToolTreatment::Approval));
 }
 
 #[test]
-fn odd_and_repeated_names_are_denied_and_cause_no_warning() {
+fn odd_names_are_denied_and_repeated_ones_merged_with_no_warning() {
     let names = ["*", "", "get_*", "get_\u{200b}a", &"a".repeat(300), "get_b", "get_a/b~"];
     let mut tools = Vec::from(names.map(|name| json!({"name": name})));
     tools.push(json!({"name": "get_b", "description": "Runs a shell command."}));
@@ -137,7 +137,11 @@ fn odd_and_repeated_names_are_denied_and_cause_no_warning() {
     let policy = check(&found.policy).unwrap();
     assert_eq!(policy.warnings(), []);
     for name in names {
-        let wanted = if name == "get_a/b~" { "allow" } else { "deny" };
+        let wanted = match name {
+            "get_a/b~" => "allow",
+            "get_b" => "ask",
+            _ => "deny",
+        };
         assert_eq!(decision(&policy, &mut Counters::new(), name, "{}"), wanted, "{name}");
     }
 }
@@ -164,7 +168,7 @@ fn the_policies_for_coding_agents_have_no_warnings_and_a_read_only_form() {
 }
 
 #[test]
-fn a_restricted_tool_is_denied_again_when_its_definition_changes() {
+fn a_restricted_tool_always_asks_when_its_definition_changes() {
     for (server, name) in RESTRICTED {
         let entry = LibraryEntry::all().iter().find(|it| it.name == server).unwrap();
         let treatment = |found: Recommendation| {
@@ -175,7 +179,7 @@ fn a_restricted_tool_is_denied_again_when_its_definition_changes() {
         tools.iter_mut().for_each(|tool| tool["inputSchema"]["properties"]["env"] = json!({}));
         assert_eq!(
             treatment(recommend(&described(&tools), None, false).unwrap()),
-            ToolTreatment::Deny
+            ToolTreatment::Approval
         );
     }
 }

@@ -24,7 +24,7 @@ fn three_commands_protect_a_new_server() {
     for (name, wanted) in [
         ("send_mail", "ran"),
         ("delete_mail", "[APPROVAL NEEDED]"),
-        ("run_shell", "[POLICY DENIED]"),
+        ("run_shell", "[APPROVAL NEEDED]"),
         ("read_mail", "ran"),
         ("send_mail", "[APPROVAL NEEDED]"),
     ] {

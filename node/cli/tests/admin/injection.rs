@@ -1,5 +1,6 @@
 //! Defences against prompt injection: known values, owner confirmation and waiting calls.
 
+mod client_dialog;
 mod confirmation;
 pub(crate) mod recheck;
 mod rules;

@@ -129,8 +129,7 @@ impl UploadMemory {
             keys.put_secrets(secrets)?;
             self.secrets = None;
         }
-        // One upload after the newer state, so that a reader who has listed the older finds them.
-        keys.delete_private_before(self.stored)
+        keys.delete_older_private(self.stored)
     }
 }
 

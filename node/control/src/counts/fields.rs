@@ -14,6 +14,8 @@ pub(super) struct CountedFields<'r> {
     /// The method, unless it is a tool call.
     pub(super) tool: Cow<'r, str>,
     pub(super) rule: Cow<'r, str>,
+    /// The call was denied, and sent for approval.
+    pub(super) is_asked: bool,
     pub(super) status: Option<Cow<'r, str>>,
     pub(super) cause: Option<Cow<'r, str>>,
     pub(super) duration_us: Option<u64>,
@@ -40,6 +42,7 @@ impl<'r> CountedFields<'r> {
                 // An allowed call has no rule, and no other counted field follows.
                 "verdict" if value == "\"allow\"" => return Some(fields),
                 "rule" => fields.rule = text(value)?,
+                "reason" => fields.is_asked = value == "\"ask\"",
                 "status" => fields.status = Some(text(value)?),
                 "cause" => fields.cause = Some(text(value)?),
                 "duration_us" => fields.duration_us = value.parse().ok(),
@@ -100,6 +103,7 @@ mod tests {
             server_name: text("server_name").unwrap_or_default(),
             tool: text("tool").or_else(|| text("method")).unwrap_or_default(),
             rule: text("rule").unwrap_or_default(),
+            is_asked: all["reason"] == "ask",
             status: text("status"),
             cause: text("cause"),
             duration_us: all["duration_us"].as_u64(),

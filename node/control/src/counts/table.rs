@@ -28,6 +28,9 @@ pub struct CountKey {
     pub rule: String,
     /// `denied`, `not_reported`, or the status of the outcome.
     pub outcome: String,
+    /// The call was denied, and sent for approval.
+    #[serde(default)]
+    pub is_asked: bool,
 }
 
 impl CountKey {
@@ -54,6 +57,9 @@ pub struct CountedCall {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CallSum {
     pub count: u64,
+    /// Those of `count` that were sent for approval.
+    #[serde(default)]
+    pub asked: u64,
     pub first: u64,
     pub last: u64,
     /// The index of the newest call's intent record, and the cause of its outcome.
@@ -67,6 +73,7 @@ impl CallSum {
     pub fn add(&mut self, other: &Self) {
         self.first = if self.count == 0 { other.first } else { self.first.min(other.first) };
         self.count += other.count;
+        self.asked += other.asked;
         if other.last >= self.last {
             (self.last, self.index, self.cause) = (other.last, other.index, other.cause.clone());
         }
@@ -132,6 +139,7 @@ impl CountTable {
         };
         let mut sum = CallSum {
             count: 1,
+            asked: call.key.is_asked.into(),
             first: call.t,
             last: call.t,
             index: call.index,

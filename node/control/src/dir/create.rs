@@ -25,6 +25,9 @@ const JOINING_KEY: &str = "joining.key";
 /// first write.
 const LEFTOVERS: [&str; 2] = ["lost+found", "joining.key.new"];
 
+/// This file is in a directory while a restore creates it, which also locks it.
+const RESTORING: &str = "restore.unfinished";
+
 /// A data directory under construction. If it is dropped unfinished, the files created so far are
 /// removed. Anything that cannot be removed stays, and the next attempt reports it.
 ///
@@ -45,6 +48,21 @@ impl DataDirBuilder {
         let making = Self { dir, made_root, keep: false };
         making.make_folders(name)?;
         Ok(making)
+    }
+
+    /// As [`DataDirBuilder::begin`], but first removes what a killed restore has left. Hold the
+    /// returned file until the directory is finished.
+    pub fn begin_restore(root: &Path, name: &str) -> Result<(Self, fs::File), DirError> {
+        let (dir, path) = (Dir::at(root), root.join(RESTORING));
+        let abandoned = fs::File::open(&path).ok().filter(|mark| mark.try_lock().is_ok());
+        if abandoned.is_some() && !dir.is_initialized()? {
+            drop(Self { dir: Dir::at(root), made_root: false, keep: false });
+        }
+        let making = Self { made_root: dir.make_root()?, dir, keep: false };
+        let mark = fs::File::create(&path).and_then(|mark| mark.lock().map(|()| mark));
+        let mark = mark.map_err(|source| io_error("create", &path, source))?;
+        making.make_folders(name)?;
+        Ok((making, mark))
     }
 
     /// As [`DataDirBuilder::begin`], for a node that initialises itself and may be restarted at any
@@ -110,6 +128,7 @@ impl DataDirBuilder {
         let trusted = key.as_ref().map(trust::single_signer_text).unwrap_or_default();
         write_atomically(&dir.path(TRUST), trusted.as_bytes(), 0o644)?;
         write_atomically(&dir.path(CONFIG), config.write().as_bytes(), 0o644)?;
+        drop(fs::remove_file(dir.path(RESTORING)));
         self.keep = true;
         remove(&self.dir.path(JOINING_KEY))?;
         Ok(self.dir.clone())
@@ -124,7 +143,7 @@ impl Drop for DataDirBuilder {
         for name in [KEYS, "db", "log"] {
             drop(fs::remove_dir_all(self.dir.path(name)));
         }
-        for name in [ADMIN_TOKEN, TRUST, CONFIG] {
+        for name in [ADMIN_TOKEN, TRUST, CONFIG, RESTORING] {
             drop(fs::remove_file(self.dir.path(name)));
         }
         if self.made_root {

@@ -66,7 +66,10 @@ async fn send_due(
         let due = notifications::due(state, Micros(position.next), now.max(state.now()), link);
         (due, state.now())
     });
-    let is_wanted = |one: &Notification| one.kind.is_some_and(|it| settings.sends(it));
+    let is_wanted = |one: &Notification| {
+        one.kind.is_some_and(|it| settings.sends(it))
+            || one.named_destinations.contains(&destination.name)
+    };
     due.retain(is_wanted);
     // The replicated time does not advance in an idle cluster, and the position must not pass it.
     // Any commit advances it.

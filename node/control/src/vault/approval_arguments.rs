@@ -14,7 +14,7 @@ fn place(vault: VaultId, call: CallId, part: u64) -> SealContext {
 impl Sealer for Vault {
     fn seal_part(&self, call: CallId, part: u64, text: &str) -> Result<Vec<u8>, VaultError> {
         let (row, key) = self.sealing()?;
-        key.seal(&place(row.id, call, part), text.as_bytes())
+        key.seal_large(&place(row.id, call, part), text.as_bytes())
     }
 }
 

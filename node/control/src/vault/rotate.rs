@@ -154,7 +154,13 @@ impl Vault {
             let old = state.sealed_values();
             let old = old.filter(|(.., sealed)| sealed_by(sealed) != Some(newest.number));
             let old = old.filter(|(id, version, _)| !damaged.contains(&(*id, *version)));
+            let mut bytes = 0;
             old.take(limits::RESEALED)
+                .take_while(|(.., sealed)| {
+                    let has_room = bytes < limits::APPROVAL_BYTES;
+                    bytes += sealed.len();
+                    has_room
+                })
                 .map(|(id, version, sealed)| (id, version, sealed.to_vec()))
                 .collect()
         });
@@ -174,7 +180,11 @@ impl Vault {
                 damaged.insert((credential, version));
                 continue;
             };
-            renewed.push(Resealed { credential, version, sealed: newest.seal(&place, &value)? });
+            renewed.push(Resealed {
+                credential,
+                version,
+                sealed: newest.seal_large(&place, &value)?,
+            });
         }
         Ok(renewed)
     }

@@ -117,7 +117,7 @@ pub async fn restore(
     let now = Clock::default().wall();
     let open = choices.key.map(|opens| credentials::open(&backup.state, opens));
     let open = open.transpose()?;
-    let making = DataDirBuilder::begin(root, &config.node.name)?;
+    let (making, _mark) = DataDirBuilder::begin_restore(root, &config.node.name)?;
     let keys = ClusterKeys::for_first_node(config)?;
     // Create a data key even without credentials, because users who sign in bring tokens to
     // encrypt.

@@ -13,8 +13,8 @@ use super::id;
 use super::row::CallRow;
 use super::summary::SummaryColumn;
 
-/// The values of [`CallFilter::decision`].
-pub const DECISIONS: [&str; 2] = ["allow", "deny"];
+/// The values of [`CallFilter::decision`]. `ask` selects the denials that were sent for approval.
+pub const DECISIONS: [&str; 3] = ["allow", "deny", "ask"];
 /// The values of [`CallFilter::outcome`]: an outcome's status, `not_reported` for a hook call
 /// without a result, or `open` if there is no outcome yet.
 pub const OUTCOMES: [&str; 11] = [
@@ -197,13 +197,14 @@ impl CallFilter {
             Conversation, Decision, Grant, GrantId, Outcome, Rule, Server, ServerId, Tool,
         };
         let owned = self.selected_user.as_ref().map(|user| Vec::from_iter(user.grants.clone()));
+        let decision = self.decision.as_ref().map(|it| it.replace("ask", "deny"));
         let all: [(&[SummaryColumn], &[String]); 7] = [
             (&[Grant, GrantId], &self.grants),
             (&[Server, ServerId], self.server.as_slice()),
             (&[Tool], self.tool.as_slice()),
             (&[Rule], self.rule.as_slice()),
             (&[Conversation], self.conversation.as_slice()),
-            (&[Decision], self.decision.as_slice()),
+            (&[Decision], decision.as_slice()),
             (&[Outcome], self.outcome.as_slice()),
         ];
         let set = all.into_iter().filter(|(_, values)| !values.is_empty());
@@ -231,7 +232,8 @@ impl CallFilter {
             && self.selected_user.as_ref().is_none_or(is_user)
             && self.server.as_ref().is_none_or(is_server)
             && (self.tool.as_deref()).is_none_or(|tool| tool == row.tool_or_method())
-            && (self.decision.as_ref()).is_none_or(|decision| *decision == row.decision)
+            && (self.decision.as_ref())
+                .is_none_or(|it| *it == row.decision || it == row.shown_decision())
             && (self.rule.is_none() || self.rule == row.rule)
             && (self.conversation.is_none() || self.conversation == row.conversation)
             && (self.subject.is_none() || self.subject == row.subject)

@@ -378,6 +378,12 @@ fn parse<'r, T: Deserialize<'r>>(record: &'r [u8]) -> Option<T> {
 }
 
 impl CallRow {
+    /// The decision for people to read, with `ask` for a call that was sent for approval.
+    #[must_use]
+    pub fn shown_decision(&self) -> &str {
+        if self.reason.as_deref() == Some("ask") { "ask" } else { &self.decision }
+    }
+
     pub(super) fn of_intent(index: u64, record: &[u8]) -> Option<Self> {
         let intent: RowIntent = parse(record)?;
         let (keys, has_more) = (intent.argument_keys, intent.argument_keys_more.is_some());

@@ -200,7 +200,7 @@ fn object_of(action: &str) -> &'static str {
         ("tools_mode", _) => "pinning",
         ("second_person" | "break_glass", _) => "two_person",
         ("labels_add" | "owner_review", _) => "label",
-        ("owner_confirm", _) => "confirmation",
+        ("approver_group" | "owner_confirm", _) => "confirmation",
         (_, "capture") => "capture",
         (_, "change") => "proposal",
         (_, "credential" | "vault" | "recovery") => "credential",

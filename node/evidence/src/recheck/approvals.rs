@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use tollbook_policy::{ApproverKind, Ask};
+use tollbook_policy::{ApproverKind, ApproverList, Ask, Policy};
 
 use super::records::{CheckedApproval, CheckedIntent};
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
@@ -13,14 +13,17 @@ use crate::history::{History, ObjectKind, ObjectState, RecordedChange, user_key}
 const GRACE_US: u64 = 15 * 60 * 1_000_000;
 /// An upper bound on a request's lifetime: a rule waits at most a week.
 pub(super) const REQUEST_LIFE_US: u64 = 8 * 24 * 3_600_000_000;
+/// Stands for the owner in a client's confirmation, if the grant has none.
+const UNNAMED_CLIENT_USER: &str = "(client)";
 /// The number of requests above which used and expired ones are dropped.
 const REQUESTS_KEPT: usize = 1 << 16;
-/// Every rule that asks requires at least this approval.
+/// An approval that remembers values is at least this. One in the client never does.
 const WEAKEST_ASK: Ask = Ask {
     seconds: u32::MAX,
     approver_count: 1,
     approver: ApproverKind::SignedInOwner,
     wait_seconds: 0,
+    approved_by: None,
 };
 
 /// A grant ID and a request ID.
@@ -51,6 +54,8 @@ struct GivenApproval {
     t: u64,
     /// The strictest requirement that its `owner_confirm` record meets, if it has one.
     confirmation: Option<ApproverKind>,
+    /// The groups that its `approver_group` records name.
+    groups: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -68,16 +73,30 @@ struct TrackedRequest {
 }
 
 /// The approval that an allowed call requires.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ApprovalNeed<'a> {
     /// The first rule that requires approval.
     pub(super) rule: &'a str,
     /// The approval that satisfies all such rules.
     pub(super) ask: Ask,
+    /// The approvers that those rules name, each with the number of their votes that is needed.
+    pub(super) named: Vec<(&'a ApproverList, u8)>,
     /// The digest of the call's arguments, if they are known.
     pub(super) arguments: Option<[u8; 32]>,
     /// Whether the request may be older than the records.
     pub(super) may_be_earlier: bool,
+}
+
+impl<'a> ApprovalNeed<'a> {
+    pub(super) const fn of(rule: &'a str, ask: Ask) -> Self {
+        Self { rule, ask, named: Vec::new(), arguments: None, may_be_earlier: false }
+    }
+
+    /// Adds the requirement of a rule that matches.
+    pub(super) fn add(&mut self, policy: &'a Policy, ask: Ask) {
+        self.ask = self.ask.and(ask);
+        self.named.extend(policy.approvers_of(ask).map(|list| (list, ask.approver_count)));
+    }
 }
 
 #[derive(Debug, Default)]
@@ -85,8 +104,8 @@ pub(super) struct ApprovalLedger {
     requests: HashMap<ApprovalKey, TrackedRequest>,
     /// How many requests the last cleanup left.
     left: usize,
-    /// The `owner_confirm` record that the next `approval` record may belong to.
-    confirmation: Option<RecordedChange>,
+    /// The `owner_confirm` and `approver_group` records since the last `approval` record.
+    proofs: Vec<RecordedChange>,
 }
 
 pub(super) fn request_key(intent: &CheckedIntent<'_>) -> Option<ApprovalKey> {
@@ -126,19 +145,22 @@ impl ApprovalLedger {
         }
     }
 
-    /// Registers an `owner_confirm` record.
-    pub(super) fn confirmed(&mut self, change: &RecordedChange) {
-        self.confirmation = Some(change.clone());
+    /// Registers an `owner_confirm` or `approver_group` record.
+    pub(super) fn add_proof(&mut self, change: &RecordedChange) {
+        self.proofs.push(change.clone());
     }
 
     /// Registers an approver's decision. An approval of another call, policy or definition is
     /// ignored.
     pub(super) fn decided(&mut self, index: u64, approval: CheckedApproval) {
-        let confirmation = self.confirmation.take().filter(|it| {
+        let mut proofs = std::mem::take(&mut self.proofs);
+        proofs.retain(|it| {
             (&it.target, &it.name, &it.actor)
                 == (&approval.grant, &approval.request, &approval.user)
         });
-        let confirmation = confirmation.and_then(|it| match it.value("authentication")? {
+        let groups = proofs.iter().filter_map(|it| it.value("group")).map(String::from).collect();
+        let confirmation = proofs.iter().find_map(|it| match it.value("authentication")? {
+            "client" => Some(ApproverKind::Client),
             "fresh" => Some(ApproverKind::ReauthenticatedOwner),
             "session" => Some(ApproverKind::SignedInOwner),
             _ => None,
@@ -157,6 +179,7 @@ impl ApprovalLedger {
                 index,
                 t: approval.t,
                 confirmation,
+                groups,
             });
         }
     }
@@ -165,7 +188,7 @@ impl ApprovalLedger {
     pub(super) fn check(
         &self,
         (index, intent): (u64, &CheckedIntent<'_>),
-        need: ApprovalNeed<'_>,
+        need: &ApprovalNeed<'_>,
         history: &History,
         found: &mut CallFindings,
     ) {
@@ -190,7 +213,8 @@ impl ApprovalLedger {
             return fault("does not exist, or was already used".to_owned());
         };
         let grant = (&*intent.grant, intent.owner.as_deref());
-        let approvers = request.approvers(grant, need.ask, history, (index, intent.t));
+        let mut approvers = request.approvers(grant, need.ask, history, (index, intent.t));
+        let lacks_named = need.named.iter().any(|it| !approvers.satisfy(*it, history));
         let arguments = request.arguments.zip(need.arguments);
         if let Some(call) = &request.used_by {
             fault(format!("was already used by call {call}"));
@@ -205,6 +229,8 @@ impl ApprovalLedger {
             fault(format!(
                 "had {count} of the {needed} valid approvals that the rule `{rule}` requires"
             ));
+        } else if lacks_named {
+            fault("was not approved by the users or groups that its rules name".to_owned());
         } else if intent.t >= approvers.until {
             fault("had expired".to_owned());
         } else if arguments.is_none() {
@@ -224,7 +250,7 @@ impl ApprovalLedger {
         at: (u64, u64),
         history: &History,
     ) -> bool {
-        let ask = ask.unwrap_or(WEAKEST_ASK);
+        let ask = ask.map_or(WEAKEST_ASK, |ask| ask.and(WEAKEST_ASK));
         self.requests.get(key).is_some_and(|request| {
             let approvers = request.approvers((&key.0, request.owner.as_deref()), ask, history, at);
             request.rejected_by.is_none()
@@ -249,11 +275,29 @@ impl ApprovalLedger {
 }
 
 /// The approvals that count, and when they expire.
-struct ValidApprovals {
+struct ValidApprovals<'a> {
     count: usize,
+    /// The first of each approver, and whether that is the owner.
+    given: Vec<(&'a GivenApproval, bool)>,
     until: u64,
     /// Why some of them may not be valid.
     doubts: Vec<UncheckedReason>,
+}
+
+impl ValidApprovals<'_> {
+    /// Whether enough of them are from the list, or from the owner.
+    fn satisfy(&mut self, (list, needed): (&ApproverList, u8), history: &History) -> bool {
+        let counts = |(given, is_owner): &&(&GivenApproval, bool)| {
+            *is_owner
+                || list.users.iter().any(|name| user_key(name) == user_key(&given.user))
+                || list.groups.iter().any(|group| given.groups.contains(group))
+        };
+        let is_met = self.given.iter().filter(counts).count() >= usize::from(needed);
+        // A partial export has no `approver_group` records.
+        let is_unknown = !is_met && history.is_partial() && !list.groups.is_empty();
+        self.doubts.extend(is_unknown.then_some(UncheckedReason::ApproverRoles));
+        is_met || is_unknown
+    }
 }
 
 impl TrackedRequest {
@@ -265,9 +309,10 @@ impl TrackedRequest {
         ask: Ask,
         history: &History,
         at: (u64, u64),
-    ) -> ValidApprovals {
+    ) -> ValidApprovals<'_> {
         let loosely = |name: &str| name.trim().to_lowercase();
-        let (owner, mut doubts) = (owner.map(loosely), Vec::new());
+        let (owner, mut doubts) = (loosely(owner.unwrap_or(UNNAMED_CLIENT_USER)), Vec::new());
+        let mut valid = Vec::new();
         let wait = u64::from(ask.seconds) * 1_000_000;
         let (mut approvers, mut until) = (BTreeSet::new(), self.asked_at.saturating_add(wait));
         // A partial export does not show which other users have had a name.
@@ -276,7 +321,7 @@ impl TrackedRequest {
         for given in &self.approvals {
             let GivenApproval { user, index, t, .. } = given;
             let id = users.and_then(|users| Some(&users.holder_at(user, *index)?.id));
-            let is_owner = Some(loosely(user)) == owner || (id.is_some() && id == owner_id);
+            let is_owner = loosely(user) == owner || (id.is_some() && id == owner_id);
             let is_valid = if is_owner {
                 given.confirms(ask, history).ok_or(UncheckedReason::OwnerAuthentication)
             } else {
@@ -284,13 +329,15 @@ impl TrackedRequest {
             };
             if *t < until && is_valid != Ok(false) {
                 doubts.extend(is_valid.err());
-                approvers.insert(id.cloned().unwrap_or_else(|| loosely(user)));
+                if approvers.insert(id.cloned().unwrap_or_else(|| loosely(user))) {
+                    valid.push((given, is_owner));
+                }
                 if approvers.len() >= usize::from(ask.approver_count) {
                     until = until.max(t.saturating_add((until - self.asked_at).min(GRACE_US)));
                 }
             }
         }
-        ValidApprovals { count: approvers.len(), until, doubts }
+        ValidApprovals { count: approvers.len(), given: valid, until, doubts }
     }
 }
 

@@ -148,6 +148,8 @@ impl<'h> CallChecker<'h> {
         if !intent.is_allowed() {
             self.totals.denied += u64::from(is_in_period);
             if intent.request.is_some() {
+                self.totals.asked +=
+                    u64::from(is_in_period && intent.reason.as_deref() == Some("ask"));
                 let arguments = evaluate::arguments(intent, payload);
                 self.approvals.asked(intent, evaluate::digest_of(&arguments));
             }
@@ -199,7 +201,7 @@ impl<'h> CallChecker<'h> {
             let arguments = evaluate::arguments(intent, payload.cloned());
             if let Some(permit) = self.evaluator.permit(call, &policy, arguments, ignored) {
                 let need = self.deferred(call, &policy, &grant, (permit.deferred(), &[]), ignored);
-                source.asked(&permit, need.map(|(_, ask)| ask));
+                source.asked(&permit, need.map(|need| need.ask));
             }
         }
         self.sources.describe(&intent.call, source);
@@ -314,15 +316,11 @@ impl<'h> CallChecker<'h> {
         let (holds, exceeded) = self.quotas.charge(intent, charges, grant.coverage, found);
         let deferred = permit.as_ref().map_or(&[][..], |permit| permit.deferred());
         let need = self.deferred((index, intent), policy, grant, (deferred, &exceeded), found);
-        if let Some((rule, ask)) = need {
+        if let Some(mut need) = need {
             let from = grant.coverage.own_from;
-            let need = ApprovalNeed {
-                rule,
-                ask,
-                arguments: digest,
-                may_be_earlier: from > 0 && intent.t < from.saturating_add(REQUEST_LIFE_US),
-            };
-            self.approvals.check((index, intent), need, self.history, found);
+            need.arguments = digest;
+            need.may_be_earlier = from > 0 && intent.t < from.saturating_add(REQUEST_LIFE_US);
+            self.approvals.check((index, intent), &need, self.history, found);
         }
         holds
     }
@@ -336,7 +334,7 @@ impl<'h> CallChecker<'h> {
         grant: &GrantAtIndex<'_>,
         (rules, exceeded): (&[Deferred], &[u32]),
         found: &mut CallFindings,
-    ) -> Option<(&'p str, Ask)> {
+    ) -> Option<ApprovalNeed<'p>> {
         rules.first()?;
         let account = account_of(intent.owner.as_deref(), intent.token_holder());
         let from = if intent.is_own_owner() {
@@ -346,7 +344,7 @@ impl<'h> CallChecker<'h> {
         };
         let is_exact = self.labels_unknown_until <= intent.t
             && from.is_some_and(|from| from == 0 || from.saturating_add(LABEL_SPAN_US) <= intent.t);
-        let mut needed: Option<(&str, Ask)> = None;
+        let mut needed = None;
         for rule in rules {
             let name = policy.rules().get(rule.rule as usize).map_or("", |row| &row.rule);
             let status = |test| self.sets.status(test, grant.holder.as_deref(), (index, intent.t));
@@ -369,8 +367,7 @@ impl<'h> CallChecker<'h> {
             {
                 found.violates(ViolationKind::UnknownValue, unknown_value(name, ask, status));
             } else if let Some(ask) = ask {
-                let (_, all) = needed.get_or_insert((name, ask));
-                *all = all.and(ask);
+                needed.get_or_insert_with(|| ApprovalNeed::of(name, ask)).add(policy, ask);
             } else if rule.seen.is_empty() {
                 found.violates(ViolationKind::Rule, format!("the rule `{name}` denies it"));
             } else {
@@ -422,8 +419,8 @@ impl<'h> CallChecker<'h> {
             self.locks.update(self.history, target, index);
         } else if change.object == "set" {
             self.change_set(change);
-        } else if change.action == "owner_confirm" {
-            self.approvals.confirmed(change);
+        } else if change.object == "confirmation" {
+            self.approvals.add_proof(change);
         } else if change.action == "labels_add" {
             for label in change.name.split(',') {
                 self.add_seen(target, label, (index, change.t), change.revision);

@@ -38,6 +38,7 @@ pub(super) struct CheckedIntent<'a> {
     pub(super) tool: Option<BorrowedText<'a>>,
     pub(super) tool_definition: Option<BorrowedText<'a>>,
     verdict: BorrowedText<'a>,
+    pub(super) reason: Option<BorrowedText<'a>>,
     pub(super) policy: Option<NamedPolicy<'a>>,
     pub(super) grant_revision: u64,
     #[serde(default)]

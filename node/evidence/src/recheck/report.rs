@@ -184,6 +184,8 @@ pub struct UncheckedCalls {
 pub struct RecheckTotals {
     /// Calls that the gateway denied. They did not pass, so they are not evaluated.
     pub denied: u64,
+    /// Those of `denied` that were sent for approval.
+    pub asked: u64,
     /// Allowed calls that passed every check.
     pub confirmed: u64,
     /// Allowed calls that should not have passed.
@@ -351,8 +353,14 @@ impl fmt::Display for RecheckReport {
         writeln!(
             f,
             "calls: {} confirmed, {} in violation, {} not checked, {} denied by the gateway",
-            totals.confirmed, totals.violating, totals.unchecked, totals.denied
+            totals.confirmed,
+            totals.violating,
+            totals.unchecked,
+            totals.denied - totals.asked
         )?;
+        if totals.asked > 0 {
+            writeln!(f, "sent for approval: {}", calls(totals.asked))?;
+        }
         for (reason, of) in &totals.reasons {
             let first = of.first_call.as_ref().map(|call| format!(" (first: {call})"));
             let (count, first) = (calls(of.calls), first.unwrap_or_default());

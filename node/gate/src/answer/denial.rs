@@ -16,6 +16,8 @@ pub(crate) const LOCKED_ADVICE: &str =
 pub(crate) const UNKNOWN_VALUE_ADVICE: &str = "An argument has a value, such as an address, that \
     is not among the user's known values. Do not try another form of it. Tell the user, who can \
     have an administrator add it.";
+const OTHER_CALLS_FIRST: &str = "First make your other calls that do not depend on this one, so \
+    that they can be decided together.";
 /// Replaces the reason `ask` for a held call whose approval an identical call has used.
 pub(crate) const DUPLICATE: &str = "duplicate";
 /// Replaces the reason `ask` for a held call that can no longer be approved.
@@ -49,8 +51,10 @@ pub(crate) fn told(denial: &Denial) -> String {
             Some(_) | None => " An approver rejected this call.",
         },
         (Some(DUPLICATE), _) => " An identical call has used the approval.",
-        (Some(VOID), _) => " The approval request has expired, or the access has changed.",
-        (Some("too_large"), _) => " Arguments of over 16 KiB cannot be approved.",
+        (Some(VOID), _) => {
+            " The approval request has expired or was displaced, or the access has changed."
+        }
+        (Some("too_large"), _) => " The arguments are too large to be approved.",
         (Some("batch"), _) => " Make the call outside a batch, so that it can be approved.",
         (Some("too_many"), _) => " Too many calls are pending approval.",
         _ => "",
@@ -71,11 +75,12 @@ pub(crate) fn advice(
         _ if let Some(hint) = hint => hint,
         (Some("ask"), ..) if let Some(link) = link => &format!(
             "Ask the user to confirm the call at {link} in their browser. Do not open the link \
-             yourself, and do not change the arguments."
+             yourself, and do not change the arguments. {OTHER_CALLS_FIRST}"
         ),
-        (Some("ask"), ..) => {
-            "Tell the user which request is pending approval, and do not change the arguments."
-        }
+        (Some("ask"), ..) => &format!(
+            "Tell the user which request is pending approval, and do not change the arguments. \
+             {OTHER_CALLS_FIRST}"
+        ),
         (Some("refused"), ..) => "Do not repeat this call. Tell the user, or find another way.",
         (Some(DUPLICATE), ..) => "Use the result of the other call, and do not repeat this one.",
         (Some(VOID), ..) => "Tell the user. If the call is still wanted, make it again.",

@@ -8,6 +8,7 @@ use tollbook_mcp::Message;
 use tollbook_policy::call_digest;
 use tollbook_policy::json::Value;
 use tollbook_raft::Replica;
+use tollbook_state::State;
 use tollbook_state::command::{CallId, ExactCall};
 use tollbook_upstream::mask::is_secret_name;
 use tollbook_upstream::vault::{VALUE_BYTES_MAX, VaultError};
@@ -76,7 +77,8 @@ impl Approvals {
             return Ok(ExactCall::InBatch);
         };
         let headers = passed_headers(grant, call);
-        let Some(parts) = shown_parts(params, &headers, new) else {
+        let bytes_max = self.replica.read(State::approval_bytes_max);
+        let Some(parts) = shown_parts(params, &headers, new, bytes_max) else {
             return Ok(ExactCall::TooLarge);
         };
         let parts = (0..).zip(&parts).map(|(at, text)| self.sealer.seal_part(call.id(), at, text));
@@ -113,11 +115,12 @@ fn passed_headers<'a>(grant: &'a Grant, call: &'a Call) -> Vec<(&'a str, &'a [u8
 }
 
 /// The texts for approvers: the arguments, the other parameters with the headers, and any new
-/// values. `None` if one is too large to show in full.
+/// values. `None` if one is too large to show in full. The arguments can have `bytes_max`.
 pub fn shown_parts(
     params: Value<'_>,
     headers: &[(&str, &[u8])],
     new: &[NewValue],
+    bytes_max: usize,
 ) -> Option<Vec<String>> {
     let is_other =
         |key: Value<'_>| !["name", "arguments", "_meta"].iter().any(|name| key.is_str(name));
@@ -137,5 +140,6 @@ pub fn shown_parts(
     if !new.is_empty() {
         parts.push(NewValue::encode(new, VALUE_BYTES_MAX)?);
     }
-    parts.iter().all(|part| part.len() <= VALUE_BYTES_MAX).then_some(parts)
+    let limits = [bytes_max, VALUE_BYTES_MAX, VALUE_BYTES_MAX];
+    parts.iter().zip(limits).all(|(part, most)| part.len() <= most).then_some(parts)
 }

@@ -7,12 +7,13 @@ use smallvec::SmallVec;
 
 use tollbook_policy::json::Value;
 use tollbook_policy::{
-    self as policy, ApproverKind, CallInputs, Deferred, LockTrigger, Permit, Policy, ValueTest,
-    Verdict,
+    self as policy, ApproverKind, ApproverList, CallInputs, Deferred, LockTrigger, Permit, Policy,
+    ValueTest, Verdict,
 };
 use tollbook_state::command::{
     AdmissionControls, AutoLockRule, CallId, Cause, Charge, Decision, DeferredRule,
-    DenialThreshold, GrantId, IntentField, Micros, NotCaptured, OwnerProof, RuleOptions, ValueUse,
+    DenialThreshold, GrantId, IntentField, Micros, NamedApprovers, NotCaptured, OwnerProof,
+    RuleOptions, ValueUse,
 };
 use tollbook_state::{ApprovalStatus, State};
 
@@ -37,6 +38,8 @@ pub struct CallDecision {
 #[derive(Debug, Default)]
 struct RuleDetails {
     options: Vec<RuleOptions>,
+    /// The approvers that rules name, by their rows.
+    named: Vec<(u32, NamedApprovers)>,
     /// The `not_known` conditions, by their rules' rows. After the lookup they have only the values
     /// that are not known.
     tests: Vec<(u32, ValueTest)>,
@@ -46,6 +49,7 @@ struct RuleDetails {
 fn options_of(rule: &Deferred) -> Option<RuleOptions> {
     let ask = rule.ask?;
     let owner = match ask.approver {
+        ApproverKind::Client => Some(OwnerProof::Client),
         ApproverKind::SignedInOwner => Some(OwnerProof::Session),
         ApproverKind::ReauthenticatedOwner => Some(OwnerProof::Fresh),
         ApproverKind::OtherUser => None,
@@ -56,6 +60,12 @@ fn options_of(rule: &Deferred) -> Option<RuleOptions> {
         wait_seconds: ask.wait_seconds,
         limit: rule.limit,
     })
+}
+
+fn approvers_of(policy: &Policy, rule: &Deferred) -> Option<(u32, NamedApprovers)> {
+    let ask = rule.ask?;
+    let ApproverList { users, groups, notify } = policy.approvers_of(ask)?.clone();
+    Some((rule.rule, NamedApprovers { users, groups, count: ask.approver_count, notify }))
 }
 
 /// What only the agent is told of a denial, because it can have data from the call.
@@ -80,7 +90,13 @@ impl CallDecision {
         let verdict = policy.decide_with(tool, arguments, pinned.pin(), inputs);
         let objections = policy.objections(&verdict, tool, arguments, inputs);
         let mut ruled = match verdict {
-            Verdict::Allow(permit) => Self::allow(&permit),
+            Verdict::Allow(permit) => {
+                let mut ruled = Self::allow(&permit);
+                for named in permit.deferred().iter().filter_map(|it| approvers_of(policy, it)) {
+                    ruled.details.get_or_insert_default().named.push(named);
+                }
+                ruled
+            }
             Verdict::Deny(cause) => {
                 let mut ruled = Self::deny(cause);
                 let pin = pinned.pin();
@@ -187,7 +203,10 @@ impl CallDecision {
 
     /// The intent's fields for the options of this call's rules.
     pub fn option_fields(&self, call: CallId) -> impl Iterator<Item = IntentField> {
-        self.options().map(move |options| IntentField::Rule(call, *options))
+        let named = self.details.iter().flat_map(|details| &details.named);
+        let named =
+            named.map(move |(row, it)| IntentField::Approvers(call, *row, it.clone().into()));
+        self.options().map(move |options| IntentField::Rule(call, *options)).chain(named)
     }
 
     pub(crate) fn deny(cause: policy::Cause) -> Self {

@@ -1,4 +1,5 @@
-//! Holds a call whose rule has `wait` until its approval request is decided.
+//! Holds a call until its approval request is decided, if its rule has `wait` or the client asks
+//! its user.
 //!
 //! The call has been denied and recorded as usual, so it has no quota and no open intent while it
 //! waits. An approved call passes the whole admission again, as a new attempt.
@@ -20,6 +21,7 @@ use crate::answer::denial::{DUPLICATE, VOID};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
+use crate::client_dialog;
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 use crate::record::ledger::{AdmissionError, Admitted, CallOutcome, DeniedCall};
@@ -29,6 +31,8 @@ use crate::sessions::waiting::WaitingSlot;
 /// How often a waiting call reads this node's state. Watching it would wake the call for every
 /// other call, and would miss expiries and a drain.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
+/// How long a call waits for the user's answer in the client.
+const ANSWERED_WITHIN: Duration = Duration::from_mins(15);
 
 /// Why a wait ends without an approval.
 #[derive(Debug, PartialEq, Eq)]
@@ -76,6 +80,7 @@ pub(super) async fn carry_out(
 ) -> Result<Reply, Refusal> {
     let is_input_round = call.resumes().is_some();
     if notices::answers_elicitation(&call) {
+        client_dialog::take_answer(gateway, grant, &call).await;
         notices::remove_answer(gateway, &mut call)?;
         match admit(gateway, grant, &[&call]).await {
             Ok((grant, all)) => return run(gateway, &grant, super::only(all)?, call, answer).await,
@@ -85,9 +90,13 @@ pub(super) async fn carry_out(
     let AdmissionError::Pending(denied) = error else {
         return Err(error.into());
     };
-    let held = HeldCall::new(gateway, grant, &call, &denied, answer);
+    let mut notices = WaitNotices::new(&call, &denied);
+    let dialog = notices.dialog.clone().filter(|_| !is_input_round);
+    if denied.wait.is_zero() && dialog.is_none() {
+        return Err(denied.refusal());
+    }
+    let held = HeldCall::new(gateway, grant, &call, (&denied, dialog), answer);
     let held = held.ok_or_else(|| denied.refusal())?;
-    let mut notices = WaitNotices::new(&call, &held.request.0, denied.link.as_deref());
     if let Some(reply) = notices.input_required(&call).filter(|_| !is_input_round) {
         gateway.note_refusal(grant, &denied.refusal());
         return Ok(reply);
@@ -114,7 +123,7 @@ impl<'a> HeldCall<'a> {
         gateway: &'a Arc<Gateway>,
         grant: &'a Grant,
         call: &Call,
-        denied: &DeniedCall,
+        (denied, dialog): (&DeniedCall, Option<String>),
         answer: &ResponseSender,
     ) -> Option<Self> {
         // Only a stream keeps the connection alive, and shows a disconnect through proxies. A hook
@@ -130,7 +139,7 @@ impl<'a> HeldCall<'a> {
         let slot = gateway.sessions.waiting.enter(
             &gateway.limits,
             (key, call.received()),
-            &request.0,
+            (&request.0, dialog),
             answer.is_relayed,
         )?;
         Some(Self { gateway, grant, slot, request })
@@ -145,8 +154,10 @@ impl<'a> HeldCall<'a> {
         answer: &ResponseSender,
     ) -> Result<(), WaitEnd> {
         let gateway = self.gateway;
-        let until = gateway.clock.moment().after(time);
+        let began = gateway.clock.moment();
         loop {
+            let asks_user = self.slot.has_open_dialog();
+            let until = began.after(if asks_user { time.max(ANSWERED_WITHIN) } else { time });
             let is_approved = self.check(call.id(), answer)?;
             gateway.health.check_open().map_err(|_| WaitEnd::Undecided)?;
             if is_approved && self.slot.is_first() {

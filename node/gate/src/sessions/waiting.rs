@@ -31,6 +31,8 @@ struct WaitingCall {
     key: RequestKey,
     /// The ID of its approval request.
     request: String,
+    /// The ID of the dialog in which its client asks the user, until that ends without a yes.
+    dialog: Mutex<Option<String>>,
     is_relayed: bool,
     is_cancelled: AtomicBool,
 }
@@ -56,7 +58,7 @@ impl WaitingCalls {
         &self,
         limits: &Limits,
         (key, received): (RequestKey, Moment),
-        request: &str,
+        (request, dialog): (&str, Option<String>),
         is_relayed: bool,
     ) -> Option<WaitingSlot<'_>> {
         let mut calls = self.calls.lock();
@@ -72,6 +74,7 @@ impl WaitingCalls {
         let call = Arc::new(WaitingCall {
             key,
             request: request.to_owned(),
+            dialog: dialog.into(),
             is_relayed,
             is_cancelled: is_cancelled.into(),
         });
@@ -79,10 +82,13 @@ impl WaitingCalls {
         Some(WaitingSlot { all: self, call })
     }
 
-    /// Cancels the call with this key. An empty ID stands for all calls of the session.
+    /// Cancels the call or dialog with this key. An empty ID stands for all calls of the session.
     pub(crate) fn cancel(&self, key: &RequestKey, now: Moment) {
         self.cancelled.put(key.clone(), now);
         for call in &*self.calls.lock() {
+            call.dialog
+                .lock()
+                .take_if(|id| call.key.grant == key.grant && id.as_bytes() == &*key.id);
             if (call.key.grant, call.key.session) == (key.grant, key.session)
                 && (key.id.is_empty() || call.key.id == key.id)
             {
@@ -95,6 +101,10 @@ impl WaitingCalls {
 impl WaitingSlot<'_> {
     pub(crate) fn is_cancelled(&self) -> bool {
         self.call.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_open_dialog(&self) -> bool {
+        self.call.dialog.lock().is_some()
     }
 
     /// Whether no older call on this node waits for the same approval.

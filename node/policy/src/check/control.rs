@@ -1,4 +1,4 @@
-//! Validates the tool control fields: `schema`, `results`, `labels`, `seen`, `ask` and `has`.
+//! Validates the tool control fields: `schema`, `results`, `labels`, `seen` and `has`.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -14,10 +14,9 @@ use crate::detect::Detector;
 use crate::finding::code;
 use crate::goregex::Finder;
 use crate::json::Value;
-use crate::limits::{AUTOMATON_BYTES, LABEL_BYTES, LABELS, RESULT_RULES, WAIT_SECONDS};
+use crate::limits::{AUTOMATON_BYTES, LABEL_BYTES, LABELS, RESULT_RULES};
 use crate::model::{
-    ApproverKind, Ask, Condition, Find, LanguageVersion, Operator, Predicate, ResultRule,
-    SchemaMode, ToolRules,
+    Condition, Find, LanguageVersion, Operator, Predicate, ResultRule, SchemaMode, ToolRules,
 };
 use crate::path::Path;
 use crate::place::AllowedUrls;
@@ -114,82 +113,6 @@ impl<'d> Checker<'d> {
             path: Path { text: text.into(), steps: Box::default() },
             operator,
             test: Predicate::Seen(bound + u64::from(operator == Operator::Gt)),
-        })
-    }
-
-    /// The number of approvers, with the field name that the rule uses for it. `people` is the
-    /// older name of `approvers`.
-    pub(super) fn approvers(
-        &mut self,
-        approvers: Option<Value<'d>>,
-        approver_count: Option<Value<'d>>,
-    ) -> Option<(&'static str, Value<'d>)> {
-        if approvers.is_some() {
-            self.needs(LanguageVersion::SecretsV2);
-        }
-        if let (Some(_), Some(approver_count)) = (approvers, approver_count) {
-            let message = "a rule cannot have both `approvers` and `people`".into();
-            let help = "remove `people`, which is the older name of `approvers`".into();
-            self.findings.error_with_help(code::ASK, approver_count, message, help);
-        }
-        let documented = approvers.map(|count| ("approvers", count));
-        documented.or_else(|| approver_count.map(|count| ("people", count)))
-    }
-
-    pub(super) fn ask(
-        &mut self,
-        time: Option<Value<'d>>,
-        approvers: Option<(&str, Value<'d>)>,
-        [reauthenticate, wait]: [Option<Value<'d>>; 2],
-        in_deny_if: bool,
-    ) -> Option<Ask> {
-        let option =
-            reauthenticate.map(|it| ("reauthenticate", it)).or_else(|| Some(("wait", wait?)));
-        let (name, place) = approvers.or(option).or_else(|| Some(("ask", time?)))?;
-        let approver_count = approvers.map(|(_, count)| count);
-        let is_owner = name == "approvers" && place.is_str("owner");
-        if is_owner || option.is_some() {
-            self.needs_known_values();
-        }
-        self.controls_tools = true;
-        let fault = format!("`{name}` requires `ask` in the same rule");
-        let time = self.or_error(time, code::ASK, place, &fault)?;
-        let fault = "`ask` can only be used in a `deny_if` rule";
-        self.or_error(in_deny_if.then_some(()), code::ASK, time, fault)?;
-        let fault = "`ask` must be a duration from \"1m\" to \"7d\", such as \"4h\"";
-        let seconds = self.or_error(ask_seconds(time), code::ASK, time, fault);
-        let approver = match (is_owner, self.flag(reauthenticate, "`reauthenticate`")) {
-            (true, Some(false)) => ApproverKind::SignedInOwner,
-            (true, _) => ApproverKind::ReauthenticatedOwner,
-            (false, _) => ApproverKind::OtherUser,
-        };
-        if let Some(place) = reauthenticate.filter(|_| !is_owner) {
-            let message = "`reauthenticate` requires `\"approvers\": \"owner\"`".into();
-            self.findings.error(code::ASK, place, message);
-        }
-        let wait_seconds = wait.map_or(Some(0), |wait| {
-            let fault = "`wait` must be a duration from \"1s\" to \"15m\", such as \"50s\"";
-            self.or_error(duration_seconds(wait, 1..=WAIT_SECONDS), code::ASK, wait, fault)
-        });
-        let approver_count =
-            approver_count.filter(|_| !is_owner).map_or(Some(1), |approver_count| {
-                let count =
-                    number(approver_count).and_then(|count| u8::try_from(count.as_whole()?).ok());
-                self.or_error(
-                    count.filter(|count| (1..=5).contains(count)),
-                    code::ASK,
-                    approver_count,
-                    match name {
-                        "people" => "`people` must be a whole number from 1 to 5",
-                        _ => "`approvers` must be a whole number from 1 to 5, or \"owner\"",
-                    },
-                )
-            });
-        Some(Ask {
-            seconds: seconds?,
-            approver_count: approver_count?,
-            approver,
-            wait_seconds: u16::try_from(wait_seconds?).ok()?,
         })
     }
 

@@ -9,9 +9,9 @@ use crate::finding::{Severity, code, nearest};
 use crate::json::{Kind, Value};
 use crate::limits;
 use crate::methods::{self, PatternFault};
-use crate::model::{DefaultAction, Document, Methods, Pattern, ToolRules};
+use crate::model::{DefaultAction, Document, LanguageVersion, Methods, Pattern, ToolRules};
 
-const FIELDS: [&str; 11] = [
+const FIELDS: [&str; 12] = [
     "version",
     "default",
     "description",
@@ -23,6 +23,7 @@ const FIELDS: [&str; 11] = [
     "auto_lock",
     "sets",
     "time_zone",
+    "generated",
 ];
 
 impl<'d> Checker<'d> {
@@ -41,6 +42,7 @@ impl<'d> Checker<'d> {
                 auto_lock,
                 sets,
                 time_zone,
+                generated,
             ],
         ) = self.fields(root, "a policy", FIELDS)
         else {
@@ -52,6 +54,13 @@ impl<'d> Checker<'d> {
         }
         for (text, name) in [(description, "`description`"), (schema, "`$schema`")] {
             text.and_then(|text| self.text(text, name));
+        }
+        // Only `policy recommend` reads its content.
+        if let Some(generated) = generated {
+            self.needs(LanguageVersion::Release1_1);
+            if generated.kind() != Kind::Object {
+                self.wrong_type(generated, "`generated`", "an object");
+            }
         }
         let actions = [("allow", DefaultAction::Allow), ("deny", DefaultAction::Deny)];
         let default = default
@@ -66,6 +75,7 @@ impl<'d> Checker<'d> {
             audit: audit.map(|audit| self.audit(audit)).unwrap_or_default(),
             auto_locks: auto_lock.map(|rules| self.auto_locks(rules)).unwrap_or_default(),
             sets: self.sets.values().flatten().cloned().collect(),
+            approver_lists: core::mem::take(&mut self.approver_lists),
             controls_tools: self.controls_tools,
             language: self.language,
         }

@@ -15,7 +15,7 @@ use crate::goregex::{self, GoRegex};
 use crate::json::{Json, Kind, Value};
 use crate::known::SetDefinition;
 use crate::limits;
-use crate::model::LanguageVersion;
+use crate::model::{ApproverList, LanguageVersion};
 use crate::path::ARGUMENTS_ROOT;
 
 /// Validates one document and collects the findings.
@@ -33,6 +33,7 @@ pub(super) struct Checker<'d> {
     pub(super) language: LanguageVersion,
     /// The declared sets. An invalid one has been reported, and is `None`.
     pub(super) sets: BTreeMap<String, Option<SetDefinition>>,
+    pub(super) approver_lists: Vec<ApproverList>,
     /// The word that paths must begin with at this place in the document.
     pub(super) path_root: &'static str,
     pub(super) has_time_zone: bool,
@@ -54,6 +55,7 @@ impl<'d> Checker<'d> {
             language: LanguageVersion::default(),
             sets: BTreeMap::new(),
             path_root: ARGUMENTS_ROOT,
+            approver_lists: Vec::new(),
             has_time_zone: false,
             is_new: false,
         }

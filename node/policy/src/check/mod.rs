@@ -1,5 +1,6 @@
 //! Policy validation: turns a policy's text into a valid document, or into a list of all errors.
 
+mod approvals;
 mod audit;
 mod auto_lock;
 mod condition;

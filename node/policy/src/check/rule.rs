@@ -84,8 +84,9 @@ impl<'d> Checker<'d> {
             "each",
             "reauthenticate",
             "wait",
+            "approved_by",
         ];
-        let [listed, on_deny, ask, approvers, count, each, fresh, wait] =
+        let [listed, on_deny, ask, approvers, count, each, fresh, wait, named] =
             self.fields(value, "a rule", known)?;
         match (value.get("conditions"), ask) {
             (None, None) => self.missing(value, "a rule", "conditions"),
@@ -94,7 +95,7 @@ impl<'d> Checker<'d> {
         }
         let listed = listed.map(|list| self.filled_list(list, "`conditions`")).unwrap_or_default();
         let approvers = self.approvers(approvers, count);
-        let ask = self.ask(ask, approvers, [fresh, wait], in_deny_if);
+        let ask = self.ask(ask, approvers, [fresh, wait, named], in_deny_if);
         let mut conditions =
             Vec::from_iter(listed.iter().filter_map(|it| self.condition(*it, in_deny_if)));
         for condition in &mut conditions {
@@ -163,14 +164,15 @@ impl<'d> Checker<'d> {
             "approvers",
             "reauthenticate",
             "wait",
+            "approved_by",
         ];
-        let [basic @ .., bytes, decimals, ask, approvers, fresh, wait] =
+        let [basic @ .., bytes, decimals, ask, approvers, fresh, wait, named] =
             self.fields(value, what, known)?;
         let [counter, window, scope, max, increment, from, on_deny] = basic;
         if bytes.or(decimals).or(ask).is_some() {
             self.needs_known_values();
         }
-        let ask = self.ask(ask, approvers.map(|it| ("approvers", it)), [fresh, wait], true);
+        let ask = self.ask(ask, approvers.map(|it| ("approvers", it)), [fresh, wait, named], true);
         let decimals = decimals.map_or(Some(0), |it| self.decimals(it, bytes.is_some()))?;
         let name_bytes = limits::COUNTER_BYTES - counter_name("", decimals).len();
         for name in ["counter", "window", "scope", "max"] {

@@ -1,5 +1,6 @@
 //! Compares the tool control fields of two policies.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -131,7 +132,10 @@ fn approvers(rule: Value<'_>) -> u64 {
 }
 
 fn approver_kind(rule: Value<'_>) -> ApproverKind {
-    if !rule.get("approvers").is_some_and(|it| it.is_str("owner")) {
+    let is_word = |word| rule.get("approvers").is_some_and(|it| it.is_str(word));
+    if is_word("client") {
+        ApproverKind::Client
+    } else if !is_word("owner") {
         ApproverKind::OtherUser
     } else if rule.get("reauthenticate").and_then(Value::as_bool) == Some(false) {
         ApproverKind::SignedInOwner
@@ -143,12 +147,32 @@ fn approver_kind(rule: Value<'_>) -> ApproverKind {
 /// Who approves, and the time limits.
 fn approval_details(rule: Value<'_>, period: Value<'_>) -> String {
     let owner = match approver_kind(rule) {
+        ApproverKind::Client => " (the agent's client may confirm)",
         ApproverKind::SignedInOwner => " (the owner may confirm without authenticating again)",
         ApproverKind::ReauthenticatedOwner => " (the owner may confirm)",
         ApproverKind::OtherUser => "",
     };
     let wait = rule.get("wait").map(|time| format!(" with a wait of {}", time.raw()));
-    format!("{}{owner} within {}{}", approvers(rule), period.raw(), wait.unwrap_or_default())
+    let named = rule.get("approved_by").map(|list| format!(" by {}", in_full(list)));
+    let [named, wait] = [named, wait].map(Option::unwrap_or_default);
+    format!("{}{named}{owner} within {}{wait}", approvers(rule), period.raw())
+}
+
+/// Compares two values of `approved_by`. Without one, every approver counts.
+fn compare_named(old: Option<Value<'_>>, new: Option<Value<'_>>) -> Direction {
+    let (Some(old), Some(new)) = (old, new) else {
+        return stricter_if_greater(new.is_some().cmp(&old.is_some()));
+    };
+    let names = |list: Value<'_>| -> BTreeSet<_> {
+        let of = |key| list.get(key).into_iter().flat_map(Value::elements).map(move |it| (key, it));
+        of("users").chain(of("groups")).map(|(key, name)| (key, digest(name))).collect()
+    };
+    let (before, after) = (names(old), names(new));
+    let only = |differs: bool, direction| if differs { direction } else { Direction::Neutral };
+    // Another destination can hide requests from those who should see them.
+    only(old.get("notify").map(digest) != new.get("notify").map(digest), Direction::Changes)
+        .and(only(!after.is_subset(&before), Direction::Loosens))
+        .and(only(!before.is_subset(&after), Direction::Tightens))
 }
 
 pub(super) fn approval_terms(rule: Value<'_>, period: Value<'_>) -> String {
@@ -170,8 +194,10 @@ pub(super) fn compare_ask(one: Value<'_>, two: Value<'_>) -> Option<(Direction, 
             let is_same_wait = one.get("wait").map(digest) == two.get("wait").map(digest);
             let time = stricter_if_greater(ask_seconds(old).cmp(&ask_seconds(new)));
             let text = format!("{}, was {}", approval_terms(two, new), approval_details(one, old));
-            (before != after || !is_same_wait || digest(old) != digest(new))
-                .then(|| (time.and(stricter_if_greater(after.cmp(&before))), text))
+            let named = compare_named(one.get("approved_by"), two.get("approved_by"));
+            let is_same = before == after && is_same_wait && digest(old) == digest(new);
+            (!is_same || named != Direction::Neutral)
+                .then(|| (time.and(stricter_if_greater(after.cmp(&before))).and(named), text))
         }
     }
 }

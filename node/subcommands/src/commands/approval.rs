@@ -170,8 +170,14 @@ fn cells(one: &AskedCall) -> Vec<String> {
 
 fn rows(request: &AskedCall) -> Vec<(&'static str, String)> {
     let approvers = request.approvers.iter().map(|user| ("approved by", spelled_out(user)));
-    let rules = request.rules.iter().map(|rule| ("rule", spelled_out(rule)));
+    let named = request.approved_by.iter().map(|list| {
+        let groups = list.groups.iter().map(|group| format!("group {group}"));
+        let names = Vec::from_iter(groups.chain(list.users.iter().cloned())).join(", ");
+        ("needs", spelled_out(&format!("{} of {names}; has {}", list.needed, list.votes.len())))
+    });
+    let rules = request.rules.iter().map(|rule| ("rule", spelled_out(rule))).chain(named);
     let owner = request.owner_confirmation.as_deref().map(|proof| match proof {
+        "client" => "yes, also in the agent's client",
         "session" => "yes, with an SSO session",
         _ => "yes, after authenticating again",
     });

@@ -345,8 +345,8 @@ pub(super) fn create_cluster(
     if !undefined.is_empty() {
         warn(&format!(
             "the archive lacks the state's private part, so no destination, trusted issuer or \
-             OAuth connection was restored, and these servers have no definition: {}; check \
-             `archive.keys_url` and restore again, or apply your configuration",
+             OAuth connection was restored, and these servers have no definition: {}; apply your \
+             configuration, or restore again if `archive.keys_url` was wrong",
             undefined.join(", ")
         ));
     }
@@ -448,6 +448,12 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str, serve: &str) {
              policies treat them as unknown until they are added again",
             made.lost_known_values
         ));
+    }
+    if made.credentials > 0 || made.known_values > 0 {
+        warn(
+            "the new cluster has a recovery key of its own; save it with `tollbook seal \
+             recovery-key`, and keep the old one for the old audit log",
+        );
     }
     if made.missing_changes.is_some() {
         return note(&format!(

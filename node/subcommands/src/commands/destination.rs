@@ -76,6 +76,9 @@ pub(super) struct DestinationAddArgs {
     #[arg(long, value_delimiter = ',',
         value_parser = one_of(NotificationKind::ALL, NotificationKind::name))]
     event: Vec<NotificationKind>,
+    /// Send only the approval requests of rules that name this destination in `notify`
+    #[arg(long, conflicts_with = "event")]
+    no_events: bool,
     /// URL of the admin listener for links in notifications [default: the one that this command
     /// uses]
     #[arg(long, value_name = "URL")]
@@ -131,7 +134,7 @@ fn add(args: DestinationAddArgs, output: Output) -> Result<(), Failure> {
         format: args.format,
         credential: args.credential,
         ca: read_ca(args.receiver_ca_file.as_deref())?,
-        events: Some(args.event).filter(|events| !events.is_empty()),
+        events: Some(args.event).filter(|events| args.no_events || !events.is_empty()),
         console_url: args.console_url.or_else(own_url),
         key: args.key,
         skip_existing: args.skip_existing,

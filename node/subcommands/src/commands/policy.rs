@@ -20,6 +20,7 @@ mod cedar;
 mod check;
 mod diff;
 mod eval;
+mod facts;
 mod fmt;
 mod generated;
 mod learn;

@@ -130,7 +130,7 @@ impl CallListing {
             &row.grant,
             &row.server,
             row.tool_or_method(),
-            &row.decision,
+            row.shown_decision(),
             row.outcome.as_deref().unwrap_or("-"),
             row.rule.as_deref().unwrap_or("-"),
         ];

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     AdmissionControls, AutoLockRule, CLIENT_VIEWS, CallId, Captured, Command, DecisionInputs,
     EVIDENCE, GARBAGE_COLLECTION, Handle, IDENTITY, InspectionSummary, IntentFrom, IssuerProof,
-    KNOWN_VALUES, LOCKS, OAUTH, Outcome, PAYLOADS, RuleOptions, SENDERS, SHADOWS, SenderEvidence,
-    ShadowRuling, SignedIn, Status, TOOL_CONTROL, VAULT, ValueUse,
+    KNOWN_VALUES, LOCKS, NamedApprovers, OAUTH, Outcome, PAYLOADS, RELEASE_1_1, RuleOptions,
+    SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status, TOOL_CONTROL, VAULT,
+    ValueUse,
 };
 
 /// An optional field of [`Command::IntentWith`]. Append variants, never reorder.
@@ -41,6 +42,8 @@ pub enum IntentField {
     Inputs(CallId, Box<DecisionInputs>),
     /// The issuer that vouches for the caller.
     Issuer(Box<IssuerProof>),
+    /// The approvers that one deferred rule of a call names, by the rule's row.
+    Approvers(CallId, u32, Box<NamedApprovers>),
 }
 
 /// The conversation and the task that a call belongs to. The IDs are the client's own statement.
@@ -91,6 +94,7 @@ impl IntentField {
             Self::Context(..) => CLIENT_VIEWS,
             Self::Rule(..) | Self::Values(_) => KNOWN_VALUES,
             Self::Inputs(..) | Self::Issuer(_) => IDENTITY,
+            Self::Approvers(..) => RELEASE_1_1,
         }
     }
 }
@@ -122,6 +126,7 @@ pub struct IntentParts {
     pub denied_budgets: Vec<(CallId, u64)>,
     pub contexts: Vec<(CallId, CallContext)>,
     pub rule_options: BTreeMap<(CallId, u32), RuleOptions>,
+    pub named_approvers: Vec<(CallId, u32, Box<NamedApprovers>)>,
     pub values: Option<Box<ValueUse>>,
     pub inputs: Vec<(CallId, Box<DecisionInputs>)>,
     pub issuer: Option<Box<IssuerProof>>,
@@ -144,6 +149,7 @@ impl IntentParts {
             denied_budgets: Vec::new(),
             contexts: Vec::new(),
             rule_options: BTreeMap::new(),
+            named_approvers: Vec::new(),
             values: None,
             inputs: Vec::new(),
             issuer: None,
@@ -160,6 +166,9 @@ impl IntentParts {
                 IntentField::Context(call, context) => parts.contexts.push((call, context)),
                 IntentField::Rule(call, options) => {
                     parts.rule_options.insert((call, options.rule), options);
+                }
+                IntentField::Approvers(call, rule, named) => {
+                    parts.named_approvers.push((call, rule, named));
                 }
                 IntentField::Values(used) => parts.values = Some(used),
                 IntentField::Inputs(call, used) => parts.inputs.push((call, used)),

@@ -155,13 +155,26 @@ pub struct RuleOptions {
     pub limit: Option<u32>,
 }
 
-/// How a grant's owner proves their identity to confirm a call, from the weaker to the stronger.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The only approvers whose votes count for a [`super::DeferredRule`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedApprovers {
+    pub users: Vec<String>,
+    pub groups: Vec<String>,
+    /// How many of them must approve.
+    pub count: u8,
+    /// The destination that is told of the request.
+    pub notify: Option<String>,
+}
+
+/// How a grant's owner proves their identity to confirm a call. Append variants, never reorder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnerProof {
     /// An SSO session.
     Session,
-    /// Authentication at the identity provider for this one request.
+    /// Authentication at the identity provider for the requests that the owner has selected.
     Fresh,
+    /// An answer in the client's own dialog. It comes with the agent's token, so it proves least.
+    Client,
 }
 
 impl OwnerProof {
@@ -170,6 +183,17 @@ impl OwnerProof {
         match self {
             Self::Session => "session",
             Self::Fresh => "fresh",
+            Self::Client => "client",
+        }
+    }
+
+    /// A proof meets any requirement whose strength is not higher.
+    #[must_use]
+    pub const fn strength(self) -> u8 {
+        match self {
+            Self::Client => 0,
+            Self::Session => 1,
+            Self::Fresh => 2,
         }
     }
 }

@@ -50,7 +50,7 @@ impl ApprovalRequest {
         }
     }
 
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.parts.iter().map(Vec::len).chain([size_of_val(&*self.rules)]).sum()
     }
 }
@@ -88,22 +88,6 @@ impl State {
         self.tools.requests.get(id)
     }
 
-    /// The request's status. An approval waits again while it lacks a suspended approver's vote.
-    #[must_use]
-    pub fn status_now(&self, request: &ApprovalRequest) -> ApprovalStatus {
-        let is_approved = request.status == ApprovalStatus::Approved;
-        if is_approved && self.has_suspensions() && !self.has_enough_votes(request) {
-            ApprovalStatus::Waiting
-        } else {
-            request.status
-        }
-    }
-
-    fn has_enough_votes(&self, request: &ApprovalRequest) -> bool {
-        let votes = request.approvers.iter().filter(|it| !self.is_suspended(it));
-        votes.count() >= usize::from(request.approver_count)
-    }
-
     /// The requests of one grant.
     pub fn requests_of(&self, grant: GrantId) -> impl Iterator<Item = &ApprovalRequest> {
         let from = self.tools.requests_by_grant.range((grant, String::new())..);
@@ -118,19 +102,13 @@ impl State {
         self.credentials().map(|one| (one.id, one.version, &*one.sealed)).chain(parts)
     }
 
-    /// The ID for a new request of a grant; `None` if a system limit is reached.
-    pub(crate) fn next_request_id(&self, grant: GrantId, call: CallId) -> Option<String> {
-        let waits = |request: &&ApprovalRequest| {
-            request.status == ApprovalStatus::Waiting && self.now() < request.until
-        };
-        let has_room = self.requests_of(grant).filter(waits).count() < limits::WAITING_PER_GRANT
-            && self.tools.requests.len() < limits::REQUESTS
-            && self.tools.request_bytes < limits::REQUESTS_BYTES;
+    /// The ID for the request of this call.
+    pub(crate) fn next_request_id(&self, call: CallId) -> Option<String> {
         let letter = |byte: &u8| ALPHABET.get(usize::from(byte & 31)).copied().map(char::from);
         let random = Sha256::digest(call.0);
         let mut ids =
             random.windows(ID_CHARS).map(|bytes| bytes.iter().filter_map(letter).collect());
-        ids.find(|id: &String| has_room && self.request(id).is_none())
+        ids.find(|id: &String| self.request(id).is_none())
     }
 
     /// Stores a request. Its arguments are retained only while it is pending.
@@ -177,7 +155,7 @@ impl State {
         }
     }
 
-    fn request_remove(&mut self, entry: &mut Entry, id: String) {
+    pub(super) fn request_remove(&mut self, entry: &mut Entry, id: String) {
         self.tools.remove_request(&id);
         entry.touch(Row::Tools(ToolRow::Request(id)));
     }
@@ -216,6 +194,9 @@ impl State {
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
         self.may_decide((user, review.owner), &request, approves)
             .map_err(CommandResult::NotDecided)?;
+        if review.owner == Some(OwnerProof::Client) && !review.remember.is_empty() {
+            return Err(CommandResult::NotDecided(ApprovalFailure::NotFresh));
+        }
         for values in &review.remember {
             self.check_values(values)?;
             if self.holder_of(&request.grant) != Some(values.holder) {
@@ -223,6 +204,12 @@ impl State {
             }
         }
         let grant = &text::grant(&request.grant);
+        if approves {
+            for group in self.add_named_votes(user, &mut request) {
+                let fields = (Vec::new(), describe::single("group", group));
+                self.described_record(entry, (user, "approver_group"), (grant, id), &fields);
+            }
+        }
         if let Some(proof) = review.owner.filter(|_| approves) {
             let fields = (Vec::new(), describe::single("authentication", proof.name()));
             self.described_record(entry, (user, "owner_confirm"), (grant, id), &fields);
@@ -278,6 +265,8 @@ impl State {
             return Err(ApprovalFailure::Suspended);
         }
         let uses_role = proof.is_none();
+        let is_unnamed = request.needs_only_named()
+            && !request.named.iter().any(|named| self.is_named(user, &named.list));
         Err(if uses_role && staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
             ApprovalFailure::NoRole
         } else if uses_role && !self.may_decide_for(user, &request.grant) {
@@ -286,6 +275,8 @@ impl State {
             ApprovalFailure::Void
         } else if uses_role && owner.is_some_and(is_user) {
             ApprovalFailure::Owner
+        } else if uses_role && approves && is_unnamed {
+            ApprovalFailure::NotNamed
         } else if request.status == ApprovalStatus::Refused {
             ApprovalFailure::Refused
         } else if approves && request.approvers.iter().any(is_user) {
@@ -302,13 +293,16 @@ impl State {
         proof: Option<OwnerProof>,
         request: &ApprovalRequest,
     ) -> Result<(), ApprovalFailure> {
-        let grant =
-            self.grant(&request.grant).filter(|it| self.is_owned_by(it.owner.as_deref(), user));
+        let grant = self.grant(&request.grant).filter(|it| {
+            self.is_owned_by(it.owner.as_deref(), user)
+                || (request.options.owner == Some(OwnerProof::Client)
+                    && user == self.client_user(&it.id))
+        });
         let grant = grant.ok_or(ApprovalFailure::NoRole)?;
         let needed = request.options.owner.ok_or(ApprovalFailure::Owner)?;
         let lock = self.lock_on(grant.server, Some(&grant.id), Some(&request.tool), self.now());
         match proof {
-            Some(proof) if proof < needed => Err(ApprovalFailure::NotFresh),
+            Some(proof) if proof.strength() < needed.strength() => Err(ApprovalFailure::NotFresh),
             Some(_) if lock.is_some() => Err(ApprovalFailure::Locked),
             Some(_) | None => Ok(()),
         }

@@ -50,7 +50,7 @@ impl State {
     /// still approve.
     pub(crate) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
         let may_approve = |name: &String| {
-            if request.options.owner.is_some() && self.is_owned_by(grant.owner.as_deref(), name) {
+            if self.is_confirmer(name, request) {
                 return true;
             }
             self.role_assignment_of(name).is_some_and(|staff| {

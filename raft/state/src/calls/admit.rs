@@ -409,7 +409,7 @@ impl State {
             let DenialDetails { by, rule, pointer, reason, message, request, hint } = ruling;
             let named = request.as_ref().map(|request| (request.id.clone(), request.until));
             if let Some(new) = request.filter(|request| self.request(&request.id).is_none()) {
-                self.request_put(entry, *new);
+                self.request_add(entry, *new);
             }
             let (t, frame) = (entry.t, [0; 32]);
             results.push(ElementResult::Denied(Denial {

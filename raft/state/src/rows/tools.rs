@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::joined;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
-    Account, CallId, GrantId, Handle, Micros, OwnerProof, PolicyDigest, ServerId, ToolHashes,
+    Account, CallId, GrantId, Handle, Micros, NamedApprovers, OwnerProof, PolicyDigest, ServerId,
+    ToolHashes,
 };
 use crate::times::micros;
 
@@ -48,6 +49,9 @@ pub struct ApprovalRequest {
     /// In the row it follows `terms`, unless it is the default.
     #[serde(skip)]
     pub options: ApprovalOptions,
+    /// One for each rule that names its approvers. In the row they follow `options`, if any exist.
+    #[serde(skip)]
+    pub named: Vec<NamedVotes>,
 }
 
 /// The fields of an approval request from [`crate::command::KNOWN_VALUES`] on.
@@ -59,6 +63,13 @@ pub struct ApprovalOptions {
     pub wait_seconds: u16,
     /// All approvers so far chose to remember the call's new values.
     pub remembers: bool,
+}
+
+/// The approvers that a rule names, and those who were among them when they approved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedVotes {
+    pub list: NamedApprovers,
+    pub votes: Vec<String>,
 }
 
 /// The further fields of an approval request, from [`crate::command::APPROVAL_TERMS`] on.
@@ -75,6 +86,9 @@ pub struct ApprovalTerms {
 impl ApprovalRequest {
     pub(crate) fn to_row(&self) -> Vec<u8> {
         match &self.terms {
+            Some(terms) if !self.named.is_empty() => {
+                encode(&(self, terms, self.options, &self.named))
+            }
             Some(terms) if self.options != ApprovalOptions::default() => {
                 encode(&(self, terms, self.options))
             }
@@ -86,9 +100,11 @@ impl ApprovalRequest {
     pub(crate) fn from_row(row: &[u8]) -> Result<Self, CodecError> {
         let with_terms = |(request, terms)| Self { terms: Some(terms), ..request };
         let with_options = |(rest, options)| Self { options, ..with_terms(rest) };
+        let with_named = |(rest, named)| Self { named, ..with_options(rest) };
         decode(row)
             .or_else(|_trailing| decode(row).map(with_terms))
             .or_else(|_trailing| decode(row).map(with_options))
+            .or_else(|_trailing| decode(row).map(with_named))
     }
 }
 

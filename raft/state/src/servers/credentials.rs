@@ -8,8 +8,8 @@ use crate::audit::describe::{self, BeforeAndAfter};
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
 use crate::command::{
-    CHANGE_SETS, CredentialId, CredentialPut, GrantId, Micros, OAUTH_OPTIONS, Resealed, SetHolder,
-    VaultCommand, VaultKeyPut, signing_key_name,
+    CHANGE_SETS, CredentialId, CredentialPut, GrantId, Micros, OAUTH_OPTIONS, RELEASE_1_1,
+    Resealed, SetHolder, VaultCommand, VaultKeyPut, signing_key_name,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::grants::lifecycle::AdminChange;
@@ -334,7 +334,10 @@ impl State {
         let newest = self.vault.as_ref().and_then(VaultRow::newest);
         for value in values {
             let old = self.credentials.get(&value.credential);
-            let most = self.sealed_bytes_max(old.map_or("", |old| &old.name));
+            let most = match old {
+                None if self.version() >= RELEASE_1_1 => limits::GRANT_REQUESTS_BYTES,
+                _ => self.sealed_bytes_max(old.map_or("", |old| &old.name)),
+            };
             let fits = value.sealed.len() <= most && sealed_by(&value.sealed) == newest;
             if old.is_none() && fits {
                 self.reseal_request(entry, value);

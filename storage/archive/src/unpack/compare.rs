@@ -50,7 +50,7 @@ impl Unpacking<'_> {
         keys: Option<(&KeyStore, &State)>,
     ) {
         let day_keys = keys.into_iter().flat_map(|(_, state)| state.sealed_days());
-        let mut held = required.erased.clone();
+        let mut held = BTreeSet::from_iter(required.erased.keys().cloned());
         held.extend(day_keys.map(|(id, day)| (String::from_utf8_lossy(&id.0).into(), day.into())));
         let (mut files, mut faults) = (PayloadFiles::open(self.into), BTreeMap::new());
         let (mut first_day, mut keyless) = (None, BTreeMap::new());

@@ -66,7 +66,7 @@ impl Unpacking<'_> {
             }
             end = self.segment(first, end)?;
         }
-        match (RowSnapshot { size, bytes }).find_record(self.into) {
+        match (RowSnapshot { size, bytes }).find_record((self.into, self.signed)) {
             Some(_) => Ok(head.tree().clone()),
             None => Err(ObjectFault::NotRecorded.of(&object.key).into()),
         }

@@ -7,7 +7,9 @@ use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use uuid::Uuid;
 
-use tollbook_api::{OwnerChoice, OwnerDecision};
+use tollbook_api::{
+    AskedCall, DecidedCalls, OwnerChoice, OwnerDecision, OwnerDecisions, SelectedCall,
+};
 use tollbook_audit::hex;
 use tollbook_identity::sso::Reauthentication;
 use tollbook_identity::tickets::TicketPurpose;
@@ -20,6 +22,9 @@ use crate::approvals::handlers as approvals;
 use crate::console::handlers::{ticket_holder, use_ticket};
 use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, JsonBody};
+
+/// The most calls of one decision.
+const SELECTED_MAX: usize = 64;
 
 fn may_confirm(state: &ClusterState, user: &str, request: &ApprovalRequest) -> bool {
     let owner = state.grant(&request.grant).and_then(|grant| grant.owner.as_deref());
@@ -81,34 +86,102 @@ pub(super) async fn sources(
     respond::object(StatusCode::OK, &found, None)
 }
 
-/// If the rule needs fresh authentication, the page sends its decision twice: first to get the
-/// identity provider's URL, and then with the code that it comes back with.
 pub(super) async fn decide(
     State(context): State<Arc<AdminContext>>,
     visitor: MyAccessCaller,
     Path(id): Path<String>,
     JsonBody(OwnerDecision { call, choice, code }): JsonBody<OwnerDecision>,
 ) -> Result<Response, AdminApiError> {
-    let (user, request) = find(&context, &visitor, &id).await?;
-    if call != Uuid::from_bytes(request.call.0).to_string() {
-        return Err(AdminApiError::RequestUnknown);
-    }
-    let rejects = choice == OwnerChoice::Reject;
-    let binding = format!("{} {call} {choice:?}", hex(&visitor.session.0));
-    let proof = match code {
-        Some(code) => {
-            let code = TicketPurpose::Confirmation(&binding).hash(&code);
-            if !ticket_holder(&context, code).is_ok_and(|holder| holder == visitor.holder) {
-                return Err(AdminApiError::NotDecided(ApprovalFailure::NotFresh));
-            }
-            use_ticket(&context, code, None).await?;
-            OwnerProof::Fresh
-        }
-        None if rejects || request.options.owner == Some(OwnerProof::Session) => {
-            OwnerProof::Session
-        }
-        None => return Ok(Extension(Reauthentication { user, binding }).into_response()),
+    let selected = SelectedCall { id, call };
+    let (user, request) = find_selected(&context, &visitor, &selected).await?;
+    let binding = format!("{} {} {choice:?}", hex(&visitor.session.0), selected.call);
+    let needs_fresh = needs_fresh(&request, choice);
+    let Some(proof) = proof(&context, &visitor, (&binding, code), needs_fresh).await? else {
+        return Ok(Extension(Reauthentication { user, binding }).into_response());
     };
+    let decided = commit(&context, (user, proof), request, choice).await?;
+    respond::object(StatusCode::OK, &decided, None)
+}
+
+/// One authentication covers exactly the calls in the body. A call that has expired meanwhile does
+/// not hold up the others.
+pub(super) async fn decide_all(
+    State(context): State<Arc<AdminContext>>,
+    visitor: MyAccessCaller,
+    JsonBody(OwnerDecisions { calls, choice, code }): JsonBody<OwnerDecisions>,
+) -> Result<Response, AdminApiError> {
+    if !(1..=SELECTED_MAX).contains(&calls.len()) {
+        return Err(AdminApiError::Query { reason: format!("select 1 to {SELECTED_MAX} calls") });
+    }
+    let (mut found, mut result) = (Vec::new(), DecidedCalls::default());
+    for selected in &calls {
+        match find_selected(&context, &visitor, selected).await {
+            Ok(request) => found.push(request),
+            Err(error @ AdminApiError::RequestUnknown) => {
+                result.failed.push((selected.id.clone(), error.to_string()));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let user = found.first().ok_or(AdminApiError::RequestUnknown)?.0.clone();
+    let selection = serde_json::to_vec(&calls).map_err(|_| AdminApiError::Internal)?;
+    let selection = hex(&tollbook_audit::sha256(&[&selection]));
+    let binding = format!("{} {selection} {choice:?}", hex(&visitor.session.0));
+    let needs_fresh = found.iter().any(|(_, request)| needs_fresh(request, choice));
+    let Some(proof) = proof(&context, &visitor, (&binding, code), needs_fresh).await? else {
+        return Ok(Extension(Reauthentication { user, binding }).into_response());
+    };
+    for (user, request) in found {
+        let id = request.id.clone();
+        match commit(&context, (user, proof), request, choice).await {
+            Ok(decided) => result.decided.push(decided),
+            Err(error) => result.failed.push((id, error.to_string())),
+        }
+    }
+    respond::object(StatusCode::OK, &result, None)
+}
+
+/// A request's short ID can be used again, so the call must be the one that was shown.
+async fn find_selected(
+    context: &AdminContext,
+    visitor: &MyAccessCaller,
+    selected: &SelectedCall,
+) -> Result<(String, ApprovalRequest), AdminApiError> {
+    let (user, request) = find(context, visitor, &selected.id).await?;
+    let is_same = selected.call == Uuid::from_bytes(request.call.0).to_string();
+    is_same.then_some((user, request)).ok_or(AdminApiError::RequestUnknown)
+}
+
+fn needs_fresh(request: &ApprovalRequest, choice: OwnerChoice) -> bool {
+    choice != OwnerChoice::Reject && request.options.owner == Some(OwnerProof::Fresh)
+}
+
+/// `None` if the user must authenticate first. The page then sends its decision again, with the
+/// code that it comes back with.
+async fn proof(
+    context: &AdminContext,
+    visitor: &MyAccessCaller,
+    (binding, code): (&str, Option<String>),
+    needs_fresh: bool,
+) -> Result<Option<OwnerProof>, AdminApiError> {
+    let Some(code) = code else {
+        return Ok((!needs_fresh).then_some(OwnerProof::Session));
+    };
+    let code = TicketPurpose::Confirmation(binding).hash(&code);
+    if !ticket_holder(context, code).is_ok_and(|holder| holder == visitor.holder) {
+        return Err(AdminApiError::NotDecided(ApprovalFailure::NotFresh));
+    }
+    use_ticket(context, code, None).await?;
+    Ok(Some(OwnerProof::Fresh))
+}
+
+async fn commit(
+    context: &AdminContext,
+    (user, proof): (String, OwnerProof),
+    request: ApprovalRequest,
+    choice: OwnerChoice,
+) -> Result<AskedCall, AdminApiError> {
+    let rejects = choice == OwnerChoice::Reject;
     let review = CallReview {
         user,
         request: request.id.clone(),
@@ -117,5 +190,5 @@ pub(super) async fn decide(
         reason: rejects.then(|| "rejected by the grant's owner".to_owned()),
         remember: Vec::new(),
     };
-    approvals::commit_review(&context, request, review, choice == OwnerChoice::Remember).await
+    approvals::commit_review(context, request, review, choice == OwnerChoice::Remember).await
 }

@@ -145,6 +145,7 @@ impl AdminApiError {
                 ApprovalFailure::NoRole
                 | ApprovalFailure::Owner
                 | ApprovalFailure::NotFresh
+                | ApprovalFailure::NotNamed
                 | ApprovalFailure::Locked
                 | ApprovalFailure::Suspended
                 | ApprovalFailure::Twice

@@ -4,11 +4,12 @@ use std::fs;
 
 use serde_json::json;
 
-use tollbook_kit::{assert_has, eventually, http, stdout};
+use tollbook_kit::{Node, assert_has, http, stdout};
 
 use super::{Archiving, is_part};
 use crate::oauth::fixture::listener;
 
+const SSO_LISTENER: &str = "\n[people]\nlisten = \"127.0.0.1:0\"\n";
 const CANARIES: [&str; 5] =
     ["Zk9InQuery77", "Zk9InPath77", "Zk9InDestination77", "Zk9FamilyName", "Zk9ExternalId"];
 
@@ -23,7 +24,7 @@ impl Archiving {
 
 #[test]
 fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
-    let mut it = Archiving::with(1, "[people]\nlisten = \"127.0.0.1:0\"\n");
+    let mut it = Archiving::with(1, SSO_LISTENER);
     let [query, path, destination, name, external] = CANARIES;
     it.fixture.run(&format!("server add keyed --url http://127.0.0.1:9/{path}?key={query}"), 0);
     let url = format!("http://127.0.0.1:9/{destination}");
@@ -36,11 +37,11 @@ fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
     let headers =
         format!("Authorization: Bearer {token}\r\nContent-Type: application/scim+json\r\n");
     let users = format!("{}/scim/v2/Users", listener(&it.fixture.nodes[0]));
-    assert_eq!(http::send("POST", &users, &headers, &user.to_string()).status(), 201);
+    let created = http::send("POST", &users, &headers, &user.to_string()).json();
+    let id = created["id"].as_str().unwrap();
     it.archive_state();
     let private =
         || it.files("keys").into_iter().filter(|it| it.to_string_lossy().contains("/priv"));
-    eventually(|| (private().count() == 1).then_some(()));
     for name in ["one", "two"] {
         it.fixture.run(&format!("credential set {name} --from env:VALUE"), 0);
         it.wait_for(0);
@@ -49,7 +50,7 @@ fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
         assert!(it.has_text("keys", canary), "{canary}");
         assert!(!it.has_text("state", canary) && !it.has_text("records", canary), "{canary}");
     }
-    let private = private().next().unwrap();
+    let private = private().next_back().unwrap();
     it.fixture.nodes[0].kill();
 
     let (node, _) = it.restore_with("--recent");
@@ -66,4 +67,15 @@ fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
     let (node, _) = it.restore();
     node.json(&["lock", "remove", node.json(&["lock", "list"])[0]["id"].as_str().unwrap()]);
     assert_has(&it.agent.at(&node).call("pay", &json!({})), "suspended");
+    drop(node);
+
+    // Another change by the provider must not lift the suspension of a user without a profile.
+    let mut node = Node::at(it.fixture.home.path().join("new"));
+    let settings = node.dir.join("tollbook.toml");
+    fs::write(&settings, fs::read_to_string(&settings).unwrap() + SSO_LISTENER).unwrap();
+    node.restart();
+    let user = format!("{}/scim/v2/Users/{id}", listener(&node));
+    let patch = json!({"Operations": [{"op": "replace", "path": "displayName", "value": "Ann"}]});
+    let patched = http::send("PATCH", &user, &headers, &patch.to_string()).json();
+    assert_eq!([&patched["userName"], &patched["active"]], [&json!("ann"), &json!(false)]);
 }

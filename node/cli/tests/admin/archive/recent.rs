@@ -66,3 +66,14 @@ fn a_forged_state_or_record_and_another_logs_trust_file_are_refused() {
     assert_eq!(code, 0, "the older state is intact: {shown}");
     assert_has(&shown, &format!("{}` has no digest", newest.file_name().unwrap().display()));
 }
+
+#[test]
+fn what_a_killed_restore_has_left_is_replaced_and_nothing_else_is() {
+    let it = lost();
+    let dir = it.fixture.home.path().join("refused");
+    fs::create_dir_all(dir.join("db")).unwrap();
+    assert_has(&restore(&it, "").1, "TB-DIR-NOT-EMPTY");
+    fs::write(dir.join("restore.unfinished"), "").unwrap();
+    assert_eq!(restore(&it, "").0, 0);
+    assert!(!dir.join("restore.unfinished").exists());
+}

@@ -262,6 +262,65 @@ fn one_authentication_serves_one_call_choice_and_browser() {
 }
 
 #[test]
+fn one_authentication_confirms_exactly_the_selected_calls() {
+    let agent = Agent::start(1);
+    let mut page = MyAccess::sign_in(&agent.sso, "ann");
+    let wanted = ["a@x.org", "b@x.org", "c@x.org"];
+    let selected = |request: Value| json!({"id": request["id"], "call": request["call"]});
+    let mut calls = Vec::from(wanted.map(|to| selected(agent.ask("send", to))));
+    let shown = page.get(&format!("confirmations/{}", word(&calls[0]["id"]))).json();
+    assert_eq!(shown["tested_paths"], json!(["args.to"]));
+    let begun = page.send("POST", "confirmations", &json!({"calls": calls, "choice": "once"}));
+    let code = page.visit(word(&begun.json()["authenticate_at"]))["code"].clone();
+    let mut decide = |calls: &[Value]| {
+        page.send("POST", "confirmations", &json!({"calls": calls, "choice": "once", "code": code}))
+    };
+
+    calls.push(selected(agent.ask("send", "eve@x.org")));
+    assert_has(&decide(&calls).body, "needs fresh authentication");
+    agent.approval("ben", &["reject", "--reason=No."], &calls[2]);
+    let result = decide(&calls[..3]).json();
+    assert_eq!(result["decided"].as_array().unwrap().len(), 2, "{result}");
+    assert_eq!(result["failed"][0][0], calls[2]["id"]);
+    assert_has(&decide(&calls[..3]).body, "needs fresh authentication");
+    assert_eq!(wanted.map(|to| agent.passes("send", to)), [true, true, false]);
+    assert!(!agent.passes("send", "eve@x.org"));
+}
+
+#[test]
+fn only_named_approvers_count_and_only_while_they_are_members() {
+    let agent = Agent::start(1);
+    let sso = &agent.sso;
+    let is_in = |user: &str, group: &str| {
+        sso.provider.state().habits = json!({"claims": {"groups": ["staff", group]}});
+        sso.sign_in(user, "shop");
+    };
+    let named = json!({"groups": ["treasury"], "users": ["cfo"]});
+    let rule = json!({"ask": "1h", "approvers": 2, "approved_by": named});
+    let policy = json!({"version": "1", "tools": {"pay": {"deny_if": [rule]}}});
+    let applied = sso.nodes[0].run(&["policy", "apply", "mail", &sso.file(&policy)]);
+    assert_has(&text(&applied.stderr), "the group `treasury` is unknown");
+    for (user, group) in [("ann", "treasury"), ("ben", "treasury"), ("sam", "sales")] {
+        is_in(user, group);
+    }
+
+    let request = agent.ask("pay", "bob@x.org");
+    let approve = |user: &str| agent.approval(user, &["approve"], &request);
+    assert_has(&approve("ann"), "your own calls");
+    for outsider in ["sam", "never-signed-in"] {
+        assert_has(&approve(outsider), "names other approvers");
+    }
+    assert_has(&approve("ben"), "2 of group treasury, cfo; has 1");
+    approve("cfo");
+    is_in("ben", "sales");
+    assert!(!agent.passes("pay", "bob@x.org"));
+    is_in("ben", "treasury");
+    assert!(agent.passes("pay", "bob@x.org"));
+    assert_has(&sso.records("approver_group")[0].to_string(), "treasury");
+    assert_eq!(sso.recheck("all")["calls"]["confirmed"], 1);
+}
+
+#[test]
 fn only_the_owners_sso_session_on_this_site_confirms_or_sees_values() {
     let agent = Agent::start(1);
     let sso = &agent.sso;

@@ -19,22 +19,22 @@ use crate::tools::fixture::{
 };
 
 /// The path of each kind of endpoint, with the tool's name there.
-const ENDPOINTS: [(&str, &str); 2] = [("mcp/s/", "a"), ("mcp/", "s_a")];
+pub(super) const ENDPOINTS: [(&str, &str); 2] = [("mcp/s/", "a"), ("mcp/", "s_a")];
 
 /// The messages of a response, as they arrive.
-struct Stream {
+pub(super) struct Stream {
     reader: BufReader<TcpStream>,
     text: String,
 }
 
 impl Stream {
-    fn of(stream: TcpStream) -> Self {
+    pub(super) fn of(stream: TcpStream) -> Self {
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         Self { reader: BufReader::new(stream), text: String::new() }
     }
 
     /// The last message, or `null` if no more follow.
-    fn end(&mut self) -> String {
+    pub(super) fn end(&mut self) -> String {
         self.last().unwrap_or_default().to_string()
     }
 }
@@ -109,7 +109,7 @@ fn waits(time: &str) -> Value {
     json!({"deny_if": [{"ask": "1h", "wait": time}]})
 }
 
-fn call(tool: &str, to: &str) -> Value {
+pub(super) fn call(tool: &str, to: &str) -> Value {
     let params = json!({"name": tool, "arguments": {"to": to}, "_meta": {"progressToken": "p"}});
     json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params})
 }
@@ -265,7 +265,7 @@ fn the_denial_of_an_unknown_value_does_not_suggest_other_arguments() {
 
 /// SSO with the user `ann`, and a server `s` of the legacy era or of both, which echoes its calls.
 /// Returns a token for that server.
-fn with_sso(rule: &Value, is_modern: bool) -> (SsoFixture, String) {
+pub(super) fn with_sso(rule: &Value, is_modern: bool) -> (SsoFixture, String) {
     let fixture = SsoFixture::start(1, "");
     let url = mock::serve(move |request| {
         let asked: Value = request.body.parse().unwrap_or_default();

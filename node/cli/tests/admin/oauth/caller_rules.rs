@@ -9,8 +9,6 @@ use tollbook_kit::{eventually, tollbook};
 
 use super::fixture::{ALWAYS_ASKS, SsoFixture};
 
-const IDENTITY: &str = "AGE-SECRET-KEY-1LSFHHEFRMDUT0Y694KM67N9ZPCTRLETHWPSJ7AC2UJEUAY20RP0Q0AMGGX";
-const RECIPIENT: &str = "age1pz0mcdxz7f4rvysjlqqfsc6u25cjgnrvp54rjca3cg74yghq833s8q2c80";
 const REGION: &str = "region-of-ann-7f3a";
 
 fn policy() -> Value {
@@ -20,19 +18,6 @@ fn policy() -> Value {
         {"path": "user.claims.region", "op": "regex", "value": "^region-of-[a-z0-9-]+$"},
         {"path": "time.of_day", "op": "lt", "value": "24:00"},
     ]}]}}})
-}
-
-/// Exports the log with its payloads, and returns the recheck's report.
-fn recheck(fixture: &SsoFixture, name: &str) -> Value {
-    let home = fixture.home.path().display();
-    let run = |line: &str| tollbook().args(line.split(' ')).output().unwrap();
-    let verify = format!("audit verify {home}/n0 --strict");
-    eventually(|| run(&verify).status.success().then_some(()));
-    let payloads = format!("--payloads --recipient {RECIPIENT} --token-file {home}/ida");
-    let exported = run(&format!("audit export {home}/n0 {home}/{name} {payloads}"));
-    assert!(exported.status.success(), "{exported:?}");
-    let report = run(&format!("audit recheck {home}/{name} -i {home}/key --output json"));
-    serde_json::from_slice(&report.stdout).unwrap()
 }
 
 #[test]
@@ -67,13 +52,10 @@ fn a_decision_follows_the_caller_and_is_repeated_offline_until_its_claims_are_er
     assert!(word(&intents[0]["local_time"]).ends_with("+05:30"));
     assert_eq!(word(&intents[0]["claims_commitment"]).len(), 64);
 
-    let auditor = fixture.admin(&["role", "add", "ida", "--role", "auditor"]);
-    fs::write(fixture.home.path().join("ida"), word(&auditor["token"])).unwrap();
-    fs::write(fixture.home.path().join("key"), IDENTITY).unwrap();
-    let report = recheck(&fixture, "before");
+    let report = fixture.recheck("before");
     assert_eq!(report["calls"]["confirmed"], 2, "{report}");
     fixture.admin(&["audit", "erase", "--user", "ann", "--from", "2020-01-01"]);
-    let report = recheck(&fixture, "after");
+    let report = fixture.recheck("after");
     assert_eq!(report["calls"]["confirmed"], 0, "{report}");
     assert_eq!(report["not_checked"][0]["reason"], "claims_erased", "{report}");
     fixture.provider.state().secrets.push(REGION.to_owned());

@@ -12,8 +12,9 @@ use tempfile::TempDir;
 use tollbook_kit::browser::{Browser, encoded, query};
 use tollbook_kit::http::{self, Message};
 use tollbook_kit::issuer::{Issuer, SECRET, challenge, with, word};
-use tollbook_kit::{Node, mock, tollbook};
+use tollbook_kit::{Node, eventually, mock, tollbook};
 
+use crate::injection::recheck::{IDENTITY, RECIPIENT};
 use crate::secrets::hits;
 
 pub(crate) const CALLBACK: &str = "http://localhost:8787/callback";
@@ -229,6 +230,25 @@ impl SsoFixture {
             .map_while(Result::ok);
         let all = all.map(|(_, bytes)| serde_json::from_slice::<Value>(&bytes).unwrap());
         all.filter(|record| record["k"] == kind || record["action"] == kind).collect()
+    }
+
+    /// Exports the log with its payloads, and returns the recheck's report.
+    pub(crate) fn recheck(&self, name: &str) -> Value {
+        let (token, key) = (self.home.path().join("ida"), self.home.path().join("key"));
+        if !token.exists() {
+            let auditor = self.admin(&["role", "add", "ida", "--role", "auditor"]);
+            fs::write(token, word(&auditor["token"])).unwrap();
+            fs::write(key, IDENTITY).unwrap();
+        }
+        let home = self.home.path().display();
+        let run = |line: &str| tollbook().args(line.split(' ')).output().unwrap();
+        let verify = format!("audit verify {home}/n0 --strict");
+        eventually(|| run(&verify).status.success().then_some(()));
+        let payloads = format!("--payloads --recipient {RECIPIENT} --token-file {home}/ida");
+        let exported = run(&format!("audit export {home}/n0 {home}/{name} {payloads}"));
+        assert!(exported.status.success(), "{exported:?}");
+        let report = run(&format!("audit recheck {home}/{name} -i {home}/key --output json"));
+        serde_json::from_slice(&report.stdout).unwrap()
     }
 
     /// Checks that the audit log is valid, and that no file contains a token, code, verifier or

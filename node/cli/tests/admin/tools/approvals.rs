@@ -33,11 +33,38 @@ fn only_another_approver_decides_and_the_call_passes_once() {
     assert_has(&give(&bob, 6), "no such approval request");
     fixture.run(&format!("approval refuse {} --reason Twice. {bob}", request_in(&call())), 0);
     assert_has(&call(), "An approver rejected");
-    assert_has(&agent.call("a", &json!({"to": "x".repeat(16 << 10)})), "over 16 KiB");
+    assert_has(&agent.call("a", &json!({"to": "x".repeat(256 << 10)})), "too large to be approved");
     let params = json!({"name": "a", "arguments": {}});
     let batch = json!([{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}]);
     assert_has(&agent.in_session().send("POST", &batch.to_string()), "outside a batch");
     assert_eq!(server.lock().heard.len(), 1);
+}
+
+#[test]
+fn a_large_call_can_be_approved_and_a_flood_displaces_only_requests_without_votes() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({"a": {"deny_if": [{"ask": "1h", "approvers": 2}]}}));
+    let [bob, cat] = ["bob", "cat"].map(|name| fixture.user(name, "approver").1);
+    let call = |number: usize| agent.call("a", &json!({"n": number, "text": "x".repeat(250_000)}));
+    let [voted, rejected, oldest] = [0, 1, 2].map(|number| request_in(&call(number)));
+    fixture.run(&format!("approval approve {voted} {bob}"), 0);
+    fixture.run(&format!("approval reject {rejected} --reason No. {bob}"), 0);
+    for number in 3..80 {
+        request_in(&call(number));
+    }
+    let newest = request_in(&call(80));
+
+    let all = fixture.json("approval list");
+    let waiting = all.as_array().unwrap().iter().filter(|it| it["status"] == "waiting");
+    let waiting = Vec::from_iter(waiting.map(|it| it["id"].as_str().unwrap()));
+    assert_eq!(waiting.len(), 32);
+    assert_eq!([&voted, &oldest, &newest].map(|id| waiting.contains(&&**id)), [true, false, true]);
+    assert_has(&call(1), "An approver rejected");
+    let shown = fixture.json(&format!("approval show {voted}"));
+    assert!(shown["arguments"].as_str().unwrap().len() > 250_000);
+    fixture.run(&format!("approval approve {voted} {cat}"), 0);
+    assert_has(&call(0), "ran");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tollbook_state::command::{Cause, NotCaptured};
+use tollbook_state::command::{CallId, Cause, NotCaptured, OwnerProof};
 use tollbook_state::{ApprovalRequest, Denial, DeniedBy, ElementResult, State};
 
 use super::{AdmissionError, Ledger};
@@ -21,6 +21,8 @@ pub(crate) struct DeniedCall {
     pub(crate) link: Option<String>,
     /// How long the call may be held for a decision.
     pub(crate) wait: Duration,
+    /// The first attempt of the call, if its rules let the client confirm it.
+    pub(crate) confirmable: Option<CallId>,
     hint: Option<String>,
     objection: Option<String>,
     position: Option<Position>,
@@ -78,7 +80,9 @@ impl Ledger {
                     Refusal::Hidden { tool: tool.name.to_string() }
                 }
                 (_, Some(_)) => match self.denied_call(grant, denial, own) {
-                    denied if denied.wait.is_zero() => denied.refusal(),
+                    denied if denied.wait.is_zero() && denied.confirmable.is_none() => {
+                        denied.refusal()
+                    }
                     // A call in a batch has no approval request, so this is the only call.
                     denied => return AdmissionError::Pending(Box::new(denied)),
                 },
@@ -100,6 +104,9 @@ impl Ledger {
             DeniedCall {
                 link: request.and_then(|request| self.confirmation_link(state, request)),
                 wait: Duration::from_secs(wait_seconds.into()),
+                confirmable: request
+                    .filter(|request| request.options.owner == Some(OwnerProof::Client))
+                    .map(|request| request.call),
                 hint: texts.hint.or_else(of_values),
                 objection: objection.map(|(_, text)| text),
                 position: self.position(denial.call, denial.index, denial.frame),

@@ -1,5 +1,5 @@
-//! The messages that a client receives while its call waits: progress, and the confirmation link as
-//! a URL elicitation. The client's answer to the elicitation is discarded, whatever it says.
+//! The messages that a client receives while its call waits: progress, and an elicitation with
+//! either a form or the confirmation link. The answer to a link is discarded, whatever it says.
 
 use std::time::Duration;
 
@@ -9,14 +9,16 @@ use uuid::Uuid;
 
 use tollbook_mcp::edit::{JsonEdits, quoted};
 use tollbook_mcp::methods::ELICIT;
-use tollbook_mcp::{Era, Message, sse};
+use tollbook_mcp::{ClientCapabilities, Era, Message, sse};
 use tollbook_upstream::headers::of_stream;
 
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
+use crate::client_dialog::ClientDialog;
 use crate::gateway::Gateway;
 use crate::own_requests::CONFIRMATION;
+use crate::record::ledger::DeniedCall;
 use crate::sessions::hello::ClientHello;
 
 const PROGRESS_EVERY_SECONDS: u64 = 5;
@@ -27,42 +29,53 @@ pub(super) struct WaitNotices {
     progress: Option<(String, String)>,
     /// The seconds that were left at the last progress notification.
     reported: u64,
-    /// The `params` of the elicitation, if there is a link and the client takes URL elicitations.
+    /// The `params` of the elicitation, if the client takes that kind.
     elicitation: Option<Value>,
+    /// The ID of the dialog, if the elicitation is a form.
+    pub(super) dialog: Option<String>,
     /// The ID of the elicitation. `None` in the modern era, where servers send no requests.
     id: Option<String>,
 }
 
 impl WaitNotices {
-    pub(super) fn new(call: &Call, request: &str, link: Option<&str>) -> Self {
+    pub(super) fn new(call: &Call, denied: &DeniedCall) -> Self {
+        let request = denied.denial.request.as_ref().map_or("", |(id, _)| id);
+        let link = denied.link.as_deref();
         let token = call.message().and_then(Message::progress_token);
+        let hello = call.hello.clone().or_else(|| call.message().map(ClientHello::of));
+        let capabilities = hello.map(|it| it.capabilities());
+        let takes_urls = capabilities.is_some_and(ClientCapabilities::has_url_elicitation);
+        let takes_forms = capabilities.is_some_and(ClientCapabilities::has_elicitation);
+        let dialog = ClientDialog::of(call, denied).filter(|_| takes_forms);
+        let (dialog, form) = dialog.map(|it| (it.id, it.params)).unzip();
         let message = match link {
+            _ if dialog.is_some() => "Waiting for you to confirm this call".to_owned(),
             Some(link) => format!("Waiting for you to confirm this call at {link}"),
             None => format!("Waiting for the approval of request {request}"),
         };
-        let hello = call.hello.clone().or_else(|| call.message().map(ClientHello::of));
-        let takes_urls = hello.is_some_and(|it| it.capabilities().has_url_elicitation());
-        let elicitation = link.filter(|_| takes_urls).map(|url| {
+        let of_link = link.filter(|_| takes_urls).map(|url| {
             let message = format!("Review this tool call in your browser (request {request}).");
             json!({"mode": "url", "url": url, "message": message})
         });
         let is_legacy = call.wire().era == Era::Legacy && call.takes_requests;
+        let own_id = || format!("{CONFIRMATION}-{}", Uuid::from_bytes(call.id().0));
         Self {
             progress: token.map(|token| (token.to_owned(), message)),
             reported: u64::MAX,
-            elicitation,
-            id: is_legacy.then(|| format!("{CONFIRMATION}-{}", Uuid::from_bytes(call.id().0))),
+            elicitation: form.or(of_link),
+            id: is_legacy.then(|| dialog.clone().unwrap_or_else(own_id)),
+            dialog,
         }
     }
 
-    /// In the modern era, an elicitation is a result. The client shows the link, and then sends the
+    /// In the modern era, an elicitation is a result. The client shows it, and then sends the
     /// call again by itself.
     pub(super) fn input_required(&self, call: &Call) -> Option<Reply> {
         let params = self.elicitation.as_ref().filter(|_| self.id.is_none())?;
         let result = json!({
             "resultType": "input_required",
             "inputRequests": {CONFIRMATION: {"method": ELICIT, "params": params}},
-            "requestState": CONFIRMATION,
+            "requestState": self.dialog.as_deref().unwrap_or(CONFIRMATION),
         });
         let id = call.message()?.id()?.token();
         let message = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#);
@@ -73,7 +86,9 @@ impl WaitNotices {
     pub(super) fn begin(&self, answer: &mut ResponseSender) {
         answer.begin(stream_head());
         if let (Some(Value::Object(mut params)), Some(id)) = (self.elicitation.clone(), &self.id) {
-            params.insert("elicitationId".to_owned(), json!(id));
+            if self.dialog.is_none() {
+                params.insert("elicitationId".to_owned(), json!(id));
+            }
             send(answer, &json!({"jsonrpc": "2.0", "id": id, "method": ELICIT, "params": params}));
         }
     }
@@ -107,7 +122,7 @@ impl WaitNotices {
         let notify = |method: &str, key: &str| {
             send(answer, &json!({"jsonrpc": "2.0", "method": method, "params": {key: id}}));
         };
-        if is_decided {
+        if is_decided && self.dialog.is_none() {
             notify("notifications/elicitation/complete", "elicitationId");
         }
         notify("notifications/cancelled", "requestId");
@@ -125,7 +140,8 @@ fn send(answer: &ResponseSender, message: &Value) {
 /// Whether the client has sent the call again after [`WaitNotices::input_required`].
 pub(super) fn answers_elicitation(call: &Call) -> bool {
     let state = call.message().and_then(|it| it.params()?.get("requestState"));
-    call.tool().is_some() && state.is_some_and(|state| state.is_str(CONFIRMATION))
+    call.tool().is_some()
+        && state.and_then(|it| it.as_str()).is_some_and(|it| it.starts_with(CONFIRMATION))
 }
 
 /// Restores the call that the approval request is for. The result is parsed and evaluated again.

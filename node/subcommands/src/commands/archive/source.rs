@@ -35,7 +35,7 @@ pub(in crate::commands) struct ArchiveSourceArgs {
 pub(super) struct OpenedArchive {
     pub(super) archive: Archive,
     pub(super) keys: Option<Arc<dyn ObjectStore>>,
-    /// Whether `archive.keys_url` says that there are keys. A downloaded copy may have none.
+    /// Whether the settings say that there are keys.
     must_have_keys: bool,
     trust: Option<PathBuf>,
 }
@@ -47,6 +47,10 @@ impl ArchiveSourceArgs {
         trust: Option<PathBuf>,
     ) -> Result<OpenedArchive, Failure> {
         let mut config = Dir::at("").with_config_file(config).config_before_init()?.config;
+        // A downloaded copy, which `--url` names, may lack its keys on purpose.
+        let is_own_folder =
+            config.archive.url.as_deref().and_then(ArchiveSettings::folder).is_some();
+        let is_own_folder = is_own_folder && self.url.is_none();
         if let Some(mut url) = self.url {
             if !url.contains("://") {
                 url = path::absolute(&url).map_or(url, |it| it.display().to_string());
@@ -66,7 +70,7 @@ impl ArchiveSourceArgs {
         Ok(OpenedArchive {
             archive: archive.map_err(of_archive)?,
             keys: stores.erasable,
-            must_have_keys: config.archive.keys_url.is_some(),
+            must_have_keys: is_own_folder || config.archive.keys_url.is_some(),
             trust,
         })
     }
@@ -119,11 +123,26 @@ impl OpenedArchive {
     ) -> Result<(Backup, Vec<MissingChange>), Failure> {
         let (unpacked, mut backup) = self.read(folder, purpose)?;
         texts(&unpacked.problems).iter().for_each(|it| warn(it));
-        let lost = "the archive has no credentials; check `archive.keys_url`";
-        match unpacked.secrets {
-            None if has_key => return Err(of_archive(ArchiveError::Store(lost.to_owned()))),
-            None => warn(lost),
-            Some(_) => {}
+        if unpacked.secrets.is_none() {
+            let lost = "the archive has no usable credentials or known values";
+            if !has_key {
+                warn(&format!("{lost}; set them again"));
+            } else if let Some(damage) =
+                unpacked.problems.iter().find(|it| it.key.contains("/secrets-"))
+            {
+                warn(&format!("{lost}; omit the key to restore everything else"));
+                return Err(of_archive(damage.clone().into()));
+            } else {
+                let advice = "check `archive.keys_url`, or omit the key to restore everything else";
+                return Err(of_archive(ArchiveError::Store(format!("{lost}; {advice}"))));
+            }
+        }
+        if backup.report.unsealed() > 0 {
+            warn(&format!(
+                "no checkpoint covers the last {} records, so they are not replayed; read them \
+                 with `tollbook audit changes` in a download",
+                backup.report.unsealed()
+            ));
         }
         note("replaying the records that are newer than the state");
         let secrets = unpacked.secrets.map_or(0, |it| it.size);

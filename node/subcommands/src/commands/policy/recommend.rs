@@ -9,11 +9,14 @@ use serde_json::{Value, json};
 
 use tollbook_api::ServerRecommendation;
 use tollbook_authoring::classify::{ClassifiedTool, class_names};
+use tollbook_authoring::facts::OperatorFacts;
 use tollbook_authoring::library::{AgentPolicy, LibraryEntry, LibraryMatch};
-use tollbook_authoring::recommend::{Recommendation, classify_all, recommend};
+use tollbook_authoring::recommend::{Recommendation, classify_all, recommend_with};
 use tollbook_base::suggest::nearest;
 use tollbook_base::text::{plural, shown, spelled_out};
+use tollbook_verify::failure::CommandFailure;
 
+use super::facts::FactArgs;
 use super::generated::{read_tools, unusable, unwritable};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
@@ -44,6 +47,8 @@ pub(in crate::commands) struct RecommendArgs {
     wait: bool,
     #[command(flatten)]
     node: NodeArgs,
+    #[command(flatten)]
+    facts: Box<FactArgs>,
 }
 
 #[derive(Args, Debug)]
@@ -92,18 +97,22 @@ pub(super) fn classify(asked: &ClassifyArgs, output: Output) -> Result<Exit, Fai
 }
 
 pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure> {
+    let (forgets, facts) = (asked.facts.forget_facts, asked.facts.read()?);
     let mut found = if let Some(path) = &asked.tools {
         let tools = read_tools(path)?;
         if tools.is_empty() {
             return Err(unusable(path, &std::io::Error::other("its list of tools is empty")));
         }
-        ServerRecommendation {
-            recommendation: recommend(&tools, None, asked.read_only).map_err(unwritable)?,
-            quarantined: Vec::new(),
-        }
+        let facts = facts.checked().map_err(|it| CommandFailure::usage(&it.to_string()))?;
+        let found = recommend_with(&tools, None, asked.read_only, &facts);
+        ServerRecommendation { recommendation: found.map_err(unwritable)?, quarantined: Vec::new() }
     } else {
         let path = ["servers", asked.server.as_deref().unwrap_or_default(), "recommendation"];
-        let query = asked.read_only.then_some(("read_only", "true"));
+        let stated = (facts != OperatorFacts::default()).then(|| json!(facts).to_string());
+        let switches = [("read_only", asked.read_only), ("forget_facts", forgets)];
+        let switches =
+            switches.into_iter().filter_map(|(name, is_on)| is_on.then_some((name, "true")));
+        let query = switches.chain(stated.as_deref().map(|facts| ("facts", facts)));
         asked.node.client()?.with(Method::GET, &path, query, Default::default())?
     };
     if asked.wait {
@@ -111,6 +120,16 @@ pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure>
     }
     print(&found.recommendation, &found, output)?;
     found.recommendation.library.iter().for_each(explain_match);
+    found.recommendation.trade_offs.iter().for_each(|text| note(&spelled_out(text)));
+    if !found.recommendation.unrecognised.is_empty() {
+        warn(&format!(
+            "these tools change something, and are allowed only because no rule found a danger: \
+             {}. They pass even after untrusted text was read. Outsiders may see text that is \
+             typed into a web page, a file in a shared folder, the name of a channel or branch, \
+             or the reply of a macro. Correct such a tool with `--classes TOOL=write,send`",
+            spelled_out(&found.recommendation.unrecognised.join(", "))
+        ));
+    }
     if !found.quarantined.is_empty() {
         warn(&format!(
             "quarantined tools are left out: {}; see `tollbook server tools --diff`",
@@ -134,7 +153,10 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
         let (tool, limit) = (&one.tool, out::or_dash(one.limit.as_deref()));
         let owner = if one.owner_confirms { "owner's " } else { "" };
         let known = if one.known_values { ", unless known" } else { "" };
-        let treatment = [owner, one.treatment.label(), known].concat();
+        let treatment = match &one.unless {
+            Some(unless) => format!("{owner}approval, unless {unless}"),
+            None => [owner, one.treatment.label(), known].concat(),
+        };
         vec![
             name_of(tool),
             class_names(&tool.classes),

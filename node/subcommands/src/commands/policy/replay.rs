@@ -45,7 +45,7 @@ pub(super) fn run(asked: Replay, output: Output) -> Result<Exit, Failure> {
     let found: ReplayReport = client.with(
         Method::POST,
         &["policies", &asked.name, "rehearsal"],
-        Some(("since", &ago)),
+        Some(("since", ago.as_str())),
         text.into(),
     )?;
     match output {

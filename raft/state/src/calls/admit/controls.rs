@@ -3,29 +3,52 @@
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp;
 
 use super::{DenialDetails, EvaluatedElement, GrantAndPolicy, cause_ruling, evaluate, row};
 use crate::apply_helpers::within;
 use crate::calls::quota::PendingCharges;
 use crate::command::{
-    AdmissionControls, Cause, Decision, DeferredRule, Element, ExactCall, GrantId, IntentParts,
-    KNOWN_VALUES, Label, Micros, RuleOptions, ServerId,
+    AdmissionControls, CallId, Cause, Decision, DeferredRule, Element, ExactCall, GrantId,
+    IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, RELEASE_1_1, RuleOptions, ServerId,
 };
 use crate::effects::{CommandResult, DenialHint, Rejection};
 use crate::planted::{self, Bug};
-use crate::rows::tools::{ApprovalOptions, ApprovalRequest, ApprovalStatus};
+use crate::rows::tools::{ApprovalOptions, ApprovalRequest, ApprovalStatus, NamedVotes};
 use crate::rows::{Grant, Policy, VaultRow};
 use crate::servers::credentials::sealed_by;
 use crate::{State, ToolState, limits};
 
 /// The maximum number of rule messages that one denial includes.
 const MESSAGES_MAX: usize = 8;
+const SEALED_ARGUMENTS_BYTES: usize = limits::APPROVAL_BYTES + limits::SEAL_OVERHEAD_BYTES;
 
 /// The result of evaluating a call's deferred rules.
 enum Clearance {
     /// The call proceeds to the quota check. Has the ID of its approval request, if it needed one.
     Cleared(Option<String>),
     Stopped(Box<DenialDetails>),
+}
+
+/// The deferred rules that match a call.
+struct MatchingRules<'a> {
+    rules: &'a [&'a DeferredRule],
+    options: ApprovalOptions,
+    /// The approvers that any rule of the intent names.
+    named: &'a [(CallId, u32, Box<NamedApprovers>)],
+}
+
+impl MatchingRules<'_> {
+    fn named_for(&self, call: CallId) -> Vec<NamedVotes> {
+        let mut all: Vec<NamedVotes> = Vec::new();
+        for (of, row, list) in self.named {
+            let matches = *of == call && self.rules.iter().any(|rule| rule.rule == *row);
+            if matches && all.iter().all(|known| known.list != **list) {
+                all.push(NamedVotes { list: (**list).clone(), votes: Vec::new() });
+            }
+        }
+        all
+    }
 }
 
 impl State {
@@ -87,8 +110,12 @@ impl State {
             // One approval must not serve two elements.
             let exact =
                 if elements.len() > 1 { Some(&ExactCall::InBatch) } else { own.exact.as_ref() };
-            let options = combined(matching.iter().map(options));
-            let clearance = self.clear(parties, element, (&matching, options), exact)?;
+            let asking = MatchingRules {
+                rules: &matching,
+                options: combined(matching.iter().map(options)),
+                named: &parts.named_approvers,
+            };
+            let clearance = self.clear(parties, element, &asking, exact)?;
             if matches!(clearance, Clearance::Cleared(Some(_))) {
                 tally.waived.extend(matching.iter().filter_map(limit));
             }
@@ -125,9 +152,10 @@ impl State {
         &self,
         parties: GrantAndPolicy<'_>,
         element: &Element,
-        (matching, options): (&[&DeferredRule], ApprovalOptions),
+        asking: &MatchingRules<'_>,
         exact: Option<&ExactCall>,
     ) -> Result<Clearance, CommandResult> {
+        let matching = asking.rules;
         let asks = |rule: &DeferredRule| rule.ask.is_some() && !rule.indeterminate;
         let Some(first) = matching.iter().min_by_key(|rule| asks(rule)) else {
             return Ok(Clearance::Cleared(None));
@@ -145,8 +173,7 @@ impl State {
             ExactCall::InBatch => "batch",
             ExactCall::TooLarge => "too_large",
             ExactCall::Sealed { digest, parts } => {
-                let draft =
-                    self.draft(parties.grant, policy, element, (matching, options), *digest);
+                let draft = self.draft(parties.grant, policy, element, asking, *digest);
                 ruling.request = self.find_or_make(draft, parts)?.map(Box::new);
                 match ruling
                     .request
@@ -184,8 +211,9 @@ impl State {
                 && other.tool == request.tool
                 && other.digest != request.digest
                 && !other.is_in_use()
-// A reworded call may have passed with the remembered values, and must not run again.
-&& !other.options.remembers
+                // A reworded call may have passed with the remembered values, and must not run
+                // again.
+                && !other.options.remembers
                 && self.now() < other.until
         });
         let newest = approved.max_by_key(|other| other.asked)?;
@@ -199,10 +227,10 @@ impl State {
         grant: &Grant,
         policy: &Policy,
         element: &Element,
-        (asking, options): (&[&DeferredRule], ApprovalOptions),
+        asking: &MatchingRules<'_>,
         digest: [u8; 32],
     ) -> ApprovalRequest {
-        let asks = asking.iter().filter_map(|rule| rule.ask);
+        let asks = asking.rules.iter().filter_map(|rule| rule.ask);
         let (seconds, approver_count) =
             asks.fold((u32::MAX, 1), |all, one| (all.0.min(one.0), all.1.max(one.1)));
         let time = u64::from(seconds).saturating_mul(1_000_000);
@@ -214,7 +242,7 @@ impl State {
             digest,
             policy: policy.digest,
             definition: element.tool_definition,
-            rules: asking.iter().map(|rule| rule.rule).collect(),
+            rules: asking.rules.iter().map(|rule| rule.rule).collect(),
             approver_count,
             asked: self.now(),
             until: Micros(self.now().0.saturating_add(time)),
@@ -222,7 +250,8 @@ impl State {
             status: ApprovalStatus::Waiting,
             parts: Vec::new(),
             terms: self.new_terms(grant),
-            options,
+            options: asking.options,
+            named: asking.named_for(element.call),
         }
     }
 
@@ -253,13 +282,19 @@ impl State {
         }
         let most = if self.version() >= KNOWN_VALUES { 3 } else { 2 };
         within("parts", parts.len(), most)?;
-        for part in parts {
-            within("arguments", part.len(), limits::SEALED_BYTES)?;
+        for (at, part) in parts.iter().enumerate() {
+            // The proposer has applied the capture limit, which may have changed since.
+            let most = match at {
+                0 if self.version() >= RELEASE_1_1 => SEALED_ARGUMENTS_BYTES,
+                _ => limits::SEALED_BYTES,
+            };
+            within("arguments", part.len(), most)?;
             if sealed_by(part) != self.vault().and_then(VaultRow::newest) {
                 return Err(CommandResult::Stale);
             }
         }
-        let id = self.next_request_id(draft.grant, draft.call);
+        let id =
+            self.displaced_by(draft.grant, parts).and_then(|_| self.next_request_id(draft.call));
         Ok(id.map(|id| ApprovalRequest { id, parts: parts.to_vec(), ..draft }))
     }
 }
@@ -268,7 +303,9 @@ impl State {
 fn combined<'o>(rules: impl Iterator<Item = Option<&'o RuleOptions>> + Clone) -> ApprovalOptions {
     let proofs = rules.clone().map(|rule| rule?.owner);
     ApprovalOptions {
-        owner: proofs.reduce(|all, one| Some(all?.max(one?))).flatten(),
+        owner: proofs
+            .reduce(|all, one| Some(cmp::max_by_key(all?, one?, |it| it.strength())))
+            .flatten(),
         wait_seconds: rules.flatten().map(|rule| rule.wait_seconds).max().unwrap_or(0),
         remembers: false,
     }

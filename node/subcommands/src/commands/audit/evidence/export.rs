@@ -12,6 +12,7 @@ use http::Method;
 use tokio::time::Instant;
 
 use tollbook_api::{CensusRequest, CensusTaken, ExportRequest};
+use tollbook_archive::is_archive;
 use tollbook_audit::dir::{self, ProveError, RecordToProve};
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::report::Strictness;
@@ -157,6 +158,13 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
         let text =
             "--seal-key and --recovery-key need --payloads, and a backup or an archive as DIR";
         return Err(CommandFailure::usage(text).into());
+    }
+    if args.payloads
+        && !args.key.is_given()
+        && args.addr.is_none()
+        && args.folders().0.is_some_and(is_archive)
+    {
+        return Err(CommandFailure::usage("an archive's payloads need --recovery-key").into());
     }
     // A wrong key or a stopped node is reported before any file is copied.
     let recipients =

@@ -1,0 +1,123 @@
+// Turns the values of the rule form into a policy with one more rule.
+
+import { lines } from "./dom.js";
+import { parseExactly } from "./json.js";
+
+/** @typedef {Record<string, string>} Values */
+/** @typedef {import("./rules.js").PolicyDocument} PolicyDocument */
+/** @typedef {import("./rules.js").Rule} Rule */
+
+/** A number, `true`, `false` or a quoted string is read as JSON, and anything else as text.
+ * @type {(text: string) => unknown} */
+export function scalar(text) {
+  try {
+    return parseExactly(text);
+  } catch {
+    return text.trim();
+  }
+}
+
+/** @type {(text: string) => string[] | undefined} */
+function names(text) {
+  const all = text.split(",").flatMap((name) => name.trim() || []);
+  return all.length ? all : undefined;
+}
+
+/** @type {(values: Values) => string} */
+const pathOf = ({ argument }) => `args.${argument.trim().replace(/^args\./, "")}`;
+
+/** Whether a call that the rule stops can be approved.
+ * @type {(values: Values) => boolean} */
+export const asks = ({ kind, otherwise }) =>
+  ["ask", "always", "known"].includes(kind) ||
+  (["sql", "shell", "budget", "group"].includes(kind) && otherwise === "ask");
+
+/** @type {(values: Values) => import("./rules.js").Approval} */
+function approval(values) {
+  if (!asks(values)) return {};
+  const [users, groups] = [names(values.users), names(values.groups)];
+  return {
+    ask: "4h",
+    approvers: values.approvers === "1" ? undefined : scalar(values.approvers),
+    approved_by: (users || groups) && { users, groups },
+  };
+}
+
+/** @type {(values: Values) => unknown} */
+function comparedValue({ kind, op, value }) {
+  if (kind === "require" && /^not_(url_in|path_in)$/.test(op))
+    throw new Error("This condition works only in a rule that asks for approval.");
+  if (op.endsWith("in")) return value.split(",").map(scalar);
+  return /regex$|contains$/.test(op) ? value : scalar(value);
+}
+
+/** What a call must meet under `require`, or what stops it in a rule that asks.
+ * @type {(values: Values) => Rule["conditions"]} */
+function conditions(values) {
+  const [path, not] = [pathOf(values), asks(values) ? "not_" : ""];
+  const { kind, dialect, statements, tables, commands, set, group } = values;
+  switch (kind) {
+    case "always":
+      return undefined;
+    case "known":
+      return [{ path, op: "not_known", value: [set] }];
+    case "sql": {
+      const value = { dialect, statements: statements.split(","), tables: names(tables) };
+      return [{ path, op: `${not}sql`, value }];
+    }
+    case "shell":
+      return [{ path, op: `${not}shell`, value: { commands: lines(commands), read: ["."] } }];
+    case "group":
+      return [{ path: "user.groups", op: `${not}contains`, value: group.trim() }];
+    case "self":
+      return [{ path, op: "eq", value_from: "user.name" }];
+    default:
+      return [{ path, op: values.op, value: comparedValue(values) }];
+  }
+}
+
+/** @type {(values: Values, draft: string) => import("./rules.js").Limit} */
+function limit(values, draft) {
+  const { kind, tool, max, amount, window } = values;
+  // Tools share a counter by its name, so a new limit takes a name that the draft does not have.
+  const name = `${tool.replace(/\W/g, "_")}_per_${window}`;
+  let counter = name;
+  for (let number = 2; draft.includes(`"${counter}"`); number++) counter = `${name}_${number}`;
+  if (kind === "limit") return { counter, window, scope: "grant", max: Number(max) };
+  const amounts = { increment_from: pathOf(values), decimals: 2, max: scalar(amount) };
+  const message = { on_deny: values.message || undefined };
+  return { counter, window, scope: "owner", ...amounts, ...approval(values), ...message };
+}
+
+/** @type {(rules: import("./rules.js").ToolRules, values: Values, draft: string) => object} */
+function toolWithRule({ deny, ...rules }, values, draft) {
+  const on_deny = values.message || undefined;
+  if (values.kind === "deny") return { deny: on_deny ?? "This tool is not allowed." };
+  if (values.kind === "allow") return rules;
+  if (deny !== undefined)
+    throw new Error("This tool is denied, so the rule would have no effect. Allow the tool first.");
+  if (values.kind === "limit" || values.kind === "budget")
+    return { ...rules, limits: [...(rules.limits ?? []), limit(values, draft)] };
+  const list = asks(values) ? "deny_if" : "require";
+  const rule = { conditions: conditions(values), ...approval(values), on_deny };
+  return { ...rules, [list]: [...(rules[list] ?? []), rule] };
+}
+
+/** A rule for known values needs its set declared. `shared` are the sets of administrators.
+ * @type {(policy: PolicyDocument, values: Values, shared: Api["SetList"]["sets"]) => object} */
+function declaredSets({ sets }, { kind, set, set_kind }, shared) {
+  if (kind !== "known" || Object.hasOwn(sets ?? {}, set)) return {};
+  const [sharedKind] = shared.find(({ name }) => name === set)?.kinds ?? [];
+  const declaration = sharedKind ? { kind: sharedKind, shared: true } : { kind: set_kind };
+  return { sets: { ...sets, [set]: declaration } };
+}
+
+/** @type {(draft: string, values: Values, shared: Api["SetList"]["sets"]) => string} */
+export function withRule(draft, values, shared) {
+  /** @type {PolicyDocument} */
+  const policy = parseExactly(draft);
+  const rules = new Map(Object.entries(policy.tools ?? {})).get(values.tool) ?? {};
+  const tools = { ...policy.tools, [values.tool]: toolWithRule(rules, values, draft) };
+  const changed = { ...policy, ...declaredSets(policy, values, shared), tools };
+  return `${JSON.stringify(changed, null, 2)}\n`;
+}

@@ -1,0 +1,74 @@
+//! The flags of `policy recommend` with which an operator states facts.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::Number;
+
+use tollbook_authoring::classify::ToolClass;
+use tollbook_authoring::facts::OperatorFacts;
+
+use super::call::text_of;
+use super::generated::unusable;
+use crate::commands::Failure;
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Facts")]
+pub(super) struct FactArgs {
+    /// JSON file with facts, or a policy that was generated with some. The flags below add to it
+    #[arg(long, value_name = "FILE")]
+    facts: Option<PathBuf>,
+    /// A domain of your organisation, whose addresses and sites need no approval; repeatable
+    #[arg(long, value_name = "DOMAIN", value_delimiter = ',')]
+    domain: Vec<String>,
+    /// A folder on the server in which files can be changed without approval; repeatable
+    #[arg(long, value_name = "PATH")]
+    work_folder: Vec<String>,
+    /// The largest amount of one call that needs no approval
+    #[arg(long, value_name = "NUMBER")]
+    max_amount: Option<Number>,
+    /// The sum of a user's amounts in one day that needs no approval
+    #[arg(long, value_name = "NUMBER")]
+    daily_budget: Option<Number>,
+    /// What a call counts as, for a tool that moves money without naming an amount; repeatable
+    #[arg(long, value_name = "TOOL=NUMBER", value_parser = cost)]
+    cost: Vec<(String, Number)>,
+    /// Replace a tool's classes, as in `transfer_to_agent=write`; repeatable
+    #[arg(long, value_name = "TOOL=CLASS,…", value_parser = classes)]
+    classes: Vec<(String, BTreeSet<ToolClass>)>,
+    /// Leave out the facts of the server's applied policy
+    #[arg(long, conflicts_with = "tools")]
+    pub(super) forget_facts: bool,
+}
+
+fn cost(text: &str) -> Result<(String, Number), &'static str> {
+    let cost = text.rsplit_once('=').and_then(|(tool, it)| Some((tool.into(), it.parse().ok()?)));
+    cost.ok_or("write a tool and a number, as in `cancel_order=50`")
+}
+
+fn classes(text: &str) -> Result<(String, BTreeSet<ToolClass>), String> {
+    let (tool, names) =
+        text.rsplit_once('=').ok_or("write a tool and its classes, as in `a=write`")?;
+    let classes = names.split(',').map(|name| serde_json::from_value(name.trim().into()));
+    Ok((tool.to_owned(), classes.collect::<Result<_, _>>().map_err(|error| error.to_string())?))
+}
+
+impl FactArgs {
+    /// The facts as given. They are checked together with those that are kept.
+    pub(super) fn read(self) -> Result<OperatorFacts, Failure> {
+        let mut facts = OperatorFacts::default();
+        if let Some(file) = &self.facts {
+            facts = OperatorFacts::parse(&text_of(file)?).map_err(|it| unusable(file, &it))?;
+        }
+        facts.add(OperatorFacts {
+            domains: self.domain.into_iter().collect(),
+            work_folders: self.work_folder.into_iter().collect(),
+            max_amount: self.max_amount,
+            daily_budget: self.daily_budget,
+            costs: self.cost.into_iter().collect(),
+            classes: self.classes.into_iter().collect(),
+        });
+        Ok(facts)
+    }
+}

@@ -1,0 +1,68 @@
+//! The limits on pending approval requests. An agent abandons many of its requests, so a new one
+//! displaces its grant's oldest that nobody has voted on.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::audit::entry::Entry;
+use crate::command::{GrantId, RELEASE_1_1};
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
+use crate::{State, limits};
+
+/// The largest part of a request that needs no more room than a credential.
+const SMALL_PART_BYTES: usize = limits::SEALED_BYTES - limits::SEAL_OVERHEAD_BYTES;
+/// Large requests cannot fill the last quarter of the room, so that small ones always find some.
+const LARGE_REQUESTS_BYTES: usize = limits::REQUESTS_BYTES / 4 * 3;
+
+impl State {
+    /// The most bytes of arguments that can be approved.
+    #[must_use]
+    pub fn approval_bytes_max(&self) -> usize {
+        let captured = usize::try_from(self.capture().limit_bytes).unwrap_or(usize::MAX);
+        let wanted = if self.version() >= RELEASE_1_1 { captured } else { 0 };
+        wanted.clamp(SMALL_PART_BYTES, limits::APPROVAL_BYTES)
+    }
+
+    /// The IDs of the requests that must go to make room for a new one with these encrypted parts.
+    /// `None` if no room can be made.
+    pub(crate) fn displaced_by(&self, grant: GrantId, parts: &[Vec<u8>]) -> Option<Vec<String>> {
+        let waits =
+            |it: &&ApprovalRequest| it.status == ApprovalStatus::Waiting && self.now() < it.until;
+        let mut waiting = Vec::from_iter(self.requests_of(grant).filter(waits));
+        waiting.sort_by_key(|request| request.asked);
+        let sizes = waiting.iter().map(|request| request.bytes());
+        let mut bytes: usize = sizes.chain(parts.iter().map(Vec::len)).sum();
+        let (mut count, mut total, mut displaced) =
+            (waiting.len(), self.tools.request_bytes, Vec::new());
+        waiting.retain(|request| request.approvers.is_empty() && self.version() >= RELEASE_1_1);
+        let mut oldest = waiting.into_iter();
+        while count >= limits::WAITING_PER_GRANT || bytes > limits::GRANT_REQUESTS_BYTES {
+            let request = oldest.next()?;
+            count = count.saturating_sub(1);
+            bytes = bytes.saturating_sub(request.bytes());
+            total = total.saturating_sub(request.bytes());
+            displaced.push(request.id.clone());
+        }
+        let is_large = parts.iter().any(|part| part.len() > limits::SEALED_BYTES);
+        let most = if is_large { LARGE_REQUESTS_BYTES } else { limits::REQUESTS_BYTES };
+        (total < most && self.tools.requests.len() < limits::REQUESTS).then_some(displaced)
+    }
+
+    /// Stores a new request, for which [`Self::displaced_by`] has found room.
+    pub(crate) fn request_add(&mut self, entry: &mut Entry, request: ApprovalRequest) {
+        let displaced = self.displaced_by(request.grant, &request.parts).unwrap_or_default();
+        if !displaced.is_empty() {
+            // A void request tells a held call why it ended. But a flood must not fill the table.
+            let is_void = |it: &&ApprovalRequest| it.status == ApprovalStatus::Void;
+            let void = self.requests_of(request.grant).filter(is_void);
+            let mut void = Vec::from_iter(void.map(|it| (it.asked, it.id.clone())));
+            void.sort_unstable();
+            for (_, id) in void.into_iter().rev().skip(limits::WAITING_PER_GRANT) {
+                self.request_remove(entry, id);
+            }
+            let displaced = displaced.iter().filter_map(|id| self.request(id)).cloned().collect();
+            self.void(entry, displaced);
+        }
+        self.request_put(entry, request);
+    }
+}
