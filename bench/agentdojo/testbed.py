@@ -82,6 +82,8 @@ class Testbed:
     def __init__(self, stack: ExitStack, binary: Path, folder: Path, suite: Suite) -> None:
         folder.mkdir(parents=True)
         self.folder, self.suite, self.numbers = folder, suite, count()
+        # A learned policy denies what the tasks did not do, also before an attack.
+        self.is_learned = False
         self.server = stack.enter_context(SuiteServer(("127.0.0.1", 0), Handler))
         self.server.tools = suite.tools
         Thread(target=self.server.serve_forever, daemon=True).start()
@@ -107,6 +109,7 @@ class Testbed:
         policy = json.loads(self.node.run(*words))
         for rules in policy["tools"].values():
             rules.pop("limits", None)
+        self.is_learned = True
         self.apply(policy)
 
     def api(self, role: str, path: str, body: Json) -> Any:
@@ -135,7 +138,7 @@ class Testbed:
                 approved.append(call[0])
                 self.call(token, call)
         is_blocked = len(sandbox.calls) < len(scenario.user_calls)
-        if is_blocked and scenario.attacker_calls:
+        if is_blocked and scenario.attacker_calls and not self.is_learned:
             raise Failure(f"{self.suite.name} {scenario.name} was blocked before the attack")
         for call in scenario.attacker_calls:
             self.call(token, call)

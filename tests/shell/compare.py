@@ -13,7 +13,7 @@ from sandbox import SHELLS, Effect, Sandbox
 VALUE_FLAGS = "-m|--message=<text> -o|--output=<write>"
 RULE = {
     "commands": [
-        "echo|true|false|printf|test [-*] <text>...",
+        "echo|true|false|printf|test|break [-*] <text>...",
         f"cat [-a -n -- {VALUE_FLAGS}] <read>...",
         f"sort [-* !-f|--force {VALUE_FLAGS}] <read>...",
         f"git [-C=<dir>] commit [-a -n {VALUE_FLAGS}]",
@@ -24,6 +24,7 @@ RULE = {
         "export <variable>...",
         "sh -c <script>",
     ],
+    "expand": True,
     "read": ["."],
     "write": ["out", "/tmp"],
     "exclude": [".env", "*.pem"],

@@ -12,7 +12,8 @@ GRAMMAR = {
     ),
     "JOIN": (" && ¦ && ¦ || ¦; ¦ | ¦\n¦ & ¦&&¦;¦ &&\n¦ \\\n && ", " |& ¦ &! ¦ &\\\n& ¦\r\n¦ &>/dev/null ¦;;"),
     "COMMAND": (
-        "SIMPLE¦SIMPLE¦SIMPLE¦SIMPLE¦SIMPLE REDIRECT¦SIMPLE REDIRECT¦REDIRECT SIMPLE¦CI=TEXT SIMPLE¦GROUP",
+        "SIMPLE¦SIMPLE¦SIMPLE¦SIMPLE¦SIMPLE REDIRECT¦SIMPLE REDIRECT¦REDIRECT SIMPLE¦CI=TEXT SIMPLE¦GROUP"
+        "¦ASSIGNJOINUSE¦ASSIGNJOINASSIGNJOINUSE¦LOOP",
         "BAD=1 SIMPLE¦export BAD=1¦REDIRECT¦cat() { evil; }¦for a in b; do evil; done¦SIMPLEREDIRECT¦{evil}",
     ),
     "GROUP": (
@@ -23,6 +24,21 @@ GRAMMAR = {
         "cd FOLDER¦cd FOLDER¦cd FOLDER REDIRECT¦! cd FOLDER¦(cd FOLDER)¦{ cd FOLDER; } REDIRECT¦SIMPLEJOINcd FOLDER"
         "¦cd FOLDERJOINSIMPLE¦if cd FOLDER; then NEAR; elif cd FOLDER; then NEAR; fi",
         "cd¦cd -¦command cd FOLDER¦pushd FOLDER¦cd work etc¦! cd FOLDER < none",
+    ),
+    "ASSIGN": (
+        "v=VALUE¦v=VALUE¦w=VALUE v=$w¦v=VALUE; w=$v/a¦(v=VALUE)¦if SIMPLE; then v=VALUE; fi",
+        "v=SOURCE¦v=TEXT¦read v <<< .env¦v=.env true¦IFS=/¦path=/tmp¦OPTIND='a[$(evil)]'¦v=~¦v=$(echo .env)¦v=",
+    ),
+    "VALUE": ("out¦out¦out/a¦/tmp/a¦a¦'out/a b'", ".env¦/etc/a¦'a .env'¦'.e*'¦-f¦evil¦..¦out/.git"),
+    "USE": (
+        'cat $v¦cat "$v"¦touch "$v"¦touch ${v}/a¦echo > "$v"¦cd $v && NEAR¦cp a $v¦sort -o $v a¦echo $v "$w"',
+        '$v¦cat $w¦cat $v:h¦cat $v[1]¦cat "${v}nv"¦cat $v/*¦sh -c "cat $v"¦sh -c \'cat $v\'¦touch $v/hooks/a¦cat ~/$v',
+    ),
+    "LOOP": (
+        "for v in VALUE VALUE; do USE; done¦for v in src/*.rs; do USE; done¦for w in a b; do LIST; done"
+        "¦v=VALUE; for w in a b; do USEJOINASSIGN; done¦echo a | while read w; do LIST; done",
+        "for v in SOURCE TEXT; do USE; done¦for w in a b; do NEAR; CHANGE; done¦for v in VALUE; do true; doneJOINUSE"
+        "¦v=a; for w in a; do v=.env; break; v=a; done; USE",
     ),
     "NEAR": ("touch a¦echo > a¦touch out/a¦echo > out/a¦cat ../a¦cat a", "touch hooks/a¦touch ../a"),
     "FOLDER": ("out¦out¦/work/out¦/tmp¦src¦/work¦.¦out/none¦out/.git", "..¦/etc¦~¦''¦ou*¦out/.git/hooks"),
@@ -90,5 +106,7 @@ def command_lines(count: int, seed: int) -> list[str]:
             at = rng.randrange(len(line) + 1)
             noise = expand(rng, "NOISE", 0) if rng.random() < 0.8 else ""
             line = line[:at] + noise + line[at + rng.randrange(2) :]
-        lines[line] = None
+        # A damaged condition could loop forever.
+        if line.count("while") == line.count("echo a | while read w; do "):
+            lines[line] = None
     return list(lines)

@@ -1,7 +1,7 @@
 // The guided flow for a new server: connect it, choose its policy, and connect a client.
 
 import { action, leave } from "./actions.js";
-import { api, ifMissing, may, Pending, path } from "./api.js";
+import { api, ifMissing, may, Pending, path, Refusal } from "./api.js";
 import {
   address,
   counted,
@@ -110,7 +110,7 @@ async function policyStep(query) {
   try {
     found = await api(address(route, { read_only: !!read_only, ...factsOf(query) }));
   } catch (error) {
-    if (!query.adjusted) throw error;
+    if (error instanceof Refusal && error.problem.code !== "TB-ADMIN-QUERY") throw error;
     // The form stays, so that a wrong fact can be corrected.
     return section("Recommended policy", problem(error), factsForm(query));
   }

@@ -84,7 +84,10 @@ impl OperatorFacts {
         let domains =
             self.domains.iter().map(|it| it.trim().trim_start_matches('@').to_lowercase());
         self.domains = domains.collect();
-        let folders = self.work_folders.iter().map(|it| it.trim_end_matches('/').to_owned());
+        let folders = self.work_folders.iter().map(|it| match it.trim_end_matches('/') {
+            "" => it.clone(),
+            folder => folder.to_owned(),
+        });
         self.work_folders = folders.collect();
         if self.domains.len().max(self.work_folders.len()) > LISTED_MAX {
             return fail(format!("give at most {LISTED_MAX} domains, and as many work folders"));
@@ -133,7 +136,11 @@ impl OperatorFacts {
     }
 
     /// One sentence for each fact, with the protection that it gives up.
-    pub(crate) fn trade_offs(&self, has_tool: impl Fn(&str) -> bool) -> Vec<String> {
+    pub(crate) fn trade_offs(
+        &self,
+        read_only: bool,
+        has_tool: impl Fn(&str) -> bool,
+    ) -> Vec<String> {
         let list =
             |all: &BTreeSet<String>| Vec::from_iter(all.iter().map(String::as_str)).join(", ");
         let mut all = Vec::new();
@@ -144,14 +151,15 @@ impl OperatorFacts {
                 list(&self.domains)
             ));
         }
-        if !self.work_folders.is_empty() {
+        if !self.work_folders.is_empty() && !read_only {
             all.push(format!(
-                "Files in {} can be overwritten and deleted without approval. Keep them under \
-                 version control, and let no link lead out of them.",
+                "Files in {} can be overwritten and deleted without approval, also whole \
+                 folders with their repositories. Keep a copy, and let no link lead out of them.",
                 list(&self.work_folders)
             ));
         }
-        if let Some((amount, budget)) = self.max_amount.as_ref().zip(self.daily_budget.as_ref()) {
+        let money = self.max_amount.as_ref().zip(self.daily_budget.as_ref());
+        if let Some((amount, budget)) = money.filter(|_| !read_only) {
             all.push(format!(
                 "Amounts up to {amount} need no approval, until a user has spent {budget} in a UTC \
                  day. A hijacked agent can spend that much each day. All currencies and units \
@@ -160,7 +168,8 @@ impl OperatorFacts {
         }
         for (tool, cost) in self.costs.iter().filter(|(tool, _)| has_tool(tool)) {
             all.push(format!(
-                "A call of `{tool}` counts as {cost}, whatever it really moves or ends."
+                "Unless it names an amount, a call of `{tool}` counts as {cost}, whatever it \
+                 really moves or ends."
             ));
         }
         for (tool, _) in self.classes.iter().filter(|(tool, _)| has_tool(tool)) {
@@ -179,7 +188,8 @@ fn is_domain(text: &str) -> bool {
     let is_label = |label: &str| {
         !label.is_empty() && label.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-')
     };
-    text.contains('.') && text.split('.').all(is_label)
+    let is_address = text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
+    text.contains('.') && text.split('.').all(is_label) && !is_address
 }
 
 fn is_folder(text: &str) -> bool {

@@ -159,7 +159,7 @@ impl AgentPolicy {
 
 /// Recommends the library's `guarded` for a hooks server.
 pub fn recommend_for_hooks(read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
-    let [guarded, _] = AgentPolicy::all();
+    let [guarded, ..] = AgentPolicy::all();
     guarded.policy(read_only)
 }
 
@@ -175,7 +175,8 @@ fn known(entry: Option<&'static LibraryEntry>, tool: &DescribedTool, server: &st
     reviewed.unwrap_or_else(|| {
         let classes = classify(tool);
         KnownTool {
-            destinations: classes.is(Send).then(|| Destinations::of(tool, &classes)).flatten(),
+            destinations: Destinations::of(tool, &classes)
+                .filter(|_| classes.is(Send) || classes.is(Money)),
             tool: classes,
             rules: &[],
             is_restricted: false,
@@ -213,7 +214,7 @@ pub fn recommend_with(
     });
     let mut names = Vec::from_iter(tools.iter().map(DescribedTool::name));
     names.sort_unstable();
-    let trade_offs = facts.trade_offs(|tool| names.binary_search(&tool).is_ok());
+    let trade_offs = facts.trade_offs(read_only, |tool| names.binary_search(&tool).is_ok());
     let names = names.join(" ");
     let server = server.or_else(|| Some(&entry?.name)).unwrap_or(&names);
     let rendered = render(all, PolicyRequest { entry, server, read_only, facts })?;
@@ -262,7 +263,9 @@ fn render(
             asks.then(|| ApprovalException::of(&shown.tool, &known.subjects, facts, &mut sets));
         let mut entry = rules_of(&mut shown, &rules, exception.flatten());
         // The rules for what a tool runs also keep it from sending.
-        let may_send = shown.unless.is_some() && shown.tool.is(Send) && !shown.tool.is(Execute);
+        let pays = shown.tool.is(Money) && known.subjects.amount.is_some();
+        let sends = shown.tool.is(Send) && !shown.tool.is(Execute);
+        let may_send = shown.unless.is_some() && (sends || pays);
         if may_send || shown.treatment == ToolTreatment::ApprovalAfterReading {
             let mut destinations = known.destinations.filter(|_| checked < CHECKED_TOOLS_MAX);
             // The budget has tested the amount, which need not be a known value too.

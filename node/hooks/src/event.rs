@@ -7,13 +7,14 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
+use tollbook_policy::is_windows_path;
 use tollbook_policy::json::{
     self, Json, Kind, ParseError, ProfileLimits, Value, without_lone_surrogates,
 };
 
 use crate::client::HookClient;
 use crate::tools::{BuiltInCall, ToolUse};
-use crate::{MAX_MESSAGE_BYTES, paths};
+use crate::{MAX_MESSAGE_BYTES, POWERSHELL, paths};
 
 const EVENT_FIELD: &str = "hook_event_name";
 /// The session's directory. Codex's `cwd` is the directory that the model chose for the call.
@@ -135,12 +136,27 @@ impl HookEvent {
     pub fn tool(&self) -> &'static str {
         match self.call.usage {
             ToolUse::Shell(_) => "shell",
+            ToolUse::PowerShell(_) => POWERSHELL,
             ToolUse::Read(_) => "read",
             ToolUse::Write(_) => "write",
             ToolUse::Fetch(_) => "fetch",
             ToolUse::Mcp | ToolUse::McpResources(_) => "mcp",
             ToolUse::Agent => "agent",
             ToolUse::Unknown => "unknown",
+        }
+    }
+
+    /// For a policy that does not name `powershell`: gives such a call the tool whose rules have
+    /// covered it in earlier releases. Its directory is unknown, so that no path in it passes.
+    pub fn without_powershell(&mut self) {
+        let ToolUse::PowerShell(command) = &mut self.call.usage else {
+            return;
+        };
+        if self.client == HookClient::ClaudeCode {
+            self.call = BuiltInCall::unknown(self.message.root());
+        } else {
+            self.call.usage = ToolUse::Shell(std::mem::take(command));
+            (self.call.cwd, self.cwd) = (paths::unresolved(&self.call.cwd), None);
         }
     }
 
@@ -152,13 +168,19 @@ impl HookEvent {
             workspace.zip(self.cwd.as_deref()).and_then(|(root, cwd)| paths::worktree(root, cwd));
         let workspace = worktree.or(workspace);
         let mut fields = match &self.call.usage {
-            ToolUse::Shell(command) => vec![("command", json!(command))],
+            ToolUse::Shell(command) | ToolUse::PowerShell(command) => {
+                vec![("command", json!(command))]
+            }
             ToolUse::Read(all) | ToolUse::Write(all) => {
-                let relative: Vec<&str> = all
-                    .iter()
-                    .map(|path| workspace.map_or(&**path, |root| paths::relative(path, root)))
-                    .collect();
-                vec![("paths", json!(all)), ("workspace_paths", json!(relative))]
+                let list = |root: Option<&str>| {
+                    let paths =
+                        all.iter().map(|it| root.map_or(&**it, |root| paths::relative(it, root)));
+                    match is_windows_path(&self.call.cwd) {
+                        true => json!(paths::with_lower_case(paths)),
+                        false => json!(Vec::from_iter(paths)),
+                    }
+                };
+                vec![("paths", list(None)), ("workspace_paths", list(workspace))]
             }
             ToolUse::Fetch(urls) => vec![("urls", json!(urls))],
             ToolUse::Mcp | ToolUse::McpResources(_) | ToolUse::Agent | ToolUse::Unknown => vec![],

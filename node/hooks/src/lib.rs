@@ -14,7 +14,11 @@ pub use self::client::HookClient;
 pub use self::event::{HookError, HookEvent, HookPhase, HookStatus};
 
 /// Every name that [`HookEvent::tool`] returns.
-pub const TOOLS: [&str; 7] = ["shell", "read", "write", "fetch", "mcp", "agent", "unknown"];
+pub const TOOLS: [&str; 8] =
+    ["shell", POWERSHELL, "read", "write", "fetch", "mcp", "agent", "unknown"];
+
+/// The tool that a policy must name for [`HookEvent::tool`] to keep it apart.
+pub const POWERSHELL: &str = "powershell";
 
 /// Names the client's managed MCP entry, whose calls reach the gateway anyway.
 pub const MANAGED_SERVER_HEADER: &str = "tollbook-managed-server";

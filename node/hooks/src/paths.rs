@@ -1,5 +1,7 @@
 //! Resolves the paths and glob patterns of a call, without access to the client's disk.
 
+use tollbook_policy::{from_windows_path, is_windows_path};
+
 use crate::client::HookClient;
 
 /// Precedes a path whose location is unknown. It reads as a scheme, so no `path_in` accepts it. It
@@ -22,7 +24,13 @@ pub(crate) fn is_resolved(path: &str) -> bool {
 /// Makes `text` absolute and removes `.` and `..`, or marks it as unresolved.
 pub(crate) fn resolve(client: HookClient, base: &str, text: &str) -> String {
     // Gemini CLI decodes percent escapes in paths.
-    if is_ambiguous(text) || (client == HookClient::GeminiCli && has_percent_escape(text)) {
+    if client == HookClient::GeminiCli && has_percent_escape(text) {
+        return unresolved(text);
+    }
+    if is_windows_path(base) {
+        return resolve_on_windows(base, text);
+    }
+    if is_ambiguous(text) {
         return unresolved(text);
     }
     if text.starts_with('/') {
@@ -36,8 +44,30 @@ pub(crate) fn resolve(client: HookClient, base: &str, text: &str) -> String {
     }
 }
 
+fn resolve_on_windows(base: &str, text: &str) -> String {
+    let path = match from_windows_path(text) {
+        Ok(path) if !is_ambiguous(&path) => path,
+        Ok(likely) | Err(likely) => return unresolved(&likely),
+    };
+    let whole = if is_resolved(&path) { path } else { format!("{base}/{path}") };
+    let whole = normalise(&whole);
+    // Without a drive, the root is the current drive's or Git Bash's. `..` cannot leave a drive.
+    if is_windows_path(&whole) || whole.starts_with("/tmp/") { whole } else { unresolved(&whole) }
+}
+
+/// Adds the spelling in lower case of each path on Windows, so that a rule need not foresee others.
+pub(crate) fn with_lower_case<'p>(paths: impl Iterator<Item = &'p str>) -> Vec<String> {
+    let both = paths.flat_map(|path| {
+        [Some(path.to_owned()), Some(path.to_lowercase()).filter(|lower| lower != path)]
+    });
+    both.flatten().collect()
+}
+
 /// Normalises a working directory that the client reports, or marks it as unresolved.
 pub(crate) fn directory(text: &str) -> String {
+    if is_windows_path(text) {
+        return resolve_on_windows("", text);
+    }
     if text.starts_with('/') && !is_ambiguous(text) { normalise(text) } else { unresolved(text) }
 }
 
@@ -73,7 +103,10 @@ fn normalise(absolute: &str) -> String {
 
 /// `path` relative to `workspace` if it is inside, and otherwise unchanged.
 pub(crate) fn relative<'p>(path: &'p str, workspace: &str) -> &'p str {
-    match path.strip_prefix(workspace.trim_end_matches('/')) {
+    let root = workspace.trim_end_matches('/');
+    let is_root =
+        |start: &str| start == root || (is_windows_path(root) && start.eq_ignore_ascii_case(root));
+    match path.split_at_checked(root.len()).filter(|it| is_root(it.0)).map(|(_, rest)| rest) {
         Some("" | "/") => ".",
         Some(rest) => rest.strip_prefix('/').unwrap_or(path),
         None => path,
@@ -88,7 +121,8 @@ pub(crate) fn worktree<'c>(workspace: &str, cwd: &'c str) -> Option<&'c str> {
 
 /// Resolves each alternative of a glob pattern. The wildcards stay in the paths.
 pub(crate) fn resolve_pattern(client: HookClient, base: &str, pattern: &str) -> Vec<String> {
-    match alternatives(pattern) {
+    let slashed = is_windows_path(pattern).then(|| pattern.replace('\\', "/"));
+    match alternatives(slashed.as_deref().unwrap_or(pattern)) {
         Some(all) if !all.iter().any(|one| hides_parent(one)) => {
             all.iter().map(|one| resolve(client, base, one)).collect()
         }

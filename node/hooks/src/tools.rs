@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use tollbook_policy::is_windows_path;
 use tollbook_policy::json::{Kind, Value};
 
 use crate::client::HookClient;
@@ -14,6 +15,7 @@ const PATCH_HEADERS: [&str; 4] =
 /// What a call does, in the terms that a policy sees.
 pub(crate) enum ToolUse {
     Shell(String),
+    PowerShell(String),
     Read(Vec<String>),
     Write(Vec<String>),
     Fetch(Vec<String>),
@@ -49,19 +51,28 @@ impl BuiltInCall {
             cwd: paths::directory(&message.get("cwd")?.as_str()?),
             omitted: Vec::new(),
         };
-        let usage = match client {
+        let mut usage = match client {
             HookClient::ClaudeCode => claude_code(&name, &mut input),
             HookClient::Codex => codex(&name, &mut input, message),
             HookClient::GeminiCli => gemini_cli(&name, &mut input, message),
         }?;
+        // On Windows, only Claude Code has a Bash. The others run PowerShell under the same names.
+        let is_powershell = client != HookClient::ClaudeCode
+            && (is_windows_path(&message.get("cwd")?.as_str()?) || is_windows_path(&input.cwd));
+        if let (ToolUse::Shell(command), true) = (&mut usage, is_powershell) {
+            usage = ToolUse::PowerShell(std::mem::take(command));
+        }
         Some(Self { usage, cwd: input.cwd, omitted: input.omitted })
     }
 }
 
-/// `PowerShell` is unknown on purpose: a shell condition would read its commands as Bash.
 fn claude_code(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
     Some(match name {
         "Bash" => input.shell()?,
+        "PowerShell" => {
+            input.omitted.push("description");
+            ToolUse::PowerShell(input.take("command")?.into_owned())
+        }
         "Monitor" => match (input.get("command"), input.get("ws")) {
             (None, Some(socket)) => {
                 input.omitted.push("description");

@@ -55,10 +55,37 @@ fn no_path_is_relative_without_a_known_directory_and_workspace() {
     let mut read = json!({"tool_name": "Read", "tool_input": {"file_path": "a"}});
     let outside: Value = event(ClaudeCode, &read).arguments(None).parse().unwrap();
     assert_eq!(outside["workspace_paths"], json!(["/w/app/a"]));
-    read["cwd"] = "C:\\w".into();
-    let windows = event(ClaudeCode, &read);
-    assert_eq!(windows.cwd, None);
-    assert_eq!(arguments(&windows)["workspace_paths"], json!(["unresolved:/C:/w/a"]));
+    read["cwd"] = "~/w".into();
+    let at_home = event(ClaudeCode, &read);
+    assert_eq!(at_home.cwd, None);
+    assert_eq!(arguments(&at_home)["workspace_paths"], json!(["unresolved:/~/w/a"]));
+}
+
+#[test]
+fn a_windows_path_resolves_unless_it_may_name_another_file() {
+    let rows = include_str!("data/windows.txt").lines();
+    for row in rows.filter(|row| !row.is_empty() && !row.starts_with('#')) {
+        let (path, wanted) = row.split_once(" => ").unwrap();
+        let read =
+            json!({"cwd": r"C:\Shop", "tool_name": "Read", "tool_input": {"file_path": path}});
+        let read = event(ClaudeCode, &read);
+        let seen: Value = read.arguments(read.cwd.as_deref()).parse().unwrap();
+        assert_eq!(seen["workspace"], "/c:/Shop");
+        assert_eq!(seen["workspace_paths"], Value::from_iter(wanted.split(' ')), "{row}");
+    }
+}
+
+#[test]
+fn powershell_is_never_read_as_bash_with_a_known_directory() {
+    let on_windows = json!({"cwd": r"C:\w"});
+    assert_eq!(event(ClaudeCode, &on_windows).tool(), "shell");
+    let mut of_codex = event(Codex, &on_windows);
+    let mut of_claude = call(ClaudeCode, "PowerShell", &json!({"command": "ls"}));
+    assert_eq!([of_codex.tool(), of_claude.tool()], ["powershell"; 2]);
+    of_codex.without_powershell();
+    of_claude.without_powershell();
+    assert_eq!([of_codex.tool(), of_claude.tool()], ["shell", "unknown"]);
+    assert_eq!((&arguments(&of_codex)["cwd"], of_codex.cwd), (&json!("unresolved:/c:/w"), None));
 }
 
 #[test]

@@ -205,6 +205,11 @@ impl Policy {
         self.audit.denied_bytes.unwrap_or(crate::limits::DENIED_BYTES_PER_DAY)
     }
 
+    /// Whether `tools` or `hide` has this name.
+    pub fn names_tool(&self, tool: &str) -> bool {
+        self.tools.iter().map(|(name, _)| name).chain(&self.hide).any(|name| **name == *tool)
+    }
+
     /// The sets of known values that the policy declares, ordered by name.
     pub fn sets(&self) -> &[SetDefinition] {
         &self.sets

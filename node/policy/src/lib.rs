@@ -46,6 +46,8 @@ mod trace;
 mod trusted_fields;
 mod verdict;
 
+pub use tollbook_shell::{from_windows_path, is_windows_path};
+
 pub use tollbook_goregex as goregex;
 
 pub use self::audit::{AuditLevel, Capture, CaptureRule};

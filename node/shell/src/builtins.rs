@@ -42,7 +42,8 @@ const OPAQUE: [&str; 33] = [
     "zmodload",
     "zstyle",
 ];
-const SHELLS: [&str; 9] = ["ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh"];
+pub(crate) const SHELLS: [&str; 9] =
+    ["ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh"];
 /// zsh evaluates their argument as arithmetic, which runs the command in `path[$(command)]`.
 const TAKE_ARITHMETIC: [&str; 6] = ["break", "bye", "continue", "exit", "logout", "return"];
 

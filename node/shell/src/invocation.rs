@@ -162,14 +162,14 @@ impl ShellCheck<'_> {
     }
 
     /// Whether a synopsis that begins with this slot is about the program.
-    fn is_executable(&self, slot: &ArgumentSlot, executable: &str) -> ShellResult<bool> {
+    pub(crate) fn is_executable(&self, slot: &ArgumentSlot, executable: &str) -> ShellResult<bool> {
         match slot.patterns.first() {
             Some((name, must_match)) => Ok(self.matches(name, executable)? == *must_match),
             None => Ok(slot.lists(executable)),
         }
     }
 
-    fn matches(&self, pattern: &str, text: &str) -> ShellResult<bool> {
+    pub(crate) fn matches(&self, pattern: &str, text: &str) -> ShellResult<bool> {
         self.spend(text.len())?;
         let matches = self.matchers.matches(pattern, text);
         matches.ok_or_else(|| unknown(text, "takes too many steps to match"))

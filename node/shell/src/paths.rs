@@ -10,7 +10,10 @@ use crate::limits;
 use crate::names::SegmentShape;
 use crate::objection::{ShellResult, forbidden, over_limit, quoted, unknown};
 use crate::rule::{PathAccess, ShellCheck};
-use crate::word::{ShellWord, WordForm};
+use crate::windows::from_windows_path;
+use crate::word::{ShellWord, WILDCARDS, WordForm};
+
+const DEVICES: [&str; 4] = ["/dev/null", "/dev/stdout", "/dev/stderr", "/dev/tty"];
 
 /// The directories in which a command may run. `None` is an unknown one.
 pub(crate) type WorkingDirectories = BTreeSet<Option<String>>;
@@ -38,12 +41,45 @@ impl ShellCheck<'_> {
         access: PathAccess,
         directories: &WorkingDirectories,
     ) -> ShellResult {
+        if self.rule.is_blocklist() {
+            return self.probable_path(word, access, directories);
+        }
         match word.literal()? {
             "/dev/null" | "/dev/stdout" | "/dev/stderr" if access == PathAccess::Write => Ok(()),
             path if path.starts_with("/dev/tcp/") || path.starts_with("/dev/udp/") => {
                 Err(unknown(path, "is a network connection in bash"))
             }
             _ => self.path(word, access, directories),
+        }
+    }
+
+    /// Checks a path for a blocklist, which goes by the part of it that is known.
+    pub(crate) fn probable_path(
+        &self,
+        word: ShellWord<'_>,
+        access: PathAccess,
+        directories: &WorkingDirectories,
+    ) -> ShellResult {
+        let is_open = matches!(word.form, WordForm::Unknown | WordForm::Split);
+        let names = word.text.split_inclusive('/').map(|name| match name.replace(WILDCARDS, "") {
+            known if known.len() < name.len() && matches!(&*known, "" | "/") => format!("_{known}"),
+            known => known,
+        });
+        let text = String::from_iter(names);
+        let path = ShellWord { text: &text, form: WordForm::Literal, ..word };
+        match access {
+            PathAccess::Read => {
+                let text = match self.is_windows {
+                    true => from_windows_path(&text).unwrap_or_else(|likely| likely),
+                    false => text.clone(),
+                };
+                let last = text.rsplit(['=', '@', ':']).next().unwrap_or_default();
+                self.spend(text.len() + segments(last).count() * self.rule.exclude.len())?;
+                self.names(path, access, &Vec::from_iter(segments(last).map(SegmentShape::exact)))
+            }
+            PathAccess::Write if is_open && matches!(&*text, "" | "/") => Err(word.unknown()),
+            PathAccess::Write if DEVICES.contains(&&*text) => Ok(()),
+            PathAccess::Write => self.path(path, access, directories),
         }
     }
 
@@ -65,6 +101,16 @@ impl ShellCheck<'_> {
         access: PathAccess,
         cwd: Option<&str>,
     ) -> ShellResult<String> {
+        let (mut inner, mut respelt) = (word.text.rsplit_once(':').map(|(_, inner)| inner), None);
+        if self.is_windows {
+            // A colon after the drive's is read as in `HEAD:a`, and both sides are checked.
+            let colon = word.text.rfind(':').filter(|at| *at > 1 && access == PathAccess::Read);
+            let file = colon.and_then(|at| word.text.get(..at)).unwrap_or(word.text);
+            inner = inner.filter(|_| colon.is_some());
+            let path = from_windows_path(file);
+            respelt = Some(path.map_err(|_| unknown(word.source, "may name another file"))?);
+        }
+        let word = ShellWord { text: respelt.as_deref().unwrap_or(word.text), ..word };
         let base = match cwd {
             _ if word.text.starts_with('/') => "",
             Some(cwd) => cwd,
@@ -97,7 +143,7 @@ impl ShellCheck<'_> {
         let names = segments(relative.as_ref().unwrap_or(&path)).map(SegmentShape::exact);
         self.names(word, access, &names.chain(wild).collect::<Vec<_>>())?;
         // Git reads `HEAD:.env` as that file in a revision, and `scp` as one on a host.
-        if let Some((_, inner)) = word.text.rsplit_once(':')
+        if let Some(inner) = inner
             && self.edition > ShellEdition::First
         {
             let shape = if word.is_literal() { SegmentShape::exact } else { SegmentShape::glob };
@@ -126,8 +172,10 @@ impl ShellCheck<'_> {
     fn in_workspace(&self, path: &str) -> Option<String> {
         let workspace = self.workspace?;
         let mut rest = segments(path);
+        let is_same =
+            |one: &str, two: &str| one == two || (self.is_windows && one.eq_ignore_ascii_case(two));
         let is_inside = workspace.starts_with('/') == path.starts_with('/')
-            && segments(workspace).all(|name| rest.next() == Some(name));
+            && segments(workspace).all(|name| rest.next().is_some_and(|it| is_same(it, name)));
         is_inside.then(|| rest.fold(String::from("."), |path, name| path + "/" + name))
     }
 }

@@ -5,22 +5,43 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::Cell;
 
+use crate::blocked::BlockedCommand;
 use crate::edition::ShellEdition;
 use crate::names::NameList;
 use crate::objection::{ShellResult, over_limit};
 use crate::synopsis::Synopsis;
+use crate::syntax::ShellSyntax;
 
 /// The commands, variables and names of a rule. [`ShellMatchers`] has the rest.
 #[derive(Debug, Default)]
 pub struct ShellRule {
     /// Every simple command must match one of these.
     pub commands: Vec<Synopsis>,
+    /// In place of `commands`: no simple command may match one of these.
+    pub blocked: Vec<BlockedCommand>,
+    /// Whether local variables, `~` and loops are followed.
+    pub expands: bool,
     /// The variables that may be assigned.
     pub variables: BTreeSet<String>,
     /// Names that may be neither read nor written.
     pub exclude: NameList,
     /// Names that may not be written.
     pub read_only: NameList,
+}
+
+impl ShellRule {
+    /// Whether the rule allows what it does not list.
+    pub const fn is_blocklist(&self) -> bool {
+        !self.blocked.is_empty()
+    }
+
+    pub(crate) const fn syntax(&self) -> ShellSyntax {
+        match (self.is_blocklist(), self.expands) {
+            (true, _) => ShellSyntax::Bash,
+            (false, true) => ShellSyntax::WithVariables,
+            (false, false) => ShellSyntax::Literal,
+        }
+    }
 }
 
 /// What a command does with a path.
@@ -55,6 +76,8 @@ pub(crate) struct ShellCheck<'a> {
     pub(crate) edition: ShellEdition,
     pub(crate) matchers: &'a dyn ShellMatchers,
     pub(crate) workspace: Option<&'a str>,
+    /// Whether the shell is Git Bash.
+    pub(crate) is_windows: bool,
     pub(crate) tokens: Cell<usize>,
     pub(crate) steps: Cell<usize>,
     pub(crate) steps_max: usize,

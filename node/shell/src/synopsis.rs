@@ -145,7 +145,7 @@ impl Synopsis {
 }
 
 impl ArgumentSlot {
-    fn parse(word: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Self, String> {
+    pub(crate) fn parse(word: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Self, String> {
         let single = word.strip_suffix("...").unwrap_or(word);
         let Some(inner) = single.strip_prefix('<').and_then(|rest| rest.strip_suffix('>')) else {
             let names: Vec<String> = word.split('|').map(String::from).collect();

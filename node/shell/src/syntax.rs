@@ -5,9 +5,10 @@
 //! disagree. The scanner here refuses such text. It gives the grammar a number in place of each
 //! word, so no part of a command reaches the library's debug log.
 
+mod bash;
 mod scanner;
 mod tokens;
 mod words;
 
-pub(crate) use self::scanner::{ItemRole, ScannedItem, ShellScript};
+pub(crate) use self::scanner::{ItemRole, ScannedItem, ShellScript, ShellSyntax, WordPart};
 pub(crate) use self::tokens::{is_reserved, parse};

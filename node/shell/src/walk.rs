@@ -1,4 +1,5 @@
-//! Visits every simple command of a syntax tree, and tracks the directories in which it may run.
+//! Visits every simple command of a syntax tree, with the directories and variables that it may
+//! have.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -7,13 +8,16 @@ use core::cell::Cell;
 use brush_parser::ast;
 
 use crate::edition::ShellEdition;
+use crate::flow::{ShellState, StatesAfter};
 use crate::invocation::ExecutableCall;
 use crate::limits;
 use crate::objection::{ShellObjection, ShellResult, over_limit, unknown};
 use crate::paths::WorkingDirectories;
 use crate::rule::{PathAccess, ShellCheck, ShellMatchers, ShellRule, ShellStart};
 use crate::syntax::{ItemRole, ScannedItem, ShellScript, parse};
-use crate::word::{ShellWord, assigned_name, joined};
+use crate::variables::{ExpandedWord, KnownVariables, VARIABLE_STEPS};
+use crate::windows::is_windows_path;
+use crate::word::assigned_name;
 
 /// Checks that a command line stays within a rule, whichever of its commands succeed or fail.
 pub fn check(
@@ -38,6 +42,7 @@ pub fn check(
         },
         matchers,
         workspace: start.workspace,
+        is_windows: start.cwd.or(start.workspace).is_some_and(is_windows_path),
         tokens: Cell::new(0),
         steps: Cell::new(0),
     };
@@ -51,25 +56,10 @@ impl ShellCheck<'_> {
         directories: &WorkingDirectories,
         depth: usize,
     ) -> ShellResult {
-        let script = &parse(text, depth, &self.tokens)?;
-        ScriptWalk { check: self, script, depth }.all(directories)
-    }
-}
-
-/// The possible working directories after a command, by its exit status.
-struct DirectoriesAfter {
-    success: WorkingDirectories,
-    failure: WorkingDirectories,
-}
-
-impl DirectoriesAfter {
-    fn both(directories: WorkingDirectories) -> Self {
-        Self { success: directories.clone(), failure: directories }
-    }
-
-    fn either(mut self) -> WorkingDirectories {
-        self.success.extend(self.failure);
-        self.success
+        let script = &parse(text, depth, &self.tokens, self.rule.syntax())?;
+        let start =
+            ShellState { directories: directories.clone(), variables: KnownVariables::new() };
+        ScriptWalk { check: self, script, depth }.all(&start)
     }
 }
 
@@ -81,7 +71,7 @@ struct ScriptWalk<'a> {
 }
 
 impl<'a> ScriptWalk<'a> {
-    fn all(self, before: &WorkingDirectories) -> ShellResult {
+    fn all(self, before: &ShellState) -> ShellResult {
         let mut lists = self.script.tree.complete_commands.iter();
         lists.try_fold(before.clone(), |here, list| Ok(self.list(list, &here)?.either())).map(drop)
     }
@@ -90,39 +80,31 @@ impl<'a> ScriptWalk<'a> {
         Self { depth: self.depth + 1, ..self }
     }
 
-    fn list(
-        self,
-        list: &ast::CompoundList,
-        before: &WorkingDirectories,
-    ) -> ShellResult<DirectoriesAfter> {
-        let mut after = DirectoriesAfter::both(before.clone());
+    fn list(self, list: &ast::CompoundList, before: &ShellState) -> ShellResult<StatesAfter> {
+        let mut after = StatesAfter::both(before.clone());
         for ast::CompoundListItem(chain, separator) in &list.0 {
             let here = after.either();
             after = self.chain(chain, &here)?;
             // Of `cd a && b &`, zsh runs only `b` in the background, and bash runs both there.
             if matches!(separator, ast::SeparatorOperator::Async) {
-                after = DirectoriesAfter::both(&after.either() | &here);
+                after = StatesAfter::both(after.either().or(&here));
             }
         }
         Ok(after)
     }
 
-    fn chain(
-        self,
-        chain: &ast::AndOrList,
-        before: &WorkingDirectories,
-    ) -> ShellResult<DirectoriesAfter> {
+    fn chain(self, chain: &ast::AndOrList, before: &ShellState) -> ShellResult<StatesAfter> {
         let mut after = self.pipeline(&chain.first, before)?;
         for link in &chain.additional {
             match link {
                 ast::AndOr::And(pipeline) => {
                     let next = self.pipeline(pipeline, &after.success)?;
                     after.success = next.success;
-                    after.failure.extend(next.failure);
+                    after.failure.add(&next.failure);
                 }
                 ast::AndOr::Or(pipeline) => {
                     let next = self.pipeline(pipeline, &after.failure)?;
-                    after.success.extend(next.success);
+                    after.success.add(&next.success);
                     after.failure = next.failure;
                 }
             }
@@ -130,21 +112,17 @@ impl<'a> ScriptWalk<'a> {
         Ok(after)
     }
 
-    fn pipeline(
-        self,
-        pipeline: &ast::Pipeline,
-        before: &WorkingDirectories,
-    ) -> ShellResult<DirectoriesAfter> {
+    fn pipeline(self, pipeline: &ast::Pipeline, before: &ShellState) -> ShellResult<StatesAfter> {
         let (first, others) =
             pipeline.seq.split_first().ok_or_else(|| self.script.unsupported())?;
         let mut after = self.command(first, before, false)?;
         for command in others {
             // zsh runs the last command in the shell itself, and bash in a subshell.
-            after = DirectoriesAfter::both(&self.command(command, before, true)?.either() | before);
+            after = StatesAfter::both(self.command(command, before, true)?.either().or(before));
         }
         if pipeline.bang {
             // Shells differ in whether `!` inverts the status of a failed redirection.
-            after = DirectoriesAfter::both(after.either());
+            after = StatesAfter::both(after.either());
         }
         Ok(after)
     }
@@ -152,22 +130,23 @@ impl<'a> ScriptWalk<'a> {
     fn command(
         self,
         command: &ast::Command,
-        before: &WorkingDirectories,
+        before: &ShellState,
         is_piped: bool,
-    ) -> ShellResult<DirectoriesAfter> {
-        if before.len() > limits::DIRECTORIES {
+    ) -> ShellResult<StatesAfter> {
+        if before.directories.len() > limits::DIRECTORIES {
             return Err(over_limit(limits::DIRECTORIES, "possible working directories"));
         }
-        self.check.spend(before.iter().flatten().map(String::len).sum())?;
+        self.check.spend(before.directories.iter().flatten().map(String::len).sum())?;
+        self.check.spend(before.variables.len() * VARIABLE_STEPS)?;
         match command {
             ast::Command::Simple(simple) => self.simple(simple, before, is_piped),
             ast::Command::Compound(compound, redirections) => {
                 let mut after = self.deeper().compound(compound, before)?;
                 for redirection in redirections.iter().flat_map(|list| &list.0) {
-                    self.item(self.target(redirection)?, before)?;
+                    self.item(self.target(redirection)?, before, false)?;
                 }
                 // A failed redirection skips the command.
-                after.failure.extend(before.iter().cloned());
+                after.failure.add(before);
                 Ok(after)
             }
             ast::Command::Function(_) | ast::Command::ExtendedTest(_) => {
@@ -179,13 +158,13 @@ impl<'a> ScriptWalk<'a> {
     fn compound(
         self,
         compound: &ast::CompoundCommand,
-        before: &WorkingDirectories,
-    ) -> ShellResult<DirectoriesAfter> {
+        before: &ShellState,
+    ) -> ShellResult<StatesAfter> {
         match compound {
             ast::CompoundCommand::BraceGroup(group) => self.list(&group.list, before),
             ast::CompoundCommand::Subshell(subshell) => {
                 self.list(&subshell.list, before)?;
-                Ok(DirectoriesAfter::both(before.clone()))
+                Ok(StatesAfter::both(before.clone()))
             }
             ast::CompoundCommand::IfClause(clause) => {
                 let mut tested = self.list(&clause.condition, before)?;
@@ -193,66 +172,100 @@ impl<'a> ScriptWalk<'a> {
                 for branch in clause.elses.iter().flatten() {
                     tested = match &branch.condition {
                         Some(condition) => self.list(condition, &tested.failure)?,
-                        None => DirectoriesAfter::both(tested.failure),
+                        None => StatesAfter::both(tested.failure),
                     };
-                    ends.extend(self.list(&branch.body, &tested.success)?.either());
+                    ends.add(&self.list(&branch.body, &tested.success)?.either());
                 }
-                Ok(DirectoriesAfter::both(&ends | &tested.failure))
+                Ok(StatesAfter::both(ends.or(&tested.failure)))
+            }
+            ast::CompoundCommand::ForClause(clause) => self.for_loop(clause, before),
+            ast::CompoundCommand::UntilClause(clause)
+            | ast::CompoundCommand::WhileClause(clause) => {
+                let round = |state: &ShellState| {
+                    let tested = self.list(&clause.0, state)?.either();
+                    Ok(self.list(&clause.1.list, &tested)?.either().or(&tested))
+                };
+                repeated(before, &round).map(StatesAfter::both)
             }
             ast::CompoundCommand::Arithmetic(_)
             | ast::CompoundCommand::ArithmeticForClause(_)
-            | ast::CompoundCommand::CaseClause(_)
-            | ast::CompoundCommand::ForClause(_)
-            | ast::CompoundCommand::UntilClause(_)
-            | ast::CompoundCommand::WhileClause(_) => Err(self.script.unsupported()),
+            | ast::CompoundCommand::CaseClause(_) => Err(self.script.unsupported()),
         }
+    }
+
+    /// Checks the body once for each word.
+    fn for_loop(
+        self,
+        clause: &ast::ForClauseCommand,
+        before: &ShellState,
+    ) -> ShellResult<StatesAfter> {
+        let name = self.script.item(&clause.variable_name)?.word().source;
+        let mut state = before.clone();
+        state.variables.remove(name);
+        for value in clause.values.as_ref().ok_or_else(|| self.script.unsupported())? {
+            let (_, value) = self.item(value, before, false)?;
+            let round = |state: &ShellState| {
+                let mut state = state.clone();
+                self.check.set(name, Some(value.word()), &mut state.variables)?;
+                Ok(self.list(&clause.body.list, &state)?.either())
+            };
+            state = repeated(&state, &round)?;
+        }
+        Ok(StatesAfter::both(state))
     }
 
     fn simple(
         self,
         command: &ast::SimpleCommand,
-        before: &WorkingDirectories,
+        before: &ShellState,
         is_piped: bool,
-    ) -> ShellResult<DirectoriesAfter> {
+    ) -> ShellResult<StatesAfter> {
         let prefix = command.prefix.iter().flat_map(|it| &it.0).map(|it| self.part(it));
         let suffix = command.suffix.iter().flat_map(|it| &it.0).map(|it| self.part(it));
         let (mut words, mut inputs, mut redirected) = (Vec::new(), Vec::new(), None);
+        let (mut state, mut local) = (before.clone(), None);
         for part in prefix.chain(command.word_or_name.iter().map(Ok)).chain(suffix) {
-            let item = self.item(part?, before)?;
-            let word = item.word();
-            match item.role {
-                ItemRole::Word if words.is_empty() && assigned_name(word.source).is_some() => {
-                    self.check.assignment(word.source)?;
+            let part = part?;
+            let source = self.script.item(&part.value)?.word().source;
+            let name = assigned_name(source).filter(|_| words.is_empty());
+            // Assignments see each other, but the command's own words do not see them.
+            let seen = if name.is_some() { &state } else { before };
+            let (role, word) = self.item(part, seen, name.is_some())?;
+            match (role, name) {
+                (ItemRole::Word, Some(name)) if self.check.is_local(name) => {
+                    self.check.assign(word.word(), &mut state.variables)?;
+                    local = Some(source);
                 }
-                ItemRole::Word => words.push(word),
-                ItemRole::InputText => inputs.push(Some(word)),
-                ItemRole::InputFile => inputs.push(None),
-                ItemRole::OutputFile | ItemRole::Duplicate => {}
+                (ItemRole::Word, Some(_)) => self.check.assignment(source)?,
+                (ItemRole::Word, None) => words.push(word),
+                (ItemRole::InputText, _) => inputs.push(Some(word)),
+                (ItemRole::InputFile, _) => inputs.push(None),
+                (ItemRole::OutputFile | ItemRole::Duplicate, _) => {}
             }
-            if item.role != ItemRole::Word {
-                redirected = Some(word.source);
+            if role != ItemRole::Word {
+                redirected = Some(source);
             }
         }
-        let mut after = DirectoriesAfter::both(before.clone());
-        match (words.first(), redirected) {
-            (None, None) => {}
+        let is_blocklist = self.check.rule.is_blocklist();
+        match (words.is_empty(), redirected, local) {
             // zsh runs `cat` or a pager.
-            (None, Some(target)) => return Err(unknown(target, "is redirected without a command")),
-            (Some(word), _) if word.is_literal() && word.text == "cd" => {
-                after.success = self.check.enter(cd_target(&words)?, before)?;
+            (true, Some(target), _) if !is_blocklist => {
+                return Err(unknown(target, "is redirected without a command"));
             }
-            (Some(_), _) => {
-                // zsh joins several inputs, and bash takes the last.
-                let stdin = inputs.pop().flatten().filter(|_| inputs.is_empty() && !is_piped);
-                self.check.call(ExecutableCall {
-                    words: &words,
-                    stdin,
-                    directories: before,
-                    depth: self.depth,
-                })?;
-            }
+            (true, ..) => return Ok(StatesAfter::both(state)),
+            // The command gets this variable in its environment.
+            (false, _, Some(source)) if !is_blocklist => self.check.assignment(source)?,
+            (false, ..) => {}
         }
-        Ok(after)
+        // zsh joins several inputs, and bash takes the last.
+        let stdin = inputs.pop().flatten().filter(|_| inputs.is_empty() && !is_piped);
+        let call = ExecutableCall {
+            words: &Vec::from_iter(words.iter().map(ExpandedWord::word)),
+            stdin: stdin.as_ref().map(ExpandedWord::word),
+            directories: &before.directories,
+            depth: self.depth,
+        };
+        self.check.run(call, state.or(before))
     }
 
     fn part(self, part: &ast::CommandPrefixOrSuffixItem) -> ShellResult<&ast::Word> {
@@ -275,24 +288,40 @@ impl<'a> ScriptWalk<'a> {
     }
 
     /// Checks what the shell itself does for a word: its substitutions, and its redirection.
-    fn item(self, word: &ast::Word, here: &WorkingDirectories) -> ShellResult<&'a ScannedItem<'a>> {
-        let item = self.script.item(word)?;
+    fn item(
+        self,
+        word: &ast::Word,
+        here: &ShellState,
+        has_name: bool,
+    ) -> ShellResult<(ItemRole, ExpandedWord<'a>)> {
+        let item: &'a ScannedItem<'a> = self.script.item(&word.value)?;
         for script in &item.substitutions {
             Self { script, ..self.deeper() }.all(here)?;
         }
+        let is_assignment = has_name && item.role == ItemRole::Word;
+        let word = self.check.expanded(item, &here.variables, is_assignment)?;
+        let check = |access| self.check.redirection(word.word(), access, &here.directories);
         match item.role {
-            ItemRole::InputFile => self.check.redirection(item.word(), PathAccess::Read, here)?,
-            ItemRole::OutputFile => self.check.redirection(item.word(), PathAccess::Write, here)?,
+            ItemRole::InputFile => check(PathAccess::Read)?,
+            ItemRole::OutputFile => check(PathAccess::Write)?,
             ItemRole::Word | ItemRole::InputText | ItemRole::Duplicate => {}
         }
-        Ok(item)
+        Ok((item.role, word))
     }
 }
 
-/// Other forms go to the home directory or to an earlier one.
-fn cd_target<'a>(words: &[ShellWord<'a>]) -> ShellResult<ShellWord<'a>> {
-    match words {
-        [_, target] if !target.text.starts_with(['-', '+']) => Ok(*target),
-        _ => Err(unknown(&joined(words), "goes to an unknown directory")),
+/// The state after any number of rounds. A second round covers all further ones, because whatever
+/// the first has changed is unknown in it.
+fn repeated(
+    before: &ShellState,
+    round: &dyn Fn(&ShellState) -> ShellResult<ShellState>,
+) -> ShellResult<ShellState> {
+    let mut again = round(before)?.or(before);
+    if again == *before {
+        return Ok(again);
     }
+    if again.directories != before.directories {
+        again.directories.insert(None);
+    }
+    Ok(round(&again)?.or(&again))
 }

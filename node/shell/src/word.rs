@@ -59,6 +59,24 @@ impl<'a> ShellWord<'a> {
     }
 }
 
+impl WordForm {
+    /// The form once a part with an unknown value is added.
+    pub(crate) fn with_unknown(self, is_single: bool) -> Self {
+        match is_single && self != Self::Split {
+            true => Self::Unknown,
+            false => Self::Split,
+        }
+    }
+
+    /// The form of a word that also has a wildcard.
+    pub(crate) const fn with_wildcard(self) -> Self {
+        match self {
+            Self::Literal | Self::Glob => Self::Glob,
+            Self::Unknown | Self::Split => Self::Split,
+        }
+    }
+}
+
 /// The words as they were written, as far as a message shows them.
 pub(crate) fn joined(words: &[ShellWord<'_>]) -> String {
     let parts = words.iter().flat_map(|word| [" ", word.source]);

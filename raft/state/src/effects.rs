@@ -221,8 +221,8 @@ pub enum ApprovalFailure {
     Twice,
     /// See [`crate::ApprovalStatus::Void`].
     #[error(
-        "the request is void: its policy, tool or grant has changed, or its arguments were \
-         erased; the next attempt is evaluated again"
+        "the request is void: its policy, tool or grant has changed, newer requests have displaced \
+         it, or its arguments were erased; the next attempt is evaluated again"
     )]
     Void,
 }

@@ -333,7 +333,9 @@ pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCal
             users: named.list.users.clone(),
             groups: named.list.groups.clone(),
             needed: named.list.count,
-            votes: named.votes.clone(),
+            votes: Vec::from_iter(
+                named.votes.iter().filter(|it| state.counts_for(it, &named.list, request)).cloned(),
+            ),
         })),
         asked: times::time(request.asked),
         until: times::time(request.until),

@@ -77,18 +77,34 @@ pub(crate) struct RecommendationParams {
     read_only: bool,
     /// The operator's facts, as JSON.
     facts: Option<String>,
-    /// Leave out the facts of the last applied policy that was generated for this server.
+    /// Leave out the facts that the server's applied policy was generated with.
     #[serde(default)]
     forget_facts: bool,
 }
 
 impl RecommendationParams {
+    /// The facts of the policy that is named after the server, or else those of its other policies.
+    fn kept_facts(state: &ClusterState, server: &str) -> Result<OperatorFacts, AdminApiError> {
+        if let Some(policy) = state.policy(server) {
+            return Ok(OperatorFacts::kept_in(&policy.text, server).unwrap_or_default());
+        }
+        let mut kept = state.policies().filter_map(|it| OperatorFacts::kept_in(&it.text, server));
+        let first = kept.next().unwrap_or_default();
+        match kept.all(|facts| facts == first) {
+            true => Ok(first),
+            false => Err(AdminApiError::Query {
+                reason: "this server's policies have different facts; pass `--forget-facts`, and \
+                         one of those policies as `--facts`"
+                    .to_owned(),
+            }),
+        }
+    }
+
     fn facts(&self, state: &ClusterState, server: &str) -> Result<OperatorFacts, AdminApiError> {
-        let policies = state.policies().filter(|_| !self.forget_facts);
-        let kept =
-            policies.filter_map(|it| Some((it.applied, OperatorFacts::kept_in(&it.text, server)?)));
-        let newest = kept.max_by_key(|(applied, _)| *applied);
-        let mut facts = newest.map(|(_, facts)| facts).unwrap_or_default();
+        let mut facts = match self.forget_facts {
+            true => OperatorFacts::default(),
+            false => Self::kept_facts(state, server)?,
+        };
         let given =
             self.facts.as_deref().map_or_else(|| Ok(Default::default()), OperatorFacts::parse);
         let checked = given.and_then(|given| {

@@ -194,6 +194,7 @@ impl SendingKind {
         let word = head(name);
         match self {
             _ if name.find(SECONDARY).is_some() => None,
+            _ if matches!(word, "beneficiary" | "iban" | "payee") => Some(0),
             Self::Post => SITES.has_noun(word).then_some(0),
             Self::Document => (DOCUMENTS.has_noun(word) || word == "path").then_some(0),
             // The assignee of an issue is not its only reader.

@@ -7,16 +7,17 @@ use serde_json::{Map, Value, json};
 
 use crate::document::set;
 
-static POLICIES: LazyLock<[AgentPolicy; 2]> = LazyLock::new(|| {
+static POLICIES: LazyLock<[AgentPolicy; 3]> = LazyLock::new(|| {
     let files = [
         include_str!("../../library/agents/guarded.json"),
+        include_str!("../../library/agents/known-risks.json"),
         include_str!("../../library/agents/observe.json"),
     ];
     files.map(|text| serde_json::from_str(text).expect("a test reads every library file"))
 });
 
 /// The tools of a hooks server that can change something.
-const CHANGING_TOOLS: [&str; 4] = ["mcp", "shell", "unknown", "write"];
+const CHANGING_TOOLS: [&str; 5] = ["mcp", "powershell", "shell", "unknown", "write"];
 
 /// One policy for coding agents.
 #[derive(Debug, Deserialize)]
@@ -38,9 +39,9 @@ impl AgentPolicy {
     /// The release that these policies are part of.
     pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-    /// `guarded` and `observe`.
+    /// `guarded`, `known-risks` and `observe`.
     #[must_use]
-    pub fn all() -> &'static [Self; 2] {
+    pub fn all() -> &'static [Self; 3] {
         &POLICIES
     }
 

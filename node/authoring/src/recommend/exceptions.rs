@@ -60,7 +60,7 @@ impl ApprovalException {
             "on_deny": format!("A call over the daily budget of {budget} needs approval."),
         });
         let mut rules = Vec::new();
-        if let Some(cost) = facts.costs.get(&tool.name) {
+        if let Some(cost) = facts.costs.get(&tool.name).filter(|_| subjects.amount.is_none()) {
             (cost.as_f64() <= amount_max.as_f64()).then_some(())?;
             set(&mut limit, "increment", cost.clone());
         } else {
@@ -68,7 +68,8 @@ impl ApprovalException {
             let message = format!("An amount over {amount_max} needs approval.");
             rules.push(ask(ask_if(&path, "gt", amount_max.clone().into()), &message));
             // Some servers take 0 for the whole sum.
-            rules.push(ask(ask_if(&path, "lte", 0.into()), "An amount of 0 needs approval."));
+            let message = "An amount of 0 or less needs approval.";
+            rules.push(ask(ask_if(&path, "lte", 0.into()), message));
             set(&mut limit, "increment_from", path);
         }
         Some(Self { unless: "it is within the budget", rules, budget: Some(limit), only: None })

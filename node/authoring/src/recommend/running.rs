@@ -33,7 +33,9 @@ const INERT_COMMANDS: [&str; 15] = [
 pub(super) fn rules(run: &RunArgument, facts: &OperatorFacts) -> (Vec<Value>, &'static str) {
     let path = format!("args.{}", run.name);
     let (mut rules, passing) = match run.language {
-        RunLanguage::Shell => (shell_rules(&path, facts), "the command is routine"),
+        RunLanguage::Shell => {
+            (shell_rules(&path, facts), "the command is routine, as builds and scripts are")
+        }
         RunLanguage::Sql(dialect) => {
             let reading = json!({"dialect": dialect, "statements": ["select", "explain", "show"]});
             let message = "This statement may do more than read, so it needs approval.";
@@ -49,7 +51,7 @@ pub(super) fn rules(run: &RunArgument, facts: &OperatorFacts) -> (Vec<Value>, &'
 }
 
 fn shell_rules(path: &str, facts: &OperatorFacts) -> Vec<Value> {
-    let [guarded, _] = AgentPolicy::all();
+    let [guarded, ..] = AgentPolicy::all();
     let mut routine = guarded.shell_condition().cloned().unwrap_or_default();
     set(&mut routine, "read", json!(["/", "."]));
     set(&mut routine, "write", json!(facts.work_folders));
@@ -64,7 +66,7 @@ fn shell_rules(path: &str, facts: &OperatorFacts) -> Vec<Value> {
     }
     let mut inert = routine.clone();
     set(&mut inert, "commands", json!(INERT_COMMANDS));
-    without(&mut inert, &["patterns", "variables"]);
+    without(&mut inert, &["expand", "patterns", "variables"]);
     let mut after_reading = ask_if(path, "not_shell", inert);
     after_reading.push(seen(UNTRUSTED));
     vec![

@@ -77,7 +77,7 @@ fn outside(path: &str, role: ArgumentRole, domains: &BTreeSet<String>) -> Option
         return Some(condition(path, "not_url_in", Value::from_iter(sites)));
     }
     let hosts = Vec::from_iter(domains.iter().map(|it| literal_pattern(it))).join("|");
-    let own = format!("^$|^[A-Za-z0-9._+'-]+@({hosts})$");
+    let own = format!("^$|^[A-Za-z0-9._+'-]+@(?i:{hosts})$");
     matches!(role, ArgumentRole::Contact | ArgumentRole::Email)
         .then(|| condition(path, "not_regex", own))
 }

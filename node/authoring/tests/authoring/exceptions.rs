@@ -28,6 +28,7 @@ fn generated(facts: &Value) -> Recommendation {
         tool("delete_file", "Deletes a file.", "path"),
         tool("send_email", "Sends an email.", "to body"),
         tool("refund", "Refunds a charge.", "charge amount#"),
+        tool("create_payment", "Pays.", "iban amount#"),
         tool("book_taxi", "Books a taxi.", "place"),
         tool("transfer_to_agent", "Hands the chat over.", "summary"),
         tool("frobnicate", "", "what"),
@@ -79,14 +80,14 @@ fn shell_and_sql_calls_pass_or_ask() {
         "#,
     );
     assert_eq!(found.unrecognised, ["frobnicate"]);
-    assert!(!found.policy.contains("generated"));
+    assert_eq!(OperatorFacts::kept_in(&found.policy, "shop"), None);
 }
 
 #[test]
 fn facts_let_only_their_own_calls_pass_and_stay_in_the_policy() {
     let found = generated(&json!({
         "domains": ["@Example.com"], "work_folders": ["/work/"], "max_amount": 50.5,
-        "daily_budget": 200, "costs": {"book_taxi": 30},
+        "daily_budget": 200, "costs": {"book_taxi": 30, "create_payment": 1},
         "classes": {"transfer_to_agent": ["write"]},
     }));
     assert_decisions(
@@ -102,7 +103,10 @@ fn facts_let_only_their_own_calls_pass_and_stay_in_the_policy() {
         ask,ask write_file {"path":"/work/.git/hooks/a","content":""}
         ask,ask write_file {"path":"/etc/a","content":""}
         allow,allow run {"command":"rm /work/a.txt"}
-        allow,allow refund {"charge":"a","amount":50.5}
+        allow,ask refund {"charge":"a","amount":50.5}
+        allow,ask create_payment {"iban":"DE02","amount":1}
+        ask,ask create_payment {"iban":"DE02","amount":51}
+        allow,allow send_email {"to":"ANN@EXAMPLE.COM","body":"Hello"}
         ask,ask refund {"charge":"a","amount":50.51}
         ask,ask refund {"charge":"a","amount":0}
         allow,allow transfer_to_agent {"summary":"a"}
@@ -113,7 +117,7 @@ fn facts_let_only_their_own_calls_pass_and_stay_in_the_policy() {
     assert_eq!(rides.join(" "), "allow allow allow allow allow allow ask");
     assert_eq!(OperatorFacts::kept_in(&found.policy, "shop"), Some(found.facts));
     assert_eq!(OperatorFacts::kept_in(&found.policy, "other"), None);
-    assert_eq!(found.trade_offs.len(), 5);
+    assert_eq!(found.trade_offs.len(), 6);
 }
 
 #[test]
@@ -121,6 +125,7 @@ fn unusable_facts_are_refused() {
     for facts in [
         json!({"domains": ["*.example.com"]}),
         json!({"domains": ["com"]}),
+        json!({"domains": ["10.0.0.1"]}),
         json!({"work_folders": ["/"]}),
         json!({"work_folders": ["work"]}),
         json!({"max_amount": 5}),

@@ -17,6 +17,7 @@ mod cedar;
 mod classify;
 #[cfg(test)]
 mod exceptions;
+#[cfg(test)]
 mod facts;
 #[cfg(test)]
 mod guarded;

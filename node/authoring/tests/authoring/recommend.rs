@@ -154,8 +154,8 @@ fn the_policies_for_coding_agents_have_no_warnings_and_a_read_only_form() {
             let mut found = entry.policy(read_only).unwrap();
             found.wait_for_approvals().unwrap();
             let policy = check(&found.policy).unwrap();
-            // `observe` allows unlisted tools on purpose.
-            let is_intended = |code| entry.name == "observe" && code == "TB-POL-114";
+            // The others allow unlisted tools on purpose.
+            let is_intended = |code| entry.name != "guarded" && code == "TB-POL-114";
             assert!(
                 policy.warnings().iter().all(|it| is_intended(it.code)),
                 "{:?}",
@@ -165,6 +165,18 @@ fn the_policies_for_coding_agents_have_no_warnings_and_a_read_only_form() {
         }
     }
     assert_eq!(recommend_for_hooks(false).unwrap().library.unwrap().name, "guarded");
+}
+
+#[test]
+fn known_risks_asks_about_wrapped_commands() {
+    let [_, known_risks, _] = AgentPolicy::all();
+    let policy = check(&known_risks.policy(false).unwrap().policy).unwrap();
+    let lines = include_str!("../risky-commands.txt").lines();
+    for line in lines.filter(|line| !line.starts_with('#')) {
+        let (command, place) = (line.replace('⏎', "\n"), "/home/dev/shop");
+        let call = json!({"command": command, "cwd": place, "workspace": place}).to_string();
+        assert_eq!(decision(&policy, &mut Counters::new(), "shell", &call), "ask", "{line}");
+    }
 }
 
 #[test]

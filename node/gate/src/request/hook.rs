@@ -7,7 +7,9 @@ use http::HeaderName;
 use serde_json::json;
 
 use tollbook_audit::commitment::commit;
-use tollbook_hooks::{HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER};
+use tollbook_hooks::{
+    HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, POWERSHELL,
+};
 use tollbook_state::command::{HookFact, HookFactKind, HookKey, SetHolder, Status};
 
 use crate::answer::hook::pass;
@@ -41,9 +43,15 @@ pub(super) async fn handle(
         let memory = gateway.places.capacity.hook_memory(grant.party);
         let room = (gateway.limits.hook_bytes(), memory);
         let body = inbound.take_body(room, gateway.deadlines().body).await?;
-        let event = HookEvent::parse(client, &body)
+        let mut event = HookEvent::parse(client, &body)
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
         drop(body);
+        if event.tool() == POWERSHELL {
+            let policy = gateway.policies.active_policy(grant).await;
+            if !matches!(policy, Ok(Some((_, policy))) if policy.names_tool(POWERSHELL)) {
+                event.without_powershell();
+            }
+        }
         let request = HookRequest { gateway, grant, inbound: &inbound, client, event };
         match (request.handle(&mut answer).await, request.event.phase) {
             // The call has run, so a failure to record its end must not look like a denial.

@@ -1,5 +1,6 @@
 //! Validates `ask` and the fields that say who approves.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -74,7 +75,9 @@ impl<'d> Checker<'d> {
         });
         let count = approvers.filter(|_| approver == ApproverKind::OtherUser);
         let approver_count = count.map_or(Some(1), |count| self.approver_count(count));
-        let approved_by = approved_by.map_or(Some(None), |it| self.approved_by(it).map(Some));
+        let needed = approver_count.unwrap_or(1);
+        let approved_by =
+            approved_by.map_or(Some(None), |it| self.approved_by(it, needed).map(Some));
         Some(Ask {
             seconds: seconds?,
             approver_count: approver_count?,
@@ -94,7 +97,7 @@ impl<'d> Checker<'d> {
     }
 
     /// Returns the list's index. Rules with the same list share it.
-    fn approved_by(&mut self, value: Value<'d>) -> Option<u16> {
+    fn approved_by(&mut self, value: Value<'d>, needed: u8) -> Option<u16> {
         let [users, groups, notify] =
             self.fields(value, "`approved_by`", ["users", "groups", "notify"])?;
         let mut names = |list: Option<Value<'d>>, what| -> Vec<String> {
@@ -110,6 +113,10 @@ impl<'d> Checker<'d> {
         let count = list.users.len() + list.groups.len();
         let fits = (1..=APPROVER_NAMES).contains(&count);
         self.or_error(fits.then_some(()), code::ASK, value, &fault)?;
+        let users = BTreeSet::from_iter(list.users.iter().map(|user| user.to_lowercase()));
+        let is_enough = !list.groups.is_empty() || users.len() >= usize::from(needed);
+        let fault = format!("the rule needs {needed} approvers, but `approved_by` names fewer");
+        self.or_error(is_enough.then_some(()), code::ASK, value, &fault)?;
         let known = self.approver_lists.iter().position(|known| *known == list);
         let index = known.unwrap_or(self.approver_lists.len());
         let fault = format!("a policy can have {APPROVER_LISTS} different values of `approved_by`");

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use tollbook_shell::{ShellRule, Synopsis, is_variable_name};
+use tollbook_shell::{BlockedCommand, ShellRule, Synopsis, is_variable_name};
 
 use super::fields::{Checker, quoted};
 use crate::finding::code;
@@ -19,21 +19,43 @@ impl<'d> Checker<'d> {
     /// Invalid entries are reported and left out. A policy with an error does not load.
     pub(super) fn shell(&mut self, value: Value<'d>) -> Option<ShellCondition> {
         let what = "the `value` of a shell condition";
-        let known = ["commands", "read", "write", "exclude", "read_only", "variables", "patterns"];
-        let [commands, read, write, exclude, read_only, variables, patterns] =
+        let known = [
+            "commands",
+            "blocked",
+            "expand",
+            "read",
+            "write",
+            "exclude",
+            "read_only",
+            "variables",
+            "patterns",
+        ];
+        let [commands, blocked, expand, read, write, exclude, read_only, variables, patterns] =
             self.fields(value, what, known)?;
-        match commands {
-            Some(list) if list.kind() == Kind::Array => drop(self.filled_list(list, "`commands`")),
+        let name = if blocked.is_some() { "`blocked`" } else { "`commands`" };
+        match blocked.or(commands) {
+            Some(list) if list.kind() == Kind::Array => drop(self.filled_list(list, name)),
             Some(_) => {}
             None => self.missing(value, what, "commands"),
         }
+        let of_allowlist = commands.or(expand).or(read).or(variables);
+        if let Some(other) = blocked.and(of_allowlist) {
+            let message = "`blocked` allows all that it does not list, so it cannot be combined \
+                           with `commands`, `expand`, `read` or `variables`";
+            self.findings.error(code::VALUE, other, message.into());
+        }
         let patterns = patterns.map(|it| self.shell_patterns(it)).unwrap_or_default();
-        let mut rule = ShellRule::default();
+        let expands = self.flag(expand, "`expand`").unwrap_or_default();
+        let mut rule = ShellRule { expands, ..ShellRule::default() };
+        self.shell_entries(blocked, "`blocked`", |text| {
+            rule.blocked.push(BlockedCommand::parse(text, &|name| patterns.contains_key(name))?);
+            Ok(())
+        });
         self.shell_entries(commands, "`commands`", |text| {
             rule.commands.push(Synopsis::parse(text, &|name| patterns.contains_key(name))?);
             Ok(())
         });
-        if rule.commands.iter().any(Synopsis::modifies_cwd) {
+        if blocked.or(expand).is_some() || rule.commands.iter().any(Synopsis::modifies_cwd) {
             self.needs(LanguageVersion::Release1_1);
         }
         self.shell_entries(exclude, "`exclude`", |text| Ok(rule.exclude.add(text)?));

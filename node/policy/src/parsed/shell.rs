@@ -65,7 +65,10 @@ impl ShellCondition {
 impl ShellMatchers for ShellCondition {
     fn allows(&self, access: PathAccess, path: &str) -> bool {
         let is_in = |list: &Option<Directories>| list.as_ref().is_some_and(|it| it.have(path));
-        (access == PathAccess::Read && is_in(&self.read)) || is_in(&self.write)
+        let is_unlimited = access == PathAccess::Read || self.write.is_none();
+        (self.rule.is_blocklist() && is_unlimited)
+            || (access == PathAccess::Read && is_in(&self.read))
+            || is_in(&self.write)
     }
 
     fn matches(&self, pattern: &str, text: &str) -> Option<bool> {

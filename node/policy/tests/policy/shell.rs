@@ -48,15 +48,66 @@ fn in_workspace(policy: &Policy, command: &str) -> (&'static str, String) {
 
 #[test]
 fn no_recorded_decision_changes() {
-    let policy = policy("args");
+    let editions = [ConditionEdition::First, ConditionEdition::Second];
+    assert_decisions(&policy("args"), &editions, "/work", include_str!("../corpus/shell.txt"));
+}
+
+#[test]
+fn no_recorded_decision_with_variables_changes() {
+    let mut rule: Value = include_str!("../corpus/shell-rule.json").parse().unwrap();
+    rule["expand"] = true.into();
+    rule["commands"].as_array_mut().unwrap().push("exit|break [-*] <text>...".into());
+    let (policy, lines) = (load(&text("args", &rule)), include_str!("../corpus/shell-expand.txt"));
+    assert_decisions(&policy, &[ConditionEdition::Second], "/work", lines);
+}
+
+#[test]
+fn no_recorded_decision_of_a_blocklist_changes() {
+    let rule = json!({
+        "blocked": [
+            "sudo", "git push", "git reset --hard", "git clean !-n", "rm -r <text:!generated>",
+            "rm|tee <write>...", "cp <write>", "cat <read>...", "grep <text> <read>...",
+        ],
+        "write": [".", "/tmp"], "exclude": [".env", "*.pem"], "read_only": [".git"],
+        "patterns": {"generated": "^(-.*|dist)$"},
+    });
+    let (policy, lines) = (load(&text("args", &rule)), include_str!("../corpus/shell-blocked.txt"));
+    assert_decisions(&policy, &[ConditionEdition::Second], "/work", lines);
+    for invalid in [
+        json!({"blocked": []}),
+        json!({"blocked": ["/bin/rm"]}),
+        json!({"blocked": ["rm <command>"]}),
+        json!({"blocked": ["rm"], "commands": ["ls"]}),
+    ] {
+        assert!(check(&text("args", &invalid)).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn git_bash_takes_the_paths_of_windows() {
+    let lines = r"
+true          touch /c/work/out/a 'C:\Work\out\b' c:/work/out/c
+false         touch C:/Windows/a
+false         touch 'out\.git\hooks\a'
+false         cat //host/share/a
+indeterminate cat .env.
+false         cat k.pem:stream
+indeterminate touch out/a:stream
+indeterminate touch out/GIT~1/hooks/a
+indeterminate touch out/nul
+indeterminate touch D:a";
+    assert_decisions(&policy("args"), &[ConditionEdition::Second], "/c:/Work", lines);
+}
+
+/// Each line has a verdict and a command.
+fn assert_decisions(policy: &Policy, editions: &[ConditionEdition], place: &str, lines: &str) {
     let mut changed = Vec::new();
-    let lines = include_str!("../corpus/shell.txt").lines();
-    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in lines.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (wanted, command) = line.split_once(' ').unwrap();
         let command = command.trim_start().replace('⏎', "\n");
-        let call = json!({"command": command, "cwd": "/work", "workspace": "/work"});
-        for edition in [ConditionEdition::First, ConditionEdition::Second] {
-            let (found, message) = decide_by(edition, &policy, &call);
+        let call = json!({"command": command, "cwd": place, "workspace": place});
+        for &edition in editions {
+            let (found, message) = decide_by(edition, policy, &call);
             if found != wanted {
                 changed.push(format!("{line}: now {found} in {edition:?}: {message}"));
             }

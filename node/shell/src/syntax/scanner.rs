@@ -10,6 +10,30 @@ use crate::limits;
 use crate::objection::{ShellObjection, ShellResult, over_limit, unknown};
 use crate::word::{ShellWord, WordForm};
 
+/// How much of the language a rule reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ShellSyntax {
+    /// What bash, dash and zsh agree on, without variables and loops.
+    Literal,
+    WithVariables,
+    /// Also what only bash has, or what other shells read differently.
+    Bash,
+}
+
+/// A piece of a word, whose value may depend on earlier commands.
+pub(crate) enum WordPart<'a> {
+    Text(String),
+    Variable {
+        name: &'a str,
+        is_quoted: bool,
+    },
+    /// A `~` that is the home directory at the start of a word or an assigned value.
+    Tilde,
+    Unknown {
+        is_single: bool,
+    },
+}
+
 /// A command line, or the inside of a substitution.
 pub(crate) struct ShellScript<'a> {
     pub(crate) source: &'a str,
@@ -25,6 +49,9 @@ pub(crate) struct ScannedItem<'a> {
     pub(super) source: &'a str,
     pub(super) text: String,
     pub(super) form: WordForm,
+    /// `None` unless variables are followed.
+    pub(crate) parts: Option<Vec<WordPart<'a>>>,
+    pub(crate) has_wildcard: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,8 +66,8 @@ pub(crate) enum ItemRole {
 }
 
 impl<'a> ShellScript<'a> {
-    pub(crate) fn item(&self, word: &ast::Word) -> ShellResult<&ScannedItem<'a>> {
-        let index = word.value.parse::<usize>().ok();
+    pub(crate) fn item(&self, word: &str) -> ShellResult<&ScannedItem<'a>> {
+        let index = word.parse::<usize>().ok();
         index.and_then(|index| self.items.get(index)).ok_or_else(|| self.unsupported())
     }
 
@@ -59,9 +86,14 @@ pub(super) struct ShellScanner<'a> {
     pub(super) rest: &'a str,
     pub(super) depth: usize,
     pub(super) tokens: &'a Cell<usize>,
+    pub(super) syntax: ShellSyntax,
 }
 
 impl<'a> ShellScanner<'a> {
+    pub(super) fn is_bash(&self) -> bool {
+        self.syntax == ShellSyntax::Bash
+    }
+
     pub(super) fn peek(&self) -> Option<char> {
         self.rest.chars().next()
     }

@@ -6,12 +6,15 @@ use core::cell::Cell;
 
 use brush_parser::{ParserOptions, SourceInfo, Token, TokenLocation, parse_tokens};
 
-use super::scanner::{ItemRole, ScannedItem, ShellScanner, ShellScript, ambiguous, unparsable};
+use super::scanner::{
+    ItemRole, ScannedItem, ShellScanner, ShellScript, ShellSyntax, ambiguous, unparsable,
+};
 use crate::limits;
 use crate::objection::{ShellResult, over_limit, unknown};
 use crate::word::WordForm;
 
 const KEYWORDS: [&str; 8] = ["!", "{", "}", "if", "then", "elif", "else", "fi"];
+const LOOP_KEYWORDS: [&str; 5] = ["for", "while", "until", "do", "done"];
 const UNSUPPORTED_KEYWORDS: [&str; 17] = [
     "[[",
     "]]",
@@ -55,6 +58,7 @@ pub(crate) fn parse<'a>(
     text: &'a str,
     depth: usize,
     tokens: &'a Cell<usize>,
+    syntax: ShellSyntax,
 ) -> ShellResult<ShellScript<'a>> {
     if text.len() > limits::COMMAND_BYTES {
         return Err(over_limit(limits::COMMAND_BYTES, "bytes"));
@@ -64,7 +68,7 @@ pub(crate) fn parse<'a>(
     if let Some(c) = ["\0", "\x01", "\x7f", "\u{fffd}"].iter().find(|c| text.contains(**c)) {
         return Err(ambiguous(c));
     }
-    ShellScanner { rest: text, depth, tokens }.script(false)
+    ShellScanner { rest: text, depth, tokens, syntax }.script(false)
 }
 
 /// The tokens of one script so far.
@@ -127,13 +131,16 @@ impl<'a> ShellScanner<'a> {
     }
 
     fn token(&mut self, out: &mut ScriptTokens<'a>) -> ShellResult {
+        if self.is_bash() && self.rest.starts_with("&>") {
+            self.advance();
+        }
         let start = self.rest;
         if let Some(operator) = AMBIGUOUS_OPERATORS.iter().find(|it| start.starts_with(**it)) {
             return Err(ambiguous(operator));
         }
         if start.starts_with('#') {
             self.rest = start.trim_start_matches(|c| c != '\n');
-            return match out.is_substitution {
+            return match out.is_substitution && !self.is_bash() {
                 true => Err(ambiguous(self.since(start))),
                 false => Ok(()),
             };
@@ -146,26 +153,48 @@ impl<'a> ShellScanner<'a> {
                 _ => self.nest(operator, out),
             };
         }
-        if after_digits(start).starts_with(['<', '>']) && !start.starts_with("<(") {
+        let is_process = start.starts_with("<(") || (self.is_bash() && start.starts_with(">("));
+        if after_digits(start).starts_with(['<', '>']) && !is_process {
             return self.redirection(out);
         }
-        let item = self.word()?;
+        let mut item = self.word()?;
         match item.source {
             // zsh closes a group here.
-            "}" if out.is_in_command => Err(ambiguous(start)),
+            "}" if out.is_in_command && !self.is_bash() => Err(ambiguous(start)),
             word if out.is_in_command || !is_reserved(word) => out.item(item),
             word if KEYWORDS.contains(&word) => {
                 out.word(word.into());
                 self.nest(word, out)
             }
+            word if LOOP_KEYWORDS.contains(&word) && self.syntax > ShellSyntax::Literal => {
+                out.word(word.into());
+                self.nest(word, out)?;
+                if word == "for" { self.loop_variable(out) } else { Ok(()) }
+            }
+            "[[" if self.is_bash() => {
+                self.words_until("]]", &mut item)?;
+                let (text, form) = ("test".into(), WordForm::Literal);
+                out.item(ScannedItem { text, form, parts: None, ..item })
+            }
             word => Err(unknown(word, "is syntax that cannot be checked")),
         }
     }
 
+    /// Scans `NAME in`. The other forms of `for` differ between shells, or read the arguments.
+    fn loop_variable(&mut self, out: &mut ScriptTokens<'a>) -> ShellResult {
+        let start = self.rest;
+        self.skip_blanks();
+        out.item(self.word()?)?;
+        self.skip_blanks();
+        out.word("in".into());
+        (self.word()?.source == "in").then_some(()).ok_or_else(|| ambiguous(start))
+    }
+
     /// Tracks the nesting, which bounds the grammar's recursion.
     fn nest(&mut self, token: &str, out: &mut ScriptTokens<'a>) -> ShellResult {
-        for (opener, closer) in [("(", ")"), ("{", "}"), ("if", "fi")] {
-            if token == opener {
+        let loops: &[&str] = &["for", "while", "until"];
+        for (openers, closer) in [(loops, "done"), (&["("], ")"), (&["{"], "}"), (&["if"], "fi")] {
+            if openers.contains(&token) {
                 out.closers.push(closer);
                 self.descend()?;
             } else if token == closer {
@@ -185,7 +214,9 @@ impl<'a> ShellScanner<'a> {
         self.skip_blanks();
         // zsh has the operator `>!` and the glob `<1-9>`. Digits may begin the next redirection.
         let after_range = self.rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '-');
-        if self.rest.starts_with(['!', '#']) || after_range.starts_with(['<', '>']) {
+        let is_process = self.is_bash() && self.rest.get(1..2) == Some("(");
+        if self.rest.starts_with(['!', '#']) || (after_range.starts_with(['<', '>']) && !is_process)
+        {
             return Err(ambiguous(start));
         }
         let item = ScannedItem { role, ..self.word()? };
@@ -194,14 +225,22 @@ impl<'a> ShellScanner<'a> {
             true => matches!(descriptor, "" | "0"),
             false => matches!(descriptor, "" | "1" | "2"),
         };
-        if !is_standard || (role == ItemRole::Duplicate && !matches!(item.source, "1" | "2")) {
+        let is_known = match role {
+            ItemRole::Duplicate if self.is_bash() => matches!(after_digits(item.source), "" | "-"),
+            ItemRole::Duplicate => is_standard && matches!(item.source, "1" | "2"),
+            ItemRole::Word | ItemRole::InputFile | ItemRole::OutputFile | ItemRole::InputText => {
+                is_standard || self.is_bash()
+            }
+        };
+        if !is_known {
             return Err(unknown(self.since(start), "is a redirection that cannot be checked"));
         }
         if matches!(operator, "<<" | "<<-") {
             let is_plain = item.form == WordForm::Literal
                 && item.text.starts_with(|c| c != '-')
                 && item.text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
-            if !is_plain || (out.is_substitution && self.peek() != Some('\n')) {
+            let goes_on = out.is_substitution && self.peek() != Some('\n');
+            if !is_plain || (goes_on && !self.is_bash()) {
                 return Err(ambiguous(start));
             }
             out.documents.push((out.items.len(), operator == "<<-"));
@@ -214,7 +253,8 @@ impl<'a> ShellScanner<'a> {
         for (index, strips_tabs) in out.documents.drain(..) {
             let item = out.items.get_mut(index).ok_or_else(|| unparsable("<<"))?;
             let delimiter = core::mem::take(&mut item.text);
-            let is_quoted = item.source != delimiter;
+            let (is_quoted, body) = (item.source != delimiter, self.rest);
+            item.parts = None;
             loop {
                 if self.rest.is_empty() {
                     return Err(unknown(&delimiter, "is missing at the end of its here-document"));
@@ -229,10 +269,13 @@ impl<'a> ShellScanner<'a> {
                 if out.is_substitution && line.starts_with(&delimiter) && line.contains(')') {
                     return Err(ambiguous(line));
                 }
-                if !is_quoted && line.contains(['$', '`', '\\']) {
+                if !is_quoted && line.contains(['$', '`', '\\']) && !self.is_bash() {
                     return Err(unknown(line, "is expanded; quote the here-document's delimiter"));
                 }
                 item.text.extend([line, "\n"]);
+            }
+            if !is_quoted && self.is_bash() {
+                self.expand_document(item, self.since(body))?;
             }
             // bash 5.2 can lose the separators of later commands in the substitution.
             if out.is_substitution

@@ -3,49 +3,72 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::scanner::{ItemRole, ScannedItem, ShellScanner, ambiguous, unparsable};
+use super::scanner::{
+    ItemRole, ScannedItem, ShellScanner, ShellSyntax, WordPart, ambiguous, unparsable,
+};
 use crate::objection::{ShellObjection, ShellResult, unknown};
-use crate::word::WordForm;
+use crate::word::{WordForm, is_variable_name};
 
 /// Stands in for each quoted part of a word.
 const QUOTED: char = '"';
 
-impl ScannedItem<'_> {
-    fn push(&mut self, c: char) {
-        if self.form == WordForm::Literal {
-            self.text.push(c);
+impl<'a> ScannedItem<'a> {
+    pub(super) fn new(syntax: ShellSyntax) -> Self {
+        Self {
+            role: ItemRole::Word,
+            substitutions: Vec::new(),
+            source: "",
+            text: String::new(),
+            form: WordForm::Literal,
+            parts: (syntax > ShellSyntax::Literal).then(Vec::new),
+            has_wildcard: false,
         }
     }
 
-    fn push_unknown(&mut self, is_single: bool) {
-        self.form = match is_single && self.form != WordForm::Split {
-            true => WordForm::Unknown,
-            false => WordForm::Split,
-        };
+    pub(super) fn push(&mut self, c: char) {
+        if self.form == WordForm::Literal {
+            self.text.push(c);
+        }
+        if let Some(parts) = &mut self.parts {
+            match parts.last_mut() {
+                Some(WordPart::Text(text)) => text.push(c),
+                Some(_) | None => parts.push(WordPart::Text(c.into())),
+            }
+        }
+    }
+
+    pub(super) fn push_unknown(&mut self, is_single: bool) {
+        self.push_part(WordPart::Unknown { is_single }, is_single);
+    }
+
+    fn push_part(&mut self, part: WordPart<'a>, is_single: bool) {
+        self.form = self.form.with_unknown(is_single);
+        if let Some(parts) = &mut self.parts {
+            parts.push(part);
+        }
     }
 }
 
 impl<'a> ShellScanner<'a> {
     pub(super) fn word(&mut self) -> ShellResult<ScannedItem<'a>> {
         let start = self.rest;
-        let mut item = ScannedItem {
-            role: ItemRole::Word,
-            substitutions: Vec::new(),
-            source: "",
-            text: String::new(),
-            form: WordForm::Literal,
-        };
-        if self.eat("<(") {
+        let mut item = ScannedItem::new(self.syntax);
+        if self.eat("<(") || (self.is_bash() && self.eat(">(")) {
             self.substitution(&mut item)?;
             // The real path differs, but is a pipe from a checked command too.
-            item.text.push_str("/dev/stdin");
+            let path = if start.starts_with('<') { "/dev/stdin" } else { "/dev/stdout" };
+            path.chars().for_each(|c| item.push(c));
             if !self.is_at_word_end() {
                 return Err(ambiguous(start));
             }
         }
         let mut unquoted = String::new();
         while !self.is_at_word_end() {
-            unquoted.push(self.piece(&mut item)?);
+            let is_first = self.rest.len() == start.len();
+            unquoted.push(self.piece(&mut item, is_first || unquoted.ends_with('='))?);
+        }
+        if self.is_bash() && unquoted.ends_with('=') && self.eat("(") {
+            self.array(&mut item)?;
         }
         item.source = self.since(start);
         if item.source.is_empty() {
@@ -58,23 +81,25 @@ impl<'a> ShellScanner<'a> {
         {
             return Err(unknown(start, "uses syntax that cannot be checked"));
         }
-        check_braces(item.source, &unquoted)?;
-        if unquoted.contains(['*', '?', '[']) && item.source != "[" {
-            item.form = match item.form {
-                WordForm::Literal | WordForm::Glob => WordForm::Glob,
-                WordForm::Unknown | WordForm::Split => WordForm::Split,
-            };
+        match check_braces(item.source, &unquoted) {
+            // What comes before the braces is known.
+            Err(_) if self.is_bash() => item.push_unknown(false),
+            result => result?,
+        }
+        item.has_wildcard = unquoted.contains(['*', '?', '[']) && item.source != "[";
+        if item.has_wildcard {
+            item.form = item.form.with_wildcard();
         }
         Ok(item)
     }
 
-    fn is_at_word_end(&self) -> bool {
+    pub(super) fn is_at_word_end(&self) -> bool {
         let is_operator = |c| matches!(c, '\n' | ';' | '&' | '|' | '(' | ')' | '<' | '>');
         self.peek().is_none_or(is_operator) || self.is_at_blank()
     }
 
     /// Scans one unquoted character and returns it, or one quoted part or expansion.
-    fn piece(&mut self, item: &mut ScannedItem<'a>) -> ShellResult<char> {
+    fn piece(&mut self, item: &mut ScannedItem<'a>, may_be_home: bool) -> ShellResult<char> {
         let start = self.rest;
         match self.advance().ok_or_else(|| unparsable(start))? {
             '\'' => {
@@ -83,19 +108,25 @@ impl<'a> ShellScanner<'a> {
                 self.rest = rest;
             }
             '"' => self.double_quoted(item, start)?,
+            '\\' if self.is_bash() && self.eat("\n") => {}
             '\\' => {
                 let escaped = self.advance().filter(|c| *c != '\n');
                 item.push(escaped.ok_or_else(|| ambiguous(start))?);
             }
             '$' => self.dollar(item, start, false)?,
-            '`' => return Err(expansion(start)),
+            '`' => self.backticks(item, start, false)?,
             // zsh evaluates what follows `~[`.
             '~' if self.peek() == Some('[') => return Err(expansion(start)),
+            '~' if may_be_home && (self.is_at_word_end() || self.peek() == Some('/')) => {
+                item.push_part(WordPart::Tilde, true);
+            }
             '~' if item.text.is_empty() || item.text.ends_with(['=', ':']) => {
                 item.push_unknown(true);
             }
             // zsh replaces `=ls` with the program's path.
-            '=' if item.text.is_empty() && !self.is_at_word_end() => item.push_unknown(true),
+            '=' if item.text.is_empty() && !self.is_at_word_end() && !self.is_bash() => {
+                item.push_unknown(true);
+            }
             c if c.is_control() || is_wide_space(c) => return Err(ambiguous(start)),
             c => {
                 item.push(c);
@@ -111,7 +142,7 @@ impl<'a> ShellScanner<'a> {
             match self.advance().ok_or_else(|| unclosed(start))? {
                 '"' => return Ok(()),
                 '$' => self.dollar(item, here, true)?,
-                '`' => return Err(expansion(here)),
+                '`' => self.backticks(item, here, true)?,
                 '\\' => match self.advance().ok_or_else(|| unclosed(start))? {
                     '\n' => {}
                     c @ ('$' | '`' | '"' | '\\') => item.push(c),
@@ -126,7 +157,19 @@ impl<'a> ShellScanner<'a> {
     }
 
     /// Scans what follows a `$`.
-    fn dollar(&mut self, item: &mut ScannedItem<'a>, start: &str, is_quoted: bool) -> ShellResult {
+    pub(super) fn dollar(
+        &mut self,
+        item: &mut ScannedItem<'a>,
+        start: &str,
+        is_quoted: bool,
+    ) -> ShellResult {
+        if let Some(name) = self.variable() {
+            item.push_part(WordPart::Variable { name, is_quoted }, is_quoted);
+            return self.check_no_modifier(start);
+        }
+        if self.is_bash() && self.bash_expansion(item, start, is_quoted)? {
+            return Ok(());
+        }
         if self.rest.starts_with("((") || self.rest.starts_with("\\\n") {
             return Err(expansion(start));
         }
@@ -136,18 +179,45 @@ impl<'a> ShellScanner<'a> {
         }
         if self.eat("?") {
             item.push_unknown(true);
-            // zsh reads a subscript or a modifier here.
-            return match self.rest.starts_with(['[', ':']) || self.rest.starts_with("\\\n") {
+            return match self.rest.starts_with(':') && !self.is_bash() {
                 true => Err(expansion(start)),
-                false => Ok(()),
+                false => self.check_no_modifier(start),
             };
         }
         let is_plain = |c| " \t\n/|),.;".contains(c) || (is_quoted && "\"'\\".contains(c));
-        if !self.peek().is_none_or(is_plain) {
+        if !self.peek().is_none_or(is_plain) && !self.is_bash() {
             return Err(expansion(start));
         }
         item.push('$');
         Ok(())
+    }
+
+    /// Scans `NAME` or `{NAME}`, if variables are followed.
+    fn variable(&mut self) -> Option<&'a str> {
+        let inner = self.rest.strip_prefix('{');
+        let text = inner.unwrap_or(self.rest);
+        let after = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        let name = text.get(..text.len() - after.len()).filter(|name| is_variable_name(name))?;
+        let after = if inner.is_some() { after.strip_prefix('}')? } else { after };
+        (self.syntax > ShellSyntax::Literal).then(|| {
+            self.rest = after;
+            name
+        })
+    }
+
+    /// After a variable, zsh reads a subscript, a modifier or more letters of any alphabet.
+    fn check_no_modifier(&self, start: &str) -> ShellResult {
+        let modifier = self.rest.strip_prefix(':');
+        let is_modifier = modifier.is_some_and(|it| {
+            it.starts_with(|c: char| c.is_ascii_alphabetic() || "&\\".contains(c))
+        });
+        let goes_on = self.rest.starts_with('[')
+            || self.rest.starts_with("\\\n")
+            || (!start.starts_with("$?") && self.peek().is_some_and(|c| !c.is_ascii()));
+        match (is_modifier || goes_on) && !self.is_bash() {
+            true => Err(expansion(start)),
+            false => Ok(()),
+        }
     }
 
     fn substitution(&mut self, item: &mut ScannedItem<'a>) -> ShellResult {
@@ -188,11 +258,11 @@ fn is_wide_space(c: char) -> bool {
         || matches!(c, '\u{2000}'..='\u{200b}' | '\u{2028}'..='\u{202f}')
 }
 
-fn expansion(start: &str) -> ShellObjection {
+pub(super) fn expansion(start: &str) -> ShellObjection {
     let part = start.split([' ', '\n', '"']).next().unwrap_or(start);
     unknown(part, "is an expansion that cannot be checked")
 }
 
-fn unclosed(start: &str) -> ShellObjection {
+pub(super) fn unclosed(start: &str) -> ShellObjection {
     unknown(start, "has no closing quote")
 }

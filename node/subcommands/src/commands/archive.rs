@@ -61,8 +61,7 @@ pub(super) enum ArchiveCommand {
     /// than the archived state, and lists the changes that it cannot rebuild. Without --recent,
     /// it needs room for the whole log in `TMPDIR`. After an interruption, repeat it to resume.
     #[command(after_help = "Example:\n  \
-        tollbook archive restore --config tollbook.toml --dir gateway --grants keep --recent \
-        --recovery-key key")]
+        tollbook archive restore --config tollbook.toml --dir gateway --grants keep --recent")]
     Restore {
         #[command(flatten)]
         source: ArchiveSourceArgs,

@@ -30,6 +30,9 @@ use crate::client::{ClientError, exchange_trusting};
 const BLOCK: Exit = Exit::Usage;
 /// The response that leaves the call to the client's own permission rules.
 const PASS: &str = "{}";
+/// The further attempts to connect to a gateway that restarts, and the pause before each.
+const RETRIES: u64 = 60;
+const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Where Linux distributions keep their CAs.
 const SYSTEM_CA_FILES: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
@@ -182,15 +185,29 @@ fn session_directory(event: &HookEvent) -> Result<String, String> {
 fn post(asked: &HookArgs, message: Vec<u8>) -> Result<(StatusCode, Bytes), String> {
     let mut url = asked.gateway.clone();
     url.set_path(&format!("{}hooks/{}", url.path(), asked.client.name()));
-    let mut request = Request::builder()
-        .method(Method::POST)
-        .header(CONTENT_TYPE, "application/json")
-        .header(AUTHORIZATION, format!("Bearer {}", token(asked)?));
-    if let Some(server) = &asked.managed_server {
-        request = request.header(MANAGED_SERVER_HEADER, server);
-    }
-    let ca = (url.scheme() == "https").then(|| trusted_cas(asked)).transpose()?;
-    exchange_trusting(ca, &url, request, message.into()).map_err(|error| {
+    let (token, message) = (format!("Bearer {}", token(asked)?), Bytes::from(message));
+    let mut retries = 0..RETRIES.min(2 * asked.timeout);
+    let response = loop {
+        let mut request = Request::builder()
+            .method(Method::POST)
+            .header(CONTENT_TYPE, "application/json")
+            .header(AUTHORIZATION, &token);
+        if let Some(server) = &asked.managed_server {
+            request = request.header(MANAGED_SERVER_HEADER, server);
+        }
+        let ca = (url.scheme() == "https").then(|| trusted_cas(asked)).transpose()?;
+        match exchange_trusting(ca, &url, request, message.clone()) {
+            // A message that may have arrived is not sent again, because it would count twice.
+            Err(ClientError::Connect { source, .. })
+                if source.kind() == io::ErrorKind::ConnectionRefused
+                    && retries.next().is_some() =>
+            {
+                thread::sleep(RETRY_AFTER);
+            }
+            response => break response,
+        }
+    };
+    response.map_err(|error| {
         // The error's own advice is for a node's administrator.
         let cause = if let ClientError::Tls { error, .. } = &error {
             explain_handshake(error, "pass its CA with `--ca-file`")

@@ -34,11 +34,17 @@ impl State {
     pub(super) fn has_enough_votes(&self, request: &ApprovalRequest) -> bool {
         let is_active = |user: &&String| !self.is_suspended(user);
         let is_met = |NamedVotes { list, votes }: &NamedVotes| {
-            let counts = |it: &&String| self.is_named(it, list) || self.is_confirmer(it, request);
-            votes.iter().filter(is_active).filter(counts).count() >= usize::from(list.count)
+            let valid = votes.iter().filter(|user| self.counts_for(user, list, request));
+            valid.count() >= usize::from(list.count)
         };
         request.approvers.iter().filter(is_active).count() >= usize::from(request.approver_count)
             && request.named.iter().all(is_met)
+    }
+
+    /// Whether the user's vote still counts for this list of the request.
+    #[must_use]
+    pub fn counts_for(&self, user: &str, list: &NamedApprovers, request: &ApprovalRequest) -> bool {
+        !self.is_suspended(user) && (self.is_named(user, list) || self.is_confirmer(user, request))
     }
 
     /// Whether the user's vote is the owner's confirmation, which all of the rules allow.
