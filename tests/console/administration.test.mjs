@@ -59,7 +59,10 @@ test("from an empty node to a call that needs approval", async () => {
   await page.getByLabel("Authorization header").fill("Bearer first");
   await press(page, "Add and test connection");
   await sees(page, "The server has 5 tools");
-  assert.match(await page.innerText("tr:has-text('run_shell_command')"), /execute.*Needs approval/s);
+  assert.match(
+    await page.innerText("tr:has-text('run_shell_command')"),
+    /execute.*Needs approval/s,
+  );
   await page.getByText("Adjust this policy").click();
   await page.getByLabel("Your domains").fill("not a domain");
   await press(page, "Generate again");
@@ -82,7 +85,10 @@ test("from an empty node to a call that needs approval", async () => {
   assert.match(await call("run_shell_command"), /APPROVAL NEEDED/);
   await go(page, "audit-log");
   await sees(page, "run_shell_command");
-  assert.match(await page.innerText("tbody tr"), /pat\s+shop\s+run_shell_command\s+\? Sent for approval/);
+  assert.match(
+    await page.innerText("tbody tr"),
+    /pat\s+shop\s+run_shell_command\s+\? Sent for approval/,
+  );
   await go(page, "denied");
   await sees(page, "0 calls were denied in this period. 1 more needed approval.");
 });

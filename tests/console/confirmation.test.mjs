@@ -104,7 +104,10 @@ test("the provider's session alone confirms nothing, and rejecting needs no more
 });
 
 test("five calls take one authentication, and a later one is not covered", async () => {
-  const calls = [1, 2, 3, 4, 5].map((number) => ({ notes: "x".repeat(3000), to: `${number}@a.org` }));
+  const calls = [1, 2, 3, 4, 5].map((number) => ({
+    notes: "x".repeat(3000),
+    to: `${number}@a.org`,
+  }));
   for (const values of calls) await ask(values);
   await follow(page, "Back to My access");
   await follow(page, "Review all 5 pending calls");

@@ -36,7 +36,8 @@ class SlowBucket(ThreadingHTTPServer):
         self.fetched: list[str] = []
 
     def listing(self, prefix: str, marker: str) -> bytes:
-        at, entries, last = bisect.bisect_right(self.keys, max(prefix, marker)), [], ""
+        at, last = bisect.bisect_right(self.keys, max(prefix, marker)), ""
+        entries: list[str] = []
         while at < len(self.keys) and self.keys[at].startswith(prefix) and len(entries) < PAGE:
             name, slash, _ = self.keys[at].removeprefix(prefix).partition("/")
             if slash:
@@ -68,7 +69,7 @@ class Request(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
+    def log_message(self, format: str, *args: Any) -> None:
         """Requests are only counted."""
 
 

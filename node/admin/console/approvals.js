@@ -268,10 +268,10 @@ async function history(signal) {
     records.filter((vote) => vote.request === request && vote.grant === grant_id).reverse();
   /** @type {(call: Api["CallRow"]) => Child} */
   const decisions = (call) => [
-    votesOf(call).map(({ person, decision, reason }) =>
+    votesOf(call).map(({ person: approver, decision, reason }) =>
       box(
         "",
-        foreign(person),
+        foreign(approver),
         decision === "approve" ? " approved" : " rejected",
         reason && [": ", foreign(reason)],
       ),

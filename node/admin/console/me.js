@@ -17,6 +17,7 @@ import {
   heading,
   line,
   problem,
+  prose,
   section,
   table,
   time,
@@ -33,7 +34,7 @@ function allowances({ tools, allows_others }) {
   const rulesOf = /** @type {Record<string, Parameters<typeof plainRules>[0]>} */ (tools);
   const { "*": all = {}, ...named } = rulesOf;
   /** @type {(rules: string[]) => Child} */
-  const cell = (rules) => (rules.length ? rules.map((one) => box("", foreign(one))) : "Allowed");
+  const cell = (rules) => (rules.length ? rules.map((one) => box("", prose(one))) : "Allowed");
   const groups = Map.groupBy(Object.keys(named), (name) => plainRules(named[name]).join("\n"));
   const rows = Array.from(groups.values(), (names) => [
     names.map((name, at) => [at > 0 && ", ", foreign(name)]),

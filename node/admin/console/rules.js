@@ -77,7 +77,7 @@ export const approverNames = ({ users = [], groups = [] }) =>
 /** Who approves, in parentheses. Empty if any one approver can.
  * @type {(rule: Approval, owner?: string) => string} */
 function termsOf(rule, owner = "the owner") {
-  const { people, approvers = people, approved_by, reauthenticate, wait } = rule;
+  const { approvers = rule.people, approved_by, reauthenticate, wait } = rule;
   const terms = [
     Number(approvers) > 1 && `${approvers} approvers`,
     approved_by && `from ${approverNames(approved_by)}`,
