@@ -287,7 +287,7 @@ test("a user collects a token and stores a key that no administrator sees", asyn
   const address = await page.innerText("pre");
   const [own, late] = [await open(browser, address), await open(browser, address)];
   await press(own, "Collect my token");
-  await sees(own, "only if amount is at most 100");
+  await sees(own, "Some calls are denied: Refunds over 100 are not allowed.");
   const [token, lines] = await own.locator("pre").allInnerTexts();
   await own.getByLabel("Your key").fill("a-key");
   await press(own, "Store key");

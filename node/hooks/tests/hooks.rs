@@ -70,7 +70,7 @@ fn a_windows_path_resolves_unless_it_may_name_another_file() {
             json!({"cwd": r"C:\Shop", "tool_name": "Read", "tool_input": {"file_path": path}});
         let read = event(ClaudeCode, &read);
         let seen: Value = read.arguments(read.cwd.as_deref()).parse().unwrap();
-        assert_eq!(seen["workspace"], "/c:/Shop");
+        assert_eq!(seen["workspace"], "/drive-c/Shop");
         assert_eq!(seen["workspace_paths"], Value::from_iter(wanted.split(' ')), "{row}");
     }
 }
@@ -85,7 +85,10 @@ fn powershell_is_never_read_as_bash_with_a_known_directory() {
     of_codex.without_powershell();
     of_claude.without_powershell();
     assert_eq!([of_codex.tool(), of_claude.tool()], ["shell", "unknown"]);
-    assert_eq!((&arguments(&of_codex)["cwd"], of_codex.cwd), (&json!("unresolved:/c:/w"), None));
+    assert_eq!(
+        (&arguments(&of_codex)["cwd"], of_codex.cwd),
+        (&json!("unresolved:/drive-c/w"), None)
+    );
 }
 
 #[test]

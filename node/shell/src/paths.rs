@@ -104,8 +104,10 @@ impl ShellCheck<'_> {
         let (mut inner, mut respelt) = (word.text.rsplit_once(':').map(|(_, inner)| inner), None);
         if self.is_windows {
             // A colon after the drive's is read as in `HEAD:a`, and both sides are checked.
-            let colon = word.text.rfind(':').filter(|at| *at > 1 && access == PathAccess::Read);
-            let file = colon.and_then(|at| word.text.get(..at)).unwrap_or(word.text);
+            let is_read = access == PathAccess::Read;
+            let text = word.text.strip_prefix(':').filter(|_| is_read).unwrap_or(word.text);
+            let colon = text.rfind(':').filter(|at| *at > 1 && is_read);
+            let file = colon.and_then(|at| text.get(..at)).unwrap_or(text);
             inner = inner.filter(|_| colon.is_some());
             let path = from_windows_path(file);
             respelt = Some(path.map_err(|_| unknown(word.source, "may name another file"))?);

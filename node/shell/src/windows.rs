@@ -1,22 +1,20 @@
-//! Spells the paths of Windows like those of other systems: `C:\a` is `/c:/a`, and `\\host\share`
-//! is `/unc:/host/share`. Usual paths have no such root elsewhere, so it also marks the platform.
+//! Spells the paths of Windows like those of other systems, so that `path_in` can match them:
+//! `C:\a` is `/drive-c/a`, and `\\host\share` is `/drive-unc/host/share`. Usual paths have no such
+//! root elsewhere, so it also marks the platform.
 
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-const UNC_ROOT: &str = "/unc:";
+const ROOT: &str = "/drive-";
 const DEVICES: [&str; 6] = ["aux", "con", "conin$", "conout$", "nul", "prn"];
 
 /// Whether the path begins with a drive or a host, in the spelling of Windows or in this one.
 pub fn is_windows_path(text: &str) -> bool {
-    let rest = text.strip_prefix('/').unwrap_or(text);
-    let has_drive = drive(rest, ":").is_some_and(|(_, rest)| rest.starts_with(['/', '\\']));
-    has_drive || text.starts_with("\\\\") || text.starts_with(UNC_ROOT) || is_drive_root(text)
-}
-
-fn is_drive_root(text: &str) -> bool {
-    text.strip_prefix('/').and_then(|it| drive(it, ":")).is_some_and(|(_, rest)| rest.is_empty())
+    let is_name = |name: &str| name == "unc" || drive(name, "").is_some_and(|it| it.1.is_empty());
+    drive(text, ":").is_some_and(|(_, rest)| rest.starts_with(['/', '\\']))
+        || text.starts_with("\\\\")
+        || text.strip_prefix(ROOT).and_then(|rest| rest.split('/').next()).is_some_and(is_name)
 }
 
 /// The drive letter in lower case, and what follows it and the `suffix`.
@@ -33,20 +31,18 @@ fn drive<'t>(text: &'t str, suffix: &str) -> Option<(char, &'t str)> {
 pub fn from_windows_path(text: &str) -> Result<String, String> {
     let slashed = text.replace('\\', "/");
     let is_rooted = |rest: &str| rest.is_empty() || rest.starts_with('/');
-    let rest = slashed.strip_prefix('/').unwrap_or_default();
-    let of_git_bash = drive(rest, ":").or_else(|| drive(rest, ""));
+    let of_git_bash = slashed.strip_prefix('/').and_then(|rest| drive(rest, ""));
     let (root, rest, mut is_plain) = if let Some((letter, rest)) = drive(&slashed, ":") {
         // `C:a` is relative to that drive's own working directory.
-        (format!("/{letter}:/"), rest.trim_start_matches('/'), rest.starts_with('/'))
+        (format!("{ROOT}{letter}/"), rest.trim_start_matches('/'), rest.starts_with('/'))
     } else if let Some(rest) = slashed.strip_prefix("//") {
         let is_device = rest.starts_with("?/") || rest.starts_with("./");
-        (format!("{UNC_ROOT}/"), rest, !is_device)
+        (format!("{ROOT}unc/"), rest, !is_device)
     } else if let Some((letter, rest)) = of_git_bash.filter(|it| is_rooted(it.1)) {
-        (format!("/{letter}:/"), rest.trim_start_matches('/'), text.starts_with('/'))
-    } else if let Some(rest) = slashed.strip_prefix(UNC_ROOT).filter(|rest| is_rooted(rest)) {
-        (format!("{UNC_ROOT}/"), rest.trim_start_matches('/'), true)
+        (format!("{ROOT}{letter}/"), rest.trim_start_matches('/'), text.starts_with('/'))
     } else {
-        (String::new(), &*slashed, !text.starts_with('\\'))
+        // On Windows, this module's own roots are ordinary folders of the current drive.
+        (String::new(), &*slashed, !text.starts_with('\\') && !text.starts_with(ROOT))
     };
     let mut names = Vec::new();
     for name in rest.split('/') {

@@ -96,7 +96,7 @@ indeterminate touch out/a:stream
 indeterminate touch out/GIT~1/hooks/a
 indeterminate touch out/nul
 indeterminate touch D:a";
-    assert_decisions(&policy("args"), &[ConditionEdition::Second], "/c:/Work", lines);
+    assert_decisions(&policy("args"), &[ConditionEdition::Second], "/drive-c/Work", lines);
 }
 
 /// Each line has a verdict and a command.
