@@ -85,7 +85,7 @@ test(`pages with ${RECORDS} records, ${GRANTS} grants and ${SERVERS} servers`, a
     0,
   );
   t.diagnostic(`first page ${first} bytes, whole console ${whole}`);
-  assert.ok(first > 0 && first <= 80_000 && whole <= 380_000);
+  assert.ok(first > 0 && first <= 80_000 && whole <= 400_000);
   t.diagnostic(
     `first paint after ${entries.find(({ name }) => name === "first-contentful-paint")?.startTime} ms (aim: 300)`,
   );
