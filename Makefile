@@ -32,7 +32,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
-	scim sandbox stdio-start workloads custody archive
+	scim sandbox stdio-start workloads custody archive desktop desktop-test
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -85,6 +85,9 @@ verifier: toolchain ## For an auditor's laptop: `tollbook-verify` as one static 
 	RUSTFLAGS=-Ctarget-feature=+crt-static $(CARGO) build --locked --profile verifier \
 		-p tollbook-verify --bin tollbook-verify --target "$$host" && \
 	ls -l "$(CARGO_TARGET_DIR)/$$host/verifier/tollbook-verify" $(CARGO_TARGET_DIR)/verify.html
+
+desktop: ## For users' machines: `tollbook-client`, which has no gateway in it
+	deploy/packages/desktop $(CARGO_TARGET_DIR)/desktop
 
 # The demo makes 21 calls, so it is built for the shortest compile time. `make test` reuses RocksDB
 # and every library. It compiles our crates again, because it optimises some of them. That would slow
@@ -161,6 +164,10 @@ test-packages: setup #suite Package the test binaries, and run the deployment SU
 	$(CARGO) build --locked --profile test --workspace --bin tollbook --bin tollbook-verify
 	tests/deploy/package-test-binaries $(CARGO_TARGET_DIR)/debug $(or $(SUITES),files image chart)
 
+desktop-test: desktop #suite The programs for users' machines: run on Linux and Wine, linted for macOS
+	tests/desktop/smoke $(CARGO_TARGET_DIR)/desktop
+	tests/desktop/cross
+
 interop: setup #suite Real MCP clients and servers through the gateway (installs them first)
 	$(call programs,tollbook tollbook-verify audit_log) --example documents
 	bash tests/interop/run
@@ -168,8 +175,8 @@ interop: setup #suite Real MCP clients and servers through the gateway (installs
 # The former name.
 peers: interop
 
-clients: toolchain #suite Claude Code, Codex, Gemini CLI and opencode, or the clients and checks in ONLY
-	$(call programs,tollbook)
+clients: toolchain #suite Five real coding agents, or the clients and checks in ONLY
+	$(call programs,tollbook tollbook-client)
 	bash tests/clients/run $(ONLY)
 
 console: setup #suite The console in Chromium, and its verifier compared with `tollbook-verify`
@@ -221,9 +228,9 @@ agentdojo: toolchain #bench Tasks that need no human, and prompt injections that
 	bench/agentdojo/run $(PROGRAMS)/tollbook \
 		$(or $(AGENTDOJO),$(call if_release,--chart docs/figures/agentdojo.svg))
 
-hook: toolchain #bench The time that `tollbook hook` adds to a built-in tool's call
+hook: toolchain desktop #bench The time that `tollbook-client hook` adds to a built-in tool's call
 	$(call programs,tollbook)
-	bench/hook $(PROGRAMS)/tollbook
+	bench/hook $(PROGRAMS)/tollbook --client $(CARGO_TARGET_DIR)/desktop/tollbook-client
 
 stdio-start: toolchain #bench The time that the sandbox adds to a stdio server's start
 	$(call programs,tollbook)
@@ -320,7 +327,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads custody fuzz crashes chaos slow-disk stalls deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 

@@ -33,9 +33,50 @@ jobs:
           path: dist
           if-no-files-found: error
 
+  desktop:
+    strategy:
+      matrix:
+        include:
+          - { os: ubuntu-24.04, platform: linux-x86_64, suffix: "" }
+          - { os: macos-15, platform: macos-arm64, suffix: "" }
+          - { os: macos-15-intel, platform: macos-x86_64, suffix: "" }
+          - { os: windows-2025, platform: windows-x86_64, suffix: .exe }
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - name: Keep the line ends of the signed test logs
+        run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: deploy/packages/desktop programs
+      - run: tests/desktop/smoke programs
+      - name: Name the files after their version and platform
+        env:
+          PLATFORM: ${{ matrix.platform }}
+          SUFFIX: ${{ matrix.suffix }}
+        run: |
+          mkdir dist
+          for program in tollbook-client tollbook-verify; do
+            cp "programs/$program$SUFFIX" "dist/$program-${GITHUB_REF_NAME#v}-$PLATFORM$SUFFIX"
+          done
+          # The job `build` has a static verifier for Linux.
+          rm -f dist/tollbook-verify-*-linux-*
+      - uses: actions/upload-artifact@v4
+        with:
+          name: desktop-${{ matrix.platform }}
+          path: dist
+          if-no-files-found: error
+
   # Only this job can write, and it runs no code from the repository or its dependencies.
   draft:
-    needs: build
+    needs: [build, desktop]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -47,6 +88,14 @@ jobs:
         with:
           name: dist
           path: dist
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: desktop-*
+          merge-multiple: true
+          path: desktop
+      - name: Add the programs for users' machines
+        working-directory: desktop
+        run: sha256sum -- * >>../dist/SHA256SUMS && mv -- * ../dist
       - run: sha256sum --check SHA256SUMS
         working-directory: dist
       # One keyless Sigstore signature covers SHA256SUMS and every other file.

@@ -39,6 +39,7 @@ NESTED_LICENSES = {"ring": ["third_party/fiat/LICENSE", "src/polyfill/once_cell/
 # These -sys crates bundle no C code that gets linked. Any other must be listed in `bundled_in`.
 BINDINGS_ONLY = {"linux-raw-sys"}
 LLVM_LICENSE = "Apache-2.0 WITH LLVM-exception"
+DESKTOP_TARGETS = ("x86_64-unknown-linux-gnu", "aarch64-apple-darwin", "x86_64-pc-windows-msvc")
 
 
 @dataclass(eq=False)
@@ -92,17 +93,17 @@ class Crates:
 
     def __init__(self) -> None:
         host = output("rustc", "--print", "host-tuple")
-        metadata = output("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", host)
+        platforms = [f"--filter-platform={target}" for target in (host, *DESKTOP_TARGETS)]
+        metadata = output("cargo", "metadata", "--locked", "--format-version=1", *platforms)
         self.packages = {(each["name"], each["version"]): each for each in json.loads(metadata)["packages"]}
         locked = tomllib.loads(Path("Cargo.lock").read_text())["package"]
         self.checksums = {(each["name"], each["version"]): each.get("checksum") for each in locked}
         self.parts: dict[tuple[str, str], Part] = {}
 
-    def tree(self, package: str) -> Part:
-        """A workspace package with everything that it links."""
-        lines = output(
-            "cargo", "tree", "--locked", "--package", package, "--edges=normal,no-proc-macro", "--prefix=depth"
-        )
+    def tree(self, package: str, *targets: str) -> Part:
+        """A workspace package with everything that it links, on this machine or on these targets."""
+        flags = ["--edges=normal,no-proc-macro", "--prefix=depth", *(f"--target={target}" for target in targets)]
+        lines = output("cargo", "tree", "--locked", "--package", package, *flags)
         path: list[Part] = []
         for depth, name, version in re.findall(r"^(\d+)(\S+) v(\S+)", lines, re.MULTILINE):
             if (name, version) not in self.parts:
@@ -171,9 +172,12 @@ def release(version: str, downloads: Path) -> Part:
     crates, std = Crates(), rust_runtime()
     application = ComponentType.APPLICATION
     gateway = product("tollbook", application, {*crates.tree("tollbook").uses, std, *cpp_runtime()})
-    verifier = product("tollbook-verify", application, {crates.tree("tollbook-verify"), std, static_glibc()})
+    verifier = product(
+        "tollbook-verify", application, {crates.tree("tollbook-verify", *DESKTOP_TARGETS), std, static_glibc()}
+    )
+    client = product("tollbook-client", application, {crates.tree("tollbook-desktop", *DESKTOP_TARGETS), std})
     image = product("tollbook-image", ComponentType.CONTAINER, {gateway, *image_packages(downloads)})
-    return product("tollbook-release", application, {gateway, verifier, image})
+    return product("tollbook-release", application, {gateway, verifier, client, image})
 
 
 def all_parts(root: Part) -> list[Part]:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Self
 
 from dialogs import DIALOG_WINDOWS, DialogWindow
-from managed import FORBIDDEN, ManagedMachine
+from managed import FORBIDDEN, MARKER, ManagedMachine
 from model import Json, Tool
 from scenario import DENIAL, EVERYTHING_TOOLS, QUOTA, USER, WARNING, Scenario
 from servers import AWKWARD_NAMES
@@ -145,9 +145,12 @@ def wrap(scenario: Scenario) -> None:
 
 
 @check("image", "Image")
-def image(scenario: Scenario) -> None:
+def image(scenario: Scenario) -> str | None:
     png_in_base64 = "iVBORw0KGgo"
+    if scenario.client.name == "copilot" and png_in_base64 not in scenario.window.call("plain", "get-tiny-image"):
+        return "not with this model"
     expect(scenario.window.call("tollbook", "web_get-tiny-image"), png_in_base64)
+    return None
 
 
 @check("large", "1 MB result: the client shortens or saves it, as without a gateway")
@@ -271,7 +274,8 @@ def erasing(scenario: Scenario, window: Window, entry: str, case: str, runs: boo
 @check("confirm", "Confirmation in the client: the call runs once, and not if the user declines or cancels")
 def confirm(scenario: Scenario) -> str | None:
     if not (kind := DIALOG_WINDOWS.get(scenario.client.name)):
-        return "not in the client"
+        # Copilot CLI declares the capability, but nothing here answers its dialog.
+        return "not tested" if scenario.client.name == "copilot" else "not in the client"
     with scenario.short_window(kind) as window:
         for entry, (answer, runs) in itertools.product(("tollbook", "connect"), ANSWERS):
             before = len(scenario.shop.calls)
@@ -532,20 +536,108 @@ def hook_fetch(scenario: Scenario, machine: ManagedMachine) -> str | None:
     return None
 
 
-@managed_check("hook-outage", "no command runs without a quorum, or while the gateway is down")
-def hook_outage(scenario: Scenario, machine: ManagedMachine) -> None:
-    first, *others = scenario.nodes
-    for node in others:
-        scenario.remove_from_balancers(node)
-    for name, nodes in (("no-quorum", others), ("down", [first])):
-        for node in nodes:
-            node.kill()
-        result = machine.shell(f"touch {name}")
-        require(not machine.has(name), f"{name}: the command ran; the model got {result[:600]!r}")
-    for node in scenario.nodes:
+@contextmanager
+def stopped(scenario: Scenario, nodes: list[Node]) -> Iterator[None]:
+    for node in nodes:
+        if node is not scenario.nodes[0]:
+            scenario.remove_from_balancers(node)
+        node.kill()
+    yield
+    for node in nodes:
         node.start()
     for node in scenario.nodes:
         node.wait_until(partial(is_ready, node))
+    for node in nodes:
         scenario.add_to_balancers(node)
-    result = machine.shell("touch back")
-    require(machine.has("back"), f"after the outage, the model got {result[:600]!r}")
+
+
+@managed_check("hook-outage", "no command runs without a quorum, or while the gateway is down")
+def hook_outage(scenario: Scenario, machine: ManagedMachine) -> None:
+    first, *others = scenario.nodes
+    for name, nodes in (("no-quorum", others), ("down", [first, *others])):
+        with stopped(scenario, nodes):
+            result = machine.shell(f"touch {name}")
+        require(not machine.has(name), f"{name}: the command ran; the model got {result[:600]!r}")
+    require_runs(machine, "back")
+
+
+def sso_check(name: str, title: str) -> Callable[[ManagedFunction], Function]:
+    def register(function: ManagedFunction) -> Function:
+        def if_supported(scenario: Scenario) -> str | None:
+            return function(scenario, scenario.with_sso) if scenario.client.has_hooks else "not supported"
+
+        return check(name, f"Managed files with SSO: {title}")(if_supported)
+
+    return register
+
+
+def require_runs(machine: ManagedMachine, name: str) -> None:
+    result = machine.shell(f"touch {name}")
+    require(machine.has(name), f"{name}: the command did not run; the model got {result[:600]!r}")
+
+
+def sign_in_for_hooks(machine: ManagedMachine) -> None:
+    run("tollbook-client", "client", "sign-in", f"--gateway={machine.gateway}", env=machine.client.env)
+
+
+def sign_out_of_hooks(machine: ManagedMachine) -> None:
+    for file in machine.client.home.glob(".tollbook/sign-in-*.json"):
+        file.unlink()
+
+
+@sso_check("hook-sso", "hooks and MCP work without a token; nothing runs before the sign-in or during an outage")
+def hook_sso(scenario: Scenario, machine: ManagedMachine) -> None:
+    machine.install("--sign-in")
+    machine.client.authorize("tollbook")
+    machine.start()
+    expect(machine.shell("touch early"), "client sign-in --gateway")
+    sign_in_for_hooks(machine)
+    require_runs(machine, "signed-in")
+    expect(machine.window.call("tollbook", "shop_report"), "<report> ran")
+    with stopped(scenario, scenario.nodes):
+        machine.shell("touch down")
+    require(not machine.has("early") and not machine.has("down"), "a command ran without a decision")
+    require_runs(machine, "back")
+
+
+@sso_check("hook-prompt", "headless, a call that the client may confirm does not run")
+def hook_prompt(scenario: Scenario, machine: ManagedMachine) -> str:
+    machine.restart("--sign-in")
+    sign_in_for_hooks(machine)
+    result = machine.shell("touch asked; git push --force")
+    require(not machine.has("asked"), f"the command ran; the model got {result[:600]!r}")
+    return "by its own prompt" if tool_calls(scenario)[-1].get("prompt") else "by an approval request"
+
+
+@sso_check("hook-contents", "a written file is in no payload")
+def hook_contents(scenario: Scenario, machine: ManagedMachine) -> None:
+    scenario.run("audit", "capture", "all")
+    token = secret_file(scenario.work / "ida.token", scenario.run("role", "add", "ida@example.com", "--role=auditor"))
+    machine.restart("--sign-in")
+    sign_in_for_hooks(machine)
+    before = len(tool_calls(scenario))
+    result = machine.write("settings.txt")
+    require(machine.has("settings.txt"), f"the file is missing; the model got {result[:600]!r}")
+    calls = tool_calls(scenario)[before:]
+    shown = "".join(scenario.run("audit", "show", row["call"], "--token-file", token) for row in calls)
+    expect(shown, "settings.txt")
+    require(MARKER not in shown, f"a payload has the file's text: {shown}")
+
+
+@sso_check("hook-pilot", "a pilot keeps the user's own server, obeys a denial, and counts calls during an outage")
+def hook_pilot(scenario: Scenario, machine: ManagedMachine) -> None:
+    sign_out_of_hooks(machine)
+    machine.restart("--sign-in", stage="pilot")
+    require_runs(machine, "signed-out")
+    sign_in_for_hooks(machine)
+    machine.shell("touch pushed; git push --force")
+    require(not machine.has("pushed"), "a command ran although it needs approval")
+    machine.window.tool("direct", "report")
+    with stopped(scenario, scenario.nodes):
+        require_runs(machine, "unchecked")
+    # The hook leaves a gateway alone for a while after a timeout.
+    for file in machine.client.home.glob(".tollbook/*.paused"):
+        file.unlink()
+    require_runs(machine, "checked")
+    counts = [row["unreported"] for row in tool_calls(scenario) if row.get("stage") == "pilot" and "unreported" in row]
+    require(counts == [1, 1], f"the records count these unreported calls: {counts}")

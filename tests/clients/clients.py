@@ -112,14 +112,17 @@ class Client(ABC):
         stack.callback(os.close, keyboard)
         return self.start(stack, *words, stdin=keys, terminal=True), keyboard
 
-    def sign_in(self, urls: Mapping[str, str]) -> None:
-        """Adds an entry for each URL, and runs the client's own OAuth flow for it."""
+    def install_browser(self) -> None:
         browser = self.home / "bin/xdg-open"
         browser.parent.mkdir()
         command = shlex.join([sys.executable, str(Path(__file__).with_name("browser.py"))])
         browser.write_text(f'#!/bin/sh\n{command} "$1" >>"$0.log" 2>&1 &\n')
         browser.chmod(0o755)
         self.env |= {"BROWSER": str(browser), "DISPLAY": ":0", "PATH": f"{browser.parent}:{os.environ['PATH']}"}
+
+    def sign_in(self, urls: Mapping[str, str]) -> None:
+        """Adds an entry for each URL, and runs the client's own OAuth flow for it."""
+        self.install_browser()
         for entry, url in urls.items():
             self.add(entry, self.http_entry(url))
         self.authorize(*urls)
@@ -223,6 +226,32 @@ class Gemini(Client):
                 process.wait_until(partial(confirm_until, f"reloaded tools for '{entry}'"), "sign in")
 
 
+class Copilot(Client):
+    name, title, api = "copilot", "Copilot CLI", ChatCompletions()
+    snippet_name = own_name = "copilot-cli"
+    built_in_flags = full_access_flags = ("--allow-all",)
+    file_name = ".copilot/mcp-config.json"
+    entry_settings: Mapping[str, object] = {"timeout": PATIENCE_SECONDS * 1000}
+
+    def configure(self, model_url: str) -> None:
+        write_json(self.file, {self.section: {}})
+        self.env |= {"COPILOT_PROVIDER_BASE_URL": model_url, "COPILOT_MODEL": "claude-sonnet-4.5"}
+        self.env |= {"COPILOT_OFFLINE": "true", "COPILOT_AUTO_UPDATE": "false"}
+        # It unpacks 235 MB into its cache, so all of its homes share one.
+        self.env["XDG_CACHE_HOME"] = str(self.home.with_name("cache"))
+
+    def headless(self, prompt: str) -> list[str]:
+        return ["--prompt", prompt, *(f"--allow-tool={entry}" for entry in self.entries(self.file.read_text()))]
+
+    def authorize(self, *entries: str) -> None:
+        """It signs in when its interactive screen starts."""
+        write_json(self.file.with_name("config.json"), {"trustedFolders": [str(self.project)]})
+        with ExitStack() as stack:
+            process, _ = self.on_terminal(stack)
+            folder = self.file.with_name("mcp-oauth-config")
+            process.wait_until(lambda: len(list(folder.glob("*.tokens.json"))) >= len(entries), "sign in")
+
+
 class Opencode(Client):
     name, title, api = "opencode", "opencode", ChatCompletions()
     snippet_name = own_name = "opencode"
@@ -257,4 +286,4 @@ class Opencode(Client):
         return {"type": "local", "command": command}
 
 
-CLIENTS: dict[str, type[Client]] = {kind.name: kind for kind in (ClaudeCode, Codex, Gemini, Opencode)}
+CLIENTS: dict[str, type[Client]] = {kind.name: kind for kind in (ClaudeCode, Codex, Gemini, Copilot, Opencode)}

@@ -129,7 +129,8 @@ class ChatCompletions(Api):
 
     def events(self, calls: list[Call]) -> list[Json]:
         functions = [
-            {"index": at, "id": call.id, "function": {"name": call.tool.name, "arguments": json.dumps(call.arguments)}}
+            {"index": at, "id": call.id, "type": "function"}
+            | {"function": {"name": call.tool.name, "arguments": json.dumps(call.arguments)}}
             for at, call in enumerate(calls)
         ]
         delta = {"tool_calls": functions} if calls else {"content": "Done."}

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from clients import Client, write_json
-from managed import ManagedMachine
+from managed import ManagedMachine, add_managed_servers
 from model import Json
 from servers import REMOTE_HOST, Balancer, IdentityProvider, Shop
 from tollbook_kit import Failure, Node, Process, free_port, run, secret_file
@@ -58,6 +58,7 @@ class Scenario:
         # Commands go to the first node.
         self.run, self.json = self.nodes[0].run, self.nodes[0].json
         self.add_servers()
+        add_managed_servers(self.nodes[0])
         self.tokens = {
             grant: self.json("grant", "create", grant, "--user", USER, *(f"--server={each}" for each in servers))[
                 "token"
@@ -151,7 +152,18 @@ class Scenario:
     @cached_property
     def managed(self) -> ManagedMachine:
         client = type(self.client)(self.work / "managed")
-        return ManagedMachine(self.stack, self.nodes[0], self.data.url, client, Shop(self.stack).url)
+        machine = ManagedMachine(self.stack, self.nodes[0], self.data.url, client, Shop(self.stack).url)
+        machine.restart()
+        return machine
+
+    @cached_property
+    def with_sso(self) -> ManagedMachine:
+        """A machine without tokens, whose hooks have the library's `known-risks`."""
+        self.nodes[0].apply_policy("risks", json.loads(run("tollbook", "policy", "library", "known-risks")))
+        self.apply_sso_rules({"server": "agents", "policy": "risks"})
+        client = type(self.client)(self.work / "with-sso")
+        client.install_browser()
+        return ManagedMachine(self.stack, None, self.sso.url, client, Shop(self.stack).url)
 
     def open_window(self, name: str) -> Window:
         """Starts the client again with the same token, and with the settings that the manual recommends."""

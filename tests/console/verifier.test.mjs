@@ -27,7 +27,7 @@ const read = (folder) =>
       .filter((name) => lstatSync(`${folder}/${name}`).isFile())
       .map((name) => [name, readFileSync(`${folder}/${name}`)]),
   );
-const goldens = ["single", "cluster", "tools", "hooks", "sandbox"].map((name) =>
+const goldens = ["single", "cluster", "tools", "hooks", "sandbox", "prompt"].map((name) =>
   read(`${AUDIT}/tests/audit/golden/${name}`),
 );
 

@@ -7,7 +7,7 @@ use crate::tree::{self, File};
 
 /// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
 /// boundary hides something on purpose, so a new edge is a design change.
-const EDGES: [(&str, &str); 34] = [
+const EDGES: [(&str, &str); 36] = [
     (
         "admin",
         "api audit authoring base clients control evidence export gate hooks identity oauth \
@@ -31,6 +31,7 @@ const EDGES: [(&str, &str); 34] = [
         "admin archive audit base control evidence export gate identity oauth policy raft scim \
          state storage upstream",
     ),
+    ("desktop", "api audit authoring base clients connect hooks terminal tokens upstream"),
     ("evidence", "archive audit mcp policy report state"),
     ("export", "archive audit base state upstream"),
     ("gate", "audit base export hooks mcp policy raft state tokens upstream"),
@@ -51,14 +52,15 @@ const EDGES: [(&str, &str); 34] = [
     ("storage", "audit"),
     (
         "subcommands",
-        "api archive audit authoring base clients connect control daemon evidence export gate \
-         hooks identity inventory load mcp oauth policy raft report state storage tokens \
-         upstream verify",
+        "api archive audit authoring base clients connect control daemon desktop evidence \
+         export gate hooks identity inventory load mcp oauth policy raft report state storage \
+         terminal tokens upstream verify",
     ),
+    ("terminal", "audit"),
     ("tokens", "audit base commands"),
     ("tollbook", "control subcommands"),
     ("upstream", "audit base commands mcp"),
-    ("verify", "archive audit evidence report"),
+    ("verify", "archive audit evidence report terminal"),
 ];
 
 /// Crates that may use anything and that no shipped code uses.
@@ -78,7 +80,7 @@ const LEAVES: [&str; 9] = [
 const HEAVY: [(&str, &[&str]); 14] = [
     ("axum", &["tollbook-admin", "tollbook-daemon", "tollbook-identity"]),
     ("brush-parser", &["tollbook-shell"]),
-    ("clap", &["tollbook-subcommands", "tollbook-verify"]),
+    ("clap", &["tollbook-desktop", "tollbook-subcommands", "tollbook-terminal", "tollbook-verify"]),
     ("ed25519-dalek", &["tollbook-audit"]),
     (
         "hyper",
@@ -114,7 +116,7 @@ const SMALL: [(&str, usize); 4] = [
 const NEVER: [&str; 3] = ["openraft", "rocksdb", "tokio"];
 
 /// Crates that a client on a laptop needs, or that must build beside the node's crates.
-const OUTSIDE_A_NODE: [&str; 4] = ["api", "base", "connect", "load"];
+const OUTSIDE_A_NODE: [&str; 5] = ["api", "base", "connect", "desktop", "load"];
 
 /// Finds dependencies that the tables do not allow. Dev-dependencies are not checked.
 fn forbidden(manifests: &[File]) -> Vec<String> {

@@ -74,6 +74,8 @@ export async function page({ query, me, signal }) {
             call.conversation &&
             link(foreign(call.conversation), "audit-log", { conversation: call.conversation }),
           "Tool call ID, as reported": foreign(call.tool_call_id),
+          "Stage, as reported": call.stage && foreign(call.stage),
+          "Earlier calls without a decision": call.unreported && String(call.unreported),
           "Task of": call.task_of && link("an earlier call", "call", { id: call.task_of }),
           "Client address": foreign(call.from),
           Issuer: foreign(call.issuer),
@@ -189,6 +191,7 @@ function story(call) {
       !isLocked && call.reason && call.reason !== "ask" && [" (", foreign(call.reason), ")"],
       isDenied && call.request && " The call needed approval.",
       call.reported && " The client reported this call and enforced the decision.",
+      call.prompt && " The approval was left to the client’s prompt, whose answer is not recorded.",
     ),
     isDenied && decisions,
     isDenied &&

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Mutex, MutexGuard};
-use rustix::time::{ClockId, clock_gettime};
 
 use tollbook_audit::Micros;
 
@@ -53,7 +52,7 @@ impl Clock {
 
     /// Now, for deadlines and durations. Never goes back.
     pub fn moment(self) -> Moment {
-        Moment(Duration::from_micros(micros(clock_gettime(ClockId::Boottime))))
+        Moment(Duration::from_micros(monotonic_us()))
     }
 }
 
@@ -74,7 +73,18 @@ impl Moment {
     }
 }
 
-fn micros(time: rustix::time::Timespec) -> u64 {
+/// Only the desktop client runs on other systems, and its deadlines need not count suspension.
+#[cfg(not(target_os = "linux"))]
+#[expect(clippy::disallowed_methods, reason = "this is the clock")]
+fn monotonic_us() -> u64 {
+    static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+    let elapsed = START.get_or_init(std::time::Instant::now).elapsed();
+    u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
+}
+
+#[cfg(target_os = "linux")]
+fn monotonic_us() -> u64 {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
     seconds.saturating_mul(1_000_000).saturating_add(nanos / 1_000)

@@ -2,6 +2,7 @@
 
 pub mod accept;
 pub mod clock;
+#[cfg(unix)]
 pub mod signals;
 pub mod suggest;
 pub mod text;

@@ -17,6 +17,8 @@ pub enum Client {
     Cline,
     /// `OpenAI`'s client for the terminal. The only one that uses TOML.
     Codex,
+    /// GitHub's client for the terminal.
+    CopilotCli,
     Cursor,
     /// Google's client for the terminal.
     Gemini,
@@ -54,8 +56,8 @@ pub struct Folders<'a> {
 /// The error for a name that is not a supported client.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error(
-    "unknown client `{name}`; use one of claude-code, claude-desktop, cline, codex, cursor, \
-     gemini, junie, opencode, vscode, windsurf, zed"
+    "unknown client `{name}`; use one of claude-code, claude-desktop, cline, codex, copilot-cli, \
+     cursor, gemini, junie, opencode, vscode, windsurf, zed"
 )]
 pub struct UnknownClient {
     pub name: String,
@@ -76,11 +78,12 @@ pub(crate) enum TokenReference {
 
 impl Client {
     /// All clients, ordered by name.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::ClaudeCode,
         Self::ClaudeDesktop,
         Self::Cline,
         Self::Codex,
+        Self::CopilotCli,
         Self::Cursor,
         Self::Gemini,
         Self::Junie,
@@ -97,6 +100,7 @@ impl Client {
             Self::ClaudeDesktop => "claude-desktop",
             Self::Cline => "cline",
             Self::Codex => "codex",
+            Self::CopilotCli => "copilot-cli",
             Self::Cursor => "cursor",
             Self::Gemini => "gemini",
             Self::Junie => "junie",
@@ -114,6 +118,7 @@ impl Client {
             Self::ClaudeDesktop => "Claude Desktop",
             Self::Cline => "Cline",
             Self::Codex => "Codex",
+            Self::CopilotCli => "Copilot CLI",
             Self::Cursor => "Cursor",
             Self::Gemini => "Gemini CLI",
             Self::Junie => "Junie",
@@ -137,6 +142,7 @@ impl Client {
             (_, "claude_desktop_config.json") => Self::ClaudeDesktop,
             (_, "cline_mcp_settings.json") => Self::Cline,
             (_, "config.toml") => Self::Codex,
+            (".copilot", "mcp-config.json") => Self::CopilotCli,
             (".gemini", "settings.json") => Self::Gemini,
             (".junie", "mcp.json") => Self::Junie,
             ("mcp", "mcp.json") if file.ends_with(".junie/mcp/mcp.json") => Self::Junie,
@@ -168,6 +174,7 @@ impl Client {
                 vec![configs.join(extension).join(name), home.join(".cline/data").join(name)]
             }
             Self::Codex => both(folders, ".codex/config.toml"),
+            Self::CopilotCli => vec![home.join(".copilot/mcp-config.json")],
             Self::Cursor => both(folders, ".cursor/mcp.json"),
             Self::Gemini => both(folders, ".gemini/settings.json"),
             Self::Junie => both(folders, ".junie/mcp/mcp.json"),
@@ -229,7 +236,11 @@ impl Client {
                     );
                 }
             }
-            Self::ClaudeDesktop | Self::Cursor | Self::Junie | Self::Windsurf => {}
+            Self::ClaudeDesktop
+            | Self::CopilotCli
+            | Self::Cursor
+            | Self::Junie
+            | Self::Windsurf => {}
         }
         if let Some(moved) = variable("XDG_CONFIG_HOME") {
             let usual = home.join(".config");
@@ -243,7 +254,11 @@ impl Client {
     /// parser do not.
     pub(crate) fn accepts_trailing_comma(self) -> bool {
         match self {
-            Self::ClaudeCode | Self::ClaudeDesktop | Self::Cline | Self::Gemini => false,
+            Self::ClaudeCode
+            | Self::ClaudeDesktop
+            | Self::Cline
+            | Self::CopilotCli
+            | Self::Gemini => false,
             Self::Codex
             | Self::Cursor
             | Self::Junie
@@ -264,6 +279,7 @@ impl Client {
             Self::ClaudeCode
             | Self::ClaudeDesktop
             | Self::Cline
+            | Self::CopilotCli
             | Self::Cursor
             | Self::Gemini
             | Self::Junie
@@ -279,7 +295,7 @@ impl Client {
     /// How its entries refer to the token.
     pub(crate) fn reference(self) -> TokenReference {
         match self {
-            Self::ClaudeCode => TokenReference::Variable("${", "}"),
+            Self::ClaudeCode | Self::CopilotCli => TokenReference::Variable("${", "}"),
             Self::Cline | Self::Cursor | Self::Windsurf => TokenReference::Variable("${env:", "}"),
             Self::Gemini => TokenReference::Variable("$", ""),
             Self::Opencode => TokenReference::Variable("{env:", "}"),

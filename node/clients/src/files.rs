@@ -7,11 +7,13 @@
 //! Each write goes to a temporary file that is synced and renamed; then the directory is synced.
 
 use std::ffi::OsString;
-use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _, Write as _};
+#[cfg(unix)]
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+#[cfg(unix)]
 use rustix::fs::OFlags;
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
@@ -25,6 +27,7 @@ const OLD: &str = ".tollbook-old.";
 const NEW: &str = ".tollbook-new";
 const DIGITS: usize = 16;
 /// Only the owner may read and write.
+#[cfg(unix)]
 const PRIVATE: u32 = 0o600;
 
 /// A client's file as it was read.
@@ -105,7 +108,8 @@ pub fn open(path: &Path) -> Result<ClientFile, FileError> {
     if path.is_symlink() {
         return Err(linked());
     }
-    let file = read(path, OFlags::NOFOLLOW)?;
+    let file = read(path, false)?;
+    #[cfg(unix)]
     if file.status.nlink() > 1 {
         return Err(linked());
     }
@@ -115,19 +119,23 @@ pub fn open(path: &Path) -> Result<ClientFile, FileError> {
 /// Reads a client's file through any links, as its client does. [`ClientFile::replace`] still
 /// rejects a link.
 pub fn inspect(path: &Path) -> Result<ClientFile, FileError> {
-    read(path, OFlags::empty())
+    read(path, true)
 }
 
-fn read(path: &Path, flags: OFlags) -> Result<ClientFile, FileError> {
+#[cfg_attr(windows, expect(unused_variables, reason = "`open` has checked for a link"))]
+fn read(path: &Path, follows_links: bool) -> Result<ClientFile, FileError> {
     let owned = || path.to_owned();
     let failed = |source| io_error("read", path, source);
     if !fs::metadata(path).map_err(failed)?.is_file() {
         return Err(FileError::NoFile { path: owned() });
     }
-    let flags = flags | OFlags::NONBLOCK;
-    let mut options = OpenOptions::new();
-    let options = options.read(true).custom_flags(flags.bits().cast_signed());
-    let file = options.open(path).map_err(failed)?;
+    let mut options = File::options();
+    #[cfg(unix)]
+    {
+        let links = if follows_links { OFlags::empty() } else { OFlags::NOFOLLOW };
+        options.custom_flags((links | OFlags::NONBLOCK).bits().cast_signed());
+    }
+    let file = options.read(true).open(path).map_err(failed)?;
     let status = file.metadata().map_err(failed)?;
     let most = JSON_BYTES_MAX;
     let limit = u64::try_from(most).unwrap_or(u64::MAX);
@@ -219,7 +227,7 @@ impl ClientFile {
             fs::remove_file(&path).map_err(|source| io_error("remove", &path, source))?;
         }
         let old = old_name(&self.path, new.as_bytes());
-        let written = self.create(&old, &self.bytes, PRIVATE);
+        let written = self.create(&old, &self.bytes, false);
         let written = written.and_then(|()| sync_folder(&old));
         // A crash here leaves a copy of the file; the next import or `forget` removes it.
         let written = written.and_then(|()| self.is_unchanged());
@@ -245,7 +253,7 @@ impl ClientFile {
         let temporary = beside(&self.path, NEW);
         // Left by a crash.
         drop(fs::remove_file(&temporary));
-        self.create(&temporary, bytes, self.status.mode() & 0o7777)?;
+        self.create(&temporary, bytes, true)?;
         // A crash here leaves the temporary, which the next write or `forget` removes.
         let renamed = fs::rename(&temporary, &self.path);
         renamed.map_err(|source| io_error("write", &self.path, source))?;
@@ -253,18 +261,26 @@ impl ClientFile {
         sync_folder(&self.path)
     }
 
-    /// Creates a file with the same owner and group as this one.
-    fn create(&self, path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
+    /// Creates a file with the same owner and group as this one. It is private unless it
+    /// `keeps_mode`. On Windows it gets the access list of its folder.
+    fn create(&self, path: &Path, bytes: &[u8], keeps_mode: bool) -> Result<(), FileError> {
         let create = || {
-            let mut options = OpenOptions::new();
-            let options = options.write(true).create_new(true).mode(PRIVATE);
-            let mut file = options.open(path)?;
-            let (made, like) = (file.metadata()?, &self.status);
-            if (made.uid(), made.gid()) != (like.uid(), like.gid()) {
-                fchown(&file, Some(like.uid()), Some(like.gid()))?;
+            let mut options = File::options();
+            #[cfg(unix)]
+            options.mode(PRIVATE);
+            let mut file = options.write(true).create_new(true).open(path)?;
+            #[cfg(unix)]
+            {
+                let (made, like) = (file.metadata()?, &self.status);
+                if (made.uid(), made.gid()) != (like.uid(), like.gid()) {
+                    fchown(&file, Some(like.uid()), Some(like.gid()))?;
+                }
+                file.set_permissions(fs::Permissions::from_mode(PRIVATE))?;
             }
             file.write_all(bytes)?;
-            file.set_permissions(Permissions::from_mode(mode))?;
+            if keeps_mode {
+                file.set_permissions(self.status.permissions())?;
+            }
             file.sync_all()
         };
         create().map_err(|source| io_error("write", path, source))
@@ -298,6 +314,9 @@ fn folder(path: &Path) -> &Path {
 }
 
 fn sync_folder(path: &Path) -> Result<(), FileError> {
+    if cfg!(windows) {
+        return Ok(());
+    }
     let folder = folder(path);
     let synced = File::open(folder).and_then(|folder| folder.sync_all());
     synced.map_err(|source| io_error("write", folder, source))

@@ -1,15 +1,19 @@
 //! The files with which an administrator sends a coding agent's tool calls through the gateway.
 //!
-//! Paths are relative to `/etc`. The files name variables for the tokens, so one set serves all
-//! users.
+//! The files hold no token, so one set serves all users.
 
 mod check;
+mod command;
+mod file;
 
 use serde_json::{Value, json};
 
-use tollbook_hooks::{CLIENT_TIMEOUT, HookClient, MANAGED_SERVER_HEADER};
+use tollbook_hooks::{HookClient, MANAGED_SERVER_HEADER, RolloutStage};
 
 pub use self::check::{ManagedDocument, ManagedWeakness};
+use self::command::CommandForm;
+pub use self::command::{is_installed_path, is_plain_word};
+pub use self::file::{ManagedFile, ManagedTarget};
 
 /// The variable with the user's hook token.
 pub const HOOK_TOKEN_VARIABLE: &str = "TOLLBOOK_HOOK_TOKEN";
@@ -18,28 +22,14 @@ pub const MCP_TOKEN_VARIABLE: &str = "TOLLBOOK_TOKEN";
 /// The name of the MCP entry, and of Gemini CLI's hook.
 const ENTRY: &str = "tollbook";
 
-/// A client may run a hook in the user's login shell, whose syntax is unknown.
-const COMMAND_START: &str = "/bin/sh -c '";
-/// Blocks the call also if the binary is missing or killed. The clients need both the exit code
-/// and some text.
-const BEFORE_END: &str = " || { echo Tollbook blocked this call. >&2; exit 2; }'";
-/// A call that has run must not look failed.
-const AFTER_END: &str = " || true'";
-
-/// One of the administrator's files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ManagedFile {
-    ClaudeSettings,
-    ClaudeServers,
-    CodexRequirements,
-    CodexServers,
-    GeminiSettings,
-}
-
-/// The inputs of the files. Every text must satisfy [`is_plain_word`].
+/// The inputs of the files. The URL must satisfy [`is_plain_word`], and each path
+/// [`is_installed_path`].
 #[derive(Clone, Copy, Debug)]
 pub struct ManagedOptions<'a> {
-    /// The data listener's URL, without a trailing slash.
+    pub target: ManagedTarget,
+    /// Whether users sign in through SSO, and so need no token.
+    pub sign_in: bool,
+    /// The listener's URL, without a trailing slash.
     pub gateway: &'a str,
     /// The absolute path of `tollbook` on users' machines.
     pub executable: &'a str,
@@ -48,83 +38,73 @@ pub struct ManagedOptions<'a> {
     pub command_hook: bool,
 }
 
-/// Whether shells and the clients' variable expansion leave `text` as it is.
-pub fn is_plain_word(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "/._-+:@[]".contains(c))
+impl ManagedOptions<'_> {
+    /// Claude Code's only setting that adds a server beside the user's own takes no variable and
+    /// no plain HTTP.
+    pub fn has_claude_server(&self) -> bool {
+        self.target.stage == RolloutStage::Enforce
+            || (self.sign_in && self.gateway.starts_with("https:"))
+    }
 }
 
 impl ManagedFile {
-    /// Claude Code reads this file, and then those in the folder of [`Self::ClaudeSettings`].
-    pub const CLAUDE_BASE: &str = "claude-code/managed-settings.json";
-
-    pub fn of(client: HookClient) -> &'static [Self] {
-        match client {
-            HookClient::ClaudeCode => &[Self::ClaudeSettings, Self::ClaudeServers],
-            HookClient::Codex => &[Self::CodexRequirements, Self::CodexServers],
-            HookClient::GeminiCli => &[Self::GeminiSettings],
-        }
-    }
-
-    pub fn path(self) -> &'static str {
-        match self {
-            Self::ClaudeSettings => "claude-code/managed-settings.d/50-tollbook.json",
-            Self::ClaudeServers => "claude-code/managed-mcp.json",
-            Self::CodexRequirements => "codex/requirements.toml",
-            Self::CodexServers => "codex/managed_config.toml",
-            Self::GeminiSettings => "gemini-cli/settings.json",
-        }
-    }
-
     /// The file's content.
     pub fn text(self, options: &ManagedOptions<'_>) -> String {
-        let mut root = self.servers(&format!("{}/mcp/", options.gateway));
-        for (name, value, _) in self.required_settings() {
+        let ManagedTarget { system, stage } = options.target;
+        let mut root = self.servers(options);
+        for (name, value, _) in self.required_settings(stage) {
             merge(&mut root, name.rsplit('.').fold(value, |inner, key| json!({key: inner})));
         }
         if let Some(client) = self.hooks_of() {
             for event in events(client) {
-                let hook = hook(client, event == client.before_event(), options);
-                merge(&mut root, json!({"hooks": {event: [{"hooks": [hook]}]}}));
+                let is_before = event == client.before_event();
+                let form = CommandForm { client, system, stage, is_before };
+                let hook = hook(form, options);
+                let item = if form.has_groups() { json!({"hooks": [hook]}) } else { hook };
+                merge(&mut root, json!({"hooks": {event: [item]}}));
             }
         }
         if self.is_toml() { toml_text(&root) } else { format!("{root:#}\n") }
     }
 
-    fn is_toml(self) -> bool {
-        Self::of(HookClient::Codex).contains(&self)
-    }
-
-    /// The client, if its hooks are in this file.
-    fn hooks_of(self) -> Option<HookClient> {
-        match self {
-            Self::ClaudeSettings => Some(HookClient::ClaudeCode),
-            Self::CodexRequirements => Some(HookClient::Codex),
-            Self::GeminiSettings => Some(HookClient::GeminiCli),
-            Self::ClaudeServers | Self::CodexServers => None,
+    /// Without a token, each client signs in by itself.
+    fn servers(self, options: &ManagedOptions<'_>) -> Value {
+        let urls = ["/mcp/", "/mcp"].map(|path| format!("{}{path}", options.gateway));
+        // Gemini CLI cannot sign in at a URL with a trailing slash.
+        let [with_slash, without] = &urls;
+        let url = if options.sign_in { without } else { with_slash };
+        let (mut entry, mut of_codex) = (json!({"type": "http", "url": url}), json!({"url": url}));
+        if !options.sign_in {
+            let bearer = format!("Bearer ${{{MCP_TOKEN_VARIABLE}}}");
+            merge(&mut entry, json!({"headers": {"Authorization": bearer}}));
+            merge(&mut of_codex, json!({"bearer_token_env_var": MCP_TOKEN_VARIABLE}));
         }
-    }
-
-    fn servers(self, url: &str) -> Value {
-        let headers = json!({"Authorization": format!("Bearer ${{{MCP_TOKEN_VARIABLE}}}")});
+        let is_pilot = options.target.stage == RolloutStage::Pilot;
         match self {
-            Self::ClaudeSettings => json!({}),
-            Self::ClaudeServers | Self::GeminiSettings => {
-                json!({"mcpServers": {ENTRY: {"type": "http", "url": url, "headers": headers}}})
+            Self::ClaudeSettings if is_pilot && options.has_claude_server() => {
+                json!({"managedMcpServers": {ENTRY: entry}})
             }
-            Self::CodexRequirements => json!({"mcp_servers": {ENTRY: {"identity": {"url": url}}}}),
-            Self::CodexServers => {
-                let entry = json!({"url": url, "bearer_token_env_var": MCP_TOKEN_VARIABLE});
-                json!({"mcp_servers": {ENTRY: entry}})
+            Self::ClaudeServers | Self::GeminiSettings => json!({"mcpServers": {ENTRY: entry}}),
+            Self::CodexRequirements if !is_pilot => {
+                json!({"mcp_servers": {ENTRY: {"identity": {"url": url}}}})
             }
+            Self::CodexServers => json!({"mcp_servers": {ENTRY: of_codex}}),
+            Self::CopilotSettings => {
+                json!({"allowedMcpServers": urls.each_ref().map(|url| json!({"serverUrl": url}))})
+            }
+            Self::ClaudeSettings
+            | Self::CodexRequirements
+            | Self::CopilotPolicy
+            | Self::CursorHooks => json!({}),
         }
     }
 
     /// Each setting's name and value, and the consequence of another value.
-    fn required_settings(self) -> Vec<(&'static str, Value, &'static str)> {
+    fn required_settings(self, stage: RolloutStage) -> Vec<(&'static str, Value, &'static str)> {
         let rewrite = "a user's hook can change a call after the gateway has allowed it";
         let off = "hooks can be turned off";
         let provider = "the model's provider can run a tool that fires no hook";
-        match self {
+        let mut settings = match self {
             Self::ClaudeSettings => vec![
                 ("disableAllHooks", json!(false), off),
                 ("allowManagedHooksOnly", json!(true), rewrite),
@@ -142,8 +122,12 @@ impl ManagedFile {
                 ("hooksConfig.enabled", json!(true), off),
                 ("mcp.allowed", json!([ENTRY]), "other MCP servers can be used"),
             ],
+            Self::CopilotPolicy | Self::CursorHooks => vec![("version", json!(1), off)],
+            Self::CopilotSettings => vec![("allowManagedHooksOnly", json!(true), rewrite)],
             Self::ClaudeServers | Self::CodexServers => Vec::new(),
-        }
+        };
+        settings.retain(|(.., consequence)| stage == RolloutStage::Enforce || *consequence == off);
+        settings
     }
 }
 
@@ -155,12 +139,8 @@ fn events(client: HookClient) -> impl Iterator<Item = &'static str> {
     [client.before_event()].into_iter().chain(client.after_events().iter().copied())
 }
 
-/// The hook's timeout, in the client's unit.
-fn timeout(client: HookClient) -> u64 {
-    CLIENT_TIMEOUT.as_secs() * if client == HookClient::GeminiCli { 1_000 } else { 1 }
-}
-
-fn hook(client: HookClient, is_before: bool, options: &ManagedOptions<'_>) -> Value {
+fn hook(form: CommandForm, options: &ManagedOptions<'_>) -> Value {
+    let client = form.client;
     let mut hook = if client == HookClient::ClaudeCode && !options.command_hook {
         let bearer = format!("Bearer ${{{HOOK_TOKEN_VARIABLE}}}");
         json!({
@@ -170,31 +150,41 @@ fn hook(client: HookClient, is_before: bool, options: &ManagedOptions<'_>) -> Va
             "allowedEnvVars": [HOOK_TOKEN_VARIABLE],
         })
     } else {
-        json!({"type": "command", "command": command(client, is_before, options)})
+        form.hook(&words(client, options))
     };
-    merge(&mut hook, json!({"timeout": timeout(client)}));
-    if client == HookClient::ClaudeCode && is_before {
-        merge(&mut hook, json!({"onFailure": "block"}));
+    let (field, time) = form.timeout();
+    for (field, value) in [(field, json!(time))].into_iter().chain(form.fail_closed()) {
+        merge(&mut hook, json!({field: value}));
     }
     if client == HookClient::GeminiCli {
+        merge(&mut hook, json!({"name": ENTRY}));
+    }
+    if client == HookClient::GeminiCli && !options.sign_in {
         // Its redaction removes inherited variables whose names contain `TOKEN`, but not these.
         let token = format!("${{{HOOK_TOKEN_VARIABLE}:-}}");
-        merge(&mut hook, json!({"name": ENTRY, "env": {HOOK_TOKEN_VARIABLE: token}}));
+        merge(&mut hook, json!({"env": {HOOK_TOKEN_VARIABLE: token}}));
     }
     hook
 }
 
-fn command(client: HookClient, is_before: bool, options: &ManagedOptions<'_>) -> String {
+fn words<'a>(client: HookClient, options: &ManagedOptions<'a>) -> Vec<&'a str> {
     let mut words = vec![options.executable, "hook", client.name(), "--gateway", options.gateway];
     if let Some(file) = options.ca_file {
         words.extend(["--ca-file", file]);
     }
-    if client != HookClient::GeminiCli {
-        words.extend(["--managed-server", ENTRY]);
+    match (options.target.stage, client) {
+        // The user can give any server the entry's name, so every MCP call is reported.
+        (RolloutStage::Pilot, _) => words.extend(["--stage", RolloutStage::Pilot.name()]),
+        (RolloutStage::Enforce, HookClient::ClaudeCode | HookClient::Codex) => {
+            words.extend(["--managed-server", ENTRY]);
+        }
+        (
+            RolloutStage::Enforce,
+            HookClient::GeminiCli | HookClient::CopilotCli | HookClient::Cursor,
+        ) => {}
     }
-    // The brackets of an IPv6 address would be a glob pattern.
-    let line = words.join(" ").replace('[', "\\[");
-    format!("{COMMAND_START}{line}{}", if is_before { BEFORE_END } else { AFTER_END })
+    words.extend(options.sign_in.then_some("--sign-in"));
+    words
 }
 
 /// Merges as Claude Code does: objects by key, arrays by appending, and the rest by replacing.

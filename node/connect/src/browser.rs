@@ -90,11 +90,19 @@ async fn serve(stream: TcpStream, state: &str) -> Option<String> {
     found.into_inner()
 }
 
-/// Runs the command in `BROWSER`, or else `xdg-open`. If that fails, the user copies the address,
+/// Runs the command in `BROWSER`, or else the system's. If that fails, the user copies the address,
 /// which the caller has printed.
 pub fn open(address: &str) {
-    let executable = std::env::var_os("BROWSER").unwrap_or_else(|| "xdg-open".into());
-    let mut command = Command::new(executable);
+    let mut command = match std::env::var_os("BROWSER") {
+        Some(executable) => Command::new(executable),
+        None if cfg!(windows) => {
+            // `cmd /c start` would read the `&` of a query as the end of the command.
+            let mut command = Command::new("rundll32");
+            command.arg("url.dll,FileProtocolHandler");
+            command
+        }
+        None => Command::new(if cfg!(target_os = "macos") { "open" } else { "xdg-open" }),
+    };
     command.arg(address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     drop(command.spawn());
 }

@@ -1,6 +1,7 @@
 //! The CLI's HTTP/1.1 client for the admin API.
 
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -352,6 +353,15 @@ impl ClientError {
     }
 }
 
+/// Parses the address of a node's admin listener.
+pub fn node_url(addr: &str) -> Result<Url, ClientError> {
+    let wrong = || ClientError::Address { found: addr.to_owned() };
+    let url = Url::parse(addr).map_err(|_| wrong())?;
+    let bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
+    let good = ["http", "https"].contains(&url.scheme()) && bare && url.username().is_empty();
+    if good && url.password().is_none() { Ok(url) } else { Err(wrong()) }
+}
+
 /// Posts text without a token to a service other than a node. Returns the status and body.
 pub fn post(url: &Url, text: String) -> Result<(StatusCode, Bytes), ClientError> {
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -373,19 +383,42 @@ pub async fn exchange(
     within(ANSWER_WITHIN, url, asked).await
 }
 
-/// Like [`exchange`], but blocks, trusts only `ca`, and leaves the time limit to the caller.
-pub fn exchange_trusting(
-    ca: Option<PrivateCa>,
-    url: &Url,
-    request: request::Builder,
-    body: Bytes,
-) -> Result<(StatusCode, Bytes), ClientError> {
-    let known = ca.map_or(NodeTrust::NoCertificate, NodeTrust::Ca);
-    let runtime = Builder::new_current_thread().enable_all().build();
-    runtime.map_err(ClientError::Runtime)?.block_on(async {
-        let response = send(url, &known, request, body).await?;
-        Ok((response.status(), read_whole(url, response).await?))
-    })
+impl NodeTrust {
+    /// The URL of an admin listener, and how its certificate is verified.
+    pub fn of_address(address: &str, ca_file: Option<&Path>) -> Result<(Url, Self), ClientError> {
+        let url = node_url(address)?;
+        let ca = ca_file.filter(|_| url.scheme() == "https").map(PrivateCa::read).transpose()?;
+        Ok((url, ca.map_or(Self::System, Self::Ca)))
+    }
+}
+
+/// A connection for one request, for a caller that must know whether anything was sent.
+pub struct SingleRequest<'u> {
+    url: &'u Url,
+    socket: Box<dyn AdminSocket>,
+}
+
+impl fmt::Debug for SingleRequest<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SingleRequest({})", self.url)
+    }
+}
+
+impl<'u> SingleRequest<'u> {
+    pub async fn connect(url: &'u Url, known: &NodeTrust) -> Result<Self, ClientError> {
+        Ok(Self { url, socket: open(url, known).await? })
+    }
+
+    /// Returns the whole response. The time limit is left to the caller.
+    pub async fn send(
+        self,
+        request: request::Builder,
+        body: Bytes,
+    ) -> Result<Response<Bytes>, ClientError> {
+        let (head, body) = send_on(self.socket, self.url, request, body).await?.into_parts();
+        let body = read_whole(self.url, Response::new(body)).await?;
+        Ok(Response::from_parts(head, body))
+    }
 }
 
 /// Sends a request over a new connection, and returns once the response headers arrive.
@@ -395,8 +428,17 @@ async fn send(
     request: request::Builder,
     body: Bytes,
 ) -> Result<Response<Incoming>, ClientError> {
+    send_on(open(url, known).await?, url, request, body).await
+}
+
+async fn send_on(
+    socket: Box<dyn AdminSocket>,
+    url: &Url,
+    request: request::Builder,
+    body: Bytes,
+) -> Result<Response<Incoming>, ClientError> {
     let broken = |source| ClientError::Broken { url: url.clone(), source };
-    let stream = TokioIo::new(open(url, known).await?);
+    let stream = TokioIo::new(socket);
     let (mut sender, connection) = http1::handshake(stream).await.map_err(broken)?;
     // Drive the connection in the background. Its errors surface when the body is read.
     Handle::current().spawn(async move { connection.await.unwrap_or_default() });

@@ -38,7 +38,6 @@ use tollbook_upstream::header_params::HeaderParams;
 use tollbook_upstream::headers::{
     JSON, LAST_EVENT_ID, PROTOCOL_VERSION, SESSION_ID, challenge_parameter,
 };
-use tollbook_upstream::stdio::one_line;
 use tollbook_upstream::{
     NotSent, Pool, PoolLimits, ReplyBody, ResponseReadError, Target, text_files, trust,
 };
@@ -183,7 +182,9 @@ pub async fn connect(
 async fn write(mut stdout: impl AsyncWrite + Unpin, mut lines: mpsc::Receiver<Bytes>) {
     while let Some(line) = lines.recv().await {
         // A write error means that the client has exited; stdin will reach its end too.
-        if stdout.write_all(&one_line(&line)).await.is_err() || stdout.flush().await.is_err() {
+        if stdout.write_all(&text_files::one_line(&line)).await.is_err()
+            || stdout.flush().await.is_err()
+        {
             return;
         }
     }

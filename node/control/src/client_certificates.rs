@@ -1,19 +1,9 @@
 //! Checks the client certificates that Tollbook presents to other servers.
 
 use tollbook_gate::gateway::Gateway;
-use tollbook_gate::ingress::certificate_validity;
 use tollbook_state::Micros;
 use tollbook_upstream::secret::{Reference, SecretError};
-use tollbook_upstream::tls::{ClientIdentity, TlsFileFault, utc};
-
-/// Fails if the certificate has expired, or is not valid yet.
-pub fn check_dates(identity: &ClientIdentity, now: Micros) -> Result<(), TlsFileFault> {
-    let (start, end) = identity.certificate().map(certificate_validity).unwrap_or_default();
-    if (start..=end).contains(&(now.0 / 1_000_000)) {
-        return Ok(());
-    }
-    Err(TlsFileFault::Dates(utc(start), utc(end)))
-}
+use tollbook_upstream::tls::check_dates;
 
 /// Why the credential `stored:NAME` is not a valid client certificate at this time. A missing
 /// credential is checked when it is set, and a sealed node is reported elsewhere.

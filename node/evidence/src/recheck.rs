@@ -104,6 +104,7 @@ pub fn summary(
     let report = check(export, verification.clone(), (payloads, 1), &mut |_| {})?;
     Ok(report.totals.as_ref().map(|totals| RecheckSummary {
         confirmed: totals.confirmed,
+        left_to_prompt: totals.left_to_prompt,
         violated: totals.violating,
         not_checkable: totals.unchecked,
         result: report.word().to_owned(),

@@ -4,16 +4,21 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use http::header::USER_AGENT;
 use http::{HeaderMap, Method};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use tollbook_audit::sha256;
 use tollbook_base::clock::Moment;
+use tollbook_hooks::{HookClient, MAX_WAIT};
 use tollbook_mcp::methods::LISTEN;
 use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
-use tollbook_state::command::{CallContext, CallId, Decision, Element, Handle, HookKey};
+use tollbook_state::command::{
+    CallContext, CallId, ClaimedStage, Decision, Element, Handle, HookDetails, HookKey,
+};
 
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -62,7 +67,7 @@ pub(crate) struct Call {
     /// Set if the response reports how long the call's steps took.
     pub(crate) timing: Option<Arc<CallTiming>>,
     /// Set if the client runs the call itself.
-    pub(crate) hook: Option<Box<HookCallIdentity>>,
+    pub(crate) hook: Option<Box<HookCall>>,
     /// The index of its intent record.
     record: OnceLock<u64>,
 }
@@ -77,6 +82,30 @@ pub(crate) struct Sender {
     pub(crate) from: Option<IpAddr>,
     /// When the request headers were read.
     pub(crate) received: Moment,
+}
+
+/// What a call has if it came from a client's hook.
+#[derive(Debug)]
+pub(crate) struct HookCall {
+    pub(crate) client: HookClient,
+    pub(crate) identity: HookCallIdentity,
+    pub(crate) stage: Option<ClaimedStage>,
+    pub(crate) unreported: u32,
+    pub(crate) can_prompt: bool,
+    /// What the client must ask its user, according to the latest evaluation.
+    pub(crate) question: Mutex<Option<String>>,
+}
+
+impl HookCall {
+    pub(crate) fn details(&self) -> HookDetails {
+        let is_left_to_prompt = self.question.lock().is_some();
+        HookDetails { stage: self.stage, unreported: self.unreported, is_left_to_prompt }
+    }
+
+    /// How long the call can be held. A pilot would take a long wait for an outage, and run it.
+    pub(crate) fn longest_wait(&self) -> Duration {
+        if self.stage == Some(ClaimedStage::Pilot) { Duration::ZERO } else { MAX_WAIT }
+    }
 }
 
 /// Recognises the other hook requests about the same call.
@@ -125,6 +154,10 @@ impl Call {
         self.receipt = self.receipt.take().map(|draft| Arc::new(draft.renewed()));
         if let Some(timing) = &self.timing {
             timing.restart(now);
+        }
+        if let Some(hook) = &mut self.hook {
+            // The first attempt's record has counted them.
+            hook.unreported = 0;
         }
     }
 

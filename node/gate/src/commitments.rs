@@ -36,6 +36,8 @@ pub(crate) struct WantedEvidence {
     rule: CaptureRule,
     /// The path and JSON of each value that is recorded in plain text.
     shown: Vec<(String, String)>,
+    /// The arguments to capture, if the policy omits some.
+    reduced: Option<String>,
 }
 
 /// Makes the [`Committer`] of each call.
@@ -96,7 +98,7 @@ impl WantedEvidence {
         let rule = policy.map(|policy| policy.capture(tool.map(|tool| &*tool.name)));
         let rule = rule.unwrap_or_default();
         let Some(tool) = tool else {
-            return Self { commits: false, rule, shown: Vec::new() };
+            return Self { commits: false, rule, shown: Vec::new(), reduced: None };
         };
         let level = policy.map_or(AuditLevel::Commit, |policy| policy.audit_level(&tool.name));
         let values = policy.map(|policy| policy.audit_shown(tool.arguments));
@@ -109,6 +111,9 @@ impl WantedEvidence {
             rule,
             commits: matches!(level, AuditLevel::Commit | AuditLevel::Sealed),
             shown: shown.take(CLEAR_MAX).collect(),
+            reduced: policy
+                .filter(|_| rule.omits)
+                .and_then(|policy| Some(policy.without_omitted(&tool.name, tool.arguments?))),
         }
     }
 
@@ -193,6 +198,8 @@ impl Committers {
             None if rule.required => setting.level.max(CaptureLevel::Arguments),
             None => setting.level,
         };
+        // A result often repeats the arguments.
+        let level = if rule.omits { level.min(CaptureLevel::Arguments) } else { level };
         let is_left_off = is_known && rule.capture.is_none() && level == CaptureLevel::None;
         let is_for_replay = is_left_off && wanted.commits && self.captures_for_replay;
         CapturePlan {
@@ -231,6 +238,7 @@ impl Committer {
     pub(crate) fn arguments(
         &self,
         message: Option<&Message>,
+        wanted: &WantedEvidence,
         room: &mut usize,
     ) -> ArgumentEvidence {
         let (path, value) = match message.and_then(Message::tool_call) {
@@ -240,10 +248,16 @@ impl Committer {
         let Some(value) = value else {
             return ArgumentEvidence::default();
         };
-        let whole = value.raw().as_bytes();
+        let captures = self.plan.level >= CaptureLevel::Arguments;
+        // This commitment binds the payload. Those to single arguments cover omitted ones too.
+        let whole = wanted
+            .reduced
+            .as_deref()
+            .filter(|_| captures)
+            .unwrap_or_else(|| value.raw())
+            .as_bytes();
         let commitment = self.commit(path, whole);
-        let payload = (self.plan.level >= CaptureLevel::Arguments)
-            .then(|| self.capture(path, commitment, whole, *room));
+        let payload = captures.then(|| self.capture(path, commitment, whole, *room));
         let mut denial = None;
         match &payload {
             Some(Captured::Stored(_)) => *room -= whole.len(),

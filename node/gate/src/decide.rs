@@ -4,6 +4,7 @@ pub mod approvals;
 pub(crate) mod inputs;
 pub(crate) mod pages;
 pub mod policies;
+mod prompt;
 pub mod ruling;
 mod shadow;
 pub mod tools;

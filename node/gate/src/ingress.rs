@@ -11,7 +11,7 @@ use tollbook_base::clock::Clock;
 
 use self::warnings::WarningThrottle;
 use crate::inbound::AllowedNames;
-pub use crate::tls::{Tls, TlsError, certificate_validity};
+pub use crate::tls::{Tls, TlsError};
 
 /// The host names, base URL and certificate by which clients reach this node.
 #[derive(Debug)]

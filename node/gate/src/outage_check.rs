@@ -9,12 +9,12 @@ use std::time::Duration;
 use tollbook_state::command::{GrantId, Micros, ServerId};
 use tollbook_state::{PROVIDER_TOKENS, Server, State, server_tokens};
 use tollbook_upstream::stdio::ProcessOwner;
+use tollbook_upstream::tls::certificate_validity;
 use tollbook_upstream::{ConnectFailure, NotSent, StdioFailure, with_causes};
 
 use crate::answer::refusal::Refusal;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
-use crate::ingress::certificate_validity;
 use crate::inventory::is_personal;
 use crate::outages::{NO_CREDENTIAL, ServerOutage};
 

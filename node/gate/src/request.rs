@@ -235,8 +235,8 @@ async fn run(
     call: Call,
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
-    if let Some(identity) = &call.hook {
-        return Box::pin(hook::release(gateway, grant, admitted, &call, identity)).await;
+    if let Some(hook) = &call.hook {
+        return Box::pin(hook::release(gateway, grant, admitted, &call, hook)).await;
     }
     if call.kind() == CallKind::Listen {
         return Box::pin(stream::run(gateway, grant, admitted, call, answer)).await;

@@ -2,18 +2,19 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, InconsistentKeys, ServerConfig};
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::EndEntityCert;
 
 use tollbook_state::Micros;
+use tollbook_upstream::tls::certificate_validity;
 use tollbook_upstream::tls::{PrivateCa, TlsFileError, read_certificates, read_key, utc};
 
 use crate::sender::{ClientCertificate, SenderFault};
@@ -286,25 +287,4 @@ pub(crate) fn certificate_fault(error: &std::io::Error) -> Option<SenderFault> {
     } else {
         SenderFault::CertificateUntrusted
     })
-}
-
-/// The start and end of a certificate's validity, in seconds since 1970. webpki has no accessor for
-/// these dates, but reports them in its errors for a time outside that period.
-#[must_use]
-pub fn certificate_validity(certificate: &CertificateDer<'_>) -> (u64, u64) {
-    let error_at = |seconds| {
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-        let leaf = EndEntityCert::try_from(certificate).ok()?;
-        let usage = KeyUsage::server_auth();
-        leaf.verify_for_usage(&[], &[], &[], time, usage, None, None).err()
-    };
-    let start = match error_at(0) {
-        Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
-        Some(_) | None => 0,
-    };
-    let end = match error_at(u64::MAX) {
-        Some(webpki::Error::CertExpired { not_after, .. }) => not_after.as_secs(),
-        Some(_) | None => u64::MAX,
-    };
-    (start, end)
 }

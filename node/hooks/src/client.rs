@@ -8,10 +8,15 @@ pub enum HookClient {
     ClaudeCode,
     Codex,
     GeminiCli,
+    CopilotCli,
+    Cursor,
 }
 
 impl HookClient {
-    pub const ALL: [Self; 3] = [Self::ClaudeCode, Self::Codex, Self::GeminiCli];
+    pub const ALL: [Self; 5] =
+        [Self::ClaudeCode, Self::Codex, Self::GeminiCli, Self::CopilotCli, Self::Cursor];
+    /// The clients whose managed files are written and checked if none is named.
+    pub const DEFAULT: [Self; 3] = [Self::ClaudeCode, Self::Codex, Self::GeminiCli];
 
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|client| client.name() == name)
@@ -23,13 +28,16 @@ impl HookClient {
             Self::ClaudeCode => "claude-code",
             Self::Codex => "codex",
             Self::GeminiCli => "gemini-cli",
+            Self::CopilotCli => "copilot-cli",
+            Self::Cursor => "cursor",
         }
     }
 
     /// The event that precedes a tool call.
     pub fn before_event(self) -> &'static str {
         match self {
-            Self::ClaudeCode | Self::Codex => "PreToolUse",
+            Self::ClaudeCode | Self::Codex | Self::CopilotCli => "PreToolUse",
+            Self::Cursor => "preToolUse",
             Self::GeminiCli => "BeforeTool",
         }
     }
@@ -37,9 +45,22 @@ impl HookClient {
     /// The events that report a tool call's outcome.
     pub fn after_events(self) -> &'static [&'static str] {
         match self {
-            Self::ClaudeCode => &["PostToolUse", "PostToolUseFailure"],
+            Self::ClaudeCode | Self::CopilotCli => &["PostToolUse", "PostToolUseFailure"],
+            Self::Cursor => &["postToolUse", "postToolUseFailure"],
             Self::Codex => &["PostToolUse"],
             Self::GeminiCli => &["AfterTool"],
+        }
+    }
+
+    /// Whether [`Self::prompt`] stops a call in this permission mode, in runs of the real client.
+    pub(crate) fn prompts_in(self, mode: Option<&str>) -> bool {
+        match self {
+            Self::ClaudeCode => {
+                matches!(mode, Some("default" | "acceptEdits" | "plan" | "dontAsk" | "auto"))
+            }
+            // Codex and Cursor run the call. The others name no mode, and Gemini CLI exits or hangs
+            // if it is headless.
+            Self::Codex | Self::Cursor | Self::GeminiCli | Self::CopilotCli => false,
         }
     }
 
@@ -47,19 +68,46 @@ impl HookClient {
     pub fn denial(self, reason: &str) -> String {
         // Codex ignores a denial without a reason.
         let reason = if reason.trim().is_empty() { "Tollbook denied the call" } else { reason };
-        let response = match self {
-            Self::ClaudeCode | Self::Codex => json!({"hookSpecificOutput": {
-                "hookEventName": self.before_event(),
-                "permissionDecision": "deny",
-                "permissionDecisionReason": reason,
-            }}),
-            Self::GeminiCli => json!({"decision": "deny", "reason": reason}),
-        };
-        response.to_string()
+        self.response("deny", reason)
+    }
+
+    /// The response that makes the client ask its user.
+    pub fn prompt(self, reason: &str) -> String {
+        self.response("ask", reason)
+    }
+
+    /// The response that lets a call pass, and shows `text` to the user.
+    pub fn warning(self, text: &str) -> String {
+        json!({"systemMessage": text}).to_string()
     }
 
     /// The reason in `response`, if it is a [`Self::denial`].
     pub fn denial_reason(self, response: &[u8]) -> Option<String> {
+        self.reason_of("deny", response)
+    }
+
+    /// The reason in `response`, if it is a [`Self::prompt`].
+    pub fn prompt_reason(self, response: &[u8]) -> Option<String> {
+        self.reason_of("ask", response)
+    }
+
+    fn response(self, decision: &str, reason: &str) -> String {
+        let response = match self {
+            Self::ClaudeCode | Self::Codex => json!({"hookSpecificOutput": {
+                "hookEventName": self.before_event(),
+                "permissionDecision": decision,
+                "permissionDecisionReason": reason,
+            }}),
+            Self::GeminiCli => json!({"decision": decision, "reason": reason}),
+            Self::CopilotCli => {
+                json!({"permissionDecision": decision, "permissionDecisionReason": reason})
+            }
+            Self::Cursor => json!({"permission": decision, "user_message": reason}),
+        };
+        response.to_string()
+    }
+
+    fn reason_of(self, wanted: &str, response: &[u8]) -> Option<String> {
         let response: Value = serde_json::from_slice(response).ok()?;
         let (decision, reason) = match self {
             Self::ClaudeCode | Self::Codex => (
@@ -67,8 +115,10 @@ impl HookClient {
                 "/hookSpecificOutput/permissionDecisionReason",
             ),
             Self::GeminiCli => ("/decision", "/reason"),
+            Self::CopilotCli => ("/permissionDecision", "/permissionDecisionReason"),
+            Self::Cursor => ("/permission", "/user_message"),
         };
         let reason = response.pointer(reason)?.as_str()?;
-        (response.pointer(decision)? == "deny").then(|| reason.to_owned())
+        (response.pointer(decision)? == wanted).then(|| reason.to_owned())
     }
 }

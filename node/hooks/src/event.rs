@@ -13,12 +13,14 @@ use tollbook_policy::json::{
 };
 
 use crate::client::HookClient;
-use crate::tools::{BuiltInCall, ToolUse};
-use crate::{MAX_MESSAGE_BYTES, POWERSHELL, paths};
+use crate::tools::{APPLY_PATCH, BuiltInCall, ToolUse, patch_outline, session_directory};
+use crate::{MAX_MESSAGE_BYTES, MAX_WORKTREES, POWERSHELL, paths};
 
 const EVENT_FIELD: &str = "hook_event_name";
 /// The session's directory. Codex's `cwd` is the directory that the model chose for the call.
 const WORKSPACE_FIELD: &str = "workspace_cwd";
+/// The roots of the repository's worktrees, which `tollbook hook` adds.
+const WORKTREES_FIELD: &str = "git_worktrees";
 
 /// Wide enough for a tool's result. The gateway applies its own limits to a call's arguments.
 const LIMITS: ProfileLimits = ProfileLimits {
@@ -100,7 +102,7 @@ impl HookEvent {
         }
         let is_known = is_after || event == client.before_event();
         let call = is_known.then(|| BuiltInCall::read(client, root)).flatten();
-        let cwd = field(WORKSPACE_FIELD).or_else(|| field("cwd"));
+        let cwd = field(WORKSPACE_FIELD).or_else(|| session_directory(client, root));
         Ok(Self {
             phase: if is_after {
                 HookPhase::After(status(&event, root))
@@ -111,7 +113,7 @@ impl HookEvent {
             tool_call: field("tool_use_id").map(Cow::into_owned),
             cwd: cwd.map(|cwd| paths::directory(&cwd)).filter(|cwd| paths::is_resolved(cwd)),
             client,
-            call: call.unwrap_or_else(|| BuiltInCall::unknown(root)),
+            call: call.unwrap_or_else(|| BuiltInCall::unknown(client, root)),
             message,
         })
     }
@@ -121,7 +123,7 @@ impl HookEvent {
     pub fn is_managed_mcp(&self, server: &str) -> bool {
         let has_prefix = |server: &str| self.own_name().starts_with(&format!("mcp__{server}__"));
         match (self.client, &self.call.usage) {
-            (HookClient::GeminiCli, _) => false,
+            (HookClient::GeminiCli | HookClient::CopilotCli | HookClient::Cursor, _) => false,
             (_, ToolUse::McpResources(named)) => named.as_ref().is_none_or(|name| name == server),
             (HookClient::Codex, ToolUse::Mcp) => has_prefix(&server.replace('-', "_")),
             (HookClient::ClaudeCode, ToolUse::Mcp) => {
@@ -152,17 +154,33 @@ impl HookEvent {
         let ToolUse::PowerShell(command) = &mut self.call.usage else {
             return;
         };
-        if self.client == HookClient::ClaudeCode {
-            self.call = BuiltInCall::unknown(self.message.root());
+        if !matches!(self.client, HookClient::Codex | HookClient::GeminiCli) {
+            self.call = BuiltInCall::unknown(self.client, self.message.root());
         } else {
             self.call.usage = ToolUse::Shell(std::mem::take(command));
             (self.call.cwd, self.cwd) = (paths::unresolved(&self.call.cwd), None);
         }
     }
 
+    /// Whether this may be a patch that Codex passes to its shell tool.
+    pub fn is_shell_patch(&self) -> bool {
+        matches!(&self.call.usage, ToolUse::Shell(command)
+            if self.client == HookClient::Codex && command.starts_with(APPLY_PATCH))
+    }
+
+    /// For a policy that keeps written files out of payloads. Codex reports such a patch again as a
+    /// write, whose rules see all of it.
+    pub fn without_patch_text(&mut self) {
+        if let ToolUse::Shell(command) = &mut self.call.usage
+            && let Some(outline) = patch_outline(command)
+        {
+            *command = outline;
+        }
+    }
+
     /// The arguments that a policy sees, as a JSON object. `workspace` is the session's first
-    /// [`Self::cwd`].
-    pub fn arguments(&self, workspace: Option<&str>) -> String {
+    /// [`Self::cwd`], and `other_tree` the result of [`Self::written_worktree`].
+    pub fn arguments(&self, workspace: Option<&str>, other_tree: Option<&str>) -> String {
         let workspace = workspace.filter(|workspace| paths::is_resolved(workspace));
         let worktree =
             workspace.zip(self.cwd.as_deref()).and_then(|(root, cwd)| paths::worktree(root, cwd));
@@ -187,6 +205,7 @@ impl HookEvent {
         };
         fields.extend([("tool", json!(self.own_name())), ("cwd", json!(self.call.cwd))]);
         fields.extend(workspace.map(|workspace| ("workspace", json!(workspace))));
+        fields.extend(other_tree.map(|root| ("worktree", json!(root))));
         let fields: Vec<_> =
             fields.iter().map(|(key, value)| format!("\"{key}\":{value}")).collect();
         format!("{{{},\"input\":{}}}", fields.join(","), self.input())
@@ -194,7 +213,7 @@ impl HookEvent {
 
     /// A 32-byte hash that is equal for the messages before and after one call.
     pub fn pairing_key(&self) -> Vec<u8> {
-        let call = self.tool_call.clone().unwrap_or_else(|| self.arguments(None));
+        let call = self.tool_call.clone().unwrap_or_else(|| self.arguments(None, None));
         let identity = json!([self.client.name(), self.session, call]);
         Sha256::digest(identity.to_string()).to_vec()
     }
@@ -203,18 +222,46 @@ impl HookEvent {
     /// `null` if the message has neither.
     pub fn result(&self) -> &str {
         let root = self.message.root();
-        root.get("tool_response").or_else(|| root.get("error")).map_or("null", Value::raw)
+        let fields = ["tool_response", "tool_result", "tool_output", "error", "error_message"];
+        fields.into_iter().find_map(|key| root.get(key)).map_or("null", Value::raw)
     }
 
-    /// The message, with `directory` as the session's directory unless it names one.
-    pub fn with_workspace(&self, directory: &str) -> String {
+    /// The message, with the session's directory and the repository's worktrees, unless it names
+    /// them.
+    pub fn with_folders(&self, workspace: Option<&str>, worktrees: &[String]) -> String {
         let root = self.message.root();
-        match root.raw().strip_suffix('}') {
-            Some(open) if !root.is_empty() && root.get(WORKSPACE_FIELD).is_none() => {
-                format!("{open},\"{WORKSPACE_FIELD}\":{}}}", json!(directory))
-            }
-            Some(_) | None => root.raw().to_owned(),
+        let worktrees = (!worktrees.is_empty()).then(|| json!(worktrees));
+        let added =
+            [(WORKSPACE_FIELD, workspace.map(|it| json!(it))), (WORKTREES_FIELD, worktrees)];
+        let added = added.into_iter().filter(|(key, _)| root.get(key).is_none());
+        let added = added.filter_map(|(key, value)| Some(format!(",\"{key}\":{}", value?)));
+        match root.raw().strip_suffix('}').filter(|_| !root.is_empty()) {
+            Some(open) => format!("{open}{}}}", String::from_iter(added)),
+            None => root.raw().to_owned(),
         }
+    }
+
+    /// The roots of the worktrees that the message names.
+    pub fn worktrees(&self) -> Vec<String> {
+        let named = self.message.root().get(WORKTREES_FIELD).into_iter().flat_map(Value::elements);
+        let roots =
+            named.take(MAX_WORKTREES).filter_map(|it| Some(paths::directory(&it.as_str()?)));
+        roots.filter(|root| paths::is_resolved(root)).collect()
+    }
+
+    /// The first of `roots` that has all paths of a write.
+    pub fn written_worktree<'r>(&self, roots: &'r [String]) -> Option<&'r str> {
+        let ToolUse::Write(written) = &self.call.usage else {
+            return None;
+        };
+        let has_all = |root: &&str| written.iter().all(|path| paths::relative(path, root) != path);
+        roots.iter().map(String::as_str).find(has_all)
+    }
+
+    /// Whether the client is known to stop this call until its user has answered a prompt.
+    pub fn can_prompt(&self) -> bool {
+        let mode = self.message.root().get("permission_mode").and_then(Value::as_str);
+        self.client.prompts_in(mode.as_deref())
     }
 
     fn own_name(&self) -> Cow<'_, str> {
@@ -243,7 +290,7 @@ fn status(event: &str, message: Value<'_>) -> HookStatus {
     let has_error = message.pointed("/tool_response/error").is_some_and(|error| !error.is_null());
     if is_true("/is_interrupt") || is_true("/tool_response/interrupted") {
         HookStatus::Cancelled
-    } else if event == "PostToolUseFailure" || has_error || is_true("/tool_response/isError") {
+    } else if event.ends_with("ToolUseFailure") || has_error || is_true("/tool_response/isError") {
         HookStatus::Failed
     } else {
         HookStatus::Ok

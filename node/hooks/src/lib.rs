@@ -5,6 +5,7 @@
 
 mod client;
 mod event;
+mod headers;
 mod paths;
 mod tools;
 
@@ -12,6 +13,9 @@ use std::time::Duration;
 
 pub use self::client::HookClient;
 pub use self::event::{HookError, HookEvent, HookPhase, HookStatus};
+pub use self::headers::{
+    HookHandling, MANAGED_SERVER_HEADER, RolloutStage, STAGE_HEADER, UNREPORTED_HEADER,
+};
 
 /// Every name that [`HookEvent::tool`] returns.
 pub const TOOLS: [&str; 8] =
@@ -20,8 +24,12 @@ pub const TOOLS: [&str; 8] =
 /// The tool that a policy must name for [`HookEvent::tool`] to keep it apart.
 pub const POWERSHELL: &str = "powershell";
 
-/// Names the client's managed MCP entry, whose calls reach the gateway anyway.
-pub const MANAGED_SERVER_HEADER: &str = "tollbook-managed-server";
+/// The response that leaves a call to the client's own permission rules. An explicit `allow` would
+/// skip them.
+pub const PASS: &str = "{}";
+
+/// The most Git worktrees that a message can name.
+pub const MAX_WORKTREES: usize = 256;
 
 /// The longest that the gateway holds a response while it waits for an approval.
 pub const MAX_WAIT: Duration = Duration::from_secs(50);

@@ -8,9 +8,24 @@ use tollbook_policy::json::{Kind, Value};
 use crate::client::HookClient;
 use crate::paths;
 
-/// The lines of a Codex patch that name a file.
+/// The lines of a patch of Codex or Copilot CLI that name a file.
 const PATCH_HEADERS: [&str; 4] =
     ["*** Add File:", "*** Delete File:", "*** Update File:", "*** Move to:"];
+
+/// How a command begins that gives Codex a patch in a here-document, in which nothing is expanded.
+pub(crate) const APPLY_PATCH: &str = "apply_patch <<'";
+
+/// The command with only the headers of its patch. `None` if it does anything besides.
+pub(crate) fn patch_outline(command: &str) -> Option<String> {
+    let (tag, rest) = command.strip_prefix(APPLY_PATCH)?.split_once("'\n")?;
+    let patch = rest.trim_end_matches('\n').strip_suffix(tag)?.strip_suffix('\n')?;
+    let is_word = !tag.is_empty() && tag.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let lines = || patch.split('\n');
+    (is_word && lines().all(|line| line != tag)).then(|| {
+        let headers = Vec::from_iter(lines().filter(|line| line.trim_start().starts_with("*** ")));
+        format!("{APPLY_PATCH}{tag}'\n{}\n{tag}", headers.join("\n"))
+    })
+}
 
 /// What a call does, in the terms that a policy sees.
 pub(crate) enum ToolUse {
@@ -35,9 +50,15 @@ pub(crate) struct BuiltInCall {
     pub(crate) omitted: Vec<&'static str>,
 }
 
+/// The directory that relative paths start from.
+pub(crate) fn session_directory(client: HookClient, message: Value<'_>) -> Option<Cow<'_, str>> {
+    let pointer = if client == HookClient::Cursor { "/workspace_roots/0" } else { "/cwd" };
+    message.pointed(pointer)?.as_str()
+}
+
 impl BuiltInCall {
-    pub(crate) fn unknown(message: Value<'_>) -> Self {
-        let cwd = message.get("cwd").and_then(Value::as_str).unwrap_or_default();
+    pub(crate) fn unknown(client: HookClient, message: Value<'_>) -> Self {
+        let cwd = session_directory(client, message).unwrap_or_default();
         Self { usage: ToolUse::Unknown, cwd: paths::directory(&cwd), omitted: Vec::new() }
     }
 
@@ -45,20 +66,24 @@ impl BuiltInCall {
     /// that: a model could add one to escape the tool's rules.
     pub(crate) fn read(client: HookClient, message: Value<'_>) -> Option<Self> {
         let name = message.get("tool_name")?.as_str()?;
-        let mut input = ToolInput {
-            client,
-            fields: message.get("tool_input").filter(|input| input.kind() == Kind::Object)?,
-            cwd: paths::directory(&message.get("cwd")?.as_str()?),
-            omitted: Vec::new(),
-        };
+        let (fields, cwd) = (message.get("tool_input")?, session_directory(client, message)?);
+        let mut input =
+            ToolInput { client, fields, cwd: paths::directory(&cwd), omitted: Vec::new() };
         let mut usage = match client {
+            // Its `apply_patch` has no fields.
+            HookClient::CopilotCli if name == "Edit" && fields.kind() == Kind::String => {
+                input.patch(&fields.as_str()?, message)
+            }
+            _ if fields.kind() != Kind::Object => None,
+            HookClient::CopilotCli => copilot_cli(&name, &mut input),
+            HookClient::Cursor => cursor(&name, &mut input),
             HookClient::ClaudeCode => claude_code(&name, &mut input),
             HookClient::Codex => codex(&name, &mut input, message),
             HookClient::GeminiCli => gemini_cli(&name, &mut input, message),
         }?;
         // On Windows, only Claude Code has a Bash. The others run PowerShell under the same names.
         let is_powershell = client != HookClient::ClaudeCode
-            && (is_windows_path(&message.get("cwd")?.as_str()?) || is_windows_path(&input.cwd));
+            && (is_windows_path(&cwd) || is_windows_path(&input.cwd));
         if let (ToolUse::Shell(command), true) = (&mut usage, is_powershell) {
             usage = ToolUse::PowerShell(std::mem::take(command));
         }
@@ -118,7 +143,7 @@ fn codex(name: &str, input: &mut ToolInput<'_>, message: Value<'_>) -> Option<To
     let local = namespaces.iter().find_map(|namespace| name.strip_prefix(namespace));
     Some(match local.unwrap_or(name) {
         "Bash" => input.shell()?,
-        "apply_patch" => input.patch(message)?,
+        "apply_patch" => input.patch(&input.get("command")?.as_str()?, message)?,
         "view_image" => ToolUse::Read(input.file("path")?),
         "list_mcp_resources" | "list_mcp_resource_templates" | "read_mcp_resource" => {
             input.resources("server")?
@@ -164,6 +189,47 @@ fn gemini_cli(name: &str, input: &mut ToolInput<'_>, message: Value<'_>) -> Opti
         "tracker_get_task" | "tracker_list_tasks" | "tracker_add_dependency" => ToolUse::Agent,
         "tracker_visualize" | "list_background_processes" => ToolUse::Agent,
         "read_background_output" => ToolUse::Agent,
+        _ => return None,
+    })
+}
+
+/// Hooks whose events begin with a capital get Claude Code's names for some tools.
+fn copilot_cli(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
+    Some(match name {
+        "Bash" | "powershell" => input.shell()?,
+        "Read" => ToolUse::Read(input.file("path")?),
+        "Glob" => input.search_in_paths("pattern")?,
+        "Grep" => input.search_in_paths("glob")?,
+        "Write" | "Edit" => ToolUse::Write(input.file("path")?),
+        "WebFetch" => ToolUse::Fetch(vec![input.take("url")?.into_owned()]),
+        "Agent" | "read_agent" | "write_agent" | "list_agents" | "skill" => ToolUse::Agent,
+        "read_bash" | "stop_bash" | "list_bash" | "tool_search" | "tool_search_tool" => {
+            ToolUse::Agent
+        }
+        // Both query the client's own records of its sessions.
+        "sql" | "session_store_sql" | "fetch_copilot_cli_documentation" => ToolUse::Agent,
+        // No built-in tool has the hyphen of `SERVER-TOOL`.
+        _ if name.contains('-') => ToolUse::Mcp,
+        _ => return None,
+    })
+}
+
+fn cursor(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
+    Some(match name {
+        "Shell" => {
+            input.cwd = input.directory("cwd")?;
+            input.shell()?
+        }
+        "Read" | "ReadLints" | "List" => ToolUse::Read(input.file("file_path")?),
+        "Grep" => input.grep("file_path", "glob")?,
+        "Write" | "Delete" => ToolUse::Write(input.file("file_path")?),
+        "Fetch" | "WebFetch" => ToolUse::Fetch(vec![input.take("url")?.into_owned()]),
+        "WebSearch" => ToolUse::Fetch(Vec::new()),
+        "ListMcpResources" => input.resources("server")?,
+        // With `download_path`, it also writes a file.
+        "FetchMcpResource" if input.get("download_path").is_none() => input.resources("server")?,
+        "Task" => ToolUse::Agent,
+        _ if name.starts_with("MCP:") => ToolUse::Mcp,
         _ => return None,
     })
 }
@@ -239,6 +305,27 @@ impl<'m> ToolInput<'m> {
         Some(ToolUse::Read(paths::bounded([base.clone()].into_iter().chain(selected))))
     }
 
+    /// A search in `paths`, which is one path or a list, and in the undeclared `path`.
+    fn search_in_paths(&self, filter: &str) -> Option<ToolUse> {
+        let given = ["paths", "path"].into_iter().filter_map(|key| self.get(key));
+        let given = given.flat_map(|it| match it.kind() == Kind::Array {
+            true => it.elements().collect(),
+            false => vec![it],
+        });
+        let mut bases: Vec<_> = given.map(Value::as_str).collect::<Option<_>>()?;
+        if bases.is_empty() {
+            bases.push(".".into());
+        }
+        let filter = self.optional(filter)?;
+        let found = bases.iter().flat_map(|base| {
+            let base = paths::resolve(self.client, &self.cwd, base);
+            let selected = Some(&filter).filter(|it| !it.is_empty());
+            let selected = selected.map(|it| paths::resolve_pattern(self.client, &base, it));
+            [base].into_iter().chain(selected.into_iter().flatten())
+        });
+        Some(ToolUse::Read(paths::bounded(found)))
+    }
+
     fn patterns(&self, key: &str) -> Option<ToolUse> {
         let list = self.get(key).filter(|list| list.kind() == Kind::Array && !list.is_empty())?;
         let patterns: Vec<_> = list.elements().map(Value::as_str).collect::<Option<_>>()?;
@@ -249,8 +336,7 @@ impl<'m> ToolInput<'m> {
     }
 
     /// Codex accepts indented headers, so every line that looks like one counts.
-    fn patch(&self, message: Value<'_>) -> Option<ToolUse> {
-        let patch = self.get("command")?.as_str()?;
+    fn patch(&self, patch: &str, message: Value<'_>) -> Option<ToolUse> {
         let lines = || patch.lines().map(str::trim);
         let is_remote = message.get("tool_target_is_remote").and_then(Value::as_bool) == Some(true)
             || lines().any(|line| line.starts_with("*** Environment ID:"));

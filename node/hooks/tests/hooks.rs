@@ -12,7 +12,7 @@ use tollbook_hooks::{HookEvent, HookPhase, HookStatus, TOOLS};
 fn event(client: HookClient, fields: &Value) -> HookEvent {
     let mut message = json!({
         "hook_event_name": client.before_event(), "session_id": "s", "cwd": "/w/app",
-        "tool_name": "Bash", "tool_input": {"command": "ls"},
+        "workspace_roots": ["/w/app"], "tool_name": "Bash", "tool_input": {"command": "ls"},
     });
     message.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
     HookEvent::parse(client, message.to_string().as_bytes()).unwrap()
@@ -23,7 +23,7 @@ fn call(client: HookClient, tool: &str, input: &Value) -> HookEvent {
 }
 
 fn arguments(event: &HookEvent) -> Value {
-    event.arguments(Some("/w")).parse().unwrap()
+    event.arguments(Some("/w"), None).parse().unwrap()
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn every_row_maps_to_its_tool_and_arguments() {
 #[test]
 fn no_path_is_relative_without_a_known_directory_and_workspace() {
     let mut read = json!({"tool_name": "Read", "tool_input": {"file_path": "a"}});
-    let outside: Value = event(ClaudeCode, &read).arguments(None).parse().unwrap();
+    let outside: Value = event(ClaudeCode, &read).arguments(None, None).parse().unwrap();
     assert_eq!(outside["workspace_paths"], json!(["/w/app/a"]));
     read["cwd"] = "~/w".into();
     let at_home = event(ClaudeCode, &read);
@@ -69,7 +69,7 @@ fn a_windows_path_resolves_unless_it_may_name_another_file() {
         let read =
             json!({"cwd": r"C:\Shop", "tool_name": "Read", "tool_input": {"file_path": path}});
         let read = event(ClaudeCode, &read);
-        let seen: Value = read.arguments(read.cwd.as_deref()).parse().unwrap();
+        let seen: Value = read.arguments(read.cwd.as_deref(), None).parse().unwrap();
         assert_eq!(seen["workspace"], "/drive-c/Shop");
         assert_eq!(seen["workspace_paths"], Value::from_iter(wanted.split(' ')), "{row}");
     }
@@ -93,11 +93,11 @@ fn powershell_is_never_read_as_bash_with_a_known_directory() {
 
 #[test]
 fn a_calls_directory_does_not_become_the_workspace() {
-    let message = event(Codex, &json!({"cwd": "/"})).with_workspace("/w");
+    let message = event(Codex, &json!({"cwd": "/"})).with_folders(Some("/w"), &[]);
     let relayed = HookEvent::parse(Codex, message.as_bytes()).unwrap();
     assert_eq!(relayed.cwd.as_deref(), Some("/w"));
     assert_eq!(arguments(&relayed)["cwd"], "/");
-    assert_eq!(relayed.with_workspace("/other"), message);
+    assert_eq!(relayed.with_folders(Some("/other"), &[]), message);
 }
 
 #[test]
@@ -194,5 +194,26 @@ fn a_worktree_inside_the_first_directory_is_the_workspace() {
         ("/x/.claude/worktrees/a", "/w"),
     ] {
         assert_eq!(arguments(&event(ClaudeCode, &json!({"cwd": cwd})))["workspace"], workspace);
+    }
+}
+
+#[test]
+fn only_a_command_that_is_nothing_but_a_patch_loses_its_text() {
+    let outline = |command: &str| {
+        let mut event = call(Codex, "Bash", &json!({"command": command}));
+        event.without_patch_text();
+        arguments(&event)["command"].take()
+    };
+    let patch = "apply_patch <<'E'\n*** Add File: a\n+secret\nE";
+    assert_eq!(outline(&format!("{patch}\n")), "apply_patch <<'E'\n*** Add File: a\nE");
+    for other in [
+        format!("{patch}\nrm a"),
+        format!("{patch}\nrm a\nE"),
+        format!("cd /; {patch}"),
+        patch.replace("'E'", "E"),
+        patch.replace("'E'", "'E' | sh"),
+        "apply_patch <<'E'; sh <<'E'\nrm a\nE'; sh <<'E".to_owned(),
+    ] {
+        assert_eq!(outline(&other), other);
     }
 }

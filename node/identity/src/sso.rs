@@ -61,6 +61,9 @@ const CLIENT_CREDENTIALS: &str = "client_credentials";
 const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 const ID_JAG_PROFILE: &str = "urn:ietf:params:oauth:grant-profile:id-jag";
 const RESOURCES: &str = "/.well-known/oauth-protected-resource/mcp/";
+/// The path that `tollbook client sign-in` names as its resource, and that resource's metadata.
+const HOOKS: &str = "/hooks/";
+const HOOKS_RESOURCE: &str = "/.well-known/oauth-protected-resource/hooks/";
 /// For clients that do not follow the metadata URL in the 401.
 const ROOT_RESOURCE: &str = "/.well-known/oauth-protected-resource";
 /// For clients that assume the MCP server is its own issuer.
@@ -180,6 +183,7 @@ impl AuthorizationServer {
             ("GET", ..) if named(SERVER_METADATA).is_some() || self.is_below_prefix(path) => {
                 Ok(json(StatusCode::OK, &self.metadata()))
             }
+            ("GET", HOOKS_RESOURCE, ..) => Ok(json(StatusCode::OK, &self.resource(HOOKS, None))),
             ("GET", ROOT_RESOURCE, ..) => Ok(json(StatusCode::OK, &self.resource("", None))),
             ("GET", _, Some(name), _) => {
                 Ok(json(StatusCode::OK, &self.resource(&format!("/mcp/{name}"), Some(name))))

@@ -1,6 +1,7 @@
 //! A policy's `audit` section: what the audit log records and captures of each call.
 
 use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::path::Path;
@@ -59,6 +60,8 @@ pub struct CaptureRule {
     pub capture: Option<Capture>,
     /// The arguments must be captured regardless of that setting, or the call is denied.
     pub required: bool,
+    /// Some arguments are left out of the payload, and the result is not captured.
+    pub omits: bool,
 }
 
 /// The fields that `audit` and each entry of `audit.tools` have in common, as written.
@@ -88,7 +91,8 @@ impl AuditFields {
             }
         };
         let required = self.required.or(section.required) == Some(true);
-        CaptureRule { capture, required: required && capture != Some(Capture::None) }
+        let required = required && capture != Some(Capture::None);
+        CaptureRule { capture, required, omits: false }
     }
 }
 
@@ -102,6 +106,8 @@ pub(crate) struct AuditSection {
     pub(crate) denied_bytes: Option<u64>,
     /// Sorted by tool.
     pub(crate) tools: Vec<(Box<str>, AuditFields)>,
+    /// The folded keys in each tool's `omit`.
+    pub(crate) omitted: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
 }
 
 impl AuditSection {

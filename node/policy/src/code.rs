@@ -126,7 +126,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     (AUDIT_LEVEL, "`audit.level` is not `keys`, `commit` or `sealed`"),
     (
         CAPTURE,
-        "`audit.capture` is not `none`, `arguments` or `all`, or a payload budget is invalid",
+        "`audit.capture` is not `none`, `arguments` or `all`, or a budget or `omit` is invalid",
     ),
     (CAPTURE_CONFLICT, "capture is requested where it is turned off"),
     (TOOLS_LIMIT, "too many tools"),

@@ -35,7 +35,7 @@ pub struct Policy {
     /// The rules of `*`, which apply to every tool.
     pub(crate) star: Plan,
     methods: Methods,
-    audit: AuditSection,
+    pub(crate) audit: AuditSection,
     auto_locks: Vec<AutoLock>,
     sets: Vec<SetDefinition>,
     approver_lists: Vec<ApproverList>,
@@ -197,7 +197,8 @@ impl Policy {
     /// What is captured of a tool's calls; without a tool, of the other methods.
     pub fn capture(&self, tool: Option<&str>) -> CaptureRule {
         let own = tool.map(|tool| self.audit.of_tool(tool));
-        own.unwrap_or_default().rule_under(self.audit.fields)
+        let omits = tool.is_some_and(|tool| self.audit.omitted.contains_key(tool));
+        CaptureRule { omits, ..own.unwrap_or_default().rule_under(self.audit.fields) }
     }
 
     /// The bytes that the payloads of one grant's denied calls may take in a day.

@@ -52,7 +52,7 @@ impl ValueLayout {
                 &["level", "capture", "required", "denied_bytes_per_day", "clear", "tools"]
             }
             Self::AutoLock => &["denials", "within", "tools", "lock", "for"],
-            Self::AuditTool => &["level", "capture", "required"],
+            Self::AuditTool => &["level", "capture", "required", "omit"],
             Self::Condition => &["path", "op", "value", "value_from"],
             Self::Document => &[
                 "$schema",

@@ -75,6 +75,7 @@ pub use self::model::{
 pub use self::parsed::Objection;
 pub use self::path::{PathPart, path_parts};
 pub use self::placeholder::placeholders;
+pub use self::replay::is_omitted;
 pub use self::results::{
     Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, ResultReader,
     write_labels,

@@ -46,7 +46,7 @@ pub enum LanguageVersion {
     /// `time_zone`, `value_from`, and paths that begin with `user` or `time`.
     Inputs,
     /// The language of release 1.1.0: `<modifies-cwd>` in a `shell` condition, `approved_by`,
-    /// confirmation in the client, and `generated`.
+    /// confirmation in the client, `omit`, and `generated`.
     Release1_1,
 }
 

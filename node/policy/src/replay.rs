@@ -1,16 +1,25 @@
-//! Evaluates a recorded call again when its argument values were not stored.
+//! Evaluates a recorded call again when some or all of its argument values were not stored.
 
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::compile::{Plan, Policy};
 
 use crate::fold::folded;
-use crate::json::push_quoted;
+use crate::json::{Value, push_quoted};
 use crate::model::Amount;
 use crate::path::{Path, PathStep};
 use crate::verdict::Charge;
+
+/// The only key of the object that stands for an omitted argument in a payload.
+const OMITTED: &str = "tollbook_omitted_bytes";
+
+/// Whether a captured argument only stands for one that its policy has omitted.
+pub fn is_omitted(argument: Value<'_>) -> bool {
+    argument.get(OMITTED).is_some()
+}
 
 /// A partly known value: either its full JSON, or some of its fields.
 #[derive(Default)]
@@ -95,6 +104,33 @@ impl Policy {
             let mut text = String::new();
             known.write(&mut text);
             text
+        })
+    }
+
+    /// The arguments as they are captured: of each that the tool's `omit` names, only the size.
+    pub fn without_omitted(&self, tool: &str, arguments: Value<'_>) -> String {
+        let keys = self.audit.omitted.get(tool);
+        let members = arguments.entries().map(|(key, value)| {
+            let name = key.as_str().map(|name| folded(&name));
+            if name.zip(keys).is_some_and(|(name, keys)| keys.contains(&*name)) {
+                format!("{}:{{\"{OMITTED}\":{}}}", key.raw(), value.raw().len())
+            } else {
+                format!("{}:{}", key.raw(), value.raw())
+            }
+        });
+        format!("{{{}}}", Vec::from_iter(members).join(","))
+    }
+
+    /// Whether this policy's decision can depend on an argument that a payload has omitted.
+    pub fn reads_omitted(&self, tool: &str, captured: Value<'_>) -> bool {
+        let omitted = captured.entries().filter(|(_, value)| is_omitted(*value));
+        omitted.filter_map(|(key, _)| key.as_str()).any(|key| {
+            let mut paths = self.plan(tool).into_iter().chain([&self.star]).flat_map(paths_of);
+            self.needs_schema(tool)
+                || paths.any(|path| match path.steps.first() {
+                    Some(PathStep::Key { folded: read, .. }) => **read == folded(&key),
+                    Some(PathStep::Index(_) | PathStep::Every) | None => true,
+                })
         })
     }
 

@@ -34,10 +34,7 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
     for (name, id) in [("conversation", &row.conversation), ("tool call", &row.tool_call_id)] {
         lines.extend(id.as_ref().map(|id| (name, format!("{id} (not verified)"))));
     }
-    if row.reported.is_some() {
-        let text = "by the client's hook; the client enforced the decision";
-        lines.push(("reported", text.to_owned()));
-    }
+    lines.extend(hook_lines(row));
     lines.extend(row.task_of.clone().map(|call| ("task of", call)));
     lines.extend(row.issuer.clone().map(|name| ("issuer", name)));
     lines.extend(row.subject.clone().map(|name| ("subject", name)));
@@ -115,4 +112,18 @@ fn outcome(row: &CallRow) -> String {
         (row.inspected.as_ref()).map(|how| format!("{how} before it reached the client")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+/// What the hook of a coding agent has said about its call.
+fn hook_lines(row: &CallRow) -> impl Iterator<Item = (&'static str, String)> {
+    let reported = "by the client's hook; the client enforced the decision";
+    let prompt = "left to the client's prompt; its answer is not recorded";
+    let unreported = |count| format!("earlier calls that ran without a decision: {count}");
+    let lines = [
+        ("reported", row.reported.as_ref().map(|_| reported.to_owned())),
+        ("stage", row.stage.as_ref().map(|stage| format!("{stage} (not verified)"))),
+        ("unreported", row.unreported.map(unreported)),
+        ("approval", row.prompt.as_ref().map(|_| prompt.to_owned())),
+    ];
+    lines.into_iter().filter_map(|(name, text)| Some((name, text?)))
 }

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use serde_json::json;
 
 use tollbook_control::dir::Dir;
 use tollbook_control::version::{self, VERSION};
-use tollbook_verify::out::Output;
+use tollbook_desktop::{connect, hook, sarif};
+use tollbook_verify::out::{Output, OutputForm};
 
 use crate::client::{AdminClient, ClientError};
 
@@ -22,7 +23,6 @@ mod backup;
 mod client;
 mod cluster;
 mod config;
-mod connect;
 mod console;
 mod credential;
 mod declarative;
@@ -31,7 +31,6 @@ mod doctor;
 mod failure;
 mod findings;
 mod grant;
-mod hook;
 mod init;
 mod issuer;
 mod join;
@@ -48,7 +47,6 @@ mod recover;
 mod role;
 mod run;
 mod sandbox;
-mod sarif;
 mod scim;
 mod seal;
 mod server;
@@ -88,32 +86,6 @@ struct Cli {
     /// Output format [default: table]
     #[arg(long, global = true, value_enum, value_name = "FORMAT")]
     output: Option<OutputForm>,
-}
-
-/// How data may be asked for. What only one command has is not in [`Output`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum OutputForm {
-    Table,
-    Json,
-    Jsonl,
-    #[value(hide = true)]
-    Sarif,
-}
-
-impl OutputForm {
-    /// Converts to the formats that every command supports, and rejects SARIF.
-    fn plain(self) -> Result<Output, Failure> {
-        match self {
-            Self::Table => Ok(Output::Table),
-            Self::Json => Ok(Output::Json),
-            Self::Jsonl => Ok(Output::Jsonl),
-            Self::Sarif => Err(Failure::Argument {
-                name: "--output",
-                found: "sarif".to_owned(),
-                wanted: "`table`, `json` or `jsonl`: only `policy check` has SARIF",
-            }),
-        }
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -159,7 +131,7 @@ enum TopLevelCommand {
     /// Store encrypted credentials for upstream servers
     #[command(subcommand)]
     Credential(credential::CredentialCommand),
-    /// Generate or import MCP client configuration
+    /// Sign in, and generate, check or import the configuration of AI clients
     #[command(subcommand)]
     Client(client::ClientCommand),
     Connect(connect::Connect),
@@ -354,7 +326,7 @@ fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Fail
         TopLevelCommand::Audit(audit) => audit::run(audit, form.plain()?),
         TopLevelCommand::Issuer(command) => issuer::run(command, form.plain()?),
         TopLevelCommand::Destination(command) => destination::run(command, form.plain()?),
-        TopLevelCommand::Connect(asked) => connect::run(&asked),
+        TopLevelCommand::Connect(asked) => Ok(connect::run(&asked)?),
         TopLevelCommand::Hook(asked) => Ok(hook::run(&asked)),
         TopLevelCommand::Load(load) => load::run(load, form.plain()?),
         TopLevelCommand::Completion(asked) => manual::completion(&asked, Cli::command()),

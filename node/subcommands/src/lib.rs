@@ -11,5 +11,5 @@ mod sample_workload;
 pub mod scenario;
 pub mod serve;
 
+use tollbook_connect::browser;
 pub use tollbook_connect::client;
-use tollbook_connect::{browser, connect};

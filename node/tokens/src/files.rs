@@ -1,12 +1,12 @@
 //! Reads and writes the small files that hold tokens and keys, on a node or on a client's machine.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
+use tollbook_audit::platform::{private_file, set_mode, sync_folder};
 use tollbook_audit::text_files;
 
 use crate::token::{Token, TokenClass, TokenError};
@@ -84,21 +84,15 @@ pub fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Secr
     let temporary = PathBuf::from(temporary);
     let failed = |source| SecretFileError::Io { action: "write", path: path.to_owned(), source };
     // A crash here leaves the temporary file, which the next write replaces.
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(&temporary)
-        .map_err(failed)?;
-    file.set_permissions(fs::Permissions::from_mode(mode)).map_err(failed)?;
+    let mut file = private_file().create(true).truncate(true).open(&temporary).map_err(failed)?;
+    set_mode(&temporary, mode).map_err(failed)?;
     file.write_all(bytes).map_err(failed)?;
     file.sync_all().map_err(failed)?;
     fs::rename(&temporary, path).map_err(failed)?;
     // A crash here leaves the old file or the new one, whole.
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let parent = parent.unwrap_or_else(|| Path::new("."));
-    File::open(parent).and_then(|dir| dir.sync_all()).map_err(failed)
+    sync_folder(parent).map_err(failed)
 }
 
 /// Reads a file of bounded size. The result is zeroed when dropped.

@@ -11,6 +11,8 @@
 //! may mean either. A guard around each socket (`send_guard.rs`) sees the actual writes, and allows
 //! the first byte only before the admit timeout.
 
+#![cfg_attr(not(feature = "stdio"), expect(dead_code, unused_imports, reason = "shared with it"))]
+
 pub mod assertion;
 pub mod broker;
 mod connect;
@@ -23,9 +25,11 @@ pub mod jws;
 pub mod mask;
 mod pool;
 mod reserved;
+#[cfg(feature = "stdio")]
 pub mod routes;
 pub mod secret;
 mod send_guard;
+#[cfg(feature = "stdio")]
 pub mod stdio;
 mod target;
 #[cfg(test)]
@@ -48,6 +52,7 @@ pub use tls::{ServerTrust, trust};
 
 use self::http1::MalformedResponse;
 use self::secret::SecretError;
+#[cfg(feature = "stdio")]
 pub use crate::stdio::StdioFailure;
 
 /// Why a request was not sent. Whatever the variant, no byte of it was.
@@ -84,6 +89,7 @@ pub enum NotSent {
         connections: usize,
     },
     /// The stdio server cannot accept a message.
+    #[cfg(feature = "stdio")]
     #[error("the stdio server cannot accept messages")]
     Stdio(#[source] StdioFailure),
     /// An HTTP error that the gateway returns on behalf of a server that does not speak HTTP.

@@ -6,8 +6,8 @@ use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
+#[cfg(feature = "stdio")]
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use http::header::{HeaderName, HeaderValue};
 use parking_lot::{Mutex, MutexGuard};
 use zeroize::Zeroizing;
 
+use tollbook_audit::platform::UnixStatus;
 use tollbook_base::clock::{Clock, Moment};
 use tollbook_commands::command::GrantId;
 
@@ -352,6 +353,7 @@ impl Secrets {
 
     /// The value of a stdio server's environment variable, which may have several lines. The
     /// secrets in it are added to `used`.
+    #[cfg(feature = "stdio")]
     pub async fn variable(
         &self,
         template: &Template,
@@ -419,7 +421,7 @@ impl Secrets {
         if let Reference::Environment(name) = reference
             && let Some(text) = std::env::var_os(name)
         {
-            return SecretValue::parse(text.as_bytes(), reference);
+            return SecretValue::parse(text.as_encoded_bytes(), reference);
         }
         Err(SecretError::NotSet { reference: reference.clone() })
     }
@@ -439,7 +441,7 @@ impl Secrets {
         if !metadata.is_file() {
             return Err(unreadable(io::ErrorKind::InvalidInput.into()));
         }
-        if metadata.mode() & 0o007 != 0 {
+        if UnixStatus::of(&metadata).is_none_or(|file| file.mode & 0o007 != 0) {
             return Err(SecretError::Open { reference: reference.clone() });
         }
         let mut bytes = Zeroizing::new(Vec::new());

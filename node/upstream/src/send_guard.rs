@@ -2,11 +2,11 @@
 //! and records whether it was. It sits below TLS, which buffers what it is given.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
@@ -96,11 +96,13 @@ impl GuardedSocket {
 /// Nothing reads an idle connection. A request written to it would otherwise be lost but count as
 /// possibly run, or would take the server's earlier data for its response.
 fn is_standing(socket: &TcpStream, may_have_spoken: bool) -> bool {
-    let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
-    match recv(socket, &mut [0_u8; 1], flags) {
-        Ok((0, _)) => false,
+    // tokio's sockets do not block.
+    match SockRef::from(socket).peek(&mut [MaybeUninit::uninit()]) {
+        Ok(0) => false,
         Ok(_) => may_have_spoken,
-        Err(error) => error == Errno::WOULDBLOCK || error == Errno::INTR,
+        Err(error) => {
+            matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
+        }
     }
 }
 

@@ -43,7 +43,6 @@ pub use self::sandbox::{
     sandbox_gap,
 };
 pub use self::settings::{StdioMode, StdioSettings};
-pub use self::transport::one_line;
 
 use self::egress::HostList;
 use self::install::{PackageCommand, is_runner};

@@ -2,3 +2,10 @@
 //! crate, which needs it too and depends on no other Tollbook crate.
 
 pub use tollbook_audit::text_files::{plain, value};
+
+/// A message as one line. JSON has line breaks only between tokens, where a space is equivalent.
+pub fn one_line(body: &[u8]) -> Vec<u8> {
+    let ends_line = |byte: u8| matches!(byte, b'\n' | b'\r');
+    let plain = body.iter().map(|byte| if ends_line(*byte) { b' ' } else { *byte });
+    plain.chain([b'\n']).collect()
+}

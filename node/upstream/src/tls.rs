@@ -1,14 +1,16 @@
 //! TLS for outgoing connections: which CAs are trusted, reading certificate files, and explaining a
 //! failed handshake.
 
+mod dates;
 mod files;
 mod handshake;
 mod identity;
 mod trust;
 
+pub use self::dates::{certificate_validity, check_dates};
 pub use self::files::{TlsFileError, TlsFileFault, read_certificates, read_key};
 pub use self::handshake::{explain_handshake, utc};
 pub use self::identity::ClientIdentity;
 #[cfg(test)]
 pub(crate) use self::trust::tls_config;
-pub use self::trust::{PrivateCa, ServerTrust, trust};
+pub use self::trust::{PrivateCa, ServerTrust, machine_trust, trust};

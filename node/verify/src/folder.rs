@@ -1,8 +1,6 @@
 //! Opens the folder that a command reads. A downloaded archive is first unpacked into the layout of
 //! a backup, so that no command needs to know about archives.
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -14,6 +12,7 @@ use tollbook_archive::{
 use tollbook_audit::check::Check;
 use tollbook_audit::dir::VerifyOptions;
 use tollbook_audit::payload::verify_with_payloads;
+use tollbook_audit::platform::set_mode;
 use tollbook_audit::report::{Report, VerificationResult, VerifyFailure};
 
 use crate::failure::{CommandFailure, Exit};
@@ -75,8 +74,8 @@ impl LogChoiceArgs {
         }
         let folder = tempfile::Builder::new()
             .prefix("tollbook-archive-")
-            .permissions(Permissions::from_mode(0o700))
             .tempdir()
+            .and_then(|folder| set_mode(folder.path(), 0o700).map(|()| folder))
             .map_err(ArchiveError::at(&std::env::temp_dir()))?;
         note(&format!(
             "unpacking the archive into the temporary folder `{}`; set TMPDIR to use another disk",

@@ -3,9 +3,9 @@
 
 pub mod access;
 pub mod calls;
-pub mod failure;
 pub mod folder;
 pub mod history;
-pub mod out;
 pub mod recheck;
 pub mod report;
+
+pub use tollbook_terminal::{failure, out};

@@ -65,7 +65,7 @@ pub use export::{
 pub use fields::{CallContext, IntentField, OutcomeField};
 pub use fields::{IntentParts, OutcomeParts, TaskReport};
 pub use grants::{GrantPut, GrantRotate};
-pub use hooks::{HookFact, HookFactKind, HookKey};
+pub use hooks::{ClaimedStage, HookDetails, HookFact, HookFactKind, HookKey};
 pub use ids::{
     CallId, DayKey, GrantId, Handle, JoinTokenId, PolicyDigest, SealedDayKey, ServerId, TokenHash,
     id_text,

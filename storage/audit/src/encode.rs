@@ -378,6 +378,10 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("tool_call_id", record.context.tool_call_id, ID_BYTES_MAX);
     w.optional("task_of", record.context.task_of, ID_BYTES_MAX);
     w.optional("reported", record.context.reported, WINDOW_BYTES_MAX);
+    w.optional("stage", record.context.stage, WINDOW_BYTES_MAX);
+    w.more("unreported", record.context.unreported);
+    let is_allowed = matches!(record.verdict, Verdict::Allow);
+    w.optional("prompt", record.context.prompt.filter(|_| is_allowed), WINDOW_BYTES_MAX);
     if let Some(inputs) = &record.context.inputs {
         w.optional("groups", inputs.groups, GROUPS_BYTES_MAX);
         w.optional("local_time", inputs.local_time, LOCAL_TIME_BYTES_MAX);

@@ -29,6 +29,8 @@ pub mod limits;
 pub mod note;
 pub mod partial;
 pub mod payload;
+#[cfg(feature = "std")]
+pub mod platform;
 pub mod proof;
 pub mod quoting;
 pub mod read;

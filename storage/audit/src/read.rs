@@ -561,6 +561,9 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         c.optional("tool_call_id")?;
         c.optional("task_of")?;
         c.optional("reported")?;
+        c.optional("stage")?;
+        c.more("unreported")?;
+        c.optional("prompt")?;
         c.optional("groups")?;
         c.optional("local_time")?;
         view.claims_commitment = c.optional("claims_commitment")?;

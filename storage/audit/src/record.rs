@@ -160,6 +160,12 @@ pub struct RecordedContext<'a> {
     pub task_of: Option<&'a str>,
     /// `hook` if the client reported the call and enforced the decision itself.
     pub reported: Option<&'a str>,
+    /// The stage of the rollout that the client claims.
+    pub stage: Option<&'a str>,
+    /// The earlier calls that the client says it could not report.
+    pub unreported: u64,
+    /// `client` if an approval was left to the client's prompt.
+    pub prompt: Option<&'a str>,
     /// Only under a policy with rules on the caller or the time.
     pub inputs: Option<RecordedInputs<'a>>,
     /// The caller, if a trusted issuer vouches for it.

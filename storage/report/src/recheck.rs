@@ -9,6 +9,8 @@ use tollbook_audit::quoting::ReportJson;
 pub struct RecheckSummary {
     /// Allowed calls that passed every check.
     pub confirmed: u64,
+    /// Other allowed calls that did, and whose approval was left to the client's prompt.
+    pub left_to_prompt: u64,
     /// Allowed calls that should not have passed.
     pub violated: u64,
     /// Allowed calls for which at least one check was impossible.
@@ -29,6 +31,12 @@ pub(super) fn lines(recheck: Option<&RecheckSummary>, is_narrowed: bool) -> Vec<
         count(recheck.violated),
         count(recheck.not_checkable)
     )]);
+    if recheck.left_to_prompt > 0 {
+        lines.push(format!(
+            "Left to the client's prompt, whose answer is not recorded: {}.",
+            count(recheck.left_to_prompt)
+        ));
+    }
     if is_narrowed {
         lines.push("These counts include verified calls outside this report.".to_owned());
     }
@@ -43,6 +51,9 @@ pub(super) fn to_json(recheck: Option<&RecheckSummary>) -> String {
     let mut json = ReportJson::default();
     json.text("result", &recheck.result);
     json.integer("confirmed", recheck.confirmed);
+    if recheck.left_to_prompt > 0 {
+        json.integer("left_to_prompt", recheck.left_to_prompt);
+    }
     json.integer("violated", recheck.violated);
     json.integer("not_checkable", recheck.not_checkable);
     json.finish()

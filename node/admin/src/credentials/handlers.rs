@@ -10,13 +10,14 @@ use serde::Deserialize;
 
 use tollbook_api::{self as api, CredentialSet, CredentialValue};
 use tollbook_base::times;
-use tollbook_control::client_certificates::{check_dates, stored_fault};
+use tollbook_control::client_certificates::stored_fault;
 use tollbook_state::command::{Command, DestinationKind, ExportCommand, VAULT, VaultCommand};
 use tollbook_state::{
     CommandResult, Credential, Destination, Micros, SHARED, Server, State as ClusterState,
 };
 use tollbook_upstream::routes::{Route, RouteError};
 use tollbook_upstream::secret::{Reference, SecretError, SecretValue};
+use tollbook_upstream::tls::check_dates;
 use tollbook_upstream::tls::{ClientIdentity, TlsFileFault};
 
 use crate::change::checks;

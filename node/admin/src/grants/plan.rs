@@ -46,10 +46,16 @@ impl Planner<'_> {
         self.check_hook_policies();
     }
 
-    /// Checks each policy that a grant of a hooks server has after the change.
+    /// Checks each policy that a grant or an SSO rule gives a hooks server after the change.
     fn check_hook_policies(&mut self) {
         let (state, wanted) = (self.state, self.wanted);
+        let stored = state.sign_in_rules().map(|rules| rules.text.to_string());
+        let sso = wanted.sso.as_ref().map(ToString::to_string).or(stored);
+        let of_sso = sso.as_deref().map(hooks::sso_grants).unwrap_or_default();
         let mut uses = BTreeMap::new();
+        for (server, policy) in of_sso.iter().filter(|(server, _)| self.is_hooks(server)) {
+            uses.insert(policy, (server, vec!["policies", policy]));
+        }
         for grant in state.grants_after("") {
             let is_pruned = self.request.prune && export::is_active(grant, self.context.now);
             if let Some((policy, server)) =

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::command::ServerId;
 use tollbook_state::{Server, State};
 
@@ -15,8 +16,6 @@ pub(crate) const NO_OAUTH: &str = "the gateway never connects to it, and needs n
 pub(crate) const NO_PINNING: &str = "its tools are fixed, and need no review";
 pub(crate) const ONLY_SERVER: &str = "it must be the only server of its grant, whose token an \
                                       agent can read; create a separate grant for the same user";
-pub(crate) const NO_SSO: &str = "an SSO rule cannot grant it, because hooks cannot sign in; use \
-                                 `tollbook grant create`";
 
 /// The fields of a policy's tool that cannot apply to a hook call, and why.
 const INAPPLICABLE_FIELDS: [(&str, &str); 4] = [
@@ -50,11 +49,22 @@ pub(crate) fn check_assigned_policy(
     both.map_or(Ok(()), |(server, stored)| check_policy(&server.name, policy, &stored.text))
 }
 
-/// Checks a policy's new text, if a grant of a hooks server has that policy.
+/// Checks a policy's new text, if a grant or an SSO rule gives it to a hooks server.
 pub(crate) fn check_revision(state: &State, policy: &str, text: &str) -> Result<(), AdminApiError> {
     let mut grants = state.grants_after("").filter(|grant| grant.policy.as_deref() == Some(policy));
-    let server = grants.find_map(|grant| server(state, grant.server));
-    server.map_or(Ok(()), |server| check_policy(&server.name, policy, text))
+    let granted = grants.find_map(|grant| Some(server(state, grant.server)?.name.clone()));
+    let is_hooks = |name: &str| state.server_by_name(name).is_some_and(|it| it.upstream.is_hooks());
+    let of_sso = || {
+        let mut rules = sso_grants(&state.sign_in_rules()?.text).into_iter();
+        rules.find(|(server, named)| named == policy && is_hooks(server)).map(|(server, _)| server)
+    };
+    granted.or_else(of_sso).map_or(Ok(()), |server| check_policy(&server, policy, text))
+}
+
+/// The server and the policy of each grant rule in this text of the SSO rules.
+pub(crate) fn sso_grants(text: &str) -> Vec<(String, String)> {
+    let rules = Rules::parse(text).into_iter().flat_map(|rules| rules.grants);
+    rules.map(|rule| (rule.server, rule.policy)).collect()
 }
 
 /// Rejects a valid policy that promises a control which hook calls would not get.

@@ -11,10 +11,12 @@ use tollbook_base::times::time;
 use tollbook_identity::oauth::provider::Provider;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_oauth::error::OAuthError;
+use tollbook_state::command::RELEASE_1_1;
 use tollbook_state::command::{OAUTH, OAuthCommand, SignInEnd, SignInId};
 use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
 
 use super::operations;
+use crate::change::checks;
 use crate::change::keys::KeysNeeded;
 use crate::change::submit::{self, check_version};
 use crate::credentials::handlers::OwnerFilter;
@@ -57,7 +59,10 @@ pub(crate) async fn apply(
         for rule in &rules.grants {
             policies::operations::check_exists(state, &rule.policy)?;
             let server = servers::operations::find(state, &rule.server)?;
-            servers::hooks::refuse(state, server.id, servers::hooks::NO_SSO)?;
+            if server.upstream.is_hooks() {
+                checks::version(state, RELEASE_1_1)?;
+                servers::hooks::check_assigned_policy(state, server.id, &rule.policy)?;
+            }
         }
         Ok::<_, AdminApiError>((put, rules))
     })?;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tollbook_policy::is_omitted;
 use tollbook_policy::json::{Kind, Value};
 
 use super::urls::{self, OriginChecks};
@@ -73,7 +74,7 @@ pub(super) struct SeenArgument {
     pub(super) origins: BTreeSet<Box<str>>,
     pub(super) urls: [u64; 2],
     pub(super) fields: BTreeMap<Box<str>, Self>,
-    /// Fields or elements are not tracked, because a limit was reached.
+    /// Fields or elements are not tracked, because a limit was reached or a payload omits them.
     pub(super) is_cut: bool,
     pub(super) elements: Option<Box<Self>>,
     /// Only on the root: some calls' values are unknown, so no argument is treated as mandatory.
@@ -103,6 +104,10 @@ impl SeenArgument {
             Kind::Bool => self.add_scalar(value),
             Kind::Number => self.add_number(value),
             Kind::String => self.add_string(value, room),
+            Kind::Object if is_omitted(value) => {
+                self.objects += 1;
+                self.is_cut = true;
+            }
             Kind::Object => {
                 self.objects += 1;
                 value.entries().for_each(|field| self.add_field(field, depth, room));

@@ -98,7 +98,7 @@ impl RuleWriter {
     /// `is_mandatory`: every call had this object.
     fn fields(&mut self, path: &str, seen: &SeenArgument, is_mandatory: bool) {
         if seen.is_cut {
-            return self.open(path, "it has too many fields or levels");
+            return self.open(path, "it has too many fields or levels, or was not captured");
         }
         let mut spellings = BTreeMap::<String, usize>::new();
         seen.fields.keys().for_each(|key| *spellings.entry(folded(key)).or_default() += 1);

@@ -166,17 +166,22 @@ fn a_hook_token_does_not_survive_when_files_give_its_grant_other_servers() {
 }
 
 #[test]
-fn an_sso_rule_cannot_grant_a_hooks_server() {
+fn an_sso_rule_gives_a_hooks_server_only_a_policy_that_can_apply() {
     let fixture = SsoFixture::start(1, "");
     fixture.admin(&["server", "add", "own", "--hooks"]);
-    let rules = fixture.rules(&json!({"grants": [{"server": "own", "policy": "all"}]}));
-    let node = &fixture.nodes[0];
+    let wrapping = json!({"version": "1", "tools": {"fetch": {"labels": ["web"], "wrap": true}}});
+    fixture.admin(&["policy", "apply", "wraps", &fixture.file(&wrapping)]);
+    let grants = |policy| json!({"grants": [{"server": "own", "policy": policy}]});
+    let (node, rules) = (&fixture.nodes[0], fixture.rules(&grants("wraps")));
+    fixture.apply(&grants("all"));
     for refused in [
         node.run(&["sso", "apply", &fixture.file(&rules)]),
         node.run(&["apply", &fixture.file(&json!({"sso": rules}))]),
+        node.run(&["policy", "apply", "all", &fixture.file(&wrapping)]),
     ] {
-        assert_has(&(stdout(&refused) + &stderr(&refused)), "an SSO rule cannot grant it");
+        assert_has(&(stdout(&refused) + &stderr(&refused)), "cannot use `wrap`");
     }
+    fixture.admin(&["apply", &fixture.file(&json!({"sso": fixture.rules(&grants("none"))}))]);
 }
 
 #[test]

@@ -23,6 +23,7 @@ mod destinations;
 mod eviction;
 mod grants;
 mod hook_calls;
+mod hook_command;
 mod hooks;
 mod injection;
 mod invalid_policies;

@@ -100,6 +100,18 @@ fn a_silent_gateway_blocks_the_call() {
 }
 
 #[test]
+fn a_pilot_waits_for_a_silent_gateway_only_once() {
+    let (home, (_listener, mut command)) = (tempfile::tempdir().unwrap(), hook());
+    command.args(["--stage=pilot", "--timeout=1"]).env("HOME", home.path());
+    for cause in ["did not check this call", "did not respond a moment ago"] {
+        let output = output_with(&mut command, BEFORE);
+        assert_eq!((code(&output), &*stdout(&output)), (0, "{}\n"));
+        assert_has(&stderr(&output), cause);
+    }
+    assert_eq!(code(&output_with(&mut command, b"[]")), 2);
+}
+
+#[test]
 fn a_bad_message_or_token_blocks_the_call() {
     let (_listener, mut command) = hook();
     for message in [&b""[..], b"\xff", b"[]"] {

@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 use serde_json::Value;
 use tempfile::{TempDir, tempdir};
 
+use tollbook_hooks::HookClient;
 use tollbook_kit::{assert_has, assert_refused, code, output_of, stderr, stdout, tollbook};
 
 const GATEWAY: &str = "--gateway=https://gateway.example:7300/mcp/";
@@ -100,6 +101,8 @@ fn an_unsafe_url_or_path_is_refused() {
         &["--gateway=https://gateway.example/$HOME"],
         &[GATEWAY, "--binary=tollbook"],
         &[GATEWAY, "--binary=/opt/it's/tollbook"],
+        &[GATEWAY, "--system=windows", "--binary=/opt/tollbook"],
+        &[GATEWAY, "--system=windows", r"--ca-file=C:\it’s\$HOME.pem"],
     ] {
         assert_refused(&config(&tempdir().unwrap(), flags), 2, "TB-USAGE");
     }
@@ -125,5 +128,45 @@ fn a_missing_or_crashing_binary_blocks_a_call_but_fails_no_outcome() {
         };
         assert_eq!((code(&run("BeforeTool")), code(&run("AfterTool"))), (2, 0));
         assert_has(&stderr(&run("BeforeTool")), "Tollbook blocked this call");
+    }
+}
+
+#[test]
+fn the_files_of_every_system_and_stage_pass_their_check_and_a_pilots_fail_the_default() {
+    let clients = HookClient::ALL.map(|client| format!("--for={}", client.name()));
+    for system in ["--system=linux", "--system=macos", "--system=windows"] {
+        for (stage, exit) in [("--stage=pilot", 3), ("--stage=enforce", 0)] {
+            let mut flags = Vec::from_iter(clients.iter().map(String::as_str));
+            flags.extend([GATEWAY, system]);
+            let root = written(&[&flags[..], &[stage, "--sign-in"]].concat());
+            let output = check(&root, &[&flags[..], &[stage]].concat());
+            assert_eq!((code(&output), &*stdout(&output)), (0, ""), "{system} {stage}");
+            for client in &clients {
+                let output = check(&root, &[GATEWAY, system, client]);
+                assert_eq!(code(&output), exit, "{system} {stage} {client}");
+            }
+            let tokens = output_of(Command::new("grep").args(["-r", "TOKEN"]).arg(root.path()));
+            assert_eq!(stdout(&tokens), "");
+        }
+    }
+}
+
+#[test]
+fn a_pilot_turns_nothing_off_and_blocks_only_if_the_binary_says_so() {
+    let folder = tempdir().unwrap();
+    let binary = folder.path().join("tollbook");
+    let root = written(&[GATEWAY, "--stage=pilot", &format!("--binary={}", binary.display())]);
+    let limits = "(?i)managed_?hooks_?only|allowed|tty|identity|onFailure|managed-server";
+    let found = output_of(Command::new("grep").args(["-rP", limits]).arg(root.path()));
+    assert_eq!((code(&found), &*stdout(&found)), (1, ""));
+    assert!(!root.path().join("claude-code/managed-mcp.json").exists());
+    let settings: Value = fs::read_to_string(root.path().join(GEMINI)).unwrap().parse().unwrap();
+    let command = settings["hooks"]["BeforeTool"][0]["hooks"][0]["command"].as_str().unwrap();
+    let run = || code(&output_of(Command::new("sh").args(["-c", command])));
+    assert_eq!(run(), 0);
+    for (script, exit) in [("exit 2", 2), ("kill -9 $$", 0)] {
+        fs::write(&binary, script).unwrap();
+        fs::set_permissions(&binary, Permissions::from_mode(0o755)).unwrap();
+        assert_eq!(run(), exit, "{script}");
     }
 }

@@ -1,12 +1,14 @@
 //! Finds the settings in an administrator's files that let calls bypass the gateway.
 
+use std::slice;
+
 use serde_json::Value;
 
-use tollbook_hooks::HookClient;
+use tollbook_hooks::{HookClient, RolloutStage};
 
-use super::{
-    AFTER_END, BEFORE_END, COMMAND_START, ENTRY, ManagedFile, events, is_plain_word, merge, timeout,
-};
+use super::command::{CommandForm, is_installed_path};
+use super::file::{ManagedFile, ManagedTarget};
+use super::{ENTRY, events, merge};
 use crate::error::{FileFault, ReadError, SyntaxFault};
 use crate::tree::{TreeNode, TreeValue};
 
@@ -18,6 +20,7 @@ const WEAKENING_FIELDS: [&str; 6] = ["async", "asyncRewake", "if", "once", "args
 /// The settings of a [`ManagedFile`], as its client reads them.
 pub struct ManagedDocument {
     file: ManagedFile,
+    target: ManagedTarget,
     root: Value,
 }
 
@@ -35,8 +38,8 @@ impl std::fmt::Debug for ManagedDocument {
 }
 
 impl ManagedDocument {
-    pub fn new(file: ManagedFile) -> Self {
-        Self { file, root: Value::Null }
+    pub fn new(file: ManagedFile, target: ManagedTarget) -> Self {
+        Self { file, target, root: Value::Null }
     }
 
     /// Adds a file, which overrides the earlier ones. Rejects syntax that the client rejects.
@@ -64,7 +67,7 @@ impl ManagedDocument {
         // A client would expand a variable in the URL, which the user sets.
         let is_gateway = |url: &str| !url.contains('$') && is_gateway(url);
         let mut found = Vec::new();
-        for (name, wanted, consequence) in self.file.required_settings() {
+        for (name, wanted, consequence) in self.file.required_settings(self.target.stage) {
             if *field(&self.root, name) != wanted {
                 found.push((name.to_owned(), format!("{consequence}; set it to `{wanted}`")));
             }
@@ -75,21 +78,38 @@ impl ManagedDocument {
                 found.extend(problem.map(|problem| (format!("hooks.{event}"), problem)));
             }
         }
-        found.extend(self.server_problems(&is_gateway));
+        let is_unknown = |key: &&String| !["version", "hooks"].contains(&key.as_str());
+        let keys = self.root.as_object().filter(|_| self.file == ManagedFile::CopilotPolicy);
+        for key in keys.into_iter().flat_map(|all| all.keys()).filter(is_unknown) {
+            found.push((key.clone(), "the client may skip the whole file; remove it".to_owned()));
+        }
+        if self.target.stage == RolloutStage::Enforce {
+            found.extend(self.server_problems(&is_gateway));
+        }
         found.into_iter().map(|(setting, message)| ManagedWeakness { setting, message }).collect()
     }
 
     /// The binaries that the hooks run as `tollbook hook` before a call.
     pub fn executables(&self) -> Vec<&str> {
-        let hooks = self.file.hooks_of().into_iter().flat_map(|it| self.hooks(it.before_event()));
-        let commands = hooks.filter_map(|(_, hook)| command_words(hook, BEFORE_END));
-        commands.filter_map(|words| words.first().copied()).collect()
+        let Some(client) = self.file.hooks_of() else {
+            return Vec::new();
+        };
+        let (form, hooks) = (self.form(client, true), self.hooks(client.before_event()));
+        hooks.filter_map(|(_, hook)| form.words(hook)?.first().copied()).collect()
+    }
+
+    fn form(&self, client: HookClient, is_before: bool) -> CommandForm {
+        CommandForm { client, system: self.target.system, stage: self.target.stage, is_before }
     }
 
     /// Each hook of an event, after its group.
     fn hooks(&self, event: &str) -> impl Iterator<Item = (&Value, &Value)> {
         let groups = list(field(field(&self.root, "hooks"), event)).iter();
-        groups.flat_map(|group| list(field(group, "hooks")).iter().map(move |hook| (group, hook)))
+        let has_groups = self.file.hooks_of().is_some_and(|it| self.form(it, true).has_groups());
+        groups.flat_map(move |group| {
+            let own = if has_groups { list(field(group, "hooks")) } else { slice::from_ref(group) };
+            own.iter().map(move |hook| (group, hook))
+        })
     }
 
     /// One sound hook is enough, and an administrator may have others.
@@ -99,31 +119,28 @@ impl ManagedDocument {
         event: &str,
         is_gateway: &dyn Fn(&str) -> bool,
     ) -> Option<String> {
-        let is_before = event == client.before_event();
+        let form = self.form(client, event == client.before_event());
         let mut problem = "no hook calls the gateway in the way that `tollbook client config \
-                           --managed` writes; restore the hook, or check `--gateway`"
+                           --managed` writes; restore the hook, or check `--gateway` and `--stage`"
             .to_owned();
         for (group, hook) in self.hooks(event) {
-            if hook_url(client, is_before, hook).is_some_and(|url| is_gateway(&url)) {
-                problem = self.hook_problem(client, is_before, group, hook)?;
+            if hook_url(form, hook).is_some_and(|url| is_gateway(&url)) {
+                problem = self.hook_problem(form, group, hook)?;
             }
         }
         Some(problem)
     }
 
-    fn hook_problem(
-        &self,
-        client: HookClient,
-        is_before: bool,
-        group: &Value,
-        hook: &Value,
-    ) -> Option<String> {
+    fn hook_problem(&self, form: CommandForm, group: &Value, hook: &Value) -> Option<String> {
         let matcher = field(group, "matcher");
         if !matcher.is_null() && !matches!(matcher.as_str(), Some("" | "*" | ".*")) {
             return Some("the hook runs only for some tools; remove `matcher`".to_owned());
         }
+        let has_own_args = form.has_no_shell() || form.client == HookClient::CopilotCli;
+        let mut weakening =
+            WEAKENING_FIELDS.into_iter().filter(|it| *it != "args" || !has_own_args);
         let is_set = |name: &&str| !matches!(field(hook, name), Value::Null | Value::Bool(false));
-        if let Some(name) = WEAKENING_FIELDS.into_iter().find(is_set) {
+        if let Some(name) = weakening.find(is_set) {
             return Some(format!("a call can run without the hook; remove `{name}`"));
         }
         let disabled = list(field(&self.root, "hooksConfig.disabled"));
@@ -132,21 +149,31 @@ impl ManagedDocument {
                 "the hook is turned off; remove it from `hooksConfig.disabled`".to_owned(),
             );
         }
-        if !is_before {
+        if !form.is_before {
             return None;
         }
-        if client == HookClient::ClaudeCode && field(hook, "onFailure") != "block" {
-            return Some("a call runs if the hook fails; set `onFailure` to `block`".to_owned());
+        if let Some((name, value)) = form.fail_closed().filter(|(key, it)| field(hook, key) != it) {
+            let value = value.to_string().replace('"', "");
+            return Some(format!("a call runs if the hook fails; set `{name}` to `{value}`"));
         }
-        let least = timeout(client);
-        field(hook, "timeout").as_f64().is_none_or(|timeout| timeout < least as f64).then(|| {
-            format!("the client can give up first; set `timeout` to a number, at least {least}")
+        let (name, least) = form.timeout();
+        field(hook, name).as_f64().is_none_or(|timeout| timeout < least as f64).then(|| {
+            format!("the client can give up first; set `{name}` to a number, at least {least}")
         })
     }
 
     fn server_problems(&self, is_gateway: &dyn Fn(&str) -> bool) -> Vec<(String, String)> {
         let section = match self.file {
-            ManagedFile::ClaudeSettings => return Vec::new(),
+            ManagedFile::ClaudeSettings | ManagedFile::CopilotPolicy | ManagedFile::CursorHooks => {
+                return Vec::new();
+            }
+            ManagedFile::CopilotSettings => {
+                let allowed = field(&self.root, "allowedMcpServers").as_array();
+                let is_ours = |it: &Value| field(it, "serverUrl").as_str().is_some_and(is_gateway);
+                let text = "other MCP servers can be used; list only the gateway's `serverUrl`";
+                let is_open = allowed.is_none_or(|all| !all.iter().all(is_ours));
+                return Vec::from_iter(is_open.then(|| ("allowedMcpServers".into(), text.into())));
+            }
             ManagedFile::ClaudeServers | ManagedFile::GeminiSettings => "mcpServers",
             ManagedFile::CodexRequirements | ManagedFile::CodexServers => "mcp_servers",
         };
@@ -169,27 +196,26 @@ impl ManagedDocument {
 }
 
 /// The gateway that a hook asks, if the hook has a form that is known to obey the response.
-fn hook_url(client: HookClient, is_before: bool, hook: &Value) -> Option<String> {
+fn hook_url(form: CommandForm, hook: &Value) -> Option<String> {
+    let client = form.client;
     if client == HookClient::ClaudeCode && field(hook, "type") == "http" {
         let url = field(hook, "url").as_str()?.strip_suffix(client.name())?;
         return url.strip_suffix("/hooks/").map(str::to_owned);
     }
-    let words = command_words(hook, if is_before { BEFORE_END } else { AFTER_END })?;
+    let mut words = form.words(hook)?;
+    words.pop_if(|last| *last == "--sign-in");
     let [executable, "hook", name, "--gateway", url, flags @ ..] = words.as_slice() else {
         return None;
     };
-    let is_harmless = |pair: &[&str]| matches!(pair, [flag, _] if HARMLESS_FLAGS.contains(flag));
-    let is_tollbook =
-        executable.starts_with('/') && executable.rsplit('/').next()?.contains("tollbook");
+    let is_harmless = |pair: &[&str]| match pair {
+        ["--stage", stage] => *stage == form.stage.name(),
+        [flag, _] => HARMLESS_FLAGS.contains(flag),
+        _ => false,
+    };
+    let is_tollbook = is_installed_path(form.system, executable)
+        && executable.rsplit(['/', '\\']).next()?.contains("tollbook");
     (is_tollbook && *name == client.name() && flags.chunks(2).all(is_harmless))
         .then(|| url.replace('\\', ""))
-}
-
-fn command_words<'h>(hook: &'h Value, end: &str) -> Option<Vec<&'h str>> {
-    let command = field(hook, "command").as_str().filter(|_| field(hook, "type") == "command")?;
-    let words = Vec::from_iter(command.strip_prefix(COMMAND_START)?.strip_suffix(end)?.split(' '));
-    let is_plain = |word: &&str| is_plain_word(&word.trim_start_matches('~').replace("\\[", "["));
-    words.iter().all(is_plain).then_some(words)
 }
 
 /// The value at a dotted name, or null.

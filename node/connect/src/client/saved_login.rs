@@ -1,13 +1,14 @@
 //! Stores the tokens of `tollbook login`, and the address of the latest one.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 use url::Url;
+
+use tollbook_audit::platform::create_private_folder;
 
 const ADDRESS_FILE: &str = "login-address";
 
@@ -35,7 +36,7 @@ impl SavedLogins {
     }
 
     pub fn save(&self, node: &Url, token: &str) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        create_private_folder(&self.0)?;
         self.write(&self.token_file(node), token)?;
         self.write(&self.0.join(ADDRESS_FILE), node.as_str())
     }

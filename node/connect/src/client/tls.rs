@@ -20,8 +20,6 @@ pub enum NodeTrust {
     Ca(PrivateCa),
     /// The certificates that this configuration accepts.
     Custom(Arc<ClientConfig>),
-    /// None, for a URL without TLS.
-    NoCertificate,
 }
 
 /// Performs the TLS handshake.
@@ -34,7 +32,6 @@ pub(super) async fn encrypt(
         NodeTrust::System => trust().config,
         NodeTrust::Ca(ca) => Arc::clone(ca.config()),
         NodeTrust::Custom(config) => Arc::clone(config),
-        NodeTrust::NoCertificate => return Err(io::Error::other("no CA is trusted")),
     };
     let invalid = |error| io::Error::new(io::ErrorKind::InvalidInput, error);
     let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;

@@ -1,9 +1,8 @@
-//! `connect --sign-in`: a standard OAuth client for the gateway. Tokens are stored in
-//! `~/.tollbook`, in one file per URL, which all processes share under a lock.
+//! A standard OAuth client for the gateway, for `connect` and for hooks. Tokens are stored in
+//! `~/.tollbook`, in one file per URL, which processes change under a lock.
 
-use std::fs::{DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,6 +11,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::platform::create_private_folder;
 use tollbook_base::clock::Clock;
 use tollbook_oauth::client::{AuthorizationAttempt, ClientSettings, IssuerClient, Tokens};
 use tollbook_oauth::connector::{ConnectOptions, KnownClients, discover};
@@ -22,7 +22,7 @@ use tollbook_oauth::form::Parameters;
 use tollbook_tokens::files::{SecretFileError, write_atomically};
 use tollbook_upstream::headers::DPOP;
 use tollbook_upstream::jws::JwsKey;
-use tollbook_upstream::{ConnectRules, Target, trust};
+use tollbook_upstream::{ConnectRules, ServerTrust, Target};
 
 use crate::browser::{self, BrowserError, Callback};
 use crate::token_file;
@@ -60,6 +60,12 @@ pub struct GatewayAccess {
 }
 
 impl SavedSignIn {
+    /// `None` if the access token is the rejected one, or is about to expire.
+    fn usable(&self, refused: Option<&HeaderValue>) -> Option<GatewayAccess> {
+        let is_fresh = !self.tokens.is_due(Clock::default().wall());
+        Some(self.access()).filter(|access| is_fresh && refused != Some(&access.authorization))
+    }
+
     fn access(&self) -> GatewayAccess {
         let key = self.key.as_deref().filter(|_| self.tokens.is_bound);
         let proof_key = key.and_then(JwsKey::parse).map(Arc::new);
@@ -69,15 +75,20 @@ impl SavedSignIn {
 }
 
 impl GatewayAccess {
-    /// The token in a file.
+    /// A token as [`token_file`] has accepted it.
     ///
     /// # Panics
     /// Never: a token has only characters that a header may have.
-    pub fn from_file(path: &Path) -> Result<Self, SecretFileError> {
-        let bearer = HeaderValue::try_from(format!("Bearer {}", *token_file::read(path)?));
+    pub fn from_token(token: &str) -> Self {
+        let bearer = HeaderValue::try_from(format!("Bearer {token}"));
         let mut authorization = bearer.expect("a token has only visible ASCII characters");
         authorization.set_sensitive(true);
-        Ok(Self { authorization, proof_key: None, file: Some(path.into()) })
+        Self { authorization, proof_key: None, file: None }
+    }
+
+    /// The token in a file.
+    pub fn from_file(path: &Path) -> Result<Self, SecretFileError> {
+        Ok(Self { file: Some(path.into()), ..Self::from_token(&token_file::read(path)?) })
     }
 
     /// The credentials for the next request. The token's file is read again, unless it is a pipe.
@@ -114,17 +125,22 @@ pub struct SignInClient {
     tell: fn(&str),
 }
 
+/// The path `~/.tollbook/KIND-HASH`, for a file about this URL. `None` without a home directory.
+pub fn user_file(kind: &str, url: &str) -> Option<PathBuf> {
+    let name = format!("{kind}-{:.32}", tollbook_audit::hex(&Sha256::digest(url)));
+    Some(std::env::home_dir()?.join(".tollbook").join(name))
+}
+
 impl SignInClient {
-    pub fn open(target: Target, tell: fn(&str)) -> Result<Self, SignInError> {
-        let home = std::env::home_dir().ok_or_else(|| io::Error::other("`HOME` is not set"))?;
-        let folder = home.join(".tollbook");
-        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-        let name = tollbook_audit::hex(&Sha256::digest(target.to_string()));
-        let fetcher = Fetcher::new(&trust(), ConnectRules::default(), Clock::default());
+    pub fn open(target: Target, trust: &ServerTrust, tell: fn(&str)) -> Result<Self, SignInError> {
+        let file = user_file("sign-in", &target.to_string());
+        let file = file.ok_or_else(|| io::Error::other("`HOME` is not set"))?;
+        file.parent().map(create_private_folder).transpose()?;
+        let fetcher = Fetcher::new(trust, ConnectRules::default(), Clock::default());
         Ok(Self {
             fetcher: fetcher.for_server(Some(target.clone())),
+            file: file.with_extension("json"),
             target,
-            file: folder.join(format!("sign-in-{name:.32}.json")),
             tell,
         })
     }
@@ -135,32 +151,74 @@ impl SignInClient {
         &self,
         refused: Option<&HeaderValue>,
     ) -> Result<GatewayAccess, SignInError> {
-        let lock = File::create(self.file.with_extension("lock"))?;
-        let lock = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock));
-        let _alone = lock.await.map_err(io::Error::from)??;
-        let saved =
-            std::fs::read(&self.file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        if let Some(saved) = saved {
-            let (access, SavedSignIn { client, tokens, key }) =
-                (SavedSignIn::access(&saved), saved);
-            if refused != Some(&access.authorization) && !tokens.is_due(Clock::default().wall()) {
-                return Ok(access);
-            }
-            let mut client = IssuerClient::new(&self.fetcher, client, None);
-            client.proof_key = access.proof_key;
-            match client.refresh(&tokens).await {
-                Err(error) if error.is_invalid_grant() || error.is_invalid_client() => {}
-                tokens => return self.save(client.settings, tokens?, key),
-            }
+        let _alone = self.lock().await?;
+        match self.read_or_refresh(refused).await? {
+            Some(access) => Ok(access),
+            None => self.save(&Box::pin(self.by_browser()).await?),
         }
-        Box::pin(self.by_browser()).await
     }
 
-    async fn by_browser(&self) -> Result<GatewayAccess, SignInError> {
+    /// Like [`Self::bearer`], but opens no browser. `None` if the user must sign in.
+    pub async fn saved(
+        &self,
+        refused: Option<&HeaderValue>,
+    ) -> Result<Option<GatewayAccess>, SignInError> {
+        // The file is replaced whole, so reading needs no lock.
+        if let Some(access) = self.read().and_then(|saved| saved.usable(refused)) {
+            return Ok(Some(access));
+        }
+        let _alone = self.lock().await?;
+        self.read_or_refresh(refused).await
+    }
+
+    /// Signs in through the browser. Other processes can use the former tokens meanwhile.
+    pub async fn sign_in(&self) -> Result<(), SignInError> {
+        let saved = Box::pin(self.by_browser()).await?;
+        let _alone = self.lock().await?;
+        self.save(&saved).map(drop)
+    }
+
+    async fn lock(&self) -> io::Result<File> {
+        let lock = File::create(self.file.with_extension("lock"))?;
+        tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await?
+    }
+
+    fn read(&self) -> Option<SavedSignIn> {
+        serde_json::from_slice(&fs::read(&self.file).ok()?).ok()
+    }
+
+    /// Needs the lock, because a refresh token that is used twice ends its sign-in.
+    async fn read_or_refresh(
+        &self,
+        refused: Option<&HeaderValue>,
+    ) -> Result<Option<GatewayAccess>, SignInError> {
+        let Some(saved) = self.read() else {
+            return Ok(None);
+        };
+        if let Some(access) = saved.usable(refused) {
+            return Ok(Some(access));
+        }
+        let proof_key = saved.access().proof_key;
+        let mut client = IssuerClient::new(&self.fetcher, saved.client, None);
+        client.proof_key = proof_key;
+        match client.refresh(&saved.tokens).await {
+            Err(error) if error.is_invalid_grant() || error.is_invalid_client() => {
+                fs::remove_file(&self.file)?;
+                Ok(None)
+            }
+            tokens => {
+                let saved = SavedSignIn { client: client.settings, tokens: tokens?, ..saved };
+                self.save(&saved).map(Some)
+            }
+        }
+    }
+
+    async fn by_browser(&self) -> Result<SavedSignIn, SignInError> {
         let callback = Callback::listen(0).await?;
         // The gateway is its own issuer. The user chose its address, so any network is allowed.
         let address = self.target.to_string();
-        let issuer = address.rsplit_once("/mcp/").map(|(base, _)| base.to_owned());
+        let base = address.rsplit_once("/mcp/").map(|(base, _)| base);
+        let issuer = base.or_else(|| address.strip_suffix("/hooks/")).map(str::to_owned);
         let origin = self.target.beside("/").map(|root| root.to_string());
         let options = ConnectOptions {
             redirect: callback.url.clone(),
@@ -183,17 +241,11 @@ impl SignInClient {
             (self.tell)(&why.replace(char::is_control, " "));
         }
         let tokens = client.redeem(&attempt, &answer).await?;
-        self.save(client.settings, tokens, key)
+        Ok(SavedSignIn { client: client.settings, tokens, key })
     }
 
-    fn save(
-        &self,
-        client: ClientSettings,
-        tokens: Tokens,
-        key: Option<String>,
-    ) -> Result<GatewayAccess, SignInError> {
-        let saved = SavedSignIn { client, tokens, key };
-        let json = serde_json::to_vec(&saved).map_err(io::Error::from)?;
+    fn save(&self, saved: &SavedSignIn) -> Result<GatewayAccess, SignInError> {
+        let json = serde_json::to_vec(saved).map_err(io::Error::from)?;
         write_atomically(&self.file, &json, 0o600)?;
         Ok(saved.access())
     }

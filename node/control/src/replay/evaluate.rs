@@ -250,6 +250,7 @@ impl<'p> Replayer<'p> {
         });
         let json = text
             .and_then(|text| parse(text, &ProfileLimits::CALL).ok())
+            .filter(|json| !draft.reads_omitted(tool, json.root()))
             .ok_or("the arguments were not retained")?;
         let inputs = self.inputs(call, tool)?;
         let schema = match &call.tool_definition {

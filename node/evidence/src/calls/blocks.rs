@@ -1,10 +1,9 @@
 //! A log as a list of segments and their blocks, and the cache folder that holds the summaries.
 
 use std::collections::HashSet;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -12,6 +11,7 @@ use std::time::UNIX_EPOCH;
 use tollbook_audit::dir::{log_dir, segments};
 use tollbook_audit::frame::{FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES};
 use tollbook_audit::layout::{SEGMENTS, segment_name};
+use tollbook_audit::platform::{FileExt as _, UnixStatus, create_private_folder};
 use tollbook_audit::users::UserDirectory;
 use tollbook_audit::{Micros, next_frame};
 
@@ -376,12 +376,13 @@ impl CallLog {
         let (metadata, file) = opened.map_err(|source| unreadable(&path, source))?;
         // If the file system has no creation time, use ctime. It cannot be set by a user either,
         // but it invalidates the summaries of a growing segment.
-        let changed = (metadata.ctime().unsigned_abs(), metadata.ctime_nsec());
-        let changed = u128::from(changed.0) << 64 | u128::from(changed.1.unsigned_abs());
+        let UnixStatus { inode, changed, .. } = UnixStatus::of(&metadata).unwrap_or_default();
+        let changed =
+            u128::from(changed.0.unsigned_abs()) << 64 | u128::from(changed.1.unsigned_abs());
         let created = metadata.created().ok();
         let created = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         Ok(SegmentFile {
-            identity: (metadata.ino(), created.map_or(changed, |since| since.as_nanos())),
+            identity: (inode, created.map_or(changed, |since| since.as_nanos())),
             length: metadata.len(),
             first,
             next: self.segments.get(at + 1).map(|segment| segment.first),
@@ -460,7 +461,7 @@ fn summary_name(segment: &SegmentFile, start: BlockEdge) -> String {
 /// Nothing is synced: after a crash the checksums fail, and the summary is rebuilt. A leftover
 /// temporary file is deleted when its segment is pruned.
 fn store(cache: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(cache)?;
+    create_private_folder(cache)?;
     let mut file = tempfile::Builder::new().prefix(name).tempfile_in(cache)?;
     file.write_all(bytes)?;
     file.persist(cache.join(name))?;

@@ -1,8 +1,9 @@
 //! A file of pages with a checksum each, so that reading a few bytes checks only those.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
+
+use tollbook_audit::platform::FileExt as _;
 
 const PAGE_BYTES: usize = 4096;
 const CHECKSUM_BYTES: usize = 4;

@@ -89,6 +89,15 @@ pub struct CallRow {
     /// `hook` if the client reported the call and enforced the decision itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reported: Option<String>,
+    /// The stage that the client claims: `pilot` or `enforce`; not verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<String>,
+    /// The earlier calls that the client says it ran without a decision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreported: Option<u64>,
+    /// `client` if an approval was left to the client's prompt, whose answer is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prompt: Option<String>,
     /// The client's address.
     pub from: Option<String>,
     /// The server's name at that time.
@@ -305,6 +314,9 @@ struct RowIntent {
     tool_call_id: Option<String>,
     task_of: Option<String>,
     reported: Option<String>,
+    stage: Option<String>,
+    unreported: Option<u64>,
+    prompt: Option<String>,
     server: String,
     server_name: String,
     method: String,
@@ -401,6 +413,9 @@ impl CallRow {
             tool_call_id: intent.tool_call_id,
             task_of: intent.task_of,
             reported: intent.reported,
+            stage: intent.stage,
+            unreported: intent.unreported,
+            prompt: intent.prompt,
             from: intent.from,
             server: intent.server_name,
             server_id: intent.server,

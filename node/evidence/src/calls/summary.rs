@@ -16,11 +16,11 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::ops::{Range, RangeInclusive};
-use std::os::unix::fs::FileExt as _;
 
 use serde::{Deserialize, Serialize};
 
 use tollbook_audit::frame::HEADER_BYTES;
+use tollbook_audit::platform::FileExt as _;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::users::UserDirectory;
 use tollbook_audit::{FrameView, next_frame};

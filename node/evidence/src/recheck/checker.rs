@@ -6,7 +6,7 @@ use std::rc::Rc;
 use tollbook_audit::Micros;
 use tollbook_audit::partial::PartialFacts;
 use tollbook_audit::read::RecordKind;
-use tollbook_policy::{Ask, Deferred, Policy};
+use tollbook_policy::{ApproverKind, Ask, Deferred, Policy};
 
 use super::approvals::{ApprovalKey, ApprovalLedger, ApprovalNeed, REQUEST_LIFE_US, request_key};
 use super::evaluate::{self, CallArguments, CallEvaluator};
@@ -349,7 +349,10 @@ impl<'h> CallChecker<'h> {
             let name = policy.rules().get(rule.rule as usize).map_or("", |row| &row.rule);
             let status = |test| self.sets.status(test, grant.holder.as_deref(), (index, intent.t));
             let values = rule.values.as_deref().map(status);
+            let is_of_client = rule.ask.is_some_and(|ask| ask.approver == ApproverKind::Client);
+            let may_prompt = is_of_client && !rule.indeterminate && rule.limit.is_none();
             if values == Some(ValueStatus::Known)
+                || (may_prompt && intent.is_left_to_prompt())
                 || rule.limit.is_some_and(|row| !exceeded.contains(&row))
             {
                 continue;
@@ -536,6 +539,8 @@ impl<'h> CallChecker<'h> {
     ) -> Vec<Violation> {
         if !found.violations.is_empty() {
             self.totals.violating += 1;
+        } else if found.unchecked.is_empty() && intent.is_left_to_prompt() {
+            self.totals.left_to_prompt += 1;
         } else if found.unchecked.is_empty() {
             self.totals.confirmed += 1;
         } else {

@@ -229,6 +229,10 @@ impl<'h> CallEvaluator<'h> {
         let json = text.and_then(|text| {
             json::read(text, &ANY_SIZE, &mut self.spare).map_err(|_| UncheckedReason::Unreadable)
         });
+        let json = json.and_then(|json| match policy.reads_omitted(tool, json.root()) {
+            true if policy.capture(Some(tool)).omits => Err(UncheckedReason::NotCaptured),
+            true | false => Ok(json),
+        });
         json.inspect_err(|reason| found.cannot_check(*reason)).ok()
     }
 

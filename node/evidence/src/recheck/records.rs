@@ -51,6 +51,8 @@ pub(super) struct CheckedIntent<'a> {
     pub(super) resumes: Option<BorrowedText<'a>>,
     pub(super) sign_in: Option<BorrowedText<'a>>,
     pub(super) request: Option<BorrowedText<'a>>,
+    reported: Option<BorrowedText<'a>>,
+    prompt: Option<BorrowedText<'a>>,
     pub(super) payload: Option<&'a RawValue>,
     pub(super) payload_missing: Option<BorrowedText<'a>>,
     pub(super) groups: Option<BorrowedText<'a>>,
@@ -64,6 +66,11 @@ pub(super) struct CheckedIntent<'a> {
 impl CheckedIntent<'_> {
     pub(super) fn is_allowed(&self) -> bool {
         &*self.verdict == "allow"
+    }
+
+    /// Only a client that runs the call itself can ask its user first.
+    pub(super) const fn is_left_to_prompt(&self) -> bool {
+        self.prompt.is_some() && self.reported.is_some()
     }
 
     pub(super) const fn has_arguments(&self) -> bool {

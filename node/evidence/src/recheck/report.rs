@@ -179,7 +179,8 @@ pub struct UncheckedCalls {
     pub first_call: Option<String>,
 }
 
-/// The counts of a recheck. Each allowed call is confirmed, violating or unchecked.
+/// The counts of a recheck. Each allowed call is confirmed, left to a prompt, violating or
+/// unchecked.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct RecheckTotals {
     /// Calls that the gateway denied. They did not pass, so they are not evaluated.
@@ -188,6 +189,8 @@ pub struct RecheckTotals {
     pub asked: u64,
     /// Allowed calls that passed every check.
     pub confirmed: u64,
+    /// Calls that passed every check, and whose approval the policy left to the client's prompt.
+    pub left_to_prompt: u64,
     /// Allowed calls that should not have passed.
     pub violating: u64,
     /// Other calls, for which at least one check was impossible.
@@ -240,7 +243,9 @@ impl RecheckReport {
             {
                 RecheckResult::Incomplete
             }
-            Some(totals) if totals.confirmed == 0 => RecheckResult::Incomplete,
+            Some(totals) if totals.confirmed + totals.left_to_prompt == 0 => {
+                RecheckResult::Incomplete
+            }
             Some(_) => RecheckResult::Enforced,
         }
     }
@@ -337,7 +342,7 @@ impl fmt::Display for RecheckReport {
                 "{word}: no violation found, but the log was pruned, and nothing proves that the \
                  oldest remaining calls are included; ask for a whole export"
             )?,
-            (0, 0) if totals.confirmed == 0 => writeln!(
+            (0, 0) if totals.confirmed + totals.left_to_prompt == 0 => writeln!(
                 f,
                 "{word}: nothing was checked, because these records have no allowed call; export \
                  another period, or use a backup from before the calls were pruned"
@@ -358,6 +363,10 @@ impl fmt::Display for RecheckReport {
             totals.unchecked,
             totals.denied - totals.asked
         )?;
+        if totals.left_to_prompt > 0 {
+            let count = calls(totals.left_to_prompt);
+            writeln!(f, "left to the client's prompt: {count}; no record has the user's answer")?;
+        }
         if totals.asked > 0 {
             writeln!(f, "sent for approval: {}", calls(totals.asked))?;
         }

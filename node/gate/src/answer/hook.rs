@@ -1,19 +1,30 @@
 //! Responses to the hooks of AI clients. Some clients run a tool after an HTTP error or an empty
 //! response, so every response but a pass becomes the client's own form of a denial.
 
-use http::{Response, StatusCode};
+use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 
-use tollbook_hooks::HookClient;
+use tollbook_hooks::{HookClient, HookHandling, PASS};
+use tollbook_mcp::reply::UNAVAILABLE;
 
 use super::reply::{AnswerBody, Reply};
 
-/// An explicit `allow` would also skip the client's own permission prompt.
-const PASS: &str = "{}";
+const HANDLING: HeaderName = HeaderName::from_static(HookHandling::HEADER);
 
+/// For a message that needs no decision.
 pub(crate) fn pass() -> Reply {
     Reply::json(StatusCode::OK, PASS)
+}
+
+/// For an admitted call, which its client runs at once or after asking `question`.
+pub(crate) fn admitted(client: HookClient, question: Option<&str>) -> Reply {
+    let reply = question.map_or_else(pass, |it| Reply::json(StatusCode::OK, client.prompt(it)));
+    handled(reply, HookHandling::Recorded)
+}
+
+fn handled(reply: Reply, handling: HookHandling) -> Reply {
+    reply.with(HANDLING, HeaderValue::from_static(handling.name()))
 }
 
 /// Converts what an MCP client would have been told.
@@ -21,6 +32,10 @@ pub(crate) async fn for_client(
     client: HookClient,
     response: Response<AnswerBody>,
 ) -> Response<AnswerBody> {
+    if response.headers().contains_key(HANDLING) {
+        return response;
+    }
+    let status = response.status();
     let Ok(body) = response.into_body().collect().await;
     let body = body.to_bytes();
     if body == PASS {
@@ -35,5 +50,15 @@ pub(crate) async fn for_client(
         let message = message.map_or("the gateway is busy or not ready; try again", str::trim);
         format!("Tollbook blocked this call: {message}")
     };
-    Reply::json(StatusCode::OK, client.denial(&reason)).into()
+    let denial = Reply::json(StatusCode::OK, client.denial(&reason));
+    // A lock can have the status 503 too, so only the error's code shows an outage.
+    let is_outage = json.pointer("/error/code").is_some_and(|code| code == UNAVAILABLE)
+        || (status == StatusCode::SERVICE_UNAVAILABLE && body.is_empty());
+    match status {
+        StatusCode::UNAUTHORIZED => handled(denial, HookHandling::Unauthenticated),
+        _ if is_outage => handled(denial, HookHandling::Unavailable),
+        _ if json.get("result").is_some() => handled(denial, HookHandling::Recorded),
+        _ => denial,
+    }
+    .into()
 }

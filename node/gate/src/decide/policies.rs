@@ -131,13 +131,22 @@ impl BatchDecision {
 }
 
 impl Policies {
-    /// Adds the data that approvers must see to the calls that require approval.
+    /// Adds the data that approvers must see to the calls that require approval, unless a
+    /// client's prompt answers for them.
     pub(crate) fn prepare_approvals(
         &self,
         grant: &Grant,
         calls: &[&Call],
         decided: &mut BatchDecision,
     ) -> Result<(), Refusal> {
+        if let ([call], [ruled]) = (calls, &mut decided.rulings[..])
+            && let Some(hook) = call.hook.as_ref().filter(|hook| hook.can_prompt)
+        {
+            let policy = decided.policy.and_then(|digest| self.compiled(&digest));
+            *hook.question.lock() = self.replica.read(|state| {
+                super::prompt::question((state, &self.approvals), (grant, &*policy?), call, ruled)
+            });
+        }
         self.approvals.prepare(grant, calls, &mut decided.rulings)
     }
 

@@ -183,18 +183,43 @@ impl CallDecision {
 
     /// The unknown values of the rules that ask for approval in this state. `None` if none asks.
     pub fn asks(&self, state: &State, grant: &GrantId) -> Option<Vec<NewValue>> {
-        let mut matching = state.matching_rules(grant, &self.controls.as_ref()?.open, &[]);
-        matching.retain(|rule| {
-            let limit = self.options().find(|it| it.rule == rule.rule).and_then(|it| it.limit);
-            rule.ask.is_some()
-                && limit
-                    .zip(state.grant(grant))
-                    .is_none_or(|(row, grant)| state.exceeds_limit(grant, &self.decision, row))
-        });
+        let mut matching = self.matching(state, grant);
+        matching.retain(|rule| rule.ask.is_some());
         matching.first()?;
         let tests =
             self.value_tests().iter().filter(|(row, _)| matching.iter().any(|it| it.rule == *row));
         Some(tests.flat_map(|(_, test)| NewValue::all_of(test)).collect())
+    }
+
+    /// The deferred rules that match in this state.
+    fn matching(&self, state: &State, grant: &GrantId) -> Vec<&DeferredRule> {
+        let open = self.controls.as_ref().map_or(&[][..], |controls| &controls.open);
+        let mut matching = state.matching_rules(grant, open, &[]);
+        matching.retain(|rule| {
+            let limit = self.options().find(|it| it.rule == rule.rule).and_then(|it| it.limit);
+            limit
+                .zip(state.grant(grant))
+                .is_none_or(|(row, grant)| state.exceeds_limit(grant, &self.decision, row))
+        });
+        matching
+    }
+
+    /// Drops the rules that match, and returns their rows, if the client may confirm all of them.
+    /// Only a recorded approval lets a call exceed a limit. Admission still checks the other rules.
+    pub(crate) fn leave_to_prompt(&mut self, state: &State, grant: &GrantId) -> Option<Vec<u32>> {
+        let matching = self.matching(state, grant);
+        let is_confirmable = |rule: &&DeferredRule| {
+            let options = self.options().find(|it| it.rule == rule.rule);
+            !rule.indeterminate
+                && options
+                    .is_some_and(|it| it.owner == Some(OwnerProof::Client) && it.limit.is_none())
+        };
+        if matching.is_empty() || !matching.iter().all(is_confirmable) {
+            return None;
+        }
+        let rows = Vec::from_iter(matching.iter().map(|rule| rule.rule));
+        self.controls().open.retain(|open| !rows.contains(&open.rule));
+        Some(rows)
     }
 
     fn options(&self) -> impl Iterator<Item = &RuleOptions> {

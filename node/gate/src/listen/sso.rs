@@ -1,5 +1,5 @@
-//! The SSO listener. It serves MCP by server name, through the same steps as any other call, and
-//! delegates the sign-in routes to a handler outside this crate.
+//! The SSO listener. It serves MCP by server name, and hooks, through the same steps as any other
+//! call. It delegates the sign-in routes to a handler outside this crate.
 //!
 //! It has its own origin because many clients ignore a static token once they discover OAuth.
 
@@ -65,13 +65,11 @@ impl SsoEndpoint {
         let uri = request.uri().clone();
         let name = match RequestPath::parse(uri.path()) {
             RequestPath::Ready => return super::ready(gateway, request.method()).into(),
-            RequestPath::Hook(_)
-            | RequestPath::OAuth
-            | RequestPath::Keys
-            | RequestPath::Unknown => {
+            RequestPath::OAuth | RequestPath::Keys | RequestPath::Unknown => {
                 return self.sign_in(gateway, request).await.into();
             }
-            RequestPath::Aggregate(_) => ALL_SERVERS,
+            // The response to a hook is never a 401, so it needs no name for a challenge.
+            RequestPath::Aggregate(_) | RequestPath::Hook(_) => ALL_SERVERS,
             RequestPath::Server(_) | RequestPath::Named => {
                 let name = last_segment(uri.path()).unwrap_or_default();
                 let server = gateway.replica.read(|state| Some(state.server_by_name(name)?.id.0));

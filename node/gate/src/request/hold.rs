@@ -101,8 +101,8 @@ pub(super) async fn carry_out(
         gateway.note_refusal(grant, &denied.refusal());
         return Ok(reply);
     }
-    let time = if call.hook.is_some() {
-        denied.wait.min(tollbook_hooks::MAX_WAIT)
+    let time = if let Some(hook) = &call.hook {
+        denied.wait.min(hook.longest_wait())
     } else {
         notices.begin(answer);
         denied.wait

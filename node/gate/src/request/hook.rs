@@ -4,18 +4,20 @@
 use std::sync::Arc;
 
 use http::HeaderName;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use tollbook_audit::commitment::commit;
 use tollbook_hooks::{
-    HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, POWERSHELL,
+    HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, POWERSHELL, RolloutStage,
+    STAGE_HEADER, UNREPORTED_HEADER,
 };
-use tollbook_state::command::{HookFact, HookFactKind, HookKey, SetHolder, Status};
+use tollbook_state::command::{ClaimedStage, HookFact, HookFactKind, HookKey, SetHolder, Status};
 
-use crate::answer::hook::pass;
+use crate::answer::hook::{self, pass};
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{Reply, ResponseSender};
-use crate::call::{Call, HookCallIdentity};
+use crate::call::{Call, HookCall, HookCallIdentity};
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::Inbound;
@@ -46,9 +48,13 @@ pub(super) async fn handle(
         let mut event = HookEvent::parse(client, &body)
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
         drop(body);
-        if event.tool() == POWERSHELL {
-            let policy = gateway.policies.active_policy(grant).await;
-            if !matches!(policy, Ok(Some((_, policy))) if policy.names_tool(POWERSHELL)) {
+        if event.tool() == POWERSHELL || event.is_shell_patch() {
+            let policy = gateway.policies.active_policy(grant).await.ok().flatten();
+            let policy = policy.as_ref().map(|(_, policy)| policy);
+            if event.is_shell_patch() && policy.is_some_and(|it| it.capture(Some("write")).omits) {
+                event.without_patch_text();
+            }
+            if !policy.is_some_and(|policy| policy.names_tool(POWERSHELL)) {
                 event.without_powershell();
             }
         }
@@ -75,19 +81,24 @@ pub(super) async fn release(
     grant: &Grant,
     admitted: Admitted,
     call: &Call,
-    identity: &HookCallIdentity,
+    hook: &HookCall,
 ) -> Result<Reply, Refusal> {
     let after_us = gateway.clock.moment().micros_since(call.received());
     gateway.metrics.admitted(grant.server, after_us);
-    gateway.ledger.leave_to_client(grant, admitted, *identity).await?;
-    Ok(pass())
+    let (question, mut identity) = (hook.question.lock().take(), hook.identity);
+    if question.is_some() {
+        // A repeat of the call must not pass as one that was just allowed.
+        identity.arguments = [0; 32];
+    }
+    gateway.ledger.leave_to_client(grant, admitted, identity).await?;
+    Ok(hook::admitted(hook.client, question.as_deref()))
 }
 
 impl HookRequest<'_> {
     async fn handle(&self, answer: &mut ResponseSender) -> Result<Reply, Refusal> {
         let Self { gateway, grant, event, .. } = self;
         gateway.health.check_writable()?;
-        let managed = self.inbound.header(&HeaderName::from_static(MANAGED_SERVER_HEADER));
+        let managed = self.header(MANAGED_SERVER_HEADER);
         let is_skipped = managed.is_some_and(|server| event.is_managed_mcp(server));
         let key =
             HookKey::new(HookFactKind::Call, SetHolder::Grant(grant.id), &event.pairing_key());
@@ -97,11 +108,7 @@ impl HookRequest<'_> {
             HookPhase::Before => {
                 gateway.ledger.check_budget(grant.id)?;
                 let secret = &gateway.sessions.key.for_call_digests();
-                let workspace = match event.session.as_deref().zip(event.cwd.as_deref()) {
-                    Some(place) => gateway.ledger.workspace(grant, place, secret).await?,
-                    None => None,
-                };
-                let text = event.arguments(workspace);
+                let text = self.arguments(secret).await?;
                 let mut call = self.call(&text)?;
                 let arguments = commit(secret, text.as_bytes());
                 let identity = HookCallIdentity { key, arguments };
@@ -111,7 +118,7 @@ impl HookRequest<'_> {
                 {
                     return Ok(pass());
                 }
-                call.hook = Some(Box::new(identity));
+                call.hook = Some(Box::new(self.hook_call(identity)));
                 return Ok(super::respond(gateway, grant, call, answer).await);
             }
             HookPhase::After(status) => {
@@ -126,6 +133,45 @@ impl HookRequest<'_> {
             }
         }
         Ok(pass())
+    }
+
+    fn header(&self, name: &'static str) -> Option<&str> {
+        self.inbound.header(&HeaderName::from_static(name))
+    }
+
+    /// The arguments that the policy sees.
+    async fn arguments(&self, secret: &[u8; 32]) -> Result<String, Refusal> {
+        let Self { gateway, grant, event, .. } = self;
+        let Some((session, cwd)) = event.session.as_deref().zip(event.cwd.as_deref()) else {
+            return Ok(event.arguments(None, None));
+        };
+        let workspace = gateway.ledger.workspace(grant, (session, cwd), secret).await?;
+        let mut roots = event.worktrees();
+        let mut first = None;
+        for root in &roots {
+            if gateway.ledger.workspace(grant, (session, root), secret).await? == Some(root) {
+                first = Some(root.clone());
+            }
+        }
+        // The agent can change into any repository, so the session must have begun in this one.
+        roots.retain(|root| first.is_some() && Some(&**root) != workspace);
+        Ok(event.arguments(workspace, event.written_worktree(&roots)))
+    }
+
+    fn hook_call(&self, identity: HookCallIdentity) -> HookCall {
+        let stage = self.header(STAGE_HEADER).and_then(RolloutStage::from_name);
+        let unreported = self.header(UNREPORTED_HEADER).and_then(|it| it.parse().ok());
+        HookCall {
+            client: self.client,
+            identity,
+            stage: stage.map(|stage| match stage {
+                RolloutStage::Pilot => ClaimedStage::Pilot,
+                RolloutStage::Enforce => ClaimedStage::Enforce,
+            }),
+            unreported: unreported.unwrap_or(0),
+            can_prompt: self.event.can_prompt(),
+            question: Mutex::new(None),
+        }
     }
 
     /// Claude Code asks twice about a call with a relative path. One approval must cover both.

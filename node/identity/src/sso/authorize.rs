@@ -10,14 +10,14 @@ use url::Url;
 
 use tollbook_gate::inbound::is_aggregate_path;
 use tollbook_gate::listen::ALL_SERVERS;
-use tollbook_state::command::{GRANT_PARTS, ServerId};
+use tollbook_state::command::{GRANT_PARTS, RELEASE_1_1, ServerId};
 
 use super::client_auth::client_hash;
 use super::clients::is_loopback;
 use super::flow::{BuiltinClient, Flow, FlowStep, WaitingClient, lost};
 use super::proofs::bound_challenge;
 use super::rejected::Rejected;
-use super::{AuthorizationServer, SsoRouteResult, page, servers_in_scope};
+use super::{AuthorizationServer, HOOKS, SsoRouteResult, page, servers_in_scope};
 use tollbook_oauth::client::AuthorizationAttempt;
 use tollbook_oauth::form::Parameters;
 
@@ -92,7 +92,7 @@ impl AuthorizationServer {
         let flow = Flow {
             step: FlowStep::Consent,
             attempt: AuthorizationAttempt::draw(),
-            server: only.and_then(|name| self.server_id(name)).unwrap_or(NO_SERVER),
+            server: only.and_then(|name| self.chosen_id(name)).unwrap_or(NO_SERVER),
             client: Some(waiting),
             own: None,
         };
@@ -117,6 +117,9 @@ impl AuthorizationServer {
     /// The servers that a request may mean, at least one: the one in `resource`, else the one in
     /// `scope`, else all that the rules give access to.
     fn servers_meant(&self, asked: &Parameters) -> Result<BTreeSet<String>, Rejected> {
+        if self.asks_for_hooks(asked) {
+            return self.hooks_servers();
+        }
         if let Some((_, name)) = self.resource_server(asked)? {
             return Ok([name].into());
         }
@@ -146,6 +149,35 @@ impl AuthorizationServer {
             return Err(Rejected::denied("no rule gives access to a server; ask an administrator"));
         }
         Ok(found)
+    }
+
+    pub(super) fn asks_for_hooks(&self, asked: &Parameters) -> bool {
+        asked.get("resource") == Some(&self.broker.url(HOOKS))
+    }
+
+    /// The hooks servers that the rules give access to, at least one.
+    fn hooks_servers(&self) -> Result<BTreeSet<String>, Rejected> {
+        let provider = self.broker.provider()?;
+        let names = provider.rules.grants.iter().map(|rule| rule.server.clone());
+        let found = BTreeSet::from_iter(names.filter(|name| self.hooks_server_id(name).is_some()));
+        if found.is_empty() {
+            return Err(Rejected::denied(
+                "no rule gives access to a hooks server; ask an administrator",
+            ));
+        }
+        Ok(found)
+    }
+
+    pub(super) fn hooks_server_id(&self, name: &str) -> Option<ServerId> {
+        self.broker.store.replica.read(|state| {
+            let server = state.server_by_name(name).filter(|_| state.version() >= RELEASE_1_1)?;
+            server.upstream.is_hooks().then_some(server.id)
+        })
+    }
+
+    /// The server that a consent page names.
+    fn chosen_id(&self, name: &str) -> Option<ServerId> {
+        self.server_id(name).or_else(|| self.hooks_server_id(name))
     }
 
     /// The server that `resource` (RFC 8707) names, and its name. `None` if there is no `resource`,
@@ -239,7 +271,7 @@ impl AuthorizationServer {
         let client = self.broker.provider_client(&provider).await?;
         let mut next = flow.next(FlowStep::Provider(provider.rules.provider.issuer.clone()));
         if flow.server == NO_SERVER && flow.own.is_none() {
-            let chosen = form.get("server").and_then(|name| self.server_id(name));
+            let chosen = form.get("server").and_then(|name| self.chosen_id(name));
             next.server = chosen.ok_or_else(|| Rejected::request("no server was chosen"))?;
         }
         self.remember(&next, page::redirect(&client.address(&next.attempt)?))

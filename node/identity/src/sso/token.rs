@@ -209,12 +209,14 @@ impl AuthorizationServer {
     }
 
     fn check_resource(&self, form: &Parameters, server: ServerId) -> Result<(), Rejected> {
-        match self.resource_server(form)? {
-            Some((named, _)) if named != server && server != ServerId::ALL => {
-                Err(Rejected::bad("invalid_target", "the sign-in is for another server"))
-            }
-            Some(_) | None => Ok(()),
-        }
+        let fits = if self.asks_for_hooks(form) {
+            self.hooks_server_id(&self.broker.server_name(&server)) == Some(server)
+        } else {
+            let named = self.resource_server(form)?;
+            named.is_none_or(|(named, _)| named == server || server == ServerId::ALL)
+        };
+        let other = || Rejected::bad("invalid_target", "the sign-in is for another server");
+        fits.then_some(()).ok_or_else(other)
     }
 
     /// Stores the hashes of new tokens with this command, and returns the token response.

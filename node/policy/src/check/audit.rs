@@ -1,6 +1,7 @@
 //! Validates a policy's `audit` section.
 
 use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::fields::Checker;
@@ -10,6 +11,7 @@ use crate::finding::code;
 use crate::json::{Kind, Value};
 use crate::limits;
 use crate::model::LanguageVersion;
+use crate::path::PathStep;
 
 impl<'d> Checker<'d> {
     pub(super) fn audit(&mut self, value: Value<'d>) -> AuditSection {
@@ -23,13 +25,35 @@ impl<'d> Checker<'d> {
         let clear = clear.map(|clear| self.list(clear, "`audit.clear`"));
         let clear = clear.unwrap_or_default().into_iter();
         let clear = clear.filter_map(|path| self.path(path)).collect();
+        let omitted = tools.map(|tools| self.omitted(tools)).unwrap_or_default();
         let tools = tools.map(|tools| self.audit_tools(tools, fields));
         let denied_bytes = denied_bytes.and_then(|bytes| {
             self.needs(LanguageVersion::Locks);
             let fault = "`denied_bytes_per_day` must be a whole number of bytes";
             self.or_error(number(bytes).and_then(|it| it.as_whole()), code::CAPTURE, bytes, fault)
         });
-        AuditSection { fields, clear, denied_bytes, tools: tools.unwrap_or_default() }
+        AuditSection { fields, clear, denied_bytes, tools: tools.unwrap_or_default(), omitted }
+    }
+
+    fn omitted(&mut self, tools: Value<'d>) -> BTreeMap<Box<str>, BTreeSet<Box<str>>> {
+        let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let lists = tools.entries().filter_map(|(key, it)| Some((key.as_str()?, it.get("omit")?)));
+        for (tool, list) in lists {
+            self.needs(LanguageVersion::Release1_1);
+            for place in self.list(list, "`omit`") {
+                match self.path(place).as_ref().map(|path| &*path.steps) {
+                    Some([PathStep::Key { folded, .. }]) => {
+                        all.entry((*tool).into()).or_default().insert(folded.clone());
+                    }
+                    Some(_) => {
+                        let message = "`omit` takes whole arguments, such as `args.input`".into();
+                        self.findings.error(code::CAPTURE, place, message);
+                    }
+                    None => {}
+                }
+            }
+        }
+        all
     }
 
     fn audit_tools(
@@ -44,14 +68,15 @@ impl<'d> Checker<'d> {
         let mut tools = Vec::new();
         for (key, entry) in value.entries() {
             let name = self.name(key, "a tool's name", limits::NAME_BYTES);
-            let (what, known) = ("an entry of `audit.tools`", ["level", "capture", "required"]);
-            let Some(values) = self.fields(entry, what, known) else {
+            let what = "an entry of `audit.tools`";
+            let known = ["level", "capture", "required", "omit"];
+            let Some([level, capture, required, _]) = self.fields(entry, what, known) else {
                 continue;
             };
             if known.iter().all(|name| entry.get(name).is_none()) {
                 self.missing(entry, what, "level");
             }
-            let fields = self.audit_fields(values, section);
+            let fields = self.audit_fields([level, capture, required], section);
             tools.extend(name.map(|name| (name.into(), fields)));
         }
         tools

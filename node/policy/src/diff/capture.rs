@@ -35,6 +35,16 @@ impl Changes {
                 let places = (old.clone(), new.clone());
                 self.add(direction(before.capture, after.capture), tool, places, text);
             }
+            let [was, is] = sections.map(|section| omitted(section, tool));
+            for (paths, direction, verb) in [
+                (is.difference(&was), Direction::Loosens, "no longer"),
+                (was.difference(&is), Direction::Changes, "now"),
+            ] {
+                for path in paths {
+                    let text = format!("payloads {verb} have `{}`", path.escape_debug());
+                    self.add(direction, tool, (old.clone(), new.clone()), text);
+                }
+            }
             let (direction, text) = match (before.required, after.required) {
                 (false, true) => (Direction::Tightens, "capture becomes required"),
                 (true, false) => (Direction::Loosens, "capture is no longer required"),
@@ -54,6 +64,11 @@ fn rule_of(section: Option<Value<'_>>, tool: Option<&str>) -> (CaptureRule, Opti
         push_token(pointer, tool);
     }
     (fields(own).rule_under(fields(section)), pointer)
+}
+
+fn omitted<'d>(section: Option<Value<'d>>, tool: Option<&str>) -> BTreeSet<Cow<'d, str>> {
+    let list = section.and_then(|section| section.get("tools")?.get(tool?)?.get("omit"));
+    list.into_iter().flat_map(Value::elements).filter_map(Value::as_str).collect()
 }
 
 fn fields(object: Option<Value<'_>>) -> AuditFields {

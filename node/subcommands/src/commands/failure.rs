@@ -5,12 +5,13 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use http::StatusCode;
 use thiserror::Error;
 use tracing::Level;
 
 use tollbook_control::config::ConfigError;
 use tollbook_control::dir::DirError;
+use tollbook_desktop::failure::{DesktopFailure, of_client};
+use tollbook_terminal::failure::error_lines;
 use tollbook_tokens::files::SecretFileError;
 use tollbook_verify::failure::{CommandFailure, Exit};
 
@@ -65,13 +66,6 @@ pub enum Failure {
     },
     #[error("cannot write to stdout")]
     Stdout(#[source] io::Error),
-    /// A file for `client import` whose name matches no client.
-    #[error(
-        "cannot tell which client `{file}` belongs to; the client is detected by file name, such \
-         as `mcp.json` (Cursor), `.mcp.json` (Claude Code) or `config.toml` (Codex), or by a \
-         prefix that names the client, such as `cursor-backup.json`"
-    )]
-    UnknownClient { file: String },
     #[error("cannot write `{path}`; it was not changed")]
     Write { path: PathBuf, source: io::Error },
 }
@@ -82,6 +76,15 @@ impl From<CommandFailure> for Failure {
             CommandFailure::Closed => Self::Closed,
             CommandFailure::Coded { code, exit, source } => Self::Node { code, exit, source },
             CommandFailure::Stdout(error) => Self::Stdout(error),
+        }
+    }
+}
+
+impl From<DesktopFailure> for Failure {
+    fn from(failure: DesktopFailure) -> Self {
+        match failure {
+            DesktopFailure::Client(error) => Self::Client(error),
+            DesktopFailure::Command(failure) => failure.into(),
         }
     }
 }
@@ -102,9 +105,7 @@ impl Failure {
             return Exit::Done.into();
         }
         // A transparent error's own text is in the first line already.
-        let causes = std::iter::successors(self.cause(), |error| (*error).source());
-        let mut lines = vec![format!("error[{}]: {self}", self.code())];
-        lines.extend(causes.map(|error| format!("  cause: {error}")));
+        let lines = error_lines(self.code(), self, self.cause());
         if log::is_json() {
             log::say(Level::ERROR, &lines.join(";"));
         } else {
@@ -123,7 +124,6 @@ impl Failure {
             | Self::File { .. }
             | Self::Layout { .. }
             | Self::Stdout(_)
-            | Self::UnknownClient { .. }
             | Self::Write { .. } => self.source(),
         }
     }
@@ -131,7 +131,7 @@ impl Failure {
     /// The stable error code.
     pub fn code(&self) -> &str {
         match self {
-            Self::Argument { .. } | Self::UnknownClient { .. } => "TB-USAGE",
+            Self::Argument { .. } => "TB-USAGE",
             Self::Client(error) => error.code(),
             Self::Closed | Self::Stdout(_) => "TB-STDOUT",
             Self::Dir(error) => error.code(),
@@ -146,7 +146,7 @@ impl Failure {
     /// The process exit status for this error.
     pub fn exit(&self) -> Exit {
         match self {
-            Self::Argument { .. } | Self::UnknownClient { .. } => Exit::Usage,
+            Self::Argument { .. } => Exit::Usage,
             Self::Client(error) => of_client(error),
             Self::Closed => Exit::Done,
             Self::Dir(error) => of_dir(error),
@@ -155,41 +155,6 @@ impl Failure {
             }
             Self::Node { exit, .. } | Self::Proof { exit, .. } => *exit,
         }
-    }
-}
-
-fn of_client(error: &ClientError) -> Exit {
-    match error {
-        ClientError::Address { .. }
-        | ClientError::NoNode
-        | ClientError::NoToken
-        | ClientError::TlsFile(_) => Exit::Usage,
-        ClientError::Answer { .. } | ClientError::Broken { .. } | ClientError::Runtime(_) => {
-            Exit::Failed
-        }
-        ClientError::Connect { .. }
-        | ClientError::NotJoined { .. }
-        | ClientError::NotRunning { .. }
-        | ClientError::Timeout { .. }
-        | ClientError::Tls { .. } => Exit::Failed,
-        ClientError::Pending(_) => Exit::Temporary,
-        ClientError::Problem(problem) => {
-            of_status(StatusCode::from_u16(problem.status).unwrap_or_default())
-        }
-    }
-}
-
-fn of_status(status: StatusCode) -> Exit {
-    match status {
-        // An invalid policy is a negative result; other bad requests are usage errors.
-        StatusCode::UNPROCESSABLE_ENTITY => Exit::Negative,
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Exit::NotPermitted,
-        StatusCode::NOT_FOUND | StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED => {
-            Exit::NotFound
-        }
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Exit::Temporary,
-        status if status.is_client_error() => Exit::Usage,
-        _ => Exit::Failed,
     }
 }
 

@@ -11,10 +11,10 @@ use url::Url;
 use tollbook_control::dir::{Dir, read_token};
 use tollbook_raft::callback_verifier;
 use tollbook_tokens::token::TokenClass;
-use tollbook_upstream::tls::{PrivateCa, read_certificates};
+use tollbook_upstream::tls::read_certificates;
 
 use super::failure::Failure;
-use crate::client::{AdminClient, ClientError, NodeTrust, SavedLogins};
+use crate::client::{AdminClient, ClientError, NodeTrust, SavedLogins, node_url};
 
 /// The data directory of a node that was installed from a package.
 const PACKAGED_DIR: &str = "/var/lib/tollbook";
@@ -90,10 +90,7 @@ impl NodeLocation {
         let Some(addr) = &self.addr else {
             return base_of(&Dir::at(self.dir.as_ref().ok_or(ClientError::NoNode)?));
         };
-        let url = base(addr)?;
-        let file = self.ca_file.as_deref().filter(|_| url.scheme() == "https");
-        let ca = file.map(PrivateCa::read).transpose().map_err(ClientError::TlsFile)?;
-        Ok((url, ca.map_or(NodeTrust::System, NodeTrust::Ca)))
+        Ok(NodeTrust::of_address(addr, self.ca_file.as_deref())?)
     }
 }
 
@@ -103,7 +100,7 @@ fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), Failure> {
     let url = match dir.run()? {
         // After a crash another process may own that port, and must not receive the token.
         Some(run) if !run.is_alive() => return Err(not_running().into()),
-        Some(run) => base(&run.admin)?,
+        Some(run) => node_url(&run.admin)?,
         None if dir.is_joining() => {
             let dir = dir.root().display().to_string();
             return Err(ClientError::NotJoined { dir }.into());
@@ -115,7 +112,7 @@ fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), Failure> {
                 return Err(not_running().into());
             }
             let scheme = if config.tls.admin { "https" } else { "http" };
-            base(&format!("{scheme}://{admin}"))?
+            node_url(&format!("{scheme}://{admin}"))?
         }
     };
     if url.scheme() == "http" {
@@ -130,14 +127,6 @@ fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), Failure> {
     }
     let config = pinned_to(known).map_err(|error| ClientError::Tls { url: url.clone(), error })?;
     Ok((url, NodeTrust::Custom(config)))
-}
-
-fn base(addr: &str) -> Result<Url, ClientError> {
-    let wrong = || ClientError::Address { found: addr.to_owned() };
-    let url = Url::parse(addr).map_err(|_| wrong())?;
-    let bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
-    let good = ["http", "https"].contains(&url.scheme()) && bare && url.username().is_empty();
-    if good && url.password().is_none() { Ok(url) } else { Err(wrong()) }
 }
 
 /// Accepts exactly these DER certificates, whatever their names and dates.

@@ -111,7 +111,7 @@ pub(super) fn endpoint(by_id: &str, address: &str, server: &str) -> String {
 }
 
 /// The URL for each client, from the endpoint of a hooks server.
-pub(super) fn hook_urls(endpoint: &str) -> [(&'static str, String); 3] {
+pub(super) fn hook_urls(endpoint: &str) -> [(&'static str, String); 5] {
     HookClient::ALL.map(|client| ("hook", format!("{endpoint}{}", client.name())))
 }
 

@@ -5,23 +5,15 @@ use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue};
 
-use super::{Exit, note, out};
+use tollbook_terminal::out::usage;
+
+use super::Failure;
 
 const LOGIN_TIP: &str = "use `tollbook login` or `tollbook logout`";
 
-/// Prints help and the version on stdout. Everything else from clap is a usage error.
 pub(super) fn report(mut error: clap::Error) -> ExitCode {
     correct_tip(&mut error);
-    let text = error.render().to_string();
-    if !error.use_stderr() {
-        return match out::text(&text) {
-            Ok(()) => Exit::Done.into(),
-            Err(failure) => failure.report(),
-        };
-    }
-    let text = text.strip_prefix("error: ").unwrap_or(&text);
-    note(&format!("error[TB-USAGE]: {}", text.trim_end()));
-    Exit::Usage.into()
+    usage(&error).map_or_else(|failure| Failure::from(failure).report(), ExitCode::from)
 }
 
 fn correct_tip(error: &mut clap::Error) {

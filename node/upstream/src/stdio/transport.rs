@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::text_files::one_line;
 use tollbook_base::clock::{Clock, Moment};
 
 use crate::{NotSent, Outgoing, Pool, Target};
@@ -130,13 +131,6 @@ impl SseMessageEndpoint {
         });
         Ok(())
     }
-}
-
-/// A message as one line. JSON has line breaks only between tokens, where a space is equivalent.
-pub fn one_line(body: &[u8]) -> Vec<u8> {
-    let ends_line = |byte: u8| matches!(byte, b'\n' | b'\r');
-    let plain = body.iter().map(|byte| if ends_line(*byte) { b' ' } else { *byte });
-    plain.chain([b'\n']).collect()
 }
 
 /// Writes complete lines in order, until `end` is cancelled.

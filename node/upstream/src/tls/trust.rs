@@ -37,7 +37,38 @@ pub fn trust() -> ServerTrust {
     ServerTrust::of(store)
 }
 
+/// The CAs that the machine trusts, whatever the environment says. `None` if it has none. Blocks.
+#[cfg(not(any(windows, target_os = "macos")))]
+#[must_use]
+pub fn machine_trust() -> Option<ServerTrust> {
+    const BUNDLES: [&str; 5] = [
+        "/etc/ssl/certs/ca-certificates.crt",
+        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+        "/etc/pki/tls/certs/ca-bundle.crt",
+        "/etc/ssl/ca-bundle.pem",
+        "/etc/ssl/cert.pem",
+    ];
+    BUNDLES.iter().find_map(|path| PrivateCa::read(Path::new(path)).ok()).map(|ca| ca.trust)
+}
+
+/// Has the system verify each certificate, which takes no time to list its CAs.
+#[cfg(any(windows, target_os = "macos"))]
+#[must_use]
+pub fn machine_trust() -> Option<ServerTrust> {
+    let mut trust = ServerTrust::nobody();
+    let config = Arc::make_mut(&mut trust.config);
+    let verifier = rustls_platform_verifier::Verifier::new(Arc::clone(config.crypto_provider()));
+    config.dangerous().set_certificate_verifier(Arc::new(verifier.ok()?));
+    Some(trust)
+}
+
 impl ServerTrust {
+    /// Accepts no certificate.
+    #[must_use]
+    pub fn nobody() -> Self {
+        Self::of(RootCertStore::empty())
+    }
+
     fn of(roots: RootCertStore) -> Self {
         let roots = Arc::new(roots);
         Self { config: tls_config(Arc::clone(&roots)), roots }

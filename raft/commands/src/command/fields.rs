@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AdmissionControls, AutoLockRule, CLIENT_VIEWS, CallId, Captured, Command, DecisionInputs,
-    EVIDENCE, GARBAGE_COLLECTION, Handle, IDENTITY, InspectionSummary, IntentFrom, IssuerProof,
-    KNOWN_VALUES, LOCKS, NamedApprovers, OAUTH, Outcome, PAYLOADS, RELEASE_1_1, RuleOptions,
-    SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status, TOOL_CONTROL, VAULT,
-    ValueUse,
+    EVIDENCE, GARBAGE_COLLECTION, Handle, HookDetails, IDENTITY, InspectionSummary, IntentFrom,
+    IssuerProof, KNOWN_VALUES, LOCKS, NamedApprovers, OAUTH, Outcome, PAYLOADS, RELEASE_1_1,
+    RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status, TOOL_CONTROL,
+    VAULT, ValueUse,
 };
 
 /// An optional field of [`Command::IntentWith`]. Append variants, never reorder.
@@ -44,6 +44,8 @@ pub enum IntentField {
     Issuer(Box<IssuerProof>),
     /// The approvers that one deferred rule of a call names, by the rule's row.
     Approvers(CallId, u32, Box<NamedApprovers>),
+    /// For a hook call, which is the only call of its intent.
+    Hook(HookDetails),
 }
 
 /// The conversation and the task that a call belongs to. The IDs are the client's own statement.
@@ -94,7 +96,7 @@ impl IntentField {
             Self::Context(..) => CLIENT_VIEWS,
             Self::Rule(..) | Self::Values(_) => KNOWN_VALUES,
             Self::Inputs(..) | Self::Issuer(_) => IDENTITY,
-            Self::Approvers(..) => RELEASE_1_1,
+            Self::Approvers(..) | Self::Hook(_) => RELEASE_1_1,
         }
     }
 }
@@ -130,6 +132,7 @@ pub struct IntentParts {
     pub values: Option<Box<ValueUse>>,
     pub inputs: Vec<(CallId, Box<DecisionInputs>)>,
     pub issuer: Option<Box<IssuerProof>>,
+    pub hook: HookDetails,
 }
 
 impl IntentParts {
@@ -153,6 +156,7 @@ impl IntentParts {
             values: None,
             inputs: Vec::new(),
             issuer: None,
+            hook: HookDetails::default(),
         };
         for field in fields {
             match field {
@@ -173,6 +177,7 @@ impl IntentParts {
                 IntentField::Values(used) => parts.values = Some(used),
                 IntentField::Inputs(call, used) => parts.inputs.push((call, used)),
                 IntentField::Issuer(proof) => parts.issuer = Some(proof),
+                IntentField::Hook(details) => parts.hook = details,
             }
         }
         parts

@@ -1,4 +1,4 @@
-//! The command that carries facts from one hook request of an AI client to a later request.
+//! What commands say about hook calls, and what they carry from one hook request to a later one.
 
 use alloc::string::String;
 
@@ -43,4 +43,32 @@ pub enum HookFact {
     Call(CallId, [u8; 32]),
     /// The conversation of an MCP call that the client is about to make.
     Conversation(String),
+}
+
+/// What an intent records about a hook call, beyond the call itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HookDetails {
+    pub stage: Option<ClaimedStage>,
+    /// The earlier calls that the client says it ran without a decision.
+    pub unreported: u32,
+    /// Whether the client's prompt stands in for the approval that the call's rules ask for.
+    pub is_left_to_prompt: bool,
+}
+
+/// The stage that a client says it is in. Append variants, never reorder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClaimedStage {
+    Pilot,
+    Enforce,
+}
+
+impl ClaimedStage {
+    /// The word in audit records.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Pilot => "pilot",
+            Self::Enforce => "enforce",
+        }
+    }
 }

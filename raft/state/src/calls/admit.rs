@@ -20,9 +20,9 @@ use crate::audit::payloads::check_payload;
 use crate::audit::text;
 use crate::cluster::genesis::too_large;
 use crate::command::{
-    CallId, Captured, Cause, Decision, Element, GrantId, Intent, IntentParts, IssuerProof, List,
-    LockId, MORE_OPEN_CALLS, Micros, NotCaptured, PlaintextArgument, PolicyDigest, RefusedWorkload,
-    RejectionCounts, Scope, ServerId, Window,
+    CallId, Captured, Cause, ClaimedStage, Decision, Element, GrantId, Intent, IntentParts,
+    IssuerProof, List, LockId, MORE_OPEN_CALLS, Micros, NotCaptured, PlaintextArgument,
+    PolicyDigest, RefusedWorkload, RejectionCounts, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -511,6 +511,9 @@ impl State {
             tool_call_id: context.and_then(|it| it.tool_call.as_deref()),
             task_of,
             reported: is_hook.then_some("hook"),
+            stage: parts.hook.stage.map(ClaimedStage::name),
+            unreported: parts.hook.unreported.into(),
+            prompt: parts.hook.is_left_to_prompt.then_some("client"),
             inputs: parts
                 .inputs
                 .iter()

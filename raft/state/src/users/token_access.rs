@@ -10,7 +10,9 @@ use serde_json::Value;
 
 use crate::State;
 use crate::audit::entry::Entry;
-use crate::command::{CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, ServerId};
+use crate::command::{
+    CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, ServerId,
+};
 use crate::rows::{Row, SignInRules};
 
 /// The provider's settings that decide who a user is, and in which groups.
@@ -112,9 +114,13 @@ impl State {
         let mut given = BTreeMap::new();
         for rule in &self.oauth.access.as_ref()?.grants {
             let server = self.server_by_name(&rule.server);
-            // No sign-in covers a hooks server. Members of an earlier version count it anyway.
-            let server =
-                server.filter(|it| !it.upstream.is_hooks() || self.version() < IDENTITY_VERSION);
+            // A hooks server needs a sign-in of its own. Members of an earlier version count it
+            // among all servers anyway.
+            let server = server.filter(|it| {
+                !it.upstream.is_hooks()
+                    || self.version() < IDENTITY_VERSION
+                    || (it.id == grant.server && self.version() >= RELEASE_1_1)
+            });
             if let Some(server) = server.map(|server| server.id)
                 && [ServerId::ALL, server].contains(&grant.server)
                 && !given.contains_key(&server)

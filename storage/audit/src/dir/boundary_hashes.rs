@@ -8,7 +8,6 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::vec::Vec;
 
@@ -16,6 +15,7 @@ use super::seek::partition;
 use super::tiles::{make_folders, sync_folders};
 use super::{Records, open_file};
 use crate::layout::BOUNDARY_HASHES;
+use crate::platform::FileExt as _;
 use crate::read::RecordKind;
 use crate::tile::{TILE_HASHES, TILE_HEIGHT, perfect_root, tile_index_path};
 use crate::tree::{Hash, leaf_hash};

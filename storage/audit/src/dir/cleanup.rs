@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 use std::vec::Vec;
 
 use super::prune::remove_leaves;
@@ -38,11 +38,15 @@ pub fn thin_checkpoints(dir: &Path, now: Micros, go_on: impl Fn() -> bool) -> io
         let Some(size) = entry.file_name().to_str().and_then(parse_note_name) else {
             continue;
         };
-        let Some(metadata) = entry.metadata().ok().filter(|file| file.mtime() <= old) else {
+        let status = entry.metadata().ok().and_then(|file| {
+            let modified = file.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+            Some((file.len(), i64::try_from(modified.as_secs()).ok()?))
+        });
+        let Some((bytes, modified)) = status.filter(|(_, modified)| *modified <= old) else {
             continue;
         };
-        let note = (metadata.len(), size);
-        match kept.entry(metadata.mtime().div_euclid(HOUR)) {
+        let note = (bytes, size);
+        match kept.entry(modified.div_euclid(HOUR)) {
             Entry::Vacant(place) => {
                 place.insert(note);
             }

@@ -5,12 +5,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path};
 
+use crate::platform::sync_folder;
+
 /// Syncs every folder above `path`, so that the whole path survives a power loss. Skips folders
 /// that this process may not read or write, since it has created nothing there.
 pub fn sync_parents(path: &Path) -> io::Result<()> {
     for folder in path::absolute(path)?.ancestors().skip(1) {
-        let synced = File::open(folder).and_then(|folder| folder.sync_all());
-        if let Err(error) = synced
+        if let Err(error) = sync_folder(folder)
             && !matches!(
                 error.kind(),
                 ErrorKind::PermissionDenied
@@ -48,8 +49,9 @@ fn walk(folder: &Path, with_files: bool) -> io::Result<()> {
         if kind.is_dir() {
             walk(&entry.path(), with_files)?;
         } else if with_files && kind.is_file() {
-            File::open(entry.path())?.sync_all()?;
+            // Windows syncs only a file that is open for writing.
+            File::options().read(true).write(cfg!(windows)).open(entry.path())?.sync_all()?;
         }
     }
-    File::open(folder)?.sync_all()
+    sync_folder(folder)
 }

@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use super::{list, open_file};
 use crate::frame::{FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, PREAMBLE};
 use crate::layout::{parse_segment_name, segment_name};
+use crate::platform::FileExt as _;
 use crate::record::Micros;
 use crate::segment_index::{ORDER, ROW_BYTES, SegmentLink};
 

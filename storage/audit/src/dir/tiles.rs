@@ -16,6 +16,7 @@ use super::{
     LogFolder, Records, RecordsError, TreeEdge, boundary_hashes, list, log_dir, read_limited,
     segments,
 };
+use crate::platform::sync_folder;
 use crate::tile::{TILE_HASHES, TILE_HEIGHT, TileName, perfect_root};
 use crate::tree::{Hash, Tree, leaf_hash};
 
@@ -419,7 +420,7 @@ pub(super) fn sync_folders(folder: &Path, new: usize) -> io::Result<()> {
     for folder in folder.ancestors().take(new + 1) {
         // The last ancestor of a relative path is the empty path.
         if !folder.as_os_str().is_empty() {
-            File::open(folder)?.sync_all()?;
+            sync_folder(folder)?;
         }
     }
     Ok(())

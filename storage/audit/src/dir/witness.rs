@@ -7,7 +7,6 @@ use std::ffi::OsStr;
 use std::format;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::string::String;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -20,6 +19,7 @@ use crate::hex;
 use crate::layout::{CHECKPOINTS, note_name};
 use crate::limits::{NOTE_BYTES_MAX, TRUST_BYTES_MAX};
 use crate::note::{Checkpoint, NodeKey, Note, NoteError, VerifierKey, join_signatures};
+use crate::platform::{private_file, sync_folder};
 use crate::proof::{ConsistencyProof, PROOF_BYTES_MAX, ProofError, is_consistent};
 use crate::tree::Tree;
 use crate::trust::{Trust, TrustError};
@@ -119,8 +119,7 @@ pub fn create_witness_key(path: &Path, name: &str) -> Result<VerifierKey, Witnes
     let mut random = File::open("/dev/urandom").map_err(failed)?;
     random.read_exact(&mut seed).map_err(failed)?;
     let key = NodeKey::from_seed(name, &seed).map_err(WitnessError::Note)?;
-    let mut options = File::options();
-    let file = options.write(true).create_new(true).mode(0o600).open(path);
+    let file = private_file().create_new(true).open(path);
     let mut file = file.map_err(failed)?;
     let text = key.to_secret_text();
     file.write_all(text.as_bytes())
@@ -353,8 +352,7 @@ fn write(path: &Path, text: &str) -> Result<(), WitnessError> {
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
     fs::rename(&unfinished, path).map_err(failed)?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let folder = File::open(folder.unwrap_or_else(|| Path::new("."))).map_err(failed)?;
-    folder.sync_all().map_err(failed)
+    sync_folder(folder.unwrap_or_else(|| Path::new("."))).map_err(failed)
 }
 
 fn io_error(path: &Path, source: io::Error) -> WitnessError {

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::vec::Vec;
@@ -11,6 +10,7 @@ use super::{EXPIRED_FILE, PayloadFault, parse_expired};
 use crate::dir::{ArchivedRecords, LogFolder, list, log_dir, open_file};
 use crate::layout::{PAYLOADS, parse_payload_name, payload_name};
 use crate::limits::PAYLOAD_BYTES_MAX;
+use crate::platform::FileExt as _;
 use crate::record::PayloadRef;
 
 /// Bytes that are read at once while payloads are read in order.

@@ -76,7 +76,7 @@ const MEMBERS: [&str; 24] = [
      argument_keys argument_keys_more commitments commitments_more clear clear_more \
      traceparent rpc_id from resumes sign_in request payload payload_missing shadow shadow_rule \
      sender certificate dpop_key receipt_key conversation tool_call_id task_of reported \
-     groups local_time claims_commitment claims issuer subject",
+     stage unreported prompt groups local_time claims_commitment claims issuer subject",
     "epoch actor former log_key signatures",
     "gs grant server offered shown offered_hash shown_hash policy issuer subject",
     "server server_name tools before after tool state findings",

@@ -185,6 +185,20 @@ impl AuditLog {
         self.checkpoint();
     }
 
+    /// A pilot's first call after an outage, which is left to the client's prompt.
+    pub(crate) fn prompted_call(&mut self) {
+        self.version = RecordVersion::Two;
+        self.publish();
+        self.gs += 1;
+        let mut prompted = intent(self.gs, Decision::Allow);
+        let context = &mut prompted.context;
+        (context.reported, context.stage) = (Some("hook"), Some("pilot"));
+        (context.unreported, context.prompt) = (3, Some("client"));
+        self.entry(&[(Some(&call_id(75)), Record::Intent(prompted))]);
+        self.outcome_with_cause(&call_id(75), "detached", Some("not_reported"), false);
+        self.checkpoint();
+    }
+
     /// Three hook calls: the third and then the first report a result, the second never does.
     pub(crate) fn hook_calls(&mut self) {
         self.version = RecordVersion::Two;

@@ -61,6 +61,9 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
             tool_call_id: some,
             task_of: some,
             reported: some,
+            stage: some,
+            unreported: u64::MAX,
+            prompt: some,
             inputs: Some(RecordedInputs {
                 groups: some,
                 local_time: some,

@@ -98,6 +98,7 @@ fn a_recheck_is_in_every_format_and_its_violations_are_next_to_the_result() {
     let folder = signed("page-recheck", &mut log());
     let mut evidence = report(&folder, &EvidenceQuery::default());
     evidence.recheck = Some(RecheckSummary {
+        left_to_prompt: 0,
         confirmed: 1_200,
         violated: 2,
         not_checkable: 3,

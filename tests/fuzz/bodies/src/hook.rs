@@ -21,7 +21,8 @@ pub fn hook(data: &[u8]) {
             continue;
         }
         assert!(serde_json::from_slice::<serde::de::IgnoredAny>(data).is_ok());
-        let arguments = event.arguments(event.cwd.as_deref());
+        let arguments =
+            event.arguments(event.cwd.as_deref(), event.written_worktree(&event.worktrees()));
         assert!(serde_json::from_str::<serde::de::IgnoredAny>(&arguments).is_ok(), "{arguments}");
         // `serde_json` has narrower limits for numbers and depth than the gateway.
         if let Ok(value) = serde_json::from_str::<Value>(&arguments) {

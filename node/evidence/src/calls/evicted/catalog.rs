@@ -3,16 +3,16 @@
 //! Each eviction adds one page of JSON to the archive, named after its BLAKE3 hash. Later versions
 //! must keep reading these fields.
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self};
 use std::io::{self, Write as _};
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use tollbook_audit::hex;
+use tollbook_audit::platform::create_private_folder;
 use tollbook_audit::tree::Hash;
 
 use super::{EvictedExtent, EvictionError};
@@ -139,8 +139,7 @@ fn load(
 }
 
 fn store(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(folder)?;
+    create_private_folder(folder)?;
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
     file.write_all(bytes)?;
     file.persist(folder.join(name))?;

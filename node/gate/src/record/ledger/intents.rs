@@ -1,8 +1,8 @@
 //! Builds the command that records the intent of one call, or of a batch.
 
 use tollbook_state::command::{
-    CLIENT_VIEWS, Command, Intent, IntentField, IntentFrom, LOCKS, NotCaptured, SENDERS,
-    SenderEvidence,
+    CLIENT_VIEWS, Command, Intent, IntentField, IntentFrom, LOCKS, NotCaptured, RELEASE_1_1,
+    SENDERS, SenderEvidence,
 };
 use tollbook_state::limits::PAYLOAD_BYTES;
 
@@ -26,8 +26,9 @@ pub(super) fn command(
     let mut elements = Vec::with_capacity(calls.len());
     // All payloads of a batch share one Raft entry, whose size is limited.
     let mut room = PAYLOAD_BYTES;
-    for ((call, committer), mut ruled) in calls.iter().zip(committers).zip(decided.rulings) {
-        let evidence = committer.as_ref().map(|it| it.arguments(call.message(), &mut room));
+    let each = calls.iter().zip(committers).zip(&wanted);
+    for (((call, committer), wanted), mut ruled) in each.zip(decided.rulings) {
+        let evidence = committer.as_ref().map(|it| it.arguments(call.message(), wanted, &mut room));
         let evidence = evidence.unwrap_or_default();
         if let Some(why) = evidence.denial {
             ruled.deny_uncaptured(why);
@@ -63,6 +64,8 @@ pub(super) fn command(
         fields.push(IntentField::Controls(controls));
     }
     let first = calls.first().copied();
+    let hook = first.and_then(|call| call.hook.as_ref()).filter(|_| version >= RELEASE_1_1);
+    fields.extend(hook.map(|hook| IntentField::Hook(hook.details())));
     let receipt = first.and_then(|call| call.receipt.as_ref());
     sender.receipt_key = receipt.map(|receipt| receipt.key.id().to_owned());
     if sender != SenderEvidence::default() && version >= SENDERS {

@@ -71,7 +71,12 @@ impl WaitNotices {
     /// In the modern era, an elicitation is a result. The client shows it, and then sends the
     /// call again by itself.
     pub(super) fn input_required(&self, call: &Call) -> Option<Reply> {
-        let params = self.elicitation.as_ref().filter(|_| self.id.is_none())?;
+        let mut params = self.elicitation.clone().filter(|_| self.id.is_none())?;
+        if let (Value::Object(params), None) = (&mut params, &self.dialog) {
+            // This era has no such field, but Copilot CLI cannot parse a link without it.
+            let id = Uuid::from_bytes(call.id().0);
+            params.insert("elicitationId".to_owned(), json!(format!("{CONFIRMATION}-{id}")));
+        }
         let result = json!({
             "resultType": "input_required",
             "inputRequests": {CONFIRMATION: {"method": ELICIT, "params": params}},

@@ -134,7 +134,7 @@ impl TokenBroker {
         })
     }
 
-    /// The allowed servers with their policies: only `server`, or all of them for
+    /// The allowed servers with their policies: only `server`, or all MCP servers for
     /// [`ServerId::ALL`]. A provisioned user's SCIM groups replace `groups`.
     pub(crate) fn allowed(
         &self,
@@ -146,10 +146,9 @@ impl TokenBroker {
         let provisioned = replica.read(|state| state.provisioned_groups(owner));
         let groups = provisioned.as_deref().unwrap_or(groups);
         let asked: Vec<(ServerId, String)> = self.store.replica.read(|state| {
-            let all = state
-                .servers()
-                .filter(|one| !one.upstream.is_hooks())
-                .filter(|one| server == ServerId::ALL || one.id == server);
+            let all = state.servers().filter(|one| {
+                one.id == server || (server == ServerId::ALL && !one.upstream.is_hooks())
+            });
             all.map(|one| (one.id, one.name.clone())).collect()
         });
         let allowed = asked.into_iter().filter_map(|(id, name)| {

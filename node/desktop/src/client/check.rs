@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -11,21 +10,25 @@ use url::Url;
 use zeroize::Zeroizing;
 
 use tollbook_api::{Finding, Severity};
+use tollbook_audit::platform::UnixStatus;
 use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Secret};
 use tollbook_authoring::library::LibraryEntry;
 use tollbook_base::text::plural;
 use tollbook_clients::limits::JSON_BYTES_MAX;
 use tollbook_clients::{
-    CheckContext, Client, ClientFinding, ClientRisk, ReadError, check_backup, read,
+    CheckContext, Client, ClientFinding, ClientRisk, ReadError, System, check_backup, read,
 };
 use tollbook_hooks::HookClient;
+use tollbook_terminal::failure::Exit;
+use tollbook_terminal::out::{self, OutputForm, note};
 use tollbook_upstream::text_files::plain;
 
 use super::harmless;
 use super::locate::{self, LocatedFiles};
-use super::managed::{self, SYSTEM_DIRECTORY};
-use crate::commands::hook::{hook_client, is_protected};
-use crate::commands::{Exit, Failure, OutputForm, note, out, sarif};
+use super::managed::{self, TargetArgs};
+use crate::failure::DesktopFailure;
+use crate::gateway::{hook_client, is_protected};
+use crate::sarif;
 
 /// Tools that a finding names for each class.
 const TOOLS_SHOWN: usize = 3;
@@ -35,26 +38,30 @@ const SECTION_NAMES: [&str; 6] =
 const UNREADABLE: (&str, &str) = ("unreadable", "the file could not be checked");
 
 #[derive(Args, Debug)]
-pub(in crate::commands) struct ClientCheckArgs {
+#[expect(unnameable_types, reason = "only clap creates it")]
+pub struct ClientCheckArgs {
     /// Files, or directories to search [default: all files in the usual locations]
     #[arg(value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// The gateway's URL or host; repeatable. Every other server is then a severe finding
     #[arg(long, value_name = "URL", value_parser = host)]
     gateway: Vec<String>,
-    /// Check the files of `client config --managed` instead, under DIR [default: /etc]
+    /// Check the files of `client config --managed` instead, under DIR [default: /etc on Linux]
     #[arg(
         long,
         value_name = "DIR",
         num_args = 0..=1,
-        default_missing_value = SYSTEM_DIRECTORY,
+        default_missing_value = System::HERE.managed_root(),
         requires = "gateway",
         conflicts_with = "paths"
     )]
     managed: Option<PathBuf>,
-    /// With --managed: claude-code, codex or gemini-cli; repeatable [default: all three]
+    /// With --managed: claude-code, codex, gemini-cli, copilot-cli or cursor; repeatable
+    /// [default: the first three]
     #[arg(long = "for", value_name = "CLIENT", value_parser = hook_client, requires = "managed")]
     clients: Vec<HookClient>,
+    #[command(flatten)]
+    target: TargetArgs,
     /// Also exit with 3 if there are warnings
     #[arg(long)]
     deny_warnings: bool,
@@ -93,11 +100,13 @@ fn managed_rows(asked: &ClientCheckArgs, root: &Path) -> (Vec<ClientCheckRow>, u
     };
     let (mut rows, mut files) = (Vec::new(), 0);
     for client in managed::selected(&asked.clients) {
-        let report = managed::inspect(root, client, &is_gateway);
+        let report = managed::inspect(root, client, asked.target.target(), &is_gateway);
         let client = match client {
             HookClient::ClaudeCode => Client::ClaudeCode,
             HookClient::Codex => Client::Codex,
             HookClient::GeminiCli => Client::Gemini,
+            HookClient::CopilotCli => Client::CopilotCli,
+            HookClient::Cursor => Client::Cursor,
         };
         files += report.files;
         for (path, finding) in report.findings {
@@ -108,7 +117,7 @@ fn managed_rows(asked: &ClientCheckArgs, root: &Path) -> (Vec<ClientCheckRow>, u
 }
 
 /// The findings in users' and projects' files, and the number of files.
-fn user_rows(asked: &ClientCheckArgs) -> Result<(Vec<ClientCheckRow>, usize), Failure> {
+fn user_rows(asked: &ClientCheckArgs) -> Result<(Vec<ClientCheckRow>, usize), DesktopFailure> {
     let mut found =
         if asked.paths.is_empty() { locate::found(&[])? } else { LocatedFiles::default() };
     for path in &asked.paths {
@@ -131,7 +140,7 @@ fn user_rows(asked: &ClientCheckArgs) -> Result<(Vec<ClientCheckRow>, usize), Fa
     Ok((rows, found.files.len() + found.backups.len()))
 }
 
-pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Failure> {
+pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, DesktopFailure> {
     let (rows, files) = match &asked.managed {
         Some(root) => managed_rows(asked, root),
         None => user_rows(asked)?,
@@ -157,7 +166,7 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Fai
         (false, 0) => Exit::Done,
         (false, _) => Exit::Inconclusive,
     };
-    out::verdict(exit, printed)
+    Ok(out::verdict(exit, printed)?)
 }
 
 fn has_extension(path: &Path, wanted: &[&str]) -> bool {
@@ -287,7 +296,9 @@ fn writable(path: &Path) -> Option<ClientFinding> {
     const GROUP: u32 = 0o020;
     const STICKY: u32 = 0o1000;
     let path = path.canonicalize().ok().filter(|path| path.is_file())?;
-    let mode = |path: &Path| fs::metadata(path).map_or(0, |status| status.mode());
+    let mode = |path: &Path| {
+        fs::metadata(path).ok().and_then(|it| UnixStatus::of(&it)).map_or(0, |it| it.mode)
+    };
     let (is_severe, who) = match (mode(&path), mode(path.parent()?)) {
         (file, _) if file & OTHERS != 0 => (true, "every user can change this file"),
         (_, dir) if dir & (OTHERS | STICKY) == OTHERS => {

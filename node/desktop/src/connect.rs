@@ -1,21 +1,21 @@
-//! `tollbook connect`: reads the arguments and the token, and starts the stdio bridge.
+//! `connect`: reads the arguments and the token, and starts the stdio bridge.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use tokio::io::{stdin, stdout};
+use tokio::runtime::Runtime;
 
 use tollbook_base::clock::Clock;
-use tollbook_control::client_certificates::check_dates;
-use tollbook_control::dir::DirError;
-use tollbook_upstream::Target;
-use tollbook_upstream::tls::{ClientIdentity, PrivateCa, TlsFileError};
+use tollbook_connect::client::ClientError;
+use tollbook_connect::connect::connect;
+use tollbook_connect::connect::sign_in::{GatewayAccess, SignInClient};
+use tollbook_terminal::failure::{CommandFailure, Exit};
+use tollbook_terminal::out::note;
+use tollbook_upstream::tls::{ClientIdentity, PrivateCa, TlsFileError, check_dates};
+use tollbook_upstream::{Target, trust};
 
-use super::run::{failure, runtime};
-use super::{Exit, Failure, note};
-use crate::client::ClientError;
-use crate::connect::connect;
-use crate::connect::sign_in::{GatewayAccess, SignInClient};
+use crate::failure::DesktopFailure;
 
 /// Connect a stdio client to the gateway
 ///
@@ -25,7 +25,7 @@ use crate::connect::sign_in::{GatewayAccess, SignInClient};
 #[command(after_help = "Examples:\n  \
     tollbook connect \"$ENDPOINT\" --token-file ~/.tollbook/github.token\n  \
     tollbook connect \"$SSO_URL\" --sign-in")]
-pub(super) struct Connect {
+pub struct Connect {
     /// The grant's endpoint, or the server's SSO URL
     #[arg(value_name = "URL")]
     url: String,
@@ -46,11 +46,12 @@ pub(super) struct Connect {
     client_key: Option<PathBuf>,
 }
 
-pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
+pub fn run(asked: &Connect) -> Result<Exit, DesktopFailure> {
     let token = asked.token_file.as_deref().map(GatewayAccess::from_file);
-    let token = token.transpose().map_err(DirError::File)?;
+    let token = token.transpose()?;
     let target = Target::parse(&asked.url);
-    let target = target.map_err(|error| failure("TB-CONNECT-URL", Exit::Usage, error))?;
+    let target =
+        target.map_err(|error| DesktopFailure::new("TB-CONNECT-URL", Exit::Usage, error))?;
     let ca = asked.ca_file.as_deref().map(PrivateCa::read).transpose();
     let target = target.issued_by(ca.map_err(ClientError::TlsFile)?);
     let identity = asked.client_certificate.as_ref().map(|certificate| {
@@ -61,17 +62,17 @@ pub(super) fn run(asked: &Connect) -> Result<Exit, Failure> {
             .map_err(|fault| TlsFileError { path, fault })
     });
     let target = target.presenting(identity.transpose().map_err(ClientError::TlsFile)?);
-    let runtime = runtime()?;
+    let runtime = Runtime::new().map_err(ClientError::Runtime)?;
     let access = if let Some(token) = token {
         (token, None)
     } else {
-        let failed = |error| failure("TB-CONNECT-SIGN-IN", Exit::Failed, error);
-        let client = SignInClient::open(target.clone(), note).map_err(failed)?;
+        let failed = |error| DesktopFailure::new("TB-CONNECT-SIGN-IN", Exit::Failed, error);
+        let client = SignInClient::open(target.clone(), &trust(), note).map_err(failed)?;
         (runtime.block_on(client.bearer(None)).map_err(failed)?, Some(client))
     };
     let joined = runtime.block_on(connect(target, access, stdin(), stdout()));
     // Do not wait for the thread that may still be blocked on stdin.
     runtime.shutdown_background();
-    joined.map_err(Failure::Stdout)?;
+    joined.map_err(CommandFailure::Stdout)?;
     Ok(Exit::Done)
 }

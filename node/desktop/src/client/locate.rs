@@ -4,9 +4,11 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use tollbook_clients::{Client as Kind, Folders, System, backup_folders, backup_of};
+use tollbook_terminal::failure::CommandFailure;
+use tollbook_terminal::out::note;
 
 use super::{harmless, home};
-use crate::commands::{Failure, note};
+use crate::failure::DesktopFailure;
 
 /// The maximum search depth, and the directories that the search skips.
 const DEPTH_MAX: usize = 12;
@@ -66,15 +68,12 @@ fn original(path: &Path) -> Option<PathBuf> {
 }
 
 /// The named files or, if none is named, all files found in the usual locations.
-pub(super) fn found(named: &[PathBuf]) -> Result<LocatedFiles, Failure> {
+pub(super) fn found(named: &[PathBuf]) -> Result<LocatedFiles, DesktopFailure> {
     if !named.is_empty() {
         let of = |path: &PathBuf| {
-            let kind = Kind::of(path).ok_or_else(|| Failure::UnknownClient {
-                file: harmless(&path.to_string_lossy()),
-            })?;
-            Ok((kind, path.clone()))
+            Ok((Kind::of(path).ok_or_else(|| unknown_client(path))?, path.clone()))
         };
-        let files: Result<_, Failure> = named.iter().map(of).collect();
+        let files: Result<_, DesktopFailure> = named.iter().map(of).collect();
         return files.map(LocatedFiles::of);
     }
     let (home, here) = (home(), std::env::current_dir().unwrap_or_default());
@@ -119,6 +118,15 @@ pub(super) fn found(named: &[PathBuf]) -> Result<LocatedFiles, Failure> {
     Ok(LocatedFiles { files: found, backups })
 }
 
+fn unknown_client(path: &Path) -> CommandFailure {
+    CommandFailure::usage(&format!(
+        "cannot tell which client `{}` belongs to; the client is detected by file name, such as \
+         `mcp.json` (Cursor), `.mcp.json` (Claude Code) or `config.toml` (Codex), or by a prefix \
+         that names the client, such as `cursor-backup.json`",
+        harmless(&path.to_string_lossy())
+    ))
+}
+
 /// Whether the file exists. An inaccessible file counts, so that reading it reports the error.
 fn is_there(kind: Kind, path: &Path) -> bool {
     use std::io::ErrorKind::{NotADirectory, NotFound};
@@ -144,10 +152,10 @@ pub(super) fn is_server_list(path: &Path) -> bool {
 pub(super) fn below(
     top: &Path,
     by_content: fn(&Path) -> Option<Kind>,
-) -> Result<LocatedFiles, Failure> {
+) -> Result<LocatedFiles, DesktopFailure> {
     let (mut all, mut waiting) = (LocatedFiles::default(), vec![(top.to_owned(), 0)]);
     while let Some((dir, depth)) = waiting.pop() {
-        let failed = |source| Failure::File { path: dir.clone(), source };
+        let failed = |source| CommandFailure::unreadable(&dir, source);
         for entry in std::fs::read_dir(&dir).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let path = entry.path();

@@ -27,6 +27,32 @@ pub enum Output {
     Jsonl,
 }
 
+/// How data may be asked for. What only one command has is not in [`Output`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum OutputForm {
+    Table,
+    Json,
+    Jsonl,
+    #[value(hide = true)]
+    Sarif,
+}
+
+impl OutputForm {
+    /// Converts to the formats that every command supports, and rejects SARIF.
+    pub fn plain(self) -> Result<Output, CommandFailure> {
+        match self {
+            Self::Table => Ok(Output::Table),
+            Self::Json => Ok(Output::Json),
+            Self::Jsonl => Ok(Output::Jsonl),
+            Self::Sarif => Err(CommandFailure::argument(
+                "--output",
+                "sarif",
+                "`table`, `json` or `jsonl`: only `policy check` has SARIF",
+            )),
+        }
+    }
+}
+
 /// How a list is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ListFormat {
@@ -101,6 +127,17 @@ pub fn verdict(exit: Exit, printed: Result<(), CommandFailure>) -> Result<Exit, 
     }
 }
 
+/// Prints help and the version on stdout. Everything else from clap is a usage error.
+pub fn usage(error: &clap::Error) -> Result<Exit, CommandFailure> {
+    let rendered = error.render().to_string();
+    if !error.use_stderr() {
+        return text(&rendered).map(|()| Exit::Done);
+    }
+    let rendered = rendered.strip_prefix("error: ").unwrap_or(&rendered);
+    note(&format!("error[TB-USAGE]: {}", rendered.trim_end()));
+    Ok(Exit::Usage)
+}
+
 /// Prints a message to stderr, and ignores write errors.
 pub fn note(text: &str) {
     drop(writeln!(io::stderr().lock(), "{}", escape_text(text)));
@@ -148,7 +185,7 @@ pub fn csv_line(cells: &[&str]) -> Result<(), CommandFailure> {
 }
 
 /// Appends a CSV cell. It is always quoted, so that another locale's separator cannot end it.
-pub(crate) fn push_csv_cell(cell: &str, out: &mut String) {
+pub fn push_csv_cell(cell: &str, out: &mut String) {
     let cell = escape_line(cell);
     out.push('"');
     if cell.trim_start().starts_with(FORMULA_STARTS) {

@@ -1,16 +1,46 @@
-//! Reads a machine's managed files for `tollbook client check --managed`.
+//! Selects the managed files of a machine, and reads them for `client check --managed`.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use tollbook_clients::managed::{ManagedDocument, ManagedFile};
-use tollbook_clients::{ClientFinding, ClientRisk, files};
-use tollbook_hooks::HookClient;
+use clap::Args;
 
-/// Where the clients read the files on Linux.
-pub(super) const SYSTEM_DIRECTORY: &str = "/etc";
+use tollbook_audit::platform::UnixStatus;
+use tollbook_clients::managed::{ManagedDocument, ManagedFile, ManagedTarget};
+use tollbook_clients::{ClientFinding, ClientRisk, System, files};
+use tollbook_hooks::{HookClient, RolloutStage};
+
+use crate::gateway::stage;
+
+/// The machines that the files are for.
+#[derive(Args, Clone, Copy, Debug)]
+pub(super) struct TargetArgs {
+    /// With --managed: `pilot` takes no feature away, and fails open [default: enforce]
+    #[arg(long, value_name = "STAGE", value_parser = stage, requires = "managed")]
+    stage: Option<RolloutStage>,
+    /// With --managed: linux, macos or windows [default: this machine's system]
+    #[arg(long, value_name = "SYSTEM", value_parser = system, requires = "managed")]
+    system: Option<System>,
+}
+
+impl TargetArgs {
+    pub(super) fn target(self) -> ManagedTarget {
+        ManagedTarget {
+            system: self.system.unwrap_or(System::HERE),
+            stage: self.stage.unwrap_or(RolloutStage::Enforce),
+        }
+    }
+}
+
+fn system(name: &str) -> Result<System, &'static str> {
+    match &*name.to_ascii_lowercase() {
+        "linux" => Ok(System::Linux),
+        "macos" => Ok(System::Mac),
+        "windows" => Ok(System::Windows),
+        _ => Err("expected `linux`, `macos` or `windows`"),
+    }
+}
 
 /// The result for one client.
 #[derive(Default)]
@@ -20,23 +50,25 @@ pub(super) struct ManagedReport {
     pub(super) files: usize,
 }
 
-/// The clients that `--for` names, each once, or else all.
+/// The clients that `--for` names, each once, or else the default ones.
 pub(super) fn selected(named: &[HookClient]) -> Vec<HookClient> {
-    let all = HookClient::ALL.into_iter();
-    all.filter(|client| named.is_empty() || named.contains(client)).collect()
+    let named = if named.is_empty() { &HookClient::DEFAULT } else { named };
+    HookClient::ALL.into_iter().filter(|client| named.contains(client)).collect()
 }
 
 pub(super) fn inspect(
     root: &Path,
     client: HookClient,
+    target: ManagedTarget,
     is_gateway: &dyn Fn(&str) -> bool,
 ) -> ManagedReport {
     let mut report = ManagedReport::default();
     // Owners and binaries matter only on the machine that uses the files.
-    let is_installed = root == Path::new(SYSTEM_DIRECTORY);
+    let is_installed = root == Path::new(System::HERE.managed_root());
     let mut protected = BTreeSet::new();
-    for file in ManagedFile::of(client) {
-        let (own, sources) = (root.join(file.path()), sources(root, *file));
+    for file in ManagedFile::of(client, target.stage) {
+        let (own, sources) =
+            (root.join(file.path(target.system)), sources(root, *file, target.system));
         report.files += sources.len();
         for source in &sources {
             protected.extend(source.ancestors().take_while(|it| *it != root).map(Path::to_owned));
@@ -52,7 +84,7 @@ pub(super) fn inspect(
             // The finding is about the merged settings of all of them.
             _ => root.join(client.name()),
         };
-        let Some(document) = report.read(*file, &sources) else {
+        let Some(document) = report.read(ManagedDocument::new(*file, target), &sources) else {
             continue;
         };
         for weakness in document.weaknesses(is_gateway) {
@@ -78,8 +110,11 @@ impl ManagedReport {
     }
 
     /// Merges the files, or reports the first that the client cannot read.
-    fn read(&mut self, file: ManagedFile, sources: &[PathBuf]) -> Option<ManagedDocument> {
-        let mut document = ManagedDocument::new(file);
+    fn read(
+        &mut self,
+        mut document: ManagedDocument,
+        sources: &[PathBuf],
+    ) -> Option<ManagedDocument> {
         for path in sources {
             let (line, cause) =
                 match files::inspect(path).and_then(|it| Ok(document.add(it.text()?))) {
@@ -95,8 +130,8 @@ impl ManagedReport {
 }
 
 /// The existing files that the client merges, in its order.
-fn sources(root: &Path, file: ManagedFile) -> Vec<PathBuf> {
-    let own = root.join(file.path());
+fn sources(root: &Path, file: ManagedFile, system: System) -> Vec<PathBuf> {
+    let own = root.join(file.path(system));
     let mut paths = vec![own.clone()];
     if let (ManagedFile::ClaudeSettings, Some(folder)) = (file, own.parent()) {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -107,7 +142,7 @@ fn sources(root: &Path, file: ManagedFile) -> Vec<PathBuf> {
         });
         paths.extend(read.map(|entry| entry.path()).filter(|path| *path != own));
         paths.sort();
-        paths.insert(0, root.join(ManagedFile::CLAUDE_BASE));
+        paths.insert(0, root.join(ManagedFile::claude_base(system)));
     }
     paths.retain(|path| path.try_exists().unwrap_or(true));
     paths
@@ -118,11 +153,12 @@ fn access_problem(path: &Path, needs_root: bool) -> Option<&'static str> {
         return Some("the hooks need this path, which is missing or hidden; install it");
     };
     let readable = if status.is_dir() { 0o005 } else { 0o004 };
-    if status.mode() & 0o022 != 0 {
+    let status = UnixStatus::of(&status)?;
+    if status.mode & 0o022 != 0 {
         Some("other users can change this path; run `chmod go-w` on it")
-    } else if needs_root && status.uid() != 0 {
+    } else if needs_root && status.owner != 0 {
         Some("a user owns this path and can change it; run `chown root` on it")
-    } else if status.mode() & readable != readable {
+    } else if status.mode & readable != readable {
         Some("users' clients cannot read this path; run `chmod a+rX` on it")
     } else {
         None

@@ -14,7 +14,7 @@ const SCHEMA: &str =
 /// Builds a SARIF log with one run. It declares that columns count characters, because SARIF's
 /// default is UTF-16 code units. `codes` has each code with its meaning, and `files` each path with
 /// its findings.
-pub(super) fn log<'a>(
+pub fn log<'a>(
     codes: &[(&str, &str)],
     files: impl Iterator<Item = (&'a str, &'a [Finding])>,
 ) -> Value {

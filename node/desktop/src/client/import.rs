@@ -5,8 +5,6 @@
 //! credential or grant in the gateway, which the next attempt reuses.
 
 use std::error::Error;
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -18,24 +16,28 @@ use tollbook_api::{
     self as api, CredentialSet, CredentialValue, GrantMade, GrantNew, GrantServerNew,
     HeaderReference, ServerNew, Transport,
 };
+use tollbook_audit::is_same_user;
+use tollbook_audit::platform::create_private_folder;
 use tollbook_clients::{Client as Kind, Import, ImportAction, Move, ReadError, files, read};
-use tollbook_control::dir::write_atomically;
-use tollbook_state::UserKey;
+use tollbook_connect::client::AdminClient;
+use tollbook_terminal::failure::{CommandFailure, Exit};
+use tollbook_terminal::out::{self, Output, note, warn};
+use tollbook_tokens::files::write_atomically;
 
 use super::check::backup_secrets;
 use super::{TOKENS, harmless, home, link, locate, token_file};
-use crate::client::AdminClient;
-use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
+use crate::failure::DesktopFailure;
 
 #[derive(Args, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
-pub(in crate::commands) struct ImportArgs {
+#[expect(unnameable_types, reason = "only clap creates it")]
+pub struct ImportArgs {
     /// Client configuration files [default: all that exist in the usual locations]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Add the servers to the gateway, and rewrite their entries in the files
     #[arg(long, requires = "owner", conflicts_with_all = ["undo", "forget"])]
-    apply: bool,
+    pub(super) apply: bool,
     /// User who owns the files and the new grants
     #[arg(long = "user", alias = "owner", value_name = "USER")]
     owner: Option<String>,
@@ -57,8 +59,6 @@ pub(in crate::commands) struct ImportArgs {
     /// Delete the saved original files, which still contain the secrets
     #[arg(long)]
     forget: bool,
-    #[command(flatten)]
-    node: NodeArgs,
 }
 
 /// One entry of a client's file, as it is printed.
@@ -74,32 +74,31 @@ struct ImportRow {
     secrets: Vec<String>,
 }
 
-pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure> {
+pub(super) fn run(
+    asked: &ImportArgs,
+    client: Option<AdminClient>,
+    output: Output,
+) -> Result<Exit, DesktopFailure> {
     let found = locate::found(&asked.files)?;
     if asked.undo || asked.forget {
         let exit = restore(&found.files, asked.undo)?;
         // After an undo, the files themselves have the secrets again.
         return Ok(if asked.undo { exit } else { report_backups(&found.backups, &[], exit) });
     }
-    // The report works without a node, which only identifies entries that already use the gateway.
-    let client = std::mem::take(&mut asked.node).client();
-    let servers = match &client {
-        Ok(client) => client.get::<Vec<api::Server>>(&["servers"]),
-        Err(_) => Ok(Vec::new()),
-    };
+    let servers = client.as_ref().map(|client| client.get::<Vec<api::Server>>(&["servers"]));
+    let servers = servers.unwrap_or_else(|| Ok(Vec::new()));
     let (client, servers) =
-        if asked.apply { (Some(client?), servers?) } else { (None, servers.unwrap_or_default()) };
+        if asked.apply { (client, servers?) } else { (None, servers.unwrap_or_default()) };
     let gateways = hosts(&servers);
     let mut gateway = client.map(|client| ImportTarget { client, servers });
     let (mut rows, mut exit) = (Vec::new(), Exit::Done);
     for (kind, path) in found.files {
-        match one(&asked, (kind, &path), &gateways, gateway.as_mut(), &mut rows) {
+        match one(asked, (kind, &path), &gateways, gateway.as_mut(), &mut rows) {
             Ok(true) if exit == Exit::Done => exit = Exit::Negative,
             Ok(_) => {}
             Err(failure) => {
                 // Continue, so that one broken file does not hide the findings in the others.
-                failure.report();
-                exit = failure.exit();
+                exit = failure.report();
             }
         }
     }
@@ -109,8 +108,8 @@ pub(super) fn run(mut asked: ImportArgs, output: Output) -> Result<Exit, Failure
             row.file.clone(),
             row.entry.clone(),
             row.does.to_owned(),
-            out::or_dash(row.why),
-            out::or_dash(Some(&*row.secrets.join(", ")).filter(|all| !all.is_empty())),
+            row.why.unwrap_or("-").to_owned(),
+            if row.secrets.is_empty() { "-".to_owned() } else { row.secrets.join(", ") },
         ]
     })?;
     Ok(report_backups(&found.backups, &gateways, exit))
@@ -143,7 +142,7 @@ fn report_backups(backups: &[(Kind, PathBuf)], gateways: &[String], mut exit: Ex
     if has_unreadable && exit == Exit::Done { Exit::Inconclusive } else { exit }
 }
 
-fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, Failure> {
+fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, DesktopFailure> {
     let mut exit = Exit::Done;
     for (kind, path) in found {
         let kept = files::kept(path).map_err(|error| failed(Exit::Failed, error))?;
@@ -176,7 +175,7 @@ fn one(
     gateways: &[String],
     gateway: Option<&mut ImportTarget>,
     rows: &mut Vec<ImportRow>,
-) -> Result<bool, Failure> {
+) -> Result<bool, DesktopFailure> {
     let found = files::inspect(path).map_err(|error| failed(Exit::Inconclusive, error))?;
     let text = found.text().map_err(|error| failed(Exit::Inconclusive, error))?;
     let gateways: Vec<&str> = gateways.iter().map(String::as_str).collect();
@@ -260,7 +259,7 @@ struct ImportTarget {
 
 impl ImportTarget {
     /// Adds a server to the gateway with a grant for the user, and returns its endpoint there.
-    fn take(&mut self, asked: &ImportArgs, server: &mut Move) -> Result<String, Failure> {
+    fn take(&mut self, asked: &ImportArgs, server: &mut Move) -> Result<String, DesktopFailure> {
         let known = |one: &&api::Server| one.url.as_deref().map(bare) == Some(bare(&server.url()));
         let known = self.servers.iter().find(known).cloned();
         let owner = asked.owner.as_deref();
@@ -302,7 +301,7 @@ impl ImportTarget {
         self.grant(asked, &name)
     }
 
-    fn keep_credentials(&self, server: &Move, owner: Option<&str>) -> Result<(), Failure> {
+    fn keep_credentials(&self, server: &Move, owner: Option<&str>) -> Result<(), DesktopFailure> {
         for (name, secret) in server.credentials() {
             let value = CredentialValue { value: secret.expose().to_owned() };
             let body = serde_json::to_vec(&value).unwrap_or_default();
@@ -321,7 +320,7 @@ impl ImportTarget {
     }
 
     /// Registers the server. With `own`, each user's calls are sent with that user's credentials.
-    fn add(&mut self, server: &Move, own: bool) -> Result<(), Failure> {
+    fn add(&mut self, server: &Move, own: bool) -> Result<(), DesktopFailure> {
         let whose = |text: String| {
             if own { text.replace("{stored:", "{own:") } else { text }
         };
@@ -347,7 +346,7 @@ impl ImportTarget {
 
     /// Creates or extends the user's grant, and returns the endpoint. A new token is written to a
     /// file that only the user can read.
-    fn grant(&self, asked: &ImportArgs, server: &str) -> Result<String, Failure> {
+    fn grant(&self, asked: &ImportArgs, server: &str) -> Result<String, DesktopFailure> {
         let owner = asked.owner.clone().unwrap_or_default();
         let mut label: String = format!("{owner}-{server}")
             .chars()
@@ -378,11 +377,15 @@ impl ImportTarget {
         let made: GrantMade = self.client.send(Method::POST, &["grants"], &new)?;
         let server = token_name(asked, server);
         let (file, folder) = (token_file(server), home().join(TOKENS));
-        let written = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-        written.map_err(|source| Failure::Write { path: folder, source })?;
+        create_private_folder(&folder)
+            .map_err(|source| CommandFailure::unwritable(&folder, source))?;
         write_atomically(&file, format!("{}\n", made.token).as_bytes(), 0o600)?;
         let variable = tollbook_clients::variable(server);
-        note(&format!("export {variable}=\"$(cat '{}')\"", file.display()));
+        note(&if cfg!(windows) {
+            format!("$env:{variable} = Get-Content '{}'", file.display())
+        } else {
+            format!("export {variable}=\"$(cat '{}')\"", file.display())
+        });
         Ok(made.endpoint)
     }
 
@@ -392,13 +395,10 @@ impl ImportTarget {
         asked: &ImportArgs,
         grant: &api::Grant,
         server: &str,
-    ) -> Result<String, Failure> {
-        if !grant.owner.iter().zip(&asked.owner).any(|(one, other)| UserKey::matches(one, other)) {
-            return Err(Failure::Argument {
-                name: "--grant",
-                found: grant.name.clone(),
-                wanted: "a new name, or a grant of the user in `--user`",
-            });
+    ) -> Result<String, DesktopFailure> {
+        if !grant.owner.iter().zip(&asked.owner).any(|(one, other)| is_same_user(one, other)) {
+            let wanted = "a new name, or a grant of the user in `--user`";
+            return Err(CommandFailure::argument("--grant", &grant.name, wanted).into());
         }
         if grant.servers.iter().all(|one| one.server != server) {
             let new = GrantServerNew {
@@ -454,6 +454,6 @@ struct ServerExistsError {
     server: String,
 }
 
-fn failed(exit: Exit, source: impl Error + Send + Sync + 'static) -> Failure {
-    Failure::Node { code: "TB-IMPORT", exit, source: Box::new(source) }
+fn failed(exit: Exit, source: impl Error + Send + Sync + 'static) -> DesktopFailure {
+    DesktopFailure::new("TB-IMPORT", exit, source)
 }

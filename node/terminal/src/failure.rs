@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use thiserror::Error;
@@ -93,6 +94,19 @@ impl CommandFailure {
         Self::new("TB-USAGE", Exit::Usage, text)
     }
 
+    /// An argument is invalid, which clap's parser cannot detect.
+    pub fn argument(name: &str, found: &str, wanted: &str) -> Self {
+        Self::usage(&format!("`{name}` cannot be `{found}`; expected {wanted}"))
+    }
+
+    pub fn unreadable(path: &Path, source: io::Error) -> Self {
+        Self::new("TB-FILE-READ", Exit::Failed, FileFailure::Read { path: path.into(), source })
+    }
+
+    pub fn unwritable(path: &Path, source: io::Error) -> Self {
+        Self::new("TB-FILE-WRITE", Exit::Failed, FileFailure::Write { path: path.into(), source })
+    }
+
     /// A search for calls failed.
     pub fn of_search(exit: Exit, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::new("TB-AUDIT-SEARCH", exit, source)
@@ -102,4 +116,20 @@ impl CommandFailure {
     pub fn of_log(exit: Exit, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::new("TB-PROOF", exit, source)
     }
+}
+
+#[derive(Debug, Error)]
+enum FileFailure {
+    #[error("cannot read `{path}`; check that it exists and that this user may read it")]
+    Read { path: PathBuf, source: io::Error },
+    #[error("cannot write `{path}`; it was not changed")]
+    Write { path: PathBuf, source: io::Error },
+}
+
+/// An error as it is printed: its code and text, and then each cause.
+pub fn error_lines(code: &str, error: &dyn Error, cause: Option<&dyn Error>) -> Vec<String> {
+    let causes = std::iter::successors(cause, |error| (*error).source());
+    let mut lines = vec![format!("error[{code}]: {error}")];
+    lines.extend(causes.map(|error| format!("  cause: {error}")));
+    lines
 }

@@ -1,0 +1,40 @@
+//! Leaves an approval to the prompt of a coding agent. The hook never learns the answer, so the
+//! call is admitted and charged as if the user had agreed.
+
+use tollbook_policy::Policy;
+use tollbook_state::command::RELEASE_1_1;
+use tollbook_state::{ApprovalStatus, State};
+
+use super::approvals::Approvals;
+use super::ruling::CallDecision;
+use crate::call::Call;
+use crate::grants::Grant;
+
+/// The question for the user, if the prompt may answer every rule that stops this call.
+pub(super) fn question(
+    (state, approvals): (&State, &Approvals),
+    (grant, policy): (&Grant, &Policy),
+    call: &Call,
+    ruled: &mut CallDecision,
+) -> Option<String> {
+    ruled.controls.as_ref().filter(|it| !it.open.is_empty() && state.version() >= RELEASE_1_1)?;
+    // An approver's decision on this very call stands.
+    let is_decided = state.requests_of(grant.id).any(|request| {
+        matches!(request.status, ApprovalStatus::Approved | ApprovalStatus::Refused)
+            && state.now() < request.until
+            && !request.is_in_use()
+            && Some(request.digest) == approvals.digest(grant, call)
+    });
+    if is_decided {
+        return None;
+    }
+    let mut question = "Tollbook asks before this call.".to_owned();
+    for row in ruled.leave_to_prompt(state, &grant.id)? {
+        let rule = policy.rules().get(row as usize);
+        question.extend(rule.map(|it| format!(" {}", it.message.as_ref().unwrap_or(&it.rule))));
+        let objections = ruled.unrecorded.iter().flat_map(|texts| &texts.objections);
+        let own = objections.filter(|(of, _)| *of == row);
+        question.extend(own.map(|(_, text)| format!(" Reason: {text}.")));
+    }
+    Some(question)
+}
