@@ -47,6 +47,11 @@ function allowances({ tools, allows_others }) {
 
 /** @type {(own: Api["OwnGrant"], token?: string) => Child} */
 function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
+  if (is_of_sign_ins && grant.hooks)
+    return [
+      line("This is for your coding agents’ own tools. To sign in on a machine, run this command."),
+      copyable(`tollbook-client client sign-in --gateway ${location.origin}`, "command"),
+    ];
   if (is_of_sign_ins)
     return [
       line("Add this URL to your MCP client. The client will ask you to sign in."),

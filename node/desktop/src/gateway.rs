@@ -4,6 +4,7 @@ use std::path::Path;
 
 use url::{Host, Url};
 
+use tollbook_clients::System;
 use tollbook_clients::managed::is_plain_word;
 use tollbook_connect::connect::sign_in::SignInClient;
 use tollbook_hooks::{HookClient, RolloutStage};
@@ -67,4 +68,18 @@ pub(crate) fn trusted_cas(gateway: &Url, ca_file: Option<&Path>) -> Result<Serve
 pub(crate) fn hook_sign_in(gateway: &Url, trust: &ServerTrust) -> Result<SignInClient, String> {
     let target = Target::parse(&format!("{gateway}hooks/")).map_err(|error| with_causes(&error))?;
     SignInClient::open(target, trust, note).map_err(|error| with_causes(&error))
+}
+
+/// The line that a user pastes into a terminal to sign in. On Windows it is for PowerShell.
+pub(crate) fn sign_in_command(
+    system: System,
+    program: &str,
+    gateway: &Url,
+    ca_file: Option<&str>,
+) -> String {
+    let quoted = |path: &str| if path.contains(' ') { format!("'{path}'") } else { path.into() };
+    let call = if system == System::Windows { "& " } else { "" };
+    let ca = ca_file.map(|file| format!(" --ca-file {}", quoted(file))).unwrap_or_default();
+    let gateway = gateway.as_str().trim_end_matches('/');
+    format!("{call}{} client sign-in --gateway {gateway}{ca}", quoted(program))
 }

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
-use tollbook_connect::client::{AdminClient, ClientError, NodeTrust};
+use tollbook_connect::client::{AdminClient, NodeTrust};
 use tollbook_desktop::client::{self, MachineCommand};
 use tollbook_desktop::connect::{self, Connect};
 use tollbook_desktop::failure::DesktopFailure;
 use tollbook_desktop::hook::{self, HookArgs};
-use tollbook_terminal::failure::Exit;
+use tollbook_terminal::failure::{CommandFailure, Exit};
 use tollbook_terminal::out::{self, OutputForm};
 use tollbook_tokens::files::read_token;
 use tollbook_tokens::token::TokenClass;
@@ -53,7 +53,9 @@ struct RemoteNode {
 
 impl RemoteNode {
     fn client(self) -> Result<AdminClient, DesktopFailure> {
-        let (address, file) = self.addr.zip(self.token_file).ok_or(ClientError::NoNode)?;
+        let missing =
+            || CommandFailure::usage("no node specified; pass `--addr URL --token-file FILE`");
+        let (address, file) = self.addr.zip(self.token_file).ok_or_else(missing)?;
         let (url, trust) = NodeTrust::of_address(&address, self.ca_file.as_deref())?;
         Ok(AdminClient::new(url, trust)?.with_token(read_token(&file, TokenClass::Admin)?))
     }

@@ -164,14 +164,14 @@ impl HookEvent {
 
     /// Whether this may be a patch that Codex passes to its shell tool.
     pub fn is_shell_patch(&self) -> bool {
-        matches!(&self.call.usage, ToolUse::Shell(command)
-            if self.client == HookClient::Codex && command.starts_with(APPLY_PATCH))
+        matches!(&self.call.usage, ToolUse::Shell(command) | ToolUse::PowerShell(command)
+            if self.client == HookClient::Codex && command.contains(APPLY_PATCH))
     }
 
     /// For a policy that keeps written files out of payloads. Codex reports such a patch again as a
     /// write, whose rules see all of it.
     pub fn without_patch_text(&mut self) {
-        if let ToolUse::Shell(command) = &mut self.call.usage
+        if let ToolUse::Shell(command) | ToolUse::PowerShell(command) = &mut self.call.usage
             && let Some(outline) = patch_outline(command)
         {
             *command = outline;

@@ -12,18 +12,23 @@ use crate::paths;
 const PATCH_HEADERS: [&str; 4] =
     ["*** Add File:", "*** Delete File:", "*** Update File:", "*** Move to:"];
 
-/// How a command begins that gives Codex a patch in a here-document, in which nothing is expanded.
+/// How a command gives Codex a patch in a here-document, in which nothing is expanded.
 pub(crate) const APPLY_PATCH: &str = "apply_patch <<'";
 
-/// The command with only the headers of its patch. `None` if it does anything besides.
+/// The command with only the headers of its patch. `None` if it does anything besides a `cd`.
 pub(crate) fn patch_outline(command: &str) -> Option<String> {
-    let (tag, rest) = command.strip_prefix(APPLY_PATCH)?.split_once("'\n")?;
+    let (start, rest) = command.split_once(APPLY_PATCH)?;
+    if !start.is_empty() {
+        let folder = start.strip_prefix("cd ")?.strip_suffix(" && ")?;
+        folder.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)).then_some(())?;
+    }
+    let (tag, rest) = rest.split_once("'\n")?;
     let patch = rest.trim_end_matches('\n').strip_suffix(tag)?.strip_suffix('\n')?;
     let is_word = !tag.is_empty() && tag.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let lines = || patch.split('\n');
     (is_word && lines().all(|line| line != tag)).then(|| {
         let headers = Vec::from_iter(lines().filter(|line| line.trim_start().starts_with("*** ")));
-        format!("{APPLY_PATCH}{tag}'\n{}\n{tag}", headers.join("\n"))
+        format!("{start}{APPLY_PATCH}{tag}'\n{}\n{tag}", headers.join("\n"))
     })
 }
 
@@ -71,7 +76,9 @@ impl BuiltInCall {
             ToolInput { client, fields, cwd: paths::directory(&cwd), omitted: Vec::new() };
         let mut usage = match client {
             // Its `apply_patch` has no fields.
-            HookClient::CopilotCli if name == "Edit" && fields.kind() == Kind::String => {
+            HookClient::CopilotCli
+                if matches!(&*name, "Edit" | "apply_patch") && fields.kind() == Kind::String =>
+            {
                 input.patch(&fields.as_str()?, message)
             }
             _ if fields.kind() != Kind::Object => None,
@@ -193,16 +200,16 @@ fn gemini_cli(name: &str, input: &mut ToolInput<'_>, message: Value<'_>) -> Opti
     })
 }
 
-/// Hooks whose events begin with a capital get Claude Code's names for some tools.
+/// Its messages have Claude Code's names for some tools. Its own names are accepted too.
 fn copilot_cli(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
     Some(match name {
-        "Bash" | "powershell" => input.shell()?,
-        "Read" => ToolUse::Read(input.file("path")?),
-        "Glob" => input.search_in_paths("pattern")?,
-        "Grep" => input.search_in_paths("glob")?,
-        "Write" | "Edit" => ToolUse::Write(input.file("path")?),
-        "WebFetch" => ToolUse::Fetch(vec![input.take("url")?.into_owned()]),
-        "Agent" | "read_agent" | "write_agent" | "list_agents" | "skill" => ToolUse::Agent,
+        "Bash" | "bash" | "powershell" => input.shell()?,
+        "Read" | "view" => ToolUse::Read(input.file("path")?),
+        "Glob" | "glob" => input.search_in_paths("pattern")?,
+        "Grep" | "grep" | "rg" => input.search_in_paths("glob")?,
+        "Write" | "Edit" | "create" | "edit" => ToolUse::Write(input.file("path")?),
+        "WebFetch" | "web_fetch" => ToolUse::Fetch(vec![input.take("url")?.into_owned()]),
+        "Agent" | "task" | "read_agent" | "write_agent" | "list_agents" | "skill" => ToolUse::Agent,
         "read_bash" | "stop_bash" | "list_bash" | "tool_search" | "tool_search_tool" => {
             ToolUse::Agent
         }

@@ -206,7 +206,12 @@ fn only_a_command_that_is_nothing_but_a_patch_loses_its_text() {
     };
     let patch = "apply_patch <<'E'\n*** Add File: a\n+secret\nE";
     assert_eq!(outline(&format!("{patch}\n")), "apply_patch <<'E'\n*** Add File: a\nE");
+    assert_eq!(
+        outline(&format!("cd a && {patch}")),
+        "cd a && apply_patch <<'E'\n*** Add File: a\nE"
+    );
     for other in [
+        format!("cd a | sh && {patch}"),
         format!("{patch}\nrm a"),
         format!("{patch}\nrm a\nE"),
         format!("cd /; {patch}"),

@@ -96,6 +96,9 @@ impl AuditFields {
     }
 }
 
+/// The folded keys in each tool's `omit`.
+pub(crate) type OmittedKeys = BTreeMap<Box<str>, BTreeSet<Box<str>>>;
+
 /// The section `audit`.
 #[derive(Debug, Default)]
 pub(crate) struct AuditSection {
@@ -106,8 +109,7 @@ pub(crate) struct AuditSection {
     pub(crate) denied_bytes: Option<u64>,
     /// Sorted by tool.
     pub(crate) tools: Vec<(Box<str>, AuditFields)>,
-    /// The folded keys in each tool's `omit`.
-    pub(crate) omitted: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
+    pub(crate) omitted: OmittedKeys,
 }
 
 impl AuditSection {

@@ -68,6 +68,9 @@ fn hook_lines(grant: &Grant) -> ClientLines {
             grant.endpoint
         ),
         place: "An administrator installs the files that this command writes.".to_owned(),
-        token: "Set `TOLLBOOK_HOOK_TOKEN` to the token. It works only for hooks.".to_owned(),
+        token:
+            "Set `TOLLBOOK_HOOK_TOKEN` to the token. It works only for hooks. With SSO there is \
+                none: the files need `--sign-in` and the SSO listener's URL."
+                .to_owned(),
     }
 }

@@ -222,13 +222,9 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         hooks: upstream.is_hooks(),
         endpoint: respond::endpoint(context, state, server.id),
         named_endpoint: is_mcp.then(|| respond::endpoint_at(context, &server.name)),
-        sign_in: context
-            .broker
-            .sso
-            .url
-            .as_ref()
-            .filter(|_| is_mcp)
-            .map(|url| format!("{url}/mcp/{}", server.name)),
+        sign_in: context.broker.sso.url.as_ref().map(|url| {
+            if is_mcp { format!("{url}/mcp/{}", server.name) } else { format!("{url}/hooks/") }
+        }),
         oauth: state.connector(&server.id).map(|one| connection(state, server, one)),
         headers: list(upstream.headers()),
         transport: transport(upstream),

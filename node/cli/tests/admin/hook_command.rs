@@ -75,6 +75,14 @@ impl UserMachine {
         response["hookSpecificOutput"]["permissionDecision"].as_str().unwrap_or("pass").to_owned()
     }
 
+    /// The file with the tokens, and its content.
+    fn saved_sign_in(&self) -> (PathBuf, Value) {
+        let files = fs::read_dir(self.sso.home.path().join(".tollbook")).unwrap().flatten();
+        let read =
+            |path: PathBuf| Some((path.clone(), fs::read_to_string(path).ok()?.parse().ok()?));
+        files.map(|file| file.path()).find_map(read).unwrap()
+    }
+
     fn last_intent(&self) -> Value {
         self.sso.nodes[0].write_all();
         self.sso.records("intent").pop().unwrap()
@@ -111,10 +119,7 @@ fn one_sign_in_serves_parallel_hooks_and_no_mcp_server() {
     let intent = machine.last_intent();
     assert_eq!(json!([intent["stage"], intent["server_name"]]), json!(["enforce", "agents"]));
 
-    let files = fs::read_dir(machine.sso.home.path().join(".tollbook")).unwrap().flatten();
-    let mut saved =
-        files.filter_map(|it| fs::read_to_string(it.path()).ok()?.parse::<Value>().ok());
-    let saved = saved.next().unwrap();
+    let (_, saved) = machine.saved_sign_in();
     let token = word(&saved["tokens"]["access"]);
     for path in ["/mcp/", "/mcp/shop", "/mcp/agents"] {
         assert_eq!(http::call(&machine.sso.at(path), token).status(), 401, "{path}");
@@ -152,6 +157,30 @@ fn a_pilot_passes_what_it_cannot_check_and_counts_it_once() {
     }
     machine.sso.nodes[0].kill();
     assert_eq!(machine.decision("pilot", &push("")), "pass");
+}
+
+#[test]
+fn a_pilot_blocks_a_suspended_user_also_when_the_token_must_be_renewed() {
+    let machine = UserMachine::start("");
+    machine.sign_in();
+    machine.sso.admin(&["scim", "enable"]);
+    let token = machine.sso.admin(&["scim", "token"])["token"].take();
+    let headers = format!(
+        "Authorization: Bearer {}\r\nContent-Type: application/scim+json\r\n",
+        word(&token)
+    );
+    let user = json!({"userName": "ann", "active": false}).to_string();
+    assert_eq!(
+        http::send("POST", &machine.sso.at("/scim/v2/Users"), &headers, &user).status(),
+        201
+    );
+    assert_eq!(machine.decision("pilot", &json!({})), "deny");
+    let (file, mut saved) = machine.saved_sign_in();
+    saved["tokens"]["obtained_us"] = 1.into();
+    fs::write(file, saved.to_string()).unwrap();
+    let renewing = machine.hook("pilot", &json!({}));
+    assert_eq!(code(&renewing), 2);
+    assert_has(&stderr(&renewing), "cannot renew the sign-in");
 }
 
 #[test]

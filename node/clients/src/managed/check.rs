@@ -214,7 +214,8 @@ fn hook_url(form: CommandForm, hook: &Value) -> Option<String> {
     };
     let is_tollbook = is_installed_path(form.system, executable)
         && executable.rsplit(['/', '\\']).next()?.contains("tollbook");
-    (is_tollbook && *name == client.name() && flags.chunks(2).all(is_harmless))
+    let has_stage = form.stage == RolloutStage::Enforce || flags.contains(&"--stage");
+    (is_tollbook && has_stage && *name == client.name() && flags.chunks(2).all(is_harmless))
         .then(|| url.replace('\\', ""))
 }
 

@@ -40,6 +40,13 @@ pub enum SignInError {
     Write(#[from] SecretFileError),
 }
 
+impl SignInError {
+    /// Whether the gateway knows the user and refuses them, as after a suspension.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Self::Gateway(OAuthError::Refused { code, .. }) if code == "access_denied")
+    }
+}
+
 /// The contents of the token file.
 #[derive(Serialize, Deserialize)]
 struct SavedSignIn {

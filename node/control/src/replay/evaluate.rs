@@ -47,6 +47,7 @@ pub(super) struct RecordedCall {
     pub(super) method: String,
     reason: Option<String>,
     request: Option<String>,
+    prompt: Option<String>,
     shadow: Option<String>,
     shadow_rule: Option<String>,
 }
@@ -82,7 +83,7 @@ impl RecordedCall {
     /// `allow`, `deny`, or `ask` if the call needed approval, whether or not it had it.
     pub(super) fn decision(&self) -> &'static str {
         match (&self.rule, self.reason.as_deref()) {
-            (None, _) if self.request.is_none() => "allow",
+            (None, _) if self.request.is_none() && self.prompt.is_none() => "allow",
             (None, _) | (Some(_), Some("ask" | "refused")) => "ask",
             (Some(_), _) => "deny",
         }

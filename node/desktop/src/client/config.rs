@@ -19,7 +19,7 @@ use tollbook_tokens::files::write_atomically;
 
 use super::managed::{TargetArgs, selected};
 use crate::failure::DesktopFailure;
-use crate::gateway::{gateway_url, hook_client};
+use crate::gateway::{gateway_url, hook_client, sign_in_command};
 
 #[derive(Args, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -144,9 +144,10 @@ fn explain(asked: &ManagedConfigArgs, options: &ManagedOptions<'_>, clients: &[H
     let (system, is_pilot) = (options.target.system, options.target.stage == RolloutStage::Pilot);
     let owner = if system == System::Windows { "the administrators" } else { "root" };
     let users = if options.sign_in {
-        let ca = options.ca_file.map(|file| format!(" --ca-file {file}")).unwrap_or_default();
-        let program = options.executable.rsplit(['/', '\\']).next().unwrap_or_default();
-        format!("runs `{program} client sign-in --gateway {}{ca}`", options.gateway)
+        format!(
+            "runs `{}`",
+            sign_in_command(system, options.executable, &asked.gateway, options.ca_file)
+        )
     } else {
         format!(
             "sets {HOOK_TOKEN_VARIABLE} to a hook token, and {MCP_TOKEN_VARIABLE} to the token of \
@@ -164,6 +165,9 @@ fn explain(asked: &ManagedConfigArgs, options: &ManagedOptions<'_>, clients: &[H
     }
     if asked.gateway.domain().is_some_and(|name| name != "localhost") && !options.command_hook {
         note("If the gateway has a private IP address, Claude Code needs `--command-hook`.");
+    }
+    if options.ca_file.is_some() && !options.command_hook {
+        note("Claude Code's HTTP hook ignores `--ca-file`; make the client itself trust that CA.");
     }
     if !options.has_claude_server() {
         note("In a pilot, Claude Code gets the gateway's MCP entry only with `--sign-in` and TLS.");

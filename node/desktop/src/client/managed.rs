@@ -94,6 +94,12 @@ pub(super) fn inspect(
             protected.extend(Path::new(executable).ancestors().take(2).map(Path::to_owned));
         }
     }
+    let exclusive = root.join(ManagedFile::ClaudeServers.path(target.system));
+    if (client, target.stage) == (HookClient::ClaudeCode, RolloutStage::Pilot) && exclusive.exists()
+    {
+        let message = "this file turns users' own MCP servers off; remove it for a pilot";
+        report.add(&exclusive, 1, None, message.to_owned());
+    }
     for path in protected {
         if let Some(problem) = access_problem(&path, is_installed) {
             report.add(&path, 1, None, problem.to_owned());

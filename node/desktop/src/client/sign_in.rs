@@ -27,7 +27,8 @@ pub struct HookSignInArgs {
 
 pub(super) fn run(asked: &HookSignInArgs) -> Result<Exit, DesktopFailure> {
     let failed = |cause: String| {
-        let message = format!("cannot sign in at {}: {cause}", asked.gateway);
+        let message =
+            format!("cannot sign in at {}, which must be the SSO listener: {cause}", asked.gateway);
         DesktopFailure::new("TB-CONNECT-SIGN-IN", Exit::Failed, message)
     };
     let runtime = Runtime::new().map_err(ClientError::Runtime)?;

@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use tokio::runtime::Builder;
 use url::Url;
 
+use tollbook_clients::System;
 use tollbook_clients::managed::HOOK_TOKEN_VARIABLE;
 use tollbook_connect::client::{ClientError, NodeTrust, SingleRequest};
 use tollbook_connect::connect::sign_in::GatewayAccess;
@@ -22,7 +23,7 @@ use tollbook_upstream::{ServerTrust, Target, with_causes};
 
 use super::arguments::HookArgs;
 use super::outages::OutageFiles;
-use crate::gateway::{hook_sign_in, trusted_cas};
+use crate::gateway::{hook_sign_in, sign_in_command, trusted_cas};
 
 /// The further attempts to connect to a gateway that restarts, and the pause before each.
 const RETRIES: u64 = 60;
@@ -40,12 +41,12 @@ pub(super) enum HookDecision {
 /// Why there is no decision.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RelayFailure {
-    /// The message is wrong, or this program is.
+    /// Blocks in every stage: the message is wrong, or the gateway has refused its user.
     #[error("{0}")]
     Invalid(String),
     #[error("{0}")]
     Late(String),
-    /// The user has no valid token or sign-in.
+    /// The machine lacks a valid token, sign-in or CA, which waiting does not mend.
     #[error("{0}")]
     Unauthenticated(String),
     #[error("{0}")]
@@ -77,7 +78,8 @@ pub(super) fn send(
     }
     let mut url = asked.gateway.clone();
     url.set_path(&format!("{}hooks/{}", url.path(), asked.client.name()));
-    let trust = trusted_cas(&url, asked.ca_file.as_deref()).map_err(RelayFailure::Unavailable)?;
+    let trust =
+        trusted_cas(&url, asked.ca_file.as_deref()).map_err(RelayFailure::Unauthenticated)?;
     let relay = HookRelay { asked, url, trust, message };
     let unreported = (phase == HookPhase::Before).then(|| outages.unreported()).flatten();
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -145,15 +147,20 @@ impl HookRelay<'_> {
     }
 
     fn unreachable(&self, error: &ClientError) -> RelayFailure {
+        let text = |cause| format!("cannot reach {}: {cause}", self.asked.gateway);
         // The error's own advice is for a node's administrator.
-        let cause = if let ClientError::Tls { error, .. } = error {
-            explain_handshake(error, "pass its CA with `--ca-file`")
-        } else {
-            let source = std::error::Error::source(error);
-            let cause = source.map_or_else(|| "no complete response".to_owned(), with_causes);
-            format!("{cause}; try again later, or tell the gateway's administrator")
-        };
-        RelayFailure::Unavailable(format!("cannot reach {}: {cause}", self.asked.gateway))
+        if let ClientError::Tls { error, .. } = error {
+            let cause = text(explain_handshake(error, "pass its CA with `--ca-file`"));
+            let is_untrusted = error.kind() == io::ErrorKind::InvalidData;
+            return match is_untrusted {
+                true => RelayFailure::Unauthenticated(cause),
+                false => RelayFailure::Unavailable(cause),
+            };
+        }
+        let source = std::error::Error::source(error);
+        let cause = source.map_or_else(|| "no complete response".to_owned(), with_causes);
+        let advice = "try again later, or tell the gateway's administrator";
+        RelayFailure::Unavailable(text(format!("{cause}; {advice}")))
     }
 
     fn static_token(&self) -> Result<GatewayAccess, RelayFailure> {
@@ -176,7 +183,12 @@ impl HookRelay<'_> {
         let client = hook_sign_in(&self.asked.gateway, &self.trust);
         let saved = client.map_err(RelayFailure::Unauthenticated)?.saved(refused).await;
         let saved = saved.map_err(|error| {
-            RelayFailure::Unavailable(format!("cannot renew the sign-in: {}", with_causes(&error)))
+            let cause = format!("cannot renew the sign-in: {}", with_causes(&error));
+            if error.is_denial() {
+                RelayFailure::Invalid(cause)
+            } else {
+                RelayFailure::Unavailable(cause)
+            }
         })?;
         saved
             .ok_or_else(|| self.must_sign_in("the user is not signed in, or the sign-in has ended"))
@@ -184,18 +196,10 @@ impl HookRelay<'_> {
 
     fn must_sign_in(&self, why: &str) -> RelayFailure {
         let program = env::current_exe().unwrap_or_else(|_| "tollbook".into());
-        let quoted = |path: &std::path::Path| match path.display().to_string() {
-            text if text.contains(' ') => format!("\"{text}\""),
-            text => text,
-        };
-        let call = if cfg!(windows) { "& " } else { "" };
-        let ca = self.asked.ca_file.as_deref().map(|file| format!(" --ca-file {}", quoted(file)));
-        RelayFailure::Unauthenticated(format!(
-            "{why}; run `{call}{} client sign-in --gateway {}{}` in a terminal",
-            quoted(&program),
-            self.asked.gateway.as_str().trim_end_matches('/'),
-            ca.unwrap_or_default()
-        ))
+        let ca_file = self.asked.ca_file.as_deref().map(|file| file.to_string_lossy());
+        let (program, gateway) = (program.to_string_lossy(), &self.asked.gateway);
+        let command = sign_in_command(System::HERE, &program, gateway, ca_file.as_deref());
+        RelayFailure::Unauthenticated(format!("{why}; run `{command}` in a terminal"))
     }
 
     fn headers(

@@ -390,10 +390,15 @@ fn parse<'r, T: Deserialize<'r>>(record: &'r [u8]) -> Option<T> {
 }
 
 impl CallRow {
-    /// The decision for people to read, with `ask` for a call that was sent for approval.
+    /// The decision for people to read, with `ask` for a call that was sent for approval, and
+    /// `prompt` for one that was left to the client's prompt.
     #[must_use]
     pub fn shown_decision(&self) -> &str {
-        if self.reason.as_deref() == Some("ask") { "ask" } else { &self.decision }
+        match self.reason.as_deref() {
+            Some("ask") => "ask",
+            _ if self.prompt.is_some() => "prompt",
+            _ => &self.decision,
+        }
     }
 
     pub(super) fn of_intent(index: u64, record: &[u8]) -> Option<Self> {

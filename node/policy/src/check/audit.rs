@@ -1,17 +1,17 @@
 //! Validates a policy's `audit` section.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::fields::Checker;
-use crate::audit::{AuditFields, AuditLevel, AuditSection, Capture};
+use crate::audit::{AuditFields, AuditLevel, AuditSection, Capture, OmittedKeys};
 use crate::constant::number;
 use crate::finding::code;
 use crate::json::{Kind, Value};
 use crate::limits;
 use crate::model::LanguageVersion;
-use crate::path::PathStep;
+use crate::path::{Path, PathStep};
 
 impl<'d> Checker<'d> {
     pub(super) fn audit(&mut self, value: Value<'d>) -> AuditSection {
@@ -24,8 +24,8 @@ impl<'d> Checker<'d> {
         let fields = self.audit_fields([level, capture, required], AuditFields::default());
         let clear = clear.map(|clear| self.list(clear, "`audit.clear`"));
         let clear = clear.unwrap_or_default().into_iter();
-        let clear = clear.filter_map(|path| self.path(path)).collect();
         let omitted = tools.map(|tools| self.omitted(tools)).unwrap_or_default();
+        let clear = clear.filter_map(|place| self.clear_path(place, &omitted)).collect();
         let tools = tools.map(|tools| self.audit_tools(tools, fields));
         let denied_bytes = denied_bytes.and_then(|bytes| {
             self.needs(LanguageVersion::Locks);
@@ -35,8 +35,22 @@ impl<'d> Checker<'d> {
         AuditSection { fields, clear, denied_bytes, tools: tools.unwrap_or_default(), omitted }
     }
 
-    fn omitted(&mut self, tools: Value<'d>) -> BTreeMap<Box<str>, BTreeSet<Box<str>>> {
-        let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    fn clear_path(&mut self, place: Value<'d>, omitted: &OmittedKeys) -> Option<Path> {
+        let path = self.path(place)?;
+        let is_omitted = |keys: &BTreeSet<Box<str>>| match path.steps.first() {
+            Some(PathStep::Key { folded, .. }) => keys.contains(folded),
+            Some(PathStep::Index(_) | PathStep::Every) | None => true,
+        };
+        if omitted.values().any(is_omitted) {
+            let message = "`clear` would record in plain text what `omit` leaves out".into();
+            let help = "remove this path, or that entry of `omit`".into();
+            self.findings.error_with_help(code::CAPTURE_CONFLICT, place, message, help);
+        }
+        Some(path)
+    }
+
+    fn omitted(&mut self, tools: Value<'d>) -> OmittedKeys {
+        let mut all = OmittedKeys::new();
         let lists = tools.entries().filter_map(|(key, it)| Some((key.as_str()?, it.get("omit")?)));
         for (tool, list) in lists {
             self.needs(LanguageVersion::Release1_1);

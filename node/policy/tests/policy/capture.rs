@@ -51,6 +51,12 @@ fn only_capture_and_required_need_an_upgraded_cluster() {
 #[test]
 fn a_request_that_cannot_be_met_is_an_error() {
     for (audit, code, pointer) in [
+        (r#"{"tools":{"t":{"omit":["args.a.b"]}}}"#, "TB-POL-061", "/audit/tools/t/omit/0"),
+        (
+            r#"{"clear":["args.A.b"],"tools":{"t":{"omit":["args.a"]}}}"#,
+            "TB-POL-062",
+            "/audit/clear/0",
+        ),
         (r#"{"capture":"results"}"#, "TB-POL-061", "/audit/capture"),
         (r#"{"level":"keys","capture":"all"}"#, "TB-POL-062", "/audit/capture"),
         (r#"{"capture":"none","required":true}"#, "TB-POL-062", "/audit/required"),
@@ -76,6 +82,7 @@ fn capturing_less_loosens() {
         (r#"{"level":"sealed"}"#, r#"{"capture":"all"}"#, &[], &[]),
         (r#"{"capture":"all"}"#, of_tool, &[Loosens], &[]),
         ("{}", r#"{"capture":"arguments"}"#, &[Changes], &[Changes]),
+        ("{}", r#"{"tools":{"t":{"omit":["args.a"]}}}"#, &[Loosens], &[Changes]),
         ("{}", r#"{"required":true}"#, &[Tightens], &[Loosens]),
     ] {
         for (old, new, expected) in [(old, new, forward), (new, old, back)] {
@@ -85,4 +92,15 @@ fn capturing_less_loosens() {
             assert_eq!(found, expected, "{old} to {new}");
         }
     }
+}
+
+#[test]
+fn an_omitted_argument_leaves_only_its_size_in_any_spelling() {
+    let policy = load(&policy(r#"{"tools":{"t":{"omit":["args.body"]}}}"#));
+    let arguments = document(r#"{"to": "a", "B\u006fdy": "text"}"#);
+    assert_eq!(
+        policy.without_omitted("t", arguments.root()),
+        r#"{"to":"a","B\u006fdy":{"tollbook_omitted_bytes":6}}"#
+    );
+    assert!(policy.capture(Some("t")).omits && !policy.capture(Some("other")).omits);
 }

@@ -284,6 +284,7 @@ fn show_with(server: &api::Server, version: Option<String>, output: Output) -> R
     if server.hooks {
         let mut rows = vec![("name", server.name.clone()), ("id", server.id.clone())];
         rows.extend(out::hook_urls(&server.endpoint));
+        rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
         rows.push(("revision", server.revision.to_string()));
         rows.push(("created", server.created.clone()));
         return out::object(output, server, &rows);

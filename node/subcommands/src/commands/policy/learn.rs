@@ -259,7 +259,7 @@ fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
 }
 
 fn take(mut row: CallRow, wants_values: bool, learner: &mut Learner, gaps: &mut LogGaps) {
-    gaps.approved += u64::from(row.request.is_some());
+    gaps.approved += u64::from(row.request.is_some() || row.prompt.is_some());
     gaps.servers.insert(row.server);
     let Some(tool) = &row.tool else {
         return learner.method(&row.method);
