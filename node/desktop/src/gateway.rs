@@ -53,10 +53,10 @@ pub(crate) fn stage(name: &str) -> Result<RolloutStage, &'static str> {
 /// the user.
 pub(crate) fn trusted_cas(gateway: &Url, ca_file: Option<&Path>) -> Result<ServerTrust, String> {
     match ca_file {
-        _ if gateway.scheme() == "http" => Ok(ServerTrust::nobody()),
+        _ if gateway.scheme() == "http" => Ok(ServerTrust::empty()),
         Some(file) => {
             let ca = PrivateCa::read(file).map_err(|error| with_causes(&error))?;
-            Ok(ServerTrust::nobody().and(Some(&ca)))
+            Ok(ServerTrust::empty().and(Some(&ca)))
         }
         None => machine_trust().ok_or_else(|| {
             "this machine has no CA certificates; install them, or pass `--ca-file`".to_owned()
@@ -73,7 +73,7 @@ pub(crate) fn hook_sign_in(gateway: &Url, trust: &ServerTrust) -> Result<SignInC
 /// The line that a user pastes into a terminal to sign in. On Windows it is for PowerShell.
 pub(crate) fn sign_in_command(
     system: System,
-    program: &str,
+    executable: &str,
     gateway: &Url,
     ca_file: Option<&str>,
 ) -> String {
@@ -81,5 +81,5 @@ pub(crate) fn sign_in_command(
     let call = if system == System::Windows { "& " } else { "" };
     let ca = ca_file.map(|file| format!(" --ca-file {}", quoted(file))).unwrap_or_default();
     let gateway = gateway.as_str().trim_end_matches('/');
-    format!("{call}{} client sign-in --gateway {gateway}{ca}", quoted(program))
+    format!("{call}{} client sign-in --gateway {gateway}{ca}", quoted(executable))
 }

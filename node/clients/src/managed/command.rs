@@ -94,8 +94,8 @@ impl CommandForm {
 
     /// The hook's fields that run these words.
     pub(super) fn hook(self, words: &[&str]) -> Value {
-        if let ([program, arguments @ ..], true) = (words, self.has_no_shell()) {
-            return json!({"type": "command", "command": program, "args": arguments});
+        if let ([executable, arguments @ ..], true) = (words, self.has_no_shell()) {
+            return json!({"type": "command", "command": executable, "args": arguments});
         }
         let (start, end) = self.frame();
         let line = match self.system {

@@ -195,10 +195,10 @@ impl HookRelay<'_> {
     }
 
     fn must_sign_in(&self, why: &str) -> RelayFailure {
-        let program = env::current_exe().unwrap_or_else(|_| "tollbook".into());
+        let executable = env::current_exe().unwrap_or_else(|_| "tollbook".into());
         let ca_file = self.asked.ca_file.as_deref().map(|file| file.to_string_lossy());
-        let (program, gateway) = (program.to_string_lossy(), &self.asked.gateway);
-        let command = sign_in_command(System::HERE, &program, gateway, ca_file.as_deref());
+        let (executable, gateway) = (executable.to_string_lossy(), &self.asked.gateway);
+        let command = sign_in_command(System::HERE, &executable, gateway, ca_file.as_deref());
         RelayFailure::Unauthenticated(format!("{why}; run `{command}` in a terminal"))
     }
 

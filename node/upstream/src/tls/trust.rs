@@ -55,7 +55,7 @@ pub fn machine_trust() -> Option<ServerTrust> {
 #[cfg(any(windows, target_os = "macos"))]
 #[must_use]
 pub fn machine_trust() -> Option<ServerTrust> {
-    let mut trust = ServerTrust::nobody();
+    let mut trust = ServerTrust::empty();
     let config = Arc::make_mut(&mut trust.config);
     let verifier = rustls_platform_verifier::Verifier::new(Arc::clone(config.crypto_provider()));
     config.dangerous().set_certificate_verifier(Arc::new(verifier.ok()?));
@@ -65,7 +65,7 @@ pub fn machine_trust() -> Option<ServerTrust> {
 impl ServerTrust {
     /// Accepts no certificate.
     #[must_use]
-    pub fn nobody() -> Self {
+    pub fn empty() -> Self {
         Self::of(RootCertStore::empty())
     }
 
