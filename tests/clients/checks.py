@@ -329,6 +329,12 @@ def sso_own(scenario: Scenario) -> str | None:
     rule = {"server": "web", "policy": "everything", "owners": [USER]}
     scenario.apply_sso_rules(rule)
     result = window.call("sso", "shop_report", amount=2)
+    if scenario.client.name == "copilot":
+        # If it checks its list of tools first, it does not refresh the rejected token for that.
+        if "<report> ran" not in result:
+            window.pause()
+            expect(window.call("sso", "shop_report", amount=3), "<report> ran")
+        return "the next call can fail"
     if "<report> ran" in result or scenario.client.refreshes_rejected_token:
         expect(result, "<report> ran")
         return None

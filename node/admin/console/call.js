@@ -75,7 +75,7 @@ export async function page({ query, me, signal }) {
             link(foreign(call.conversation), "audit-log", { conversation: call.conversation }),
           "Tool call ID, as reported": foreign(call.tool_call_id),
           "Stage, as reported": call.stage && foreign(call.stage),
-          "Earlier calls without a decision": call.unreported && String(call.unreported),
+          "Earlier calls without a decision": call.unreported?.toString(),
           "Task of": call.task_of && link("an earlier call", "call", { id: call.task_of }),
           "Client address": foreign(call.from),
           Issuer: foreign(call.issuer),
