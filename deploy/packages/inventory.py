@@ -37,7 +37,7 @@ from license_texts import of_crate, read
 # Licence files below the top directory of a crate, for code that the crate compiles.
 NESTED_LICENSES = {"ring": ["third_party/fiat/LICENSE", "src/polyfill/once_cell/LICENSE-MIT"]}
 # These -sys crates bundle no C code that gets linked. Any other must be listed in `bundled_in`.
-BINDINGS_ONLY = {"linux-raw-sys"}
+BINDINGS_ONLY = {"core-foundation-sys", "linux-raw-sys", "security-framework-sys", "windows-sys"}
 LLVM_LICENSE = "Apache-2.0 WITH LLVM-exception"
 DESKTOP_TARGETS = ("x86_64-unknown-linux-gnu", "aarch64-apple-darwin", "x86_64-pc-windows-msvc")
 

@@ -39,7 +39,7 @@ def files() -> Results:
     components = {each["name"] for each in json.loads(released("*.cdx.json").read_text())["components"]}
     licenses = released("THIRD-PARTY-LICENSES.txt").read_text()
     assert {"rocksdb", "lz4", "zstd", "mimalloc", "llvm-libcxx", "libc6", "rustls"} <= components
-    assert not {"proptest", "windows-sys"} & components, "the SBOM lists code that is not shipped"
+    assert not {"proptest", "jni"} & components, "the SBOM lists code that is not shipped"
     unlicensed = [name for name in components if not name.startswith("tollbook") and f"\n{name} " not in licenses]
     assert not unlicensed, unlicensed
     yield f"the SBOM has {len(components)} components, each with its licence text"
