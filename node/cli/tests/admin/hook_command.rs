@@ -263,11 +263,16 @@ fn only_the_worktrees_of_the_sessions_repository_need_no_approval() {
         fs::write(own.join("gitdir"), format!("{}\n", link.display())).unwrap();
         fs::write(link, format!("gitdir: {}\n", own.display())).unwrap();
     }
+    // An entry that points at any other file does not make that file's folder a worktree.
+    let forged = home.join("project/.git/worktrees/two");
+    fs::create_dir(&forged).unwrap();
+    fs::write(forged.join("gitdir"), "/etc/passwd").unwrap();
     assert_eq!(machine.decision("enforce", &json!({})), "pass");
     for (cwd, path, wanted) in [
         ("project", "beside/a.rs", "pass"),
         ("project", "beside/.claude/settings.json", "deny"),
         ("project", "beside/../a.rs", "deny"),
+        ("project", "/etc/hosts", "deny"),
         ("beside", "project/a.rs", "pass"),
         ("project", "elsewhere/a.rs", "deny"),
         ("other", "elsewhere/a.rs", "deny"),

@@ -44,7 +44,7 @@ fn worktrees(folder: &Path) -> Option<Vec<PathBuf>> {
     let entries = fs::read_dir(common.join("worktrees")).ok()?.flatten();
     let linked = entries.filter_map(|entry| {
         let file = entry.path().join(fs::read_to_string(entry.path().join("gitdir")).ok()?.trim());
-        file.is_file().then(|| file.parent().map(Path::to_owned))?
+        (file.ends_with(".git") && file.is_file()).then(|| file.parent().map(Path::to_owned))?
     });
     let main = common.parent().filter(|_| common.ends_with(".git")).map(Path::to_owned);
     Some(main.into_iter().chain(linked).take(MAX_WORKTREES).collect())
