@@ -46,7 +46,7 @@ pub(super) enum RelayFailure {
     Invalid(String),
     #[error("{0}")]
     Late(String),
-    /// The machine lacks a valid token, sign-in or CA, which waiting does not mend.
+    /// The machine lacks a valid token, sign-in or CA, so a later attempt fails too.
     #[error("{0}")]
     Unauthenticated(String),
     #[error("{0}")]
