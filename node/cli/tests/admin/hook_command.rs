@@ -149,14 +149,22 @@ fn a_pilot_passes_what_it_cannot_check_and_counts_it_once() {
     assert_eq!(machine.decision("pilot", &json!({})), "pass");
     assert_eq!(machine.last_intent()["unreported"], Value::Null);
 
-    let user = word(&intent["owner"]);
-    machine.sso.admin(&["lock", "add", "--user", user, "--reason", "test"]);
-    // Past their budget, locked calls get no record, and must still not look like an outage.
-    for _ in 0..150 {
-        assert_eq!(machine.decision("pilot", &json!({})), "deny");
-    }
     machine.sso.nodes[0].kill();
     assert_eq!(machine.decision("pilot", &push("")), "pass");
+}
+
+#[test]
+fn a_pilot_obeys_a_lock_also_past_the_budget_for_its_records() {
+    const CALLS: usize = 30;
+    let machine = UserMachine::start("[limits]\nrefusals_per_second = 1\nrefusals_burst = 2");
+    machine.sign_in();
+    machine.sso.admin(&["lock", "add", "--user", "ann", "--reason", "test"]);
+    for _ in 0..CALLS {
+        assert_eq!(machine.decision("pilot", &json!({})), "deny");
+    }
+    assert_eq!(machine.last_intent()["reason"], "locked");
+    let recorded = machine.sso.records("intent").len();
+    assert!(recorded < CALLS, "no call was over the budget: {recorded} records");
 }
 
 #[test]
