@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::path::Path;
 
 /// What the audit log records of a call's arguments and response.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AuditLevel {
     /// Only the names of arguments.
     Keys,
@@ -62,6 +62,8 @@ pub struct CaptureRule {
     pub required: bool,
     /// Some arguments are left out of the payload, and the result is not captured.
     pub omits: bool,
+    /// What a guardrail captures, whatever the other fields and the setting say.
+    pub at_least: Option<Capture>,
 }
 
 /// The fields that `audit` and each entry of `audit.tools` have in common, as written.
@@ -92,7 +94,7 @@ impl AuditFields {
         };
         let required = self.required.or(section.required) == Some(true);
         let required = required && capture != Some(Capture::None);
-        CaptureRule { capture, required, omits: false }
+        CaptureRule { capture, required, omits: false, at_least: None }
     }
 }
 

@@ -189,6 +189,11 @@ impl Policy {
         self.methods.of_server(name)
     }
 
+    /// Whether `methods.deny` names this method.
+    pub(crate) fn denies_by_name(&self, method: &str) -> bool {
+        self.methods.listed(method) == Some(DefaultAction::Deny)
+    }
+
     /// What the audit log records of the arguments of a tool's calls.
     pub fn audit_level(&self, tool: &str) -> AuditLevel {
         self.audit.of_tool(tool).level_under(self.audit.fields)

@@ -108,13 +108,17 @@ impl Policy {
         tool != "*" && listed && !self.hides(tool)
     }
 
+    /// Whether the tool is shown, and not denied outright.
+    pub(crate) fn offers(&self, tool: &str) -> bool {
+        self.shows(tool) && self.plan(tool).is_none_or(|plan| plan.deny.is_none())
+    }
+
     /// The decision on `resources/read` for the MCP Apps page that this tool names. Unless
     /// `methods` decides, the page is allowed with its tool.
     pub fn page(&self, tool: &str) -> MethodDecision {
         let decided = self.method("resources/read");
         if matches!(decided, MethodDecision::Deny(Cause::Method { listed: false }))
-            && self.shows(tool)
-            && self.plan(tool).is_none_or(|plan| plan.deny.is_none())
+            && self.offers(tool)
         {
             return MethodDecision::Allow(Permit::new(Vec::new()));
         }

@@ -151,7 +151,7 @@ impl Policy {
         arguments: Option<Value<'_>>,
         inputs: &CallInputs,
     ) -> Vec<(u32, String)> {
-        if self.language() < LanguageVersion::ParsedConditions {
+        if !self.has_objections() {
             return Vec::new();
         }
         let of_row = |row| Some((row, self.objection(row, tool, arguments, inputs)?));
@@ -164,7 +164,11 @@ impl Policy {
         }
     }
 
-    fn objection(
+    pub(crate) fn has_objections(&self) -> bool {
+        self.language() >= LanguageVersion::ParsedConditions
+    }
+
+    pub(crate) fn objection(
         &self,
         row: u32,
         tool: &str,

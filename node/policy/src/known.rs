@@ -91,3 +91,29 @@ impl TestedValue {
         }
     }
 }
+
+/// The name under which a set that a team's policy declares is stored.
+pub fn team_set(team: &str, set: &str) -> String {
+    alloc::format!("{team}:{set}")
+}
+
+/// The team in a stored set's name, if it has one, and the name that policies use.
+pub fn team_of_set(set: &str) -> (Option<&str>, &str) {
+    set.split_once(':').map_or((None, set), |(team, name)| (Some(team), name))
+}
+
+impl SetDefinition {
+    /// The definition under its stored name, if its policy belongs to this team.
+    #[must_use]
+    pub fn of_team(&self, team: Option<&str>) -> Self {
+        let name = team.map_or_else(|| self.name.clone(), |team| team_set(team, &self.name));
+        Self { name, ..*self }
+    }
+}
+
+impl ValueTest {
+    /// Makes the test read this team's sets.
+    pub fn move_to_team(&mut self, team: &str) {
+        self.sets = self.sets.iter().map(|set| set.of_team(Some(team))).collect();
+    }
+}

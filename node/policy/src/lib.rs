@@ -41,6 +41,7 @@ mod replay;
 mod results;
 mod scan;
 mod schema;
+mod stack;
 mod subschemas;
 mod trace;
 mod trusted_fields;
@@ -66,7 +67,7 @@ pub use self::finding::{Finding, Severity, codes, pointer_of};
 pub use self::fold::{folded, folds_to};
 pub use self::input_selection::NeededInputs;
 pub use self::inputs::{CallInputs, CallerClaims, ConditionEdition, LocalTime};
-pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest};
+pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest, team_of_set, team_set};
 pub use self::layout::layout;
 pub use self::methods::{MethodDecision, method_without_policy};
 pub use self::model::{
@@ -81,6 +82,7 @@ pub use self::results::{
     write_labels,
 };
 pub use self::schema::{Schema, SchemaViolation, UnusableSchemaPart};
+pub use self::stack::{Guardrail, PolicyStack, StackLayer};
 pub use self::trace::{
     IndeterminateReason, PathExpansions, Trace, TraceStep, TracedCondition, TracedLimit,
     TracedRule, TracedStep, TracedValue,

@@ -171,7 +171,7 @@ impl Methods {
     }
 
     /// The action that `methods` lists for this method. `deny` takes precedence.
-    fn listed(&self, name: &str) -> Option<DefaultAction> {
+    pub(crate) fn listed(&self, name: &str) -> Option<DefaultAction> {
         if self.deny.iter().any(|pattern| pattern.has(name)) {
             return Some(DefaultAction::Deny);
         }

@@ -19,6 +19,7 @@ use crate::compile::{Plan, Policy};
 use crate::json::{Json, push_quoted};
 use crate::limits::REDACTION_GROWTH_BYTES;
 use crate::model::{Find, ResultRule};
+use crate::stack::Guardrail;
 
 /// The replacement for a `uri` field in which a rule found a match.
 const REDACTED_URI: &str = "about:redacted";
@@ -28,6 +29,9 @@ const UNREADABLE: &str = "The answer can be read in two ways, or has too many pa
 #[derive(Clone, Copy, Debug)]
 pub struct Inspection<'p> {
     plans: [Option<&'p Plan>; 2],
+    guardrails: &'p [Guardrail],
+    /// Selects the guardrails' rules.
+    tool: Option<&'p str>,
 }
 
 /// The result of filtering one message.
@@ -57,18 +61,50 @@ impl Policy {
     /// The rules and labels for a tool's responses; without a tool, only those under `*`.
     #[inline]
     pub fn inspection(&self, tool: Option<&str>) -> Inspection<'_> {
-        Inspection { plans: [tool.and_then(|tool| self.plan(tool)), Some(&self.star)] }
+        let plans = [tool.and_then(|tool| self.plan(tool)), Some(&self.star)];
+        Inspection { plans, guardrails: &[], tool: None }
     }
 }
 
 impl<'p> Inspection<'p> {
-    /// Whether it has no rules, labels or trusted fields.
-    pub fn is_empty(self) -> bool {
-        !self.plans().any(Plan::inspects) && !self.remembers()
+    pub(crate) fn with_guardrails(
+        self,
+        guardrails: &'p [Guardrail],
+        tool: Option<&'p str>,
+    ) -> Self {
+        Self { guardrails, tool, ..self }
     }
 
-    /// The labels, each once: the tool's own, then those of `*`.
+    /// Only the rules and labels of `*`.
+    fn star(self) -> Self {
+        Self { plans: [None, self.plans[1]], tool: None, ..self }
+    }
+
+    /// What each guardrail applies by itself.
+    fn of_guardrails(self) -> impl Iterator<Item = Self> {
+        self.guardrails.iter().map(move |it| it.policy.inspection(self.tool))
+    }
+
+    /// Whether it has no rules, labels or trusted fields.
+    pub fn is_empty(self) -> bool {
+        let has_own = |it: Self| it.own_plans().any(Plan::inspects);
+        !has_own(self) && !self.of_guardrails().any(has_own) && !self.remembers()
+    }
+
+    /// The labels, each once: the tool's own, then those of `*`, then those of the guardrails.
     pub fn labels(self) -> impl Iterator<Item = &'p str> {
+        let mut more: Vec<&str> = Vec::new();
+        for guardrail in self.of_guardrails() {
+            for label in guardrail.own_labels() {
+                if !more.contains(&label) && self.own_labels().all(|own| own != label) {
+                    more.push(label);
+                }
+            }
+        }
+        self.own_labels().chain(more)
+    }
+
+    fn own_labels(self) -> impl Iterator<Item = &'p str> {
         let [own, star] = self.plans.map(|plan| plan.map_or(&[][..], |plan| &plan.labels));
         let others = star.iter().filter(|label| !own.contains(label));
         own.iter().chain(others).map(String::as_str)
@@ -76,12 +112,13 @@ impl<'p> Inspection<'p> {
 
     /// Whether labelled results are wrapped in markers. A tool's `wrap` overrides that of `*`.
     pub fn wraps(self) -> bool {
-        self.plans().find_map(|plan| plan.wrap) == Some(true) && self.labels().next().is_some()
+        let wraps = |it: Self| it.own_plans().find_map(|plan| plan.wrap) == Some(true);
+        (wraps(self) || self.of_guardrails().any(wraps)) && self.labels().next().is_some()
     }
 
     /// Whether the tool's results have trusted fields.
     pub fn remembers(self) -> bool {
-        self.plans().any(|plan| !plan.remember.is_empty())
+        self.own_plans().any(|plan| !plan.remember.is_empty())
     }
 
     /// The smallest limit of the `size` rules.
@@ -98,7 +135,12 @@ impl<'p> Inspection<'p> {
         self.plans().map(|plan| plan.cost.of_result(bytes)).sum()
     }
 
+    /// The guardrails come first, so that no other redaction can hide a match from them.
     fn plans(self) -> impl Iterator<Item = &'p Plan> {
+        self.of_guardrails().flat_map(Self::own_plans).chain(self.own_plans())
+    }
+
+    fn own_plans(self) -> impl Iterator<Item = &'p Plan> {
         self.plans.into_iter().flatten()
     }
 
@@ -123,6 +165,17 @@ impl<'p> Inspection<'p> {
         }
     }
 
+    fn name_of(self, rule: &ResultRule) -> String {
+        let has_rule = |guardrail: &&Guardrail| {
+            let plans = guardrail.policy.inspection(self.tool).own_plans();
+            plans.flat_map(|plan| &plan.results).any(|own| core::ptr::eq(own, rule))
+        };
+        match self.guardrails.iter().find(has_rule) {
+            Some(guardrail) => guardrail.rule_name(&rule.name),
+            None => rule.name.clone(),
+        }
+    }
+
     fn by_rules(self, json: Option<&Json>) -> FilterOutcome {
         let rules = self.plans().flat_map(|plan| &plan.results);
         let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
@@ -138,7 +191,7 @@ impl<'p> Inspection<'p> {
         FilterOutcome {
             labels_place: unchanged.and_then(|json| LabelsInsertionPoint::of(json.root())),
             delivery,
-            finds: finds.map(|search| (search.rule.name.clone(), search.count)).collect(),
+            finds: finds.map(|search| (self.name_of(search.rule), search.count)).collect(),
             text_bytes: text_bytes as u64,
         }
     }

@@ -24,7 +24,7 @@ pub enum Verdict {
 #[derive(Debug)]
 #[must_use]
 pub struct Permit {
-    charges: Vec<Charge>,
+    pub(crate) charges: Vec<Charge>,
     pub(crate) deferred: Vec<Deferred>,
 }
 

@@ -15,6 +15,7 @@ use crate::limits::{
     POINTER_BYTES_MAX, RECORD_BYTES_MAX, RESERVATIONS_MAX, TEXT_BYTES_MAX, UNUSED_BYTES_MAX,
     UNUSED_MAX, WINDOW_BYTES_MAX,
 };
+use crate::limits::{GUARDRAIL_BYTES_MAX, GUARDRAILS_MAX};
 use crate::record::{
     Access, AdminRecord, Approval, BaselineRecord, CensusRecord, ClockRecord, Common, ConfigRecord,
     ConnectionRecord, DenyAuth, EraseRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord,
@@ -70,7 +71,7 @@ impl Record<'_> {
     /// `RECORD_BYTES_MAX` of them, whatever the record holds.
     ///
     /// # Panics
-    /// Never: the limits of the fields add up to less, which the tests show for every kind.
+    /// Never: the fields are cut to fit, which the tests show for every kind.
     pub fn encode(&self, common: &Common<'_>, out: &mut Vec<u8>) {
         let start = out.len();
         let mut writer = RecordWriter { out };
@@ -87,7 +88,7 @@ impl Record<'_> {
             Self::DenyAuth(record) => deny_auth(&mut writer, record),
             Self::Erase(record) => erase(&mut writer, *record),
             Self::Genesis(record) => genesis(&mut writer, record),
-            Self::Intent(record) => intent(&mut writer, record),
+            Self::Intent(record) => fitting_intent(&mut writer, record, start),
             Self::Key(record) => key(&mut writer, record),
             Self::List(record) => list(&mut writer, record),
             Self::Manifest(record) => manifest(&mut writer, *record),
@@ -303,7 +304,7 @@ fn genesis(w: &mut RecordWriter<'_>, record: &GenesisRecord<'_>) {
     w.optional("prior", record.prior, TEXT_BYTES_MAX);
 }
 
-fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
+fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>, arguments_max: usize) {
     w.integer("gs", record.gs);
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("label", record.label, NAME_BYTES_MAX);
@@ -330,20 +331,20 @@ fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.integer("server_revision", record.server_revision);
     reservations(w, "reservations", "reservations_more", record.reservations);
     let keys = record.argument_keys;
-    w.array("argument_keys", keys, ARGUMENTS_MAX, |w, key| {
+    w.array("argument_keys", keys, arguments_max, |w, key| {
         w.value_text(key, ARGUMENT_KEY_BYTES_MAX);
     });
     let named = u64::from(record.argument_keys_more);
-    w.more("argument_keys_more", named.saturating_add(excess(keys.len(), ARGUMENTS_MAX)));
+    w.more("argument_keys_more", named.saturating_add(excess(keys.len(), arguments_max)));
     let commitments = record.commitments;
-    w.array("commitments", commitments, ARGUMENTS_MAX, |w, (path, commitment)| {
+    w.array("commitments", commitments, arguments_max, |w, (path, commitment)| {
         w.out.push(b'[');
         w.value_text(path, ARGUMENT_KEY_BYTES_MAX);
         w.out.push(b',');
         w.value_text(commitment, ARGUMENT_KEY_BYTES_MAX);
         w.out.push(b']');
     });
-    w.more("commitments_more", excess(commitments.len(), ARGUMENTS_MAX));
+    w.more("commitments_more", excess(commitments.len(), arguments_max));
     w.array("clear", record.clear, CLEAR_MAX, |w, (path, value)| {
         w.out.push(b'[');
         w.value_text(path, ARGUMENT_KEY_BYTES_MAX);
@@ -391,6 +392,26 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
         }
     }
     workload(w, record.context.workload);
+    w.optional("policy_team", record.context.policy_team, GUARDRAIL_BYTES_MAX);
+    w.array("guardrails", record.context.guardrails, GUARDRAILS_MAX, |w, (name, digest)| {
+        w.out.push(b'[');
+        w.value_text(name, GUARDRAIL_BYTES_MAX);
+        w.out.push(b',');
+        w.value_text(digest, GUARDRAIL_BYTES_MAX);
+        w.out.push(b']');
+    });
+    w.optional("shadow_of", record.context.shadow_of, GUARDRAIL_BYTES_MAX);
+}
+
+/// If nearly all of an intent's fields are at their limits, they exceed a record that begins at
+/// `start`. It then has only its first argument key, and the commitment to all arguments.
+fn fitting_intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>, start: usize) {
+    let fields = w.out.len();
+    intent(w, record, ARGUMENTS_MAX);
+    if w.out.len() - start >= RECORD_BYTES_MAX {
+        w.out.truncate(fields);
+        intent(w, record, 1);
+    }
 }
 
 fn workload(w: &mut RecordWriter<'_>, workload: Option<RecordedWorkload<'_>>) {

@@ -26,6 +26,7 @@ pub mod head;
 pub mod key_change;
 pub mod layout;
 pub mod limits;
+pub mod namespaces;
 pub mod note;
 pub mod partial;
 pub mod payload;

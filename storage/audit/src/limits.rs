@@ -88,3 +88,8 @@ pub const CLAIMS_BYTES_MAX: usize = 1600;
 pub const LOCAL_TIME_SKEW_US: u64 = 60_000_000;
 /// Changes of the log's key that a verifier takes from checkpoints. It ignores further ones.
 pub const KEY_CHANGES_MAX: usize = 256;
+
+/// The guardrails that can apply to one call.
+pub const GUARDRAILS_MAX: usize = 12;
+/// The name or the digest of a guardrail, or the name of a team.
+pub const GUARDRAIL_BYTES_MAX: usize = 64;

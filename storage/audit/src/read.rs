@@ -22,6 +22,7 @@ use crate::record::{Micros, PayloadRef};
 
 use self::cursor::{RecordCursor, unescape};
 use self::newer::UnknownFieldState;
+use crate::limits::GUARDRAILS_MAX;
 
 pub use kind::RecordKind;
 
@@ -570,6 +571,9 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         view.claims = c.optional("claims")?;
         c.optional("issuer")?;
         c.optional("subject")?;
+        c.optional("policy_team")?;
+        pairs(c, "guardrails", GUARDRAILS_MAX)?;
+        c.optional("shadow_of")?;
     }
     Ok(())
 }

@@ -166,6 +166,12 @@ pub struct RecordedContext<'a> {
     pub unreported: u64,
     /// `client` if an approval was left to the client's prompt.
     pub prompt: Option<&'a str>,
+    /// The team of the grant's policy, whose sets and counters the call uses.
+    pub policy_team: Option<&'a str>,
+    /// The name and the digest of each guardrail that applied.
+    pub guardrails: &'a [(&'a str, &'a str)],
+    /// The guardrail whose shadow was evaluated, if it was not that of the grant's policy.
+    pub shadow_of: Option<&'a str>,
     /// Only under a policy with rules on the caller or the time.
     pub inputs: Option<RecordedInputs<'a>>,
     /// The caller, if a trusted issuer vouches for it.

@@ -64,6 +64,9 @@ impl EvidenceScope {
                 let [policies, servers] = used.entry(grant.raw().into()).or_default();
                 let policy = fields.object("policy").and_then(|of| of.text("name"));
                 policies.extend(policy.map(|text| text.raw().into()));
+                policies.extend(
+                    fields.rows("guardrails").filter_map(|row| Some(row.first()?.raw().into())),
+                );
                 servers.extend(fields.text("server").map(|text| text.raw().into()));
             }
             Ok(())
@@ -122,6 +125,7 @@ impl EvidenceScope {
                 let is_users =
                     |it: &EvidenceSubject| it.is_own_account(index, view, &fields) == Some(true);
                 changed.any(|(action, ids)| acts_on(&fields, action) && ids.contains(target))
+                    || acts_on(&fields, "guardrails_")
                     || self.account.as_ref().is_some_and(is_users)
             }),
             RecordKind::Access

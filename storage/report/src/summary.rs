@@ -25,9 +25,9 @@ pub(super) const ONE_REQUEST_US: u64 = 5_000_000;
 /// The categories of changes, each with its action prefixes.
 const CHANGED: [(&str, &[&str]); 8] = [
     ("grants", &["grant_"]),
-    ("policies", &["policy_"]),
+    ("policies", &["policy_", "guardrails_"]),
     ("servers and tools", &["server_", "tools_", "oauth_"]),
-    ("users and roles", &["role_", "owner_", "sign_in_rules"]),
+    ("users and roles", &["role_", "owner_", "sign_in_rules", "team_"]),
     ("credentials", &["credential_", "vault_"]),
     ("locks", &["lock_add", "lock_remove", "lock_set"]),
     ("known values", &["set_"]),

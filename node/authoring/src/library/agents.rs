@@ -1,4 +1,5 @@
-//! Whole policies for the built-in tools of coding agents, which a hooks server evaluates.
+//! Whole policies for the built-in tools of coding agents, which a hooks server evaluates, and
+//! guardrails, which have the same form.
 
 use std::sync::LazyLock;
 
@@ -12,6 +13,14 @@ static POLICIES: LazyLock<[AgentPolicy; 3]> = LazyLock::new(|| {
         include_str!("../../library/agents/guarded.json"),
         include_str!("../../library/agents/known-risks.json"),
         include_str!("../../library/agents/observe.json"),
+    ];
+    files.map(|text| serde_json::from_str(text).expect("a test reads every library file"))
+});
+
+static GUARDRAILS: LazyLock<[AgentPolicy; 2]> = LazyLock::new(|| {
+    let files = [
+        include_str!("../../library/guardrails/no-secrets.json"),
+        include_str!("../../library/guardrails/user-rate-limit.json"),
     ];
     files.map(|text| serde_json::from_str(text).expect("a test reads every library file"))
 });
@@ -43,6 +52,12 @@ impl AgentPolicy {
     #[must_use]
     pub fn all() -> &'static [Self; 3] {
         &POLICIES
+    }
+
+    /// The policies that are meant to be attached as guardrails.
+    #[must_use]
+    pub fn guardrails() -> &'static [Self; 2] {
+        &GUARDRAILS
     }
 
     /// The number of tools that the policy names.

@@ -13,7 +13,6 @@ use core::ops::Range;
 use super::Inspection;
 use super::reader::LIMITS;
 use super::search::RuleSearch;
-use crate::compile::Policy;
 use crate::json::{Json, Kind, Value, parse_syntax, push_quoted};
 use crate::limits::REDACTION_GROWTH_BYTES;
 use crate::model::Find;
@@ -29,15 +28,15 @@ struct DescriptionFilter<'p> {
     grown: usize,
 }
 
-impl Policy {
+impl Inspection<'_> {
     /// Applies the rules of `*` to the response to an unrecorded request. Returns `None` if nothing
-    /// changes. A result's `tools` are left to [`Policy::listed_tool`].
+    /// changes. A result's `tools` are left to [`Self::listed_tool`].
     ///
     /// If `*` has labels, the server's `instructions` are emptied: counting them would give every
     /// user the label merely for connecting. A message that cannot be parsed becomes an empty
     /// string.
-    pub fn filter_unrecorded_response(&self, message: &[u8]) -> Option<String> {
-        let star = Some(self.inspection(None)).filter(|star| !star.is_empty())?;
+    pub fn filter_unrecorded_response(self, message: &[u8]) -> Option<String> {
+        let star = Some(self.star()).filter(|star| !star.is_empty())?;
         let Some(json) = str::from_utf8(message).ok().and_then(read) else {
             return Some(String::new());
         };
@@ -58,9 +57,9 @@ impl Policy {
         describing.apply(&json)
     }
 
-    /// Whether [`Policy::listed_tool`] may change this tool's definition.
-    pub fn changes_listed(&self, tool: &str) -> bool {
-        !self.star.results.is_empty() || self.inspection(Some(tool)).changes_structure()
+    /// Whether [`Self::listed_tool`] may change this tool's definition.
+    pub fn changes_listed(self) -> bool {
+        self.star().plans().any(|plan| !plan.results.is_empty()) || self.changes_structure()
     }
 
     /// A tool's definition as the client receives it, or `None` if it is unchanged.
@@ -68,11 +67,11 @@ impl Policy {
     /// If the tool's results may be redacted or wrapped, `outputSchema` is reduced to its `type`.
     /// Clients discard a whole result that violates the schema, and `[redacted]` is not a valid
     /// e-mail address.
-    pub fn listed_tool(&self, tool: &str, definition: &str) -> Option<String> {
+    pub fn listed_tool(self, definition: &str) -> Option<String> {
         let json = read(definition)?;
-        let mut describing = DescriptionFilter::new(self.inspection(None));
+        let mut describing = DescriptionFilter::new(self.star());
         for (key, value) in json.root().entries() {
-            if key.is_str("outputSchema") && self.inspection(Some(tool)).changes_structure() {
+            if key.is_str("outputSchema") && self.changes_structure() {
                 let kind = value.get("type").map(|kind| format!(r#""type":{}"#, kind.raw()));
                 let schema = format!("{{{}}}", kind.unwrap_or_default());
                 let is_schema = value.kind() == Kind::Object;
@@ -83,9 +82,7 @@ impl Policy {
         }
         describing.apply(&json)
     }
-}
 
-impl Inspection<'_> {
     fn changes_structure(self) -> bool {
         self.redacts() || self.wraps()
     }

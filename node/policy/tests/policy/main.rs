@@ -54,6 +54,8 @@ mod sizes;
 #[cfg(test)]
 mod sql;
 #[cfg(test)]
+mod stacks;
+#[cfg(test)]
 mod strategies;
 #[cfg(test)]
 mod traces;

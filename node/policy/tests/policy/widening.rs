@@ -255,6 +255,22 @@ impl Situation {
     }
 }
 
+/// A tool's name and its arguments.
+type GeneratedCall = (&'static str, String);
+
+/// Endless groups of valid policies, each with calls for them.
+pub(crate) fn generated_calls(
+    policies: usize,
+    calls: usize,
+) -> impl Iterator<Item = (Vec<Policy>, Vec<GeneratedCall>)> {
+    let mut generator = Generator(TestRunner::new(Config::default()).new_rng());
+    std::iter::repeat_with(move || {
+        let all = std::iter::repeat_with(|| tollbook_policy::load(&generator.policy().to_string()));
+        let valid = all.flatten().take(policies).collect();
+        (valid, (0..calls).map(|_| generator.call()).map(|it| (it.tool, it.arguments)).collect())
+    })
+}
+
 #[test]
 fn no_revision_that_needs_no_approval_widens_access() {
     let pairs = std::env::var("TOLLBOOK_POLICY_PAIRS").map_or(PAIRS, |it| it.parse().unwrap());

@@ -76,7 +76,8 @@ const MEMBERS: [&str; 24] = [
      argument_keys argument_keys_more commitments commitments_more clear clear_more \
      traceparent rpc_id from resumes sign_in request payload payload_missing shadow shadow_rule \
      sender certificate dpop_key receipt_key conversation tool_call_id task_of reported \
-     stage unreported prompt groups local_time claims_commitment claims issuer subject",
+     stage unreported prompt groups local_time claims_commitment claims issuer subject \
+     policy_team guardrails shadow_of",
     "epoch actor former log_key signatures",
     "gs grant server offered shown offered_hash shown_hash policy issuer subject",
     "server server_name tools before after tool state findings",

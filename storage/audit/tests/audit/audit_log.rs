@@ -185,6 +185,19 @@ impl AuditLog {
         self.checkpoint();
     }
 
+    /// A call under a team's policy and two guardrails.
+    pub(crate) fn guarded_call(&mut self) {
+        self.version = RecordVersion::Two;
+        self.gs += 1;
+        let digest = "ab".repeat(32);
+        let guardrails = [("no-secrets", &*digest), ("user-rate", &*digest)];
+        let mut guarded = intent(self.gs, Decision::Allow);
+        (guarded.context.policy_team, guarded.context.guardrails) = (Some("payments"), &guardrails);
+        guarded.context.shadow_of = Some("no-secrets");
+        self.entry(&[(Some(&call_id(76)), Record::Intent(guarded))]);
+        self.checkpoint();
+    }
+
     /// A pilot's first call after an outage, which is left to the client's prompt.
     pub(crate) fn prompted_call(&mut self) {
         self.version = RecordVersion::Two;

@@ -64,6 +64,9 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
             stage: some,
             unreported: u64::MAX,
             prompt: some,
+            policy_team: some,
+            guardrails: Vec::leak(vec![(long, long); 1_000]),
+            shadow_of: some,
             inputs: Some(RecordedInputs {
                 groups: some,
                 local_time: some,

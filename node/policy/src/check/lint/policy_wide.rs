@@ -46,14 +46,15 @@ fn default_allow<'d>(findings: &mut Findings<'d>, root: Value<'d>, entries: &[Li
     if denies && !entries.iter().any(asks) {
         let message = "the policy has no `require` rules: every call that no `deny_if` matches \
                        is allowed";
-        let help = "describe the allowed calls under `require`, and set `\"default\": \"deny\"`";
+        let help = "describe the allowed calls under `require`, and set `\"default\": \"deny\"`, \
+                    unless this is a guardrail";
         findings.warning(code::WARN_NOTHING_REQUIRED, place, message, help);
         return;
     }
     let message = "tools that are not listed here are allowed without rules, including tools \
                    that the server adds later";
     let help = "list the intended tools, with `{}` for those without rules, and set \
-                `\"default\": \"deny\"`";
+                `\"default\": \"deny\"`, unless this is a guardrail";
     findings.warning(code::WARN_DEFAULT_ALLOW, place, message, help);
 }
 

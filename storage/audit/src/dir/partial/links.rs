@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::string::String;
+use std::vec::Vec;
 
 use crate::partial::PartialSelection;
 use crate::read::fields::Fields;
@@ -91,6 +92,11 @@ pub fn referents(
     let is_call = view.kind == RecordKind::Intent;
     // A grant without an owner has label counters of its own, and their reset names its ID.
     let owner = fields.text("owner").or(view.grant).filter(|_| is_call);
+    let guardrails = fields.rows("guardrails").flat_map(|row| {
+        let kinds: [fn(String) -> Referent; 2] = [Referent::Policy, Referent::Digest];
+        kinds.into_iter().zip(row).map(|(kind, text)| kind(text.raw().into()))
+    });
+    let guardrails = Vec::from_iter(guardrails);
     [
         view.under.map(|under| Referent::Server(under.server.raw().into())),
         policy.map(|policy| Referent::Policy(policy.name.raw().into())),
@@ -102,6 +108,7 @@ pub fn referents(
     ]
     .into_iter()
     .flatten()
+    .chain(guardrails)
 }
 
 /// The grants of a census, each with its last sequence number.
