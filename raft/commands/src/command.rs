@@ -31,6 +31,7 @@ mod senders;
 mod servers;
 mod shadow;
 mod software;
+mod teams;
 mod tools;
 mod users;
 mod vault;
@@ -64,7 +65,7 @@ pub use export::{
 };
 pub use fields::{CallContext, IntentField, OutcomeField};
 pub use fields::{IntentParts, OutcomeParts, TaskReport};
-pub use grants::{GrantPut, GrantRotate};
+pub use grants::{GrantOption, GrantPut, GrantRotate, RequestedAccess};
 pub use hooks::{ClaimedStage, HookDetails, HookFact, HookFactKind, HookKey};
 pub use ids::{
     CallId, DayKey, GrantId, Handle, JoinTokenId, PolicyDigest, SealedDayKey, ServerId, TokenHash,
@@ -106,6 +107,10 @@ pub use software::{
     ObservedSoftware, ResolvedPackage, SoftwareEntry, SoftwareHistory, SoftwareNotice,
     SoftwareReport,
 };
+pub use teams::{
+    AccessRequest, AppliedStack, FurtherRole, GuardrailScope, ROW_BITS, TeamCommand, TeamObject,
+    split_row,
+};
 pub use tools::{
     APPROVAL_TERMS, AdmissionControls, DeferredRule, Definition, EARLY_COUNTS, ExactCall,
     FilteringExtent, InspectionSummary, Inventory, Label, Labels, ListCaller, Listing, OnChange,
@@ -143,6 +148,7 @@ pub const MAX_CLUSTER_VERSION: u16 = 28;
 /// second edition, an erasure fills the filter of supplied values, sessions keep their cookies, and
 /// refused SCIM writes and the subjects of rejected JWTs are recorded. Rules can name approvers or
 /// let the client confirm, and an approval request can be large and displace older ones.
+/// There are teams, guardrails, access requests and options of grants.
 pub const RELEASE_1_1: u16 = 28;
 
 /// From this cluster version on, more calls can be in flight.
@@ -512,6 +518,16 @@ pub enum Command {
     AdminTokenRotate(Box<AdminTokenRotation>),
     /// Like `Refused`, for JWTs whose signature is valid.
     RefusedWorkloads(Vec<RefusedWorkload>),
+    /// See [`TeamCommand`].
+    Team(Box<TeamCommand>),
+    /// Like `GrantPut`, for a new grant with options. `GrantPut` leaves a grant's options as they are.
+    GrantPutWith(Box<GrantPut>, Vec<GrantOption>),
+}
+
+impl From<TeamCommand> for Command {
+    fn from(command: TeamCommand) -> Self {
+        Self::Team(Box::new(command))
+    }
 }
 
 impl From<IssuerCommand> for Command {
@@ -587,6 +603,18 @@ impl From<OAuthCommand> for Command {
 }
 
 impl Command {
+    /// The grant that this command creates or updates, and the options that it sets.
+    #[must_use]
+    pub fn grant_put(&self) -> Option<(&GrantPut, &[GrantOption])> {
+        if let Self::GrantPut(put) = self {
+            Some((put, &[]))
+        } else if let Self::GrantPutWith(put, options) = self {
+            Some((put, options))
+        } else {
+            None
+        }
+    }
+
     /// The lowest cluster version in which this command is applied. Older members can decode
     /// neither the command nor a batch that contains it.
     #[must_use]
@@ -641,7 +669,7 @@ impl Command {
             Self::HookPut(..) => HOOKS,
             Self::Connections(_) | Self::SoftwareSeen(_) | Self::SoftwareRestore(_) => SANDBOX,
             Self::Scim(command) => command.version(),
-            Self::RefusedWorkloads(_) => RELEASE_1_1,
+            Self::RefusedWorkloads(_) | Self::Team(_) | Self::GrantPutWith(..) => RELEASE_1_1,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -202,4 +202,42 @@ pub enum Rejection {
         /// The cluster's version.
         cluster: u16,
     },
+    #[error(transparent)]
+    Team(TeamFault),
+}
+
+/// Why a command about teams, or of a team, is rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum TeamFault {
+    #[error("only a central administrator can make this change")]
+    Central,
+    #[error(
+        "the names of a team's new servers, policies, credentials, grants and reviews must begin \
+         with the team's name and a dot, as in `payments.refunds`"
+    )]
+    Name,
+    #[error(
+        "the grant also covers servers outside the team; the team can change the policy of its own \
+         servers or remove them, and a central administrator can change the rest"
+    )]
+    SharedGrant,
+    #[error("a team's lock must name one of the team's servers; pass `--server`")]
+    LockServer,
+    #[error(
+        "a policy cannot both be a guardrail and belong to a team; detach it, or make it central"
+    )]
+    TeamGuardrail,
+    #[error("the policy is a guardrail; detach it first with `tollbook guardrail detach`")]
+    Attached,
+    #[error(
+        "a team's policy can be used only on that team's servers; choose a central policy or \
+         one of the server's team, or see `tollbook team move`"
+    )]
+    ForeignPolicy,
+    #[error(
+        "the team still has objects, roles, guardrails or SSO rules; move or remove them first"
+    )]
+    NotEmpty,
+    #[error("the SSO rules do not offer this access to the user, or not for this long")]
+    NotOffered,
 }

@@ -366,3 +366,36 @@ pub const ISSUER_BYTES: usize = 64 << 10;
 pub const SCIM_REFUSALS: usize = 100;
 /// Bytes of the reason for one.
 pub const SCIM_REASON_BYTES: usize = 512;
+
+/// Teams.
+pub const TEAMS: usize = 256;
+
+/// The bytes of a team's name.
+pub const TEAM_NAME_BYTES: usize = 24;
+
+/// The guardrails on all servers, on one team's, and on one named server.
+pub const GUARDRAILS_PER_SCOPE: usize = tollbook_audit::limits::GUARDRAILS_MAX / 3;
+
+/// The teams and servers that one guardrail names.
+pub const GUARDRAIL_SCOPES: usize = 256;
+
+/// The roles of one user, besides that of their assignment. One field of a record has them all.
+pub const FURTHER_ROLES: usize = 12;
+
+/// The objects that one command moves between teams.
+pub const MOVED_OBJECTS: usize = 256;
+
+/// The bytes of one team's SSO grant rules.
+pub const TEAM_RULES_BYTES: usize = 32 << 10;
+
+/// One team's stored requests for the approval of a change.
+pub const TEAM_CHANGES: usize = 16;
+
+/// Stored access requests.
+pub const ACCESS_REQUESTS: usize = 4096;
+
+/// One user's stored access requests.
+pub const USER_ACCESS_REQUESTS: usize = 16;
+
+/// The longest access that can be requested: 30 days.
+pub const ACCESS_SECONDS: u32 = 30 * 86_400;

@@ -181,7 +181,14 @@ impl State {
             Command::Issuer(command) => {
                 self.issuer_command(entry, *command).unwrap_or_else(identity)
             }
-            Command::GrantPut(put) => self.grant_put(entry, put),
+            Command::Team(command) => {
+                self.team_command(entry, by, *command).unwrap_or_else(identity)
+            }
+            Command::GrantPut(put) => self.grant_put(entry, put, Vec::new()),
+            Command::GrantPutWith(put, options) => self.grant_put(entry, *put, options),
+            Command::GrantRevoke { actor, grant, .. } if self.is_only_requested(&grant) => {
+                self.end_access(entry, &actor, grant)
+            }
             Command::GrantRevoke { actor, grant, expected } => {
                 self.grant_revoke(entry, &actor, grant, expected)
             }
@@ -286,9 +293,17 @@ impl State {
     fn admin_command(&mut self, entry: &mut Entry, command: AdminCommand) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             AdminCommand::RoleAssign { actor, role, replaces } => {
-                self.role_assign(entry, &actor, role, replaces)
+                self.role_assign(entry, &actor, (role, Vec::new()), replaces)
             }
-            AdminCommand::SsoRole { user, rules, role } => self.sso_role(entry, &user, rules, role),
+            AdminCommand::RolesAssign { actor, role, further, replaces } => {
+                self.role_assign(entry, &actor, (role, further), replaces)
+            }
+            AdminCommand::SsoRoles { user, rules, role, further } => {
+                self.sso_role(entry, &user, rules, Some((role, further)))
+            }
+            AdminCommand::SsoRole { user, rules, role } => {
+                self.sso_role(entry, &user, rules, role.zip(Some(Vec::new())))
+            }
             AdminCommand::UserRename { actor, from, to } => {
                 self.user_rename(entry, &actor, (&from, &to))
             }

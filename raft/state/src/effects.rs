@@ -196,6 +196,8 @@ pub enum ApprovalFailure {
     #[error("your role is limited to the calls of other servers; ask another approver")]
     Limited,
     /// The request's rules name other approvers.
+    #[error("only a central administrator can approve this change")]
+    NotCentral,
     #[error("the rule names other approvers; `tollbook approval show` says who can approve")]
     NotNamed,
     /// The approver owns the grant.

@@ -35,6 +35,7 @@ impl State {
         self.forget_day_keys(entry);
         self.senders.forget_proofs(entry);
         if self.head.is_some() {
+            self.forget_access(entry);
             self.forget_sign_ins(entry);
             self.forget_locks(entry);
             let before = Micros(entry.t.0.saturating_sub(limits::GRANT_KEEP_US));
@@ -209,7 +210,7 @@ mod tests {
         let meta = EntryMeta { term: 1, log_index: 1, node: 1, stamp: None };
         let mut add = |n, expires| {
             let mut entry = Entry::new(meta, Micros(1_000));
-            state.grant_put(&mut entry, put(n, expires))
+            state.grant_put(&mut entry, put(n, expires), Vec::new())
         };
         let made = CommandResult::Put { revision: 1, changed: true };
         assert_eq!(add(0, Some(Micros(999))), made);

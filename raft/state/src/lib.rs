@@ -29,6 +29,7 @@ mod rows;
 mod scim;
 mod servers;
 mod settings;
+mod teams;
 mod users;
 pub mod windows;
 
@@ -56,7 +57,11 @@ pub use self::locks::StoredLock;
 pub use self::policies::shadows::ShadowPolicy;
 pub use self::scim::SCIM_ACTOR;
 pub use self::servers::credentials::{SHARED, sealed_by};
+pub use self::teams::commands::is_name_of_team;
+pub use self::teams::guardrails::StoredStack;
+pub use self::teams::{is_team_name, join_sso_rules, split_sso_rules};
 pub use self::users::names::{NameCollision, USER_KEYS, UserKey};
+pub use self::users::token_access::AccessOffer;
 pub use apply::Payload;
 pub use command::payload_secret;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned, ToolState};
@@ -69,7 +74,7 @@ pub use load::{
     ArchivedRows, DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, digest_of_objects,
     join_archived_rows,
 };
-pub use rows::console::{BreakGlassUse, ChangeRequest};
+pub use rows::console::{BreakGlassUse, ChangeRequest, TeamOrigin};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{
     ApprovalOptions, ApprovalRequest, ApprovalStatus, ApprovalTerms, NamedVotes,
@@ -174,6 +179,9 @@ pub struct State {
     scim: scim::table::ScimTables,
     denials: BTreeMap<GrantId, locks::denials::DenialCounts>,
     log_key_changes: Vec<LogKeyChange>,
+    teams: teams::table::TeamTables,
+    /// An index of `grants` by the end of their requested access.
+    access_ends: BTreeSet<(Micros, GrantId)>,
     /// A running digest of all writes, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
 }
@@ -212,6 +220,7 @@ impl State {
             locks: self.locks.clone(),
             known: self.known.configuration(),
             scim: self.scim.clone(),
+            teams: self.teams.clone(),
             ..Self::default()
         }
     }

@@ -188,7 +188,8 @@ impl State {
                 .day_keys
                 .get(&(*grant, *day))
                 .map(|key| codec::encode(&DayKeyRow { grant: *grant, day: *day, key: *key })),
-            Row::Grant(id) => encoded(self.grants.get(id)),
+            Row::Grant(id) => self.grants.get(id).map(Grant::to_row),
+            Row::Team(row) => encoded(self.teams.get(row).as_ref()),
             Row::Gs(id) => self.gs.get(id).map(|gs| gs_row(*id, *gs)),
             Row::Handle(grant, handle) => {
                 let order = self.handles.get(&(*grant, *handle));
@@ -337,6 +338,7 @@ impl State {
             .chain(self.issuers.keys().cloned().map(Row::Issuer))
             .chain(self.stored_key_changes().map(|_| Row::LogKeyChanges))
             .chain(self.evicted.as_ref().map(|_| Row::Evicted))
+            .chain(self.teams.rows())
     }
 
     /// Loads one row and returns its identity.
@@ -350,13 +352,9 @@ impl State {
                 Row::Counter(key)
             }
             Some(rows::GRANT) => {
-                let grant: Grant = row.decode()?;
+                let grant = Grant::from_row(row.value).map_err(|error| row.fault(error))?;
                 let id = grant.id;
-                if grant.revoked_at.is_none() {
-                    self.grant_labels.insert(grant.label.clone(), id);
-                }
-                self.ended.extend(grant.end().map(|end| (end, id)));
-                self.grants.insert(id, grant);
+                self.insert_grant(grant);
                 Row::Grant(id)
             }
             Some(rows::GS) => {
@@ -561,6 +559,7 @@ impl State {
                 self.annotations = row.decode()?;
                 Row::Annotations
             }
+            Some(rows::TEAM) => self.teams.insert(row.decode()?),
             Some(rows::SENDER) => self.senders.insert(row.decode()?),
             Some(rows::SHADOW) => {
                 let shadow: ShadowPolicy = row.decode()?;
@@ -632,8 +631,11 @@ struct Stored<'a> {
 
 impl Stored<'_> {
     fn decode<T: DeserializeOwned>(&self) -> Result<T, LoadError> {
-        codec::decode(self.value)
-            .map_err(|source| LoadError::Value { key: self.key.to_vec(), source })
+        codec::decode(self.value).map_err(|source| self.fault(source))
+    }
+
+    fn fault(&self, source: CodecError) -> LoadError {
+        LoadError::Value { key: self.key.to_vec(), source }
     }
 }
 

@@ -13,6 +13,7 @@ use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::audit::text;
+use crate::command::TeamObject;
 use crate::command::{
     GrantId, LockCommand, LockId, LockSource, LockTarget, LockTerms, Micros, ServerId,
 };
@@ -133,9 +134,14 @@ impl State {
             Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
             None => {}
         }
-        // Each source has its own limit, so that none can crowd out another. Automatic locks are
+        // Each source and team has its own limit, so none can crowd out another. Automatic locks are
         // limited by the number of grants.
-        let same_source = self.locks.all().filter(|lock| lock.terms.source == terms.source).count();
+        let team = terms.target.server.and_then(|server| self.team_of_server(server));
+        let competes = |lock: &&StoredLock| {
+            let of = self.team_of(&TeamObject::Lock(lock.terms.id));
+            lock.terms.source == terms.source && (of.is_none() || of == team)
+        };
+        let same_source = self.locks.all().filter(competes).count();
         let is_manual = matches!(terms.source, LockSource::Administrator | LockSource::Responder);
         if is_manual && same_source >= limits::LOCKS {
             return Err(CommandResult::Full(Bound::Locks));
@@ -154,6 +160,9 @@ impl State {
     ) -> CommandStepResult {
         let named = lock.as_ref().or_else(|| self.lock(id)).ok_or(CommandResult::NotFound)?;
         let (title, before) = (self.lock_title(&named.terms.target), self.lock_fields(id));
+        if lock.is_none() {
+            self.set_team(entry, action.0, TeamObject::Lock(id), None);
+        }
         self.locks.remove(id);
         if let Some(lock) = lock {
             self.locks.insert(lock);

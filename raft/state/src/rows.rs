@@ -73,6 +73,7 @@
 //! | `!` | the recent [`LogKeyChange`](crate::LogKeyChange)s | |
 //! | `<` | [`Evicted`](crate::command::Evicted) | |
 //! | `~` | [`DiskDayKey`](crate::DiskDayKey), not loaded | grant id, day (4 bytes, big endian) |
+//! | `#` | a team, its object, guardrails or further roles | an encoded `TeamRow` |
 
 pub(crate) mod console;
 pub(crate) mod oauth;
@@ -87,6 +88,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
+use crate::codec::{CodecError, decode, encode};
 use crate::command::{
     CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId, Label,
     LimitRow, LockId, Micros, PolicyDigest, RuleRow, ScimId, ServerId, SetHolder, SignInId,
@@ -94,6 +96,7 @@ use crate::command::{
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
+use crate::command::{GrantOption, GuardrailScope, TeamObject};
 use crate::times::{micros, micros_option};
 
 /// The right of one agent to call one server under one policy.
@@ -123,6 +126,9 @@ pub struct Grant {
     pub revoked_at: Option<Micros>,
     /// Starts at 1, and increases with every change.
     pub revision: u64,
+    /// At most one of each kind. In the row they follow all other fields, if there are any.
+    #[serde(skip)]
+    pub options: Vec<GrantOption>,
 }
 
 /// A token that was replaced by a rotation.
@@ -135,6 +141,15 @@ pub struct FormerToken {
 }
 
 impl Grant {
+    pub(crate) fn to_row(&self) -> Vec<u8> {
+        if self.options.is_empty() { encode(self) } else { encode(&(self, &self.options)) }
+    }
+
+    pub(crate) fn from_row(row: &[u8]) -> Result<Self, CodecError> {
+        let with_options = |(grant, options)| Self { options, ..grant };
+        decode(row).or_else(|_trailing| decode(row).map(with_options))
+    }
+
     /// The former token's hash, if that token is still valid. Does not check that the grant is
     /// active.
     #[must_use]
@@ -590,6 +605,21 @@ pub(crate) enum Row {
     Issuer(String),
     LogKeyChanges,
     Evicted,
+    Team(Box<TeamRow>),
+}
+
+/// A row about teams. Its encoding is its key: append variants, never reorder.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum TeamRow {
+    Team(String),
+    Object(TeamObject),
+    Guardrails(GuardrailScope),
+    /// A user's further roles.
+    Roles(String),
+}
+
+impl TeamRow {
+    pub(crate) const FIRST: Self = Self::Team(String::new());
 }
 
 /// A row about SCIM. Its encoding is its key: append variants, never reorder.
@@ -694,6 +724,7 @@ pub(crate) const SCIM: u8 = b'&';
 pub(crate) const ISSUER: u8 = b'%';
 pub(crate) const LOG_KEY_CHANGES: u8 = b'!';
 pub(crate) const EVICTED: u8 = b'<';
+pub(crate) const TEAM: u8 = b'#';
 
 impl Row {
     /// The row's key in the store's column family for the state.
@@ -760,17 +791,18 @@ impl Row {
             Self::UserImport => joined(USER_IMPORT, &[]),
             Self::GrantDays(id) => joined(GRANT_DAYS, &id.0),
             Self::Written => joined(WRITTEN, &[]),
-            Self::Known(row) => joined(KNOWN, &crate::codec::encode(row)),
+            Self::Known(row) => joined(KNOWN, &encode(row)),
             Self::Lock(id) => joined(LOCK, &id.0.to_be_bytes()),
             Self::Denials(id) => joined(DENIALS, &id.0),
             Self::TaskCall(grant, handle) => [&[TASK_CALL][..], &grant.0, &handle.0].concat(),
             Self::TokensSince => joined(TOKENS_SINCE, &[]),
-            Self::Hook(key) => joined(HOOK, &crate::codec::encode(key)),
+            Self::Hook(key) => joined(HOOK, &encode(key)),
             Self::Software(id) => joined(SOFTWARE, &id.0),
-            Self::Scim(row) => joined(SCIM, &crate::codec::encode(row)),
+            Self::Scim(row) => joined(SCIM, &encode(row)),
             Self::Issuer(name) => joined(ISSUER, name.as_bytes()),
             Self::LogKeyChanges => joined(LOG_KEY_CHANGES, &[]),
             Self::Evicted => joined(EVICTED, &[]),
+            Self::Team(row) => joined(TEAM, &encode(row)),
         }
     }
 }

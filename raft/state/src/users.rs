@@ -1,5 +1,6 @@
 //! Users: names, IDs, roles and SSO sign-ins.
 
+mod access_requests;
 mod asserted;
 pub(crate) mod directory;
 pub(crate) mod import;

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::teams::FurtherRole;
 use super::{ANNOTATIONS, CHANGE_SETS, RoleAssignment, ServerId, TokenHash};
 
 /// The hashes of the accepted definitions of each tool.
@@ -56,9 +57,30 @@ pub enum AdminCommand {
         /// The hash of the definition.
         hash: [u8; 32],
     },
+    /// Like `RoleAssign`, which leaves a user no further roles.
+    RolesAssign {
+        actor: String,
+        role: ScopedRole,
+        further: Vec<FurtherRole>,
+        replaces: Option<TokenHash>,
+    },
+    /// Like `SsoRole`, with further roles.
+    SsoRoles { user: String, rules: u64, role: ScopedRole, further: Vec<FurtherRole> },
 }
 
 impl AdminCommand {
+    /// The roles that this command assigns.
+    #[must_use]
+    pub fn assigned_roles(&self) -> Option<(&ScopedRole, &[FurtherRole])> {
+        if let Self::RoleAssign { role, .. } = self {
+            Some((role, &[]))
+        } else if let Self::RolesAssign { role, further, .. } = self {
+            Some((role, further))
+        } else {
+            None
+        }
+    }
+
     /// See [`super::Command::version`].
     pub(super) fn version(&self) -> u16 {
         match self {
@@ -66,6 +88,7 @@ impl AdminCommand {
                 role.staff.role.version().max(CHANGE_SETS)
             }
             Self::ToolReject { .. } => ANNOTATIONS,
+            Self::RolesAssign { .. } | Self::SsoRoles { .. } => super::RELEASE_1_1,
             Self::SsoRole { .. }
             | Self::UserRename { .. }
             | Self::ToolsPin { .. }

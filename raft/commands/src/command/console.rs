@@ -1,10 +1,12 @@
 //! Commands for two-person approval and one-time links.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
+use super::teams::AccessRequest;
 use super::{
     CHANGE_SETS, CONSOLE, ChangeSet, GrantId, LOCKS, Micros, PolicyDigest, PolicyPut, TokenHash,
 };
@@ -46,6 +48,7 @@ impl ConsoleCommand {
             TicketHolder::Role(..) => CHANGE_SETS,
         };
         match self {
+            Self::Propose(_, ProposedChange::Access(_), _) => super::RELEASE_1_1,
             Self::Propose(_, _, ChangeKind::Restricting(_)) => LOCKS,
             Self::Propose(_, ProposedChange::Set(_) | ProposedChange::Action(..), _) => CHANGE_SETS,
             Self::Propose(_, ProposedChange::Setting(_, setting), _)
@@ -109,6 +112,8 @@ pub enum ProposedChange {
     /// An author, and something that a node does outside the state, such as showing the recovery
     /// key. Once it is approved, the author proposes it again, which uses the approval up.
     Action(String, String),
+    /// A user's request for access. It always needs one approver.
+    Access(Box<AccessRequest>),
 }
 
 impl ProposedChange {
@@ -119,6 +124,7 @@ impl ProposedChange {
             Self::Policy(put) => &put.actor,
             Self::Setting(actor, _) | Self::Action(actor, _) => actor,
             Self::Set(set) => &set.actor,
+            Self::Access(request) => &request.user,
         }
     }
 
@@ -127,7 +133,7 @@ impl ProposedChange {
     pub fn policy(&self) -> Option<&PolicyPut> {
         match self {
             Self::Policy(put) => Some(put),
-            Self::Setting(..) | Self::Set(_) | Self::Action(..) => None,
+            Self::Setting(..) | Self::Set(_) | Self::Action(..) | Self::Access(_) => None,
         }
     }
 
@@ -139,6 +145,7 @@ impl ProposedChange {
             Self::Setting(_, setting) => format!("second-person {}", setting.name()),
             Self::Set(set) => set.title.clone(),
             Self::Action(_, action) => action.clone(),
+            Self::Access(request) => format!("access to {}", request.server_name),
         }
     }
 }

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::teams::AppliedStack;
 use super::{
     AdmissionControls, AutoLockRule, CLIENT_VIEWS, CallId, Captured, Command, DecisionInputs,
     EVIDENCE, GARBAGE_COLLECTION, Handle, HookDetails, IDENTITY, InspectionSummary, IntentFrom,
@@ -46,6 +47,8 @@ pub enum IntentField {
     Approvers(CallId, u32, Box<NamedApprovers>),
     /// For a hook call, which is the only call of its intent.
     Hook(HookDetails),
+    /// Needed if guardrails apply, or the grant's policy belongs to a team.
+    Stack(Box<AppliedStack>),
 }
 
 /// The conversation and the task that a call belongs to. The IDs are the client's own statement.
@@ -96,7 +99,7 @@ impl IntentField {
             Self::Context(..) => CLIENT_VIEWS,
             Self::Rule(..) | Self::Values(_) => KNOWN_VALUES,
             Self::Inputs(..) | Self::Issuer(_) => IDENTITY,
-            Self::Approvers(..) | Self::Hook(_) => RELEASE_1_1,
+            Self::Approvers(..) | Self::Hook(_) | Self::Stack(_) => RELEASE_1_1,
         }
     }
 }
@@ -133,6 +136,7 @@ pub struct IntentParts {
     pub inputs: Vec<(CallId, Box<DecisionInputs>)>,
     pub issuer: Option<Box<IssuerProof>>,
     pub hook: HookDetails,
+    pub stack: Option<Box<AppliedStack>>,
 }
 
 impl IntentParts {
@@ -157,6 +161,7 @@ impl IntentParts {
             inputs: Vec::new(),
             issuer: None,
             hook: HookDetails::default(),
+            stack: None,
         };
         for field in fields {
             match field {
@@ -178,6 +183,7 @@ impl IntentParts {
                 IntentField::Inputs(call, used) => parts.inputs.push((call, used)),
                 IntentField::Issuer(proof) => parts.issuer = Some(proof),
                 IntentField::Hook(details) => parts.hook = details,
+                IntentField::Stack(stack) => parts.stack = Some(stack),
             }
         }
         parts

@@ -43,3 +43,39 @@ pub struct GrantRotate {
     /// The expected current revision; `None` skips the check.
     pub expected: Option<u64>,
 }
+
+/// An optional field of a grant. Variants are only appended, each with a cluster version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GrantOption {
+    /// The trusted issuer whose JWTs are used in place of a token.
+    Issuer(String),
+    Requested(RequestedAccess),
+}
+
+/// The approved access request from which an SSO grant has its policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestedAccess {
+    pub reason: String,
+    pub approver: String,
+    /// From then on, the grant has only what the SSO rules give without a request.
+    #[serde(with = "crate::times::micros")]
+    pub until: Micros,
+}
+
+impl GrantPut {
+    /// The issuer whose JWTs use the grant. Before [`super::RELEASE_1_1`], its name was stored in
+    /// place of the token's hash.
+    #[must_use]
+    pub fn issuer_in<'a>(token: &'a TokenHash, options: &'a [GrantOption]) -> Option<&'a str> {
+        let named = options.iter().find_map(|option| match option {
+            GrantOption::Issuer(name) => Some(name.as_str()),
+            GrantOption::Requested(_) => None,
+        });
+        named.or_else(|| token.issuer())
+    }
+}
+
+impl TokenHash {
+    /// What a grant with [`GrantOption::Issuer`] stores. No token hashes to it.
+    pub const NONE_FOR_ISSUER: Self = Self(*b"tollbook: JWTs replace a token\0\0");
+}

@@ -271,9 +271,12 @@ pub enum StaffRole {
     Backup,
     /// Reads what a reader does, and places locks of at most a day.
     Responder,
+    /// Nothing for the whole cluster: the user has only roles in teams.
+    Member,
 }
 
 impl StaffRole {
+    /// The roles that can be given.
     pub const ALL: [Self; 7] = [
         Self::Monitor,
         Self::Backup,
@@ -295,7 +298,14 @@ impl StaffRole {
             Self::Auditor => "auditor",
             Self::Backup => "backup",
             Self::Responder => "responder",
+            Self::Member => "member",
         }
+    }
+
+    /// Whether the role can be given for one team. Metrics and backups cover the whole cluster.
+    #[must_use]
+    pub const fn fits_a_team(self) -> bool {
+        self.may(Permission::Read)
     }
 
     /// Whether the role has a permission.
@@ -303,6 +313,7 @@ impl StaffRole {
     pub const fn may(self, permission: Permission) -> bool {
         match permission {
             Permission::Identify => true,
+            _ if matches!(self, Self::Member) => false,
             Permission::Monitor => !matches!(self, Self::Backup),
             Permission::Read => !matches!(self, Self::Monitor | Self::Backup),
             Permission::CopyLog => !matches!(self, Self::Monitor),
@@ -326,6 +337,7 @@ impl StaffRole {
             Self::Auditor => super::PAYLOADS,
             Self::Backup => super::CHANGE_SETS,
             Self::Responder => super::LOCKS,
+            Self::Member => super::RELEASE_1_1,
         }
     }
 }

@@ -13,8 +13,7 @@ use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::audit::{describe, text};
 use crate::command::{
-    CallId, CallReview, CredentialId, GrantId, Micros, OwnerProof, Permission, Resealed,
-    ValueSource,
+    CallId, CallReview, CredentialId, GrantId, Micros, OwnerProof, Resealed, ValueSource,
 };
 use crate::dispatch::tools::ToolTables;
 use crate::effects::{ApprovalFailure, CommandResult};
@@ -255,7 +254,6 @@ impl State {
         request: &ApprovalRequest,
         approves: bool,
     ) -> Result<(), ApprovalFailure> {
-        let staff = self.role_assignment_of(user).filter(|staff| self.now() < staff.expires);
         let owner = self.grant(&request.grant).and_then(|grant| grant.owner.as_ref());
         let is_user = |name: &String| self.may_be_named(user, name);
         if let Some(proof) = proof {
@@ -267,7 +265,7 @@ impl State {
         let uses_role = proof.is_none();
         let is_unnamed = request.needs_only_named()
             && !request.named.iter().any(|named| self.is_named(user, &named.list));
-        Err(if uses_role && staff.is_none_or(|staff| !staff.role.may(Permission::Approve)) {
+        Err(if uses_role && !self.is_any_approver(user) {
             ApprovalFailure::NoRole
         } else if uses_role && !self.may_decide_for(user, &request.grant) {
             ApprovalFailure::Limited

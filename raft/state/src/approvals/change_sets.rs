@@ -76,6 +76,7 @@ impl State {
         let scim = self.scim_setting();
         let scim = scim.map(|it| encode(&("scim", it.is_enabled, &it.groups)));
         let issuers = self.issuers().map(|one| encode(&("issuer", one.revision)));
+        let teams = self.teams.configuration(|user| !self.is_sso_role(user));
         let all = all
             .chain(shadows)
             .chain(scim)
@@ -84,13 +85,18 @@ impl State {
             .chain(self.setting_digest_parts())
             .chain(parts)
             .chain(bindings)
-            .chain(issuers);
+            .chain(issuers)
+            .chain(teams);
         let hash = all.chain([settings]).fold(Sha256::new(), Sha256::chain_update);
         hash.finalize().into()
     }
 
     /// The set's commands, if it is within its limits and fits the current configuration.
-    pub(crate) fn checked_commands(&self, set: &ChangeSet) -> Result<Vec<Command>, CommandResult> {
+    pub(crate) fn checked_commands(
+        &self,
+        set: &ChangeSet,
+        team: Option<&str>,
+    ) -> Result<Vec<Command>, CommandResult> {
         within("actor", set.actor.len(), limits::NAME_BYTES)?;
         within("title", set.title.len(), limits::TITLE_BYTES)?;
         within("changes", set.commands.len(), limits::SET_COMMANDS)?;
@@ -98,7 +104,8 @@ impl State {
         within("bytes of changes", bytes, limits::SET_BYTES)?;
         if let Some(plan) = &set.plan {
             within("source", plan.source.len(), limits::REASON_BYTES)?;
-            if plan.basis != self.configuration_digest() {
+            let view = team.map(|team| self.team_view(team));
+            if plan.basis != view.as_ref().unwrap_or(self).configuration_digest() {
                 return Err(CommandResult::Stale);
             }
         }
@@ -113,15 +120,16 @@ impl State {
         &mut self,
         entry: &mut Entry,
         set: &ChangeSet,
+        team: Option<&str>,
         waited_us: u64,
     ) -> CommandStepResult {
-        let commands = self.checked_commands(set)?;
+        let commands = self.checked_commands(set, team)?;
         let objects = commands.iter().filter_map(managed_object).collect();
         // A single command changes nothing unless it succeeds.
         let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));
         for mut command in commands {
             postpone(&mut command, waited_us);
-            if let Err(failure) = self.apply_step(entry, command) {
+            if let Err(failure) = self.apply_step(entry, team, command) {
                 if let Some(saved) = saved {
                     (*self, *entry) = saved;
                 }
@@ -140,19 +148,27 @@ impl State {
         Ok(DONE)
     }
 
-    fn apply_step(&mut self, entry: &mut Entry, command: Command) -> CommandStepResult {
+    pub(super) fn apply_step(
+        &mut self,
+        entry: &mut Entry,
+        team: Option<&str>,
+        command: Command,
+    ) -> CommandStepResult {
         if let Command::Console(inner) = &command
             && let ConsoleCommand::Propose(_, change, _) = &**inner
         {
             self.check_enough_approvers(change)?;
-            return self.make_change(entry, change.clone(), 0);
+            return self.make_change(entry, change.clone(), team, 0);
         }
-        applied(self.command(entry, NO_PROPOSER, command))
+        match team {
+            Some(team) => self.run_for_team(entry, NO_PROPOSER, team, command),
+            None => applied(self.command(entry, NO_PROPOSER, command)),
+        }
     }
 }
 
 fn recipient(command: &Command) -> Option<&str> {
-    if let Command::GrantPut(put) = command {
+    if let Some((put, _)) = command.grant_put() {
         put.owner.as_deref()
     } else if let Command::Parts(inner) = command
         && let PartCommand::Add { owner, .. } = &**inner
@@ -165,7 +181,7 @@ fn recipient(command: &Command) -> Option<&str> {
     {
         Some(&staff.user)
     } else if let Command::Admin(inner) = command
-        && let AdminCommand::RoleAssign { role, .. } = &**inner
+        && let Some((role, _)) = inner.assigned_roles()
     {
         Some(&role.staff.user)
     } else {

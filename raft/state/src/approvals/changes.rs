@@ -7,10 +7,11 @@ use alloc::vec::Vec;
 use sha2::{Digest as _, Sha256};
 
 use super::change_sets::{benefits, selects};
-use crate::apply_helpers::{ApproverRuling, CommandStepResult, DONE, applied, within};
+use crate::apply_helpers::{ApproverRuling, CommandStepResult, DONE, within};
 use crate::audit::describe;
 use crate::audit::entry::Entry;
 use crate::codec::encode;
+use crate::command::Command;
 use crate::command::{
     ChangeKind, ChangeSet, Micros, Permission, PolicyPut, ProposedChange, RoleAssignment,
     STALE_CHANGES, TwoPersonMode,
@@ -20,6 +21,7 @@ use crate::effects::{ApprovalFailure, Bound, CommandResult};
 use crate::grants::lifecycle::AdminChange;
 use crate::policies::active;
 use crate::rows::Row;
+use crate::rows::console::TeamOrigin;
 use crate::rows::console::{BreakGlassUse, ChangeRequest, ConsoleRow};
 use crate::rows::tools::ApprovalStatus;
 use crate::users::names::may_be_same_user;
@@ -28,8 +30,19 @@ use crate::{State, limits};
 impl ConsoleTables {
     pub(crate) fn insert_change(&mut self, request: ChangeRequest) -> ConsoleRow {
         let row = ConsoleRow::Change(request.id.clone());
+        if let Some(old) = self.changes.get(&request.id) {
+            self.changes_by_end.remove(&(old.until, old.id.clone()));
+        }
+        self.changes_by_end.insert((request.until, request.id.clone()));
         self.changes.insert(request.id.clone(), request);
         row
+    }
+
+    fn remove_change(&mut self, entry: &mut Entry, id: String) {
+        if let Some(old) = self.changes.remove(&id) {
+            self.changes_by_end.remove(&(old.until, old.id));
+        }
+        entry.touch(Row::Console(ConsoleRow::Change(id)));
     }
 }
 
@@ -54,7 +67,7 @@ impl State {
     /// The users who may approve changes. An approver who is limited to some servers may not.
     pub fn approvers(&self) -> impl Iterator<Item = &RoleAssignment> {
         self.staff().filter(|staff| {
-            staff.role.may(Permission::Approve)
+            self.roles_in(staff, None).any(|role| role.may(Permission::Approve))
                 && self.now() < staff.expires
                 && self.role_servers(&staff.user).is_empty()
                 && !self.is_suspended(&staff.user)
@@ -74,6 +87,8 @@ impl State {
         match (kind, self.two_person()) {
             (Proposal, _) => true,
             (_, Never) => false,
+            // The comparison of two revisions assumes that they are a grant's own policy.
+            _ if self.is_guardrail(policy) => true,
             (Tightening(than), Loosens) | (Restricting(than), Loosens | Everything) => {
                 self.policy(policy).is_none_or(|policy| policy.digest != than)
             }
@@ -111,20 +126,24 @@ impl State {
         &mut self,
         entry: &mut Entry,
         id: String,
-        change: ProposedChange,
+        (change, team): (ProposedChange, Option<TeamOrigin>),
         kind: ChangeKind,
     ) -> CommandStepResult {
+        let team_name = team.as_ref().map(|origin| &*origin.team);
         match &change {
+            ProposedChange::Access(request) => self.check_access_request(request)?,
             ProposedChange::Policy(put) => active::check(put)?,
             ProposedChange::Setting(..) => self.check_enough_approvers(&change)?,
-            ProposedChange::Set(set) => drop(self.checked_commands(set)?),
+            ProposedChange::Set(set) => drop(self.checked_commands(set, team_name)?),
             ProposedChange::Action(actor, action) => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
                 within("action", action.len(), limits::TITLE_BYTES)?;
             }
         }
-        if !self.change_waits(&change, kind) || self.use_approval(entry, &change) {
-            return self.make_change(entry, change, 0);
+        let needs_central = team.as_ref().is_some_and(|origin| origin.needs_central);
+        if !(needs_central || self.change_waits(&change, kind)) || self.use_approval(entry, &change)
+        {
+            return self.make_change(entry, change, team_name, 0);
         }
         within("id", id.len(), limits::NAME_BYTES)?;
         let first = self.next_index(entry);
@@ -134,8 +153,8 @@ impl State {
             }
             Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
             None => {
-                self.void_earlier_plans(entry, &change);
-                self.make_room_for_change(entry)?;
+                self.void_earlier_plans(entry, &change, team_name);
+                self.make_room_for_change(entry, ChangeQueue::of(&change, team_name))?;
             }
         }
         let request = ChangeRequest {
@@ -145,6 +164,7 @@ impl State {
             until: Micros(entry.t.0.saturating_add(limits::WEEK_US)),
             status: ApprovalStatus::Waiting,
             approver: None,
+            team,
         };
         let author = request.change.actor();
         self.change_record(entry, (author, "change_ask"), &request, None);
@@ -164,35 +184,93 @@ impl State {
             return false;
         };
         self.admin_record(entry, change.actor(), "change_use", &id, &change.title());
-        self.console.changes.remove(&id);
-        entry.touch(Row::Console(ConsoleRow::Change(id)));
+        self.console.remove_change(entry, id);
         true
     }
 
-    /// A pipeline that runs again replaces its pending plan, so that plans do not pile up.
-    fn void_earlier_plans(&mut self, entry: &mut Entry, change: &ProposedChange) {
+    /// A pipeline that runs again replaces its pending plan, so that plans do not pile up. A user's
+    /// request for a server replaces their earlier one.
+    fn void_earlier_plans(
+        &mut self,
+        entry: &mut Entry,
+        change: &ProposedChange,
+        team: Option<&str>,
+    ) {
         let is_plan =
             |one: &ProposedChange| matches!(one, ProposedChange::Set(set) if set.plan.is_some());
-        if is_plan(change) {
-            self.void_changes_where(entry, |one| {
-                is_plan(&one.change) && one.change.actor() == change.actor()
-            });
+        self.void_changes_where(entry, |one| {
+            one.change.actor() == change.actor()
+                && match (&one.change, change) {
+                    (ProposedChange::Access(old), ProposedChange::Access(new)) => {
+                        old.server == new.server
+                    }
+                    (old, new) => is_plan(old) && is_plan(new) && one.team_name() == team,
+                }
+        });
+    }
+
+    /// Drops the oldest decided request of a full queue.
+    fn make_room_for_change(
+        &mut self,
+        entry: &mut Entry,
+        queue: ChangeQueue<'_>,
+    ) -> Result<(), CommandResult> {
+        let of = |one: &&ChangeRequest| ChangeQueue::of(&one.change, one.team_name()) == queue;
+        match queue {
+            ChangeQueue::Central => self.drop_decided(entry, of, limits::CHANGES),
+            ChangeQueue::Team(_) => self.drop_decided(entry, of, limits::TEAM_CHANGES),
+            ChangeQueue::AccessOf(_) => {
+                self.drop_decided(entry, of, limits::USER_ACCESS_REQUESTS)?;
+                let is_access =
+                    |one: &&ChangeRequest| matches!(one.change, ProposedChange::Access(_));
+                self.drop_decided(entry, is_access, limits::ACCESS_REQUESTS)
+            }
         }
     }
 
-    fn make_room_for_change(&mut self, entry: &mut Entry) -> Result<(), CommandResult> {
-        if self.console.changes.len() >= limits::CHANGES {
-            let decided =
-                self.change_requests().filter(|one| one.status != ApprovalStatus::Waiting);
-            let id = decided
-                .min_by_key(|one| one.asked)
-                .ok_or(CommandResult::Full(Bound::Changes))?
-                .id
-                .clone();
-            self.console.changes.remove(&id);
-            entry.touch(Row::Console(ConsoleRow::Change(id)));
+    fn drop_decided(
+        &mut self,
+        entry: &mut Entry,
+        is_counted: impl Fn(&&ChangeRequest) -> bool,
+        most: usize,
+    ) -> Result<(), CommandResult> {
+        if self.change_requests().filter(&is_counted).count() >= most {
+            let all = self.change_requests().filter(&is_counted);
+            let decided = all.filter(|one| one.status != ApprovalStatus::Waiting);
+            let oldest = decided.min_by_key(|one| one.asked);
+            let id = oldest.ok_or(CommandResult::Full(Bound::Changes))?.id.clone();
+            self.console.remove_change(entry, id);
         }
         Ok(())
+    }
+
+    /// Whether the user's roles let them decide on this request.
+    #[must_use]
+    pub fn may_review_change(&self, user: &str, request: &ChangeRequest) -> bool {
+        if let ProposedChange::Access(access) = &request.change {
+            return self.may_decide_at(user, access.server);
+        }
+        match &request.team {
+            Some(origin) if origin.needs_central => {
+                self.is_approver(user) && self.has_permission(user, None, Permission::Administer)
+            }
+            Some(origin) => {
+                self.is_approver(user)
+                    || self.has_permission(user, Some(&origin.team), Permission::Approve)
+            }
+            None => self.is_approver(user),
+        }
+    }
+
+    /// How many approvers a request needs.
+    #[must_use]
+    pub fn approvals_needed_for(&self, request: &ChangeRequest) -> u8 {
+        let is_access = matches!(request.change, ProposedChange::Access(_));
+        if is_access { 1 } else { self.approvals_needed(request.change.actor()) }
+    }
+
+    pub(crate) fn void_changes_of_team(&mut self, entry: &mut Entry, team: &str) {
+        self.void_changes_where(entry, |one| one.team_name() == Some(team));
     }
 
     pub(crate) fn decide_change(
@@ -227,11 +305,21 @@ impl State {
     ) -> Result<(), ApprovalFailure> {
         let is_user = |name: &str| self.may_be_named(user, name);
         let is_author_suspended = self.is_suspended(request.change.actor());
+        // A team can withdraw what it cannot approve.
+        let is_withdrawn = !ruling.approves()
+            && request
+                .team_name()
+                .is_some_and(|team| self.has_permission(user, Some(team), Permission::Approve));
         if self.is_suspended(user) || (ruling.approves() && is_author_suspended) {
             Err(ApprovalFailure::Suspended)
-        } else if !self.is_approver(user) {
-            let is_limited = !self.role_servers(user).is_empty();
-            Err(if is_limited { ApprovalFailure::Limited } else { ApprovalFailure::NoRole })
+        } else if !self.may_review_change(user, request) && !is_withdrawn {
+            Err(if request.team.as_ref().is_some_and(|origin| origin.needs_central) {
+                ApprovalFailure::NotCentral
+            } else if !self.role_servers(user).is_empty() {
+                ApprovalFailure::Limited
+            } else {
+                ApprovalFailure::NoRole
+            })
         } else if request.status != ApprovalStatus::Waiting {
             Err(ApprovalFailure::Outdated)
         } else if ruling.approves() && is_user(request.change.actor()) {
@@ -251,16 +339,27 @@ impl State {
         user: &str,
         request: &mut ChangeRequest,
     ) -> Result<&'static str, CommandResult> {
-        let earlier = request.approvers().filter(|one| self.is_approver(one));
+        let earlier = request
+            .approvers()
+            .filter(|one| self.may_review_change(one, request) && !self.is_suspended(one));
         let approvers: Vec<&str> = earlier.chain([user]).collect();
-        let is_last = approvers.len() >= self.approvals_needed(request.change.actor()).into();
+        let is_last = approvers.len() >= self.approvals_needed_for(request).into();
         request.approver = Some(approvers.join("\n"));
         if !is_last {
             return Ok("change_first_approval");
         }
         let waited_us = entry.t.0.saturating_sub(request.asked.0);
-        let made = self.make_change(entry, request.change.clone(), waited_us);
-        if matches!(request.change, ProposedChange::Set(_)) && made.as_ref().is_err_and(is_outdated)
+        let made = match request.change.clone() {
+            ProposedChange::Access(access) => self.give_access(entry, user, *access),
+            change @ (ProposedChange::Policy(_)
+            | ProposedChange::Setting(..)
+            | ProposedChange::Set(_)
+            | ProposedChange::Action(..)) => {
+                self.make_approved(entry, change, request.team.as_ref(), waited_us)
+            }
+        };
+        if matches!(request.change, ProposedChange::Set(_) | ProposedChange::Access(_))
+            && made.as_ref().is_err_and(is_outdated)
         {
             self.void_changes_where(entry, |one| one.id == request.id);
             return Err(CommandResult::NotDecided(ApprovalFailure::Outdated));
@@ -283,7 +382,7 @@ impl State {
         if let Some(reason) = reason {
             self.break_glass(entry, actor, reason)?;
         }
-        self.make_change(entry, ProposedChange::Setting(actor.into(), setting), 0)
+        self.make_change(entry, ProposedChange::Setting(actor.into(), setting), None, 0)
     }
 
     /// Records that two-person approval is being overridden.
@@ -301,17 +400,34 @@ impl State {
         Ok(())
     }
 
+    /// A team's objects may have moved since it proposed the change.
+    fn make_approved(
+        &mut self,
+        entry: &mut Entry,
+        change: ProposedChange,
+        origin: Option<&TeamOrigin>,
+        waited_us: u64,
+    ) -> CommandStepResult {
+        let team = origin.map(|origin| &*origin.team);
+        if let Some(team) = team {
+            self.check_team_change(team, &change)?;
+        }
+        self.make_change(entry, change, team, waited_us)
+    }
+
     /// `waited_us` is the time since the change was proposed.
     pub(crate) fn make_change(
         &mut self,
         entry: &mut Entry,
         change: ProposedChange,
+        team: Option<&str>,
         waited_us: u64,
     ) -> CommandStepResult {
         match change {
-            ProposedChange::Set(set) => self.apply_set(entry, &set, waited_us),
+            ProposedChange::Set(set) => self.apply_set(entry, &set, team, waited_us),
+            ProposedChange::Access(_) => Err(CommandResult::NotDecided(ApprovalFailure::Alone)),
             ProposedChange::Action(..) => Ok(DONE),
-            ProposedChange::Policy(put) => applied(self.policy_put(entry, put)),
+            ProposedChange::Policy(put) => self.apply_step(entry, team, Command::PolicyPut(put)),
             ProposedChange::Setting(actor, setting) => {
                 let changed = setting != self.two_person();
                 if changed {
@@ -338,7 +454,9 @@ impl State {
         let after = match &request.change {
             ProposedChange::Policy(put) => Some(put.digest.0),
             ProposedChange::Set(set) => Some(Sha256::digest(encode(&set.commands)).into()),
-            ProposedChange::Setting(..) | ProposedChange::Action(..) => None,
+            ProposedChange::Setting(..)
+            | ProposedChange::Action(..)
+            | ProposedChange::Access(_) => None,
         };
         let side = |status: &str| {
             let mut fields = Vec::from([
@@ -350,6 +468,12 @@ impl State {
             if let ProposedChange::Setting(_, setting) = &request.change {
                 fields.push(("mode", setting.name().into()));
             }
+            if let ProposedChange::Access(access) = &request.change {
+                fields.push(("policy", access.policy.clone()));
+                fields.push(("seconds", alloc::format!("{}", access.seconds)));
+                fields.push(("request_reason", access.reason.clone()));
+            }
+            fields.extend(request.team_name().map(|team| ("team", team.into())));
             fields
         };
         let (title, pending) = (request.change.title(), side("pending"));
@@ -380,7 +504,9 @@ impl State {
         self.void_changes_where(entry, |one| match &one.change {
             ProposedChange::Policy(put) => policy == Some(&put.name),
             ProposedChange::Setting(..) => policy.is_none(),
-            ProposedChange::Set(_) | ProposedChange::Action(..) => false,
+            ProposedChange::Set(_) | ProposedChange::Action(..) | ProposedChange::Access(_) => {
+                false
+            }
         });
     }
 
@@ -425,14 +551,37 @@ impl State {
     }
 
     pub(crate) fn forget_changes(&mut self, entry: &mut Entry) {
-        let now = entry.t;
-        for (id, _) in self.console.changes.extract_if(.., |_, request| request.until <= now) {
-            entry.touch(Row::Console(ConsoleRow::Change(id)));
+        while self.console.changes_by_end.first().is_some_and(|(until, _)| *until <= entry.t)
+            && let Some((_, id)) = self.console.changes_by_end.pop_first()
+        {
+            self.console.remove_change(entry, id);
+        }
+    }
+}
+
+/// Requests that share a limit, so that no team and no user can crowd out the others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChangeQueue<'a> {
+    Central,
+    Team(&'a str),
+    AccessOf(&'a str),
+}
+
+impl<'a> ChangeQueue<'a> {
+    fn of(change: &'a ProposedChange, team: Option<&'a str>) -> Self {
+        if let ProposedChange::Access(request) = change {
+            Self::AccessOf(&request.user)
+        } else {
+            team.map_or(Self::Central, Self::Team)
         }
     }
 }
 
 impl ChangeRequest {
+    fn team_name(&self) -> Option<&str> {
+        self.team.as_ref().map(|origin| &*origin.team)
+    }
+
     /// Drops the commands of a decided change set, which may be large and may hold encrypted
     /// credentials.
     fn drop_decided_commands(&mut self) {

@@ -10,8 +10,7 @@ use crate::State;
 use crate::audit::entry::Entry;
 use crate::codec::encode;
 use crate::command::{
-    APPROVAL_TERMS, Command, OAuthCommand, Permission, ServerId, ToolCommand, Upstream,
-    VaultCommand,
+    APPROVAL_TERMS, Command, OAuthCommand, ServerId, ToolCommand, Upstream, VaultCommand,
 };
 use crate::rows::Grant;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
@@ -50,12 +49,7 @@ impl State {
     /// still approve.
     pub(crate) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
         let may_approve = |name: &String| {
-            if self.is_confirmer(name, request) {
-                return true;
-            }
-            self.role_assignment_of(name).is_some_and(|staff| {
-                staff.role.may(Permission::Approve) && self.now() < staff.expires
-            }) && self.may_decide_for(name, &grant.id)
+            self.is_confirmer(name, request) || self.may_decide_for(name, &grant.id)
         };
         request.terms.as_ref().is_none_or(|terms| {
             terms.target == self.call_target(grant)
@@ -108,7 +102,14 @@ impl State {
         }
         let (account, connector) = (self.account_of(grant), self.connector(&grant.server));
         let target = (grant.server, upstream, credentials, connector, account);
-        Sha256::digest(encode(&target)).into()
+        let mut hash = Sha256::new_with_prefix(encode(&target));
+        // The request's rules are numbered by these policies, and its values are for their sets.
+        let stack = self.stack_of(grant);
+        hash.update(stack.team.unwrap_or_default());
+        for guardrail in stack.guardrails {
+            hash.update(encode(&(&guardrail.name, guardrail.digest)));
+        }
+        hash.finalize().into()
     }
 }
 

@@ -12,6 +12,7 @@ use serde::de::IgnoredAny;
 
 use crate::State;
 use crate::audit::text;
+use crate::command::TeamCommand;
 use crate::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, CredentialPut, ExportCommand, GrantId,
     GrantPut, KnownCommand, LOCKS, LockCommand, OAuthCommand, PartCommand, ProposedChange,
@@ -82,6 +83,22 @@ impl State {
             let widens = !is_routine(command) && !matches!(**inner, KnownCommand::Remove { .. });
             return self.two_person() != TwoPersonMode::Never && widens;
         }
+        if let Command::Team(inner) = command
+            && let TeamCommand::GuardrailPut { policy, scopes, .. } = &**inner
+        {
+            let least = if self.detaches(policy, scopes) {
+                TwoPersonMode::Loosens
+            } else {
+                TwoPersonMode::Always
+            };
+            return self.two_person() >= least;
+        }
+        if let Command::Team(inner) = command
+            && let TeamCommand::Move { .. } = &**inner
+        {
+            // A server can leave its team's guardrails behind.
+            return self.two_person() != TwoPersonMode::Never;
+        }
         if let Command::Lock(inner) = command {
             return self.two_person() != TwoPersonMode::Never && self.weakens_lock(inner);
         }
@@ -112,6 +129,7 @@ impl State {
                 .commands()
                 .map_or(true, |commands| commands.iter().any(|one| self.needs_approval(one))),
             ProposedChange::Action(..) => self.two_person() == TwoPersonMode::Everything,
+            ProposedChange::Access(_) => true,
         }
     }
 
@@ -244,6 +262,8 @@ pub(crate) fn is_routine(command: &Command) -> bool {
             | Command::Recover { .. } => true,
             Command::Lock(inner) => matches!(**inner, LockCommand::BreakGlass { .. }),
             Command::Scim(inner) => inner.is_from_provider(),
+// The command within is checked when it is applied.
+Command::Team(inner) => matches!(**inner, TeamCommand::OnBehalf { .. }),
             Command::Known(inner) => is_routine_for_values(inner),
             Command::Vault(inner) => is_routine_in_vault(inner),
             Command::OAuth(inner) => is_routine_in_oauth(inner),
@@ -251,7 +271,7 @@ pub(crate) fn is_routine(command: &Command) -> bool {
             Command::Console(inner) => is_routine_in_console(inner),
             Command::Admin(inner) => matches!(
                 **inner,
-                AdminCommand::SsoRole { .. } | AdminCommand::Approve { .. }
+                AdminCommand::SsoRole { .. } | AdminCommand::SsoRoles { .. } | AdminCommand::Approve { .. }
             ),
             Command::Parts(inner) => matches!(**inner, PartCommand::SsoServers { .. }),
             Command::Sender(inner) => matches!(

@@ -19,6 +19,7 @@ use crate::command::{GrantId, Label, LockId, ServerId, SetHolder, USER_IDS, User
 use crate::effects::CommandResult;
 use crate::known::table::FIRST_VALUE;
 use crate::rows::Row;
+use crate::rows::TeamRow;
 use crate::{State, limits};
 
 const FIRST_SERVER: ServerId = ServerId([0; 16]);
@@ -41,6 +42,7 @@ pub(crate) enum BaselineCursor {
     Value((SetHolder, Label, ValueHash)),
     Suspension(String),
     Issuer(String),
+    Team(TeamRow),
 }
 
 impl State {
@@ -89,10 +91,12 @@ impl State {
     /// Describes at most one object, and returns the next cursor.
     fn baseline_step(&self, entry: &mut Entry, cursor: BaselineCursor) -> Option<BaselineCursor> {
         use BaselineCursor::{
-            Begin, End, EndedGrant, Grant, Issuer, Lock, Policy, Role, Server, Suspension, Tool,
-            User, Value,
+            Begin, End, EndedGrant, Grant, Issuer, Lock, Policy, Role, Server, Suspension, Team,
+            Tool, User, Value,
         };
-        let last = if self.has_suspensions() { Suspension(String::new()) } else { End };
+        let has_teams = self.teams.described_from(&TeamRow::FIRST).next().is_some();
+        let teams = if has_teams { Team(TeamRow::FIRST) } else { End };
+        let last = if self.has_suspensions() { Suspension(String::new()) } else { teams.clone() };
         let values = if self.known.is_empty() { last.clone() } else { Value(FIRST_VALUE) };
         Some(match cursor {
             Begin => {
@@ -140,7 +144,8 @@ impl State {
             }
             Lock(from) => self.describe_lock(entry, from).map_or(values, Lock),
             Value(from) => self.describe_values(entry, &from).map_or(last, Value),
-            Suspension(from) => self.describe_suspension(entry, &from).map_or(End, Suspension),
+            Suspension(from) => self.describe_suspension(entry, &from).map_or(teams, Suspension),
+            Team(from) => self.describe_team_row(entry, &from).map_or(End, Team),
             End => {
                 self.describe(entry, ("end", "log", ""), 0, &DescribedFields::new());
                 return None;

@@ -11,6 +11,7 @@ use tollbook_audit::{Record, hex, text_chunks};
 
 use super::entry::Entry;
 use super::text;
+use crate::command::FurtherRole;
 use crate::command::{GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId};
 use crate::rows::VaultRow;
 use crate::{State, windows};
@@ -106,6 +107,11 @@ impl State {
         fields.extend(issuer.map(|name| ("issuer", name.into())));
         let user = self.grant_history(id).and_then(|history| history.user);
         fields.extend(user.map(|user| ("owner_id", user.to_string())));
+        if let Some(access) = grant.requested() {
+            fields.push(("reason", access.reason.clone()));
+            fields.push(("approver", access.approver.clone()));
+            fields.push(("access_until", time(Some(access.until))));
+        }
         fields
     }
 
@@ -114,12 +120,14 @@ impl State {
             return DescribedFields::new();
         };
         let source = if self.is_sso_role(user) { "sso" } else { "" };
+        let further = Vec::from_iter(self.further_roles(user).iter().map(FurtherRole::to_string));
         Vec::from([
             ("role", staff.role.name().into()),
             ("expires", time(Some(staff.expires))),
             ("servers", self.role_servers(user).join(", ")),
             ("source", source.into()),
             self.user_id_field(user),
+            ("further_roles", further.join(", ")),
         ])
     }
 

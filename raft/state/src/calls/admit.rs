@@ -4,6 +4,7 @@
 //! system limits.
 
 mod controls;
+mod rulings;
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -14,15 +15,17 @@ use tollbook_audit::record::{IntentRecord, Reservation, ShadowDecision, Verdict}
 use tollbook_audit::{self as audit, Record, hex};
 
 use super::inputs::{check_inputs, recorded_inputs};
-use super::quota::{CallReservations, ExceededLimit, LimitFailure, PendingCharges};
+use super::quota::{CallReservations, PendingCharges};
+use crate::StoredStack;
 use crate::audit::entry::{BatchProposer, Entry, PolicyName};
 use crate::audit::payloads::check_payload;
 use crate::audit::text;
 use crate::cluster::genesis::too_large;
+use crate::command::AppliedStack;
 use crate::command::{
     CallId, Captured, Cause, ClaimedStage, Decision, Element, GrantId, Intent, IntentParts,
-    IssuerProof, List, LockId, MORE_OPEN_CALLS, Micros, NotCaptured, PlaintextArgument,
-    PolicyDigest, RefusedWorkload, RejectionCounts, Scope, ServerId, Window,
+    IssuerProof, List, LockId, MORE_OPEN_CALLS, NotCaptured, PlaintextArgument, PolicyDigest,
+    RefusedWorkload, RejectionCounts, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -31,7 +34,7 @@ use crate::effects::{
 use crate::planted::{self, Bug};
 use crate::rows::tools::ApprovalRequest;
 use crate::rows::{Grant, OpenCall, Policy, QuotaReservation, Row, Server};
-use crate::{State, limits, windows};
+use crate::{State, limits};
 
 /// The `source` of the `deny_auth` record for a grant that became invalid between evaluation and
 /// commit. The proposing node has already authenticated the client, and an intent need not have the
@@ -141,6 +144,9 @@ impl State {
         if let Err(rejection) = self.check(intent).and_then(|()| check_fields(parts)) {
             return CommandResult::Rejected(rejection);
         }
+        if !is_evaluated_under(&self.stack_of(parties.grant), parts.stack.as_deref()) {
+            return CommandResult::Stale;
+        }
         if !parts.auto_locks.is_empty() {
             self.lock_for_tools(entry, parts);
             parties = self.parties(&revisions).expect("a lock changes no revision");
@@ -157,6 +163,7 @@ impl State {
         let shadows = shadows.map(|(ruling, verdict)| (ruling.call, verdict)).collect();
         let parts = &RecordedIntent { parts, shadows };
         if evaluated.iter().any(|evaluated| matches!(evaluated, EvaluatedElement::Deny(_))) {
+            drop(tally);
             return self.record_denials(entry, parts, evaluated);
         }
         let bound = self.bound_reached(&intent.grant, evaluated.len(), &tally);
@@ -447,8 +454,13 @@ impl State {
         let gs = self.next_gs(entry, &intent.grant);
         let grant = self.grants.get(&intent.grant).expect("admission found it");
         let server = self.servers.get(&intent.server).expect("admission found it");
-        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
-        let policy = policy.map(PolicyName::of);
+        let stack = self.stack_of(grant);
+        let policy = stack.own.map(PolicyName::of);
+        let digests = Vec::from_iter(stack.guardrails.iter().map(|it| hex(&it.digest.0)));
+        let guardrails = stack.guardrails.iter().zip(&digests);
+        let guardrails = Vec::from_iter(guardrails.map(|(it, digest)| (&*it.name, &**digest)));
+        let shadow = shadows.iter().find_map(|(of, it)| (*of == element.call).then_some(*it));
+        let shadowed = shadow.and_then(|_| self.evaluated_shadow(&stack));
         let (keys, unnamed) = argument_keys(element);
         let mut digits = String::new();
         let commitments = commitment_texts(element, &mut digits);
@@ -488,9 +500,14 @@ impl State {
             sign_in: sign_in.as_deref(),
             request,
             payload,
-            shadow: shadows.iter().find_map(|(of, it)| (*of == element.call).then_some(*it)),
+            shadow,
             sender: parts.sender.as_ref().map(|it| it.recorded(checks.as_deref())),
-            context: self.recorded_context(parts, element.call, server, task_of.as_deref()),
+            context: audit::record::RecordedContext {
+                policy_team: stack.team,
+                guardrails: &guardrails,
+                shadow_of: shadowed.filter(|(layer, _)| *layer > 0).map(|(_, it)| &*it.name),
+                ..self.recorded_context(parts, element.call, server, task_of.as_deref())
+            },
         });
         self.write(entry, Some(&element.call), &record)
     }
@@ -520,6 +537,7 @@ impl State {
                 .find(|(of, _)| *of == call)
                 .map(|(_, used)| recorded_inputs(used)),
             workload: parts.issuer.as_deref().map(IssuerProof::recorded),
+            ..audit::record::RecordedContext::default()
         }
     }
 
@@ -555,6 +573,15 @@ impl State {
         *gs = gs.saturating_add(1);
         *gs
     }
+}
+
+/// Whether an intent was evaluated under the active guardrails, and with the right team's sets.
+fn is_evaluated_under(active: &StoredStack<'_>, applied: Option<&AppliedStack>) -> bool {
+    let (team, digests) =
+        applied.map_or((None, &[][..]), |it| (it.team.as_deref(), &*it.guardrails));
+    // Without a policy the call is denied anyway.
+    active.own.is_none()
+        || (active.team == team && active.guardrails.iter().map(|it| &it.digest).eq(digests))
 }
 
 /// Each commitment's path, and its hex digits, all of which are stored in `digits`.
@@ -631,107 +658,4 @@ pub(crate) fn reservations(held: &[QuotaReservation]) -> Vec<Reservation<'_>> {
         }
     };
     held.iter().map(of).collect()
-}
-
-/// Step 3: reserves quota for a call that the policy allowed. A policy's denial is passed on.
-fn evaluate(
-    policy: Option<&Policy>,
-    tally: &mut PendingCharges<'_>,
-    element: &Element,
-) -> Result<EvaluatedElement, Rejection> {
-    match &element.decision {
-        Decision::Allow { charges } => {
-            // A grant without a policy denies every call, whatever the proposer decided.
-            let policy = policy.ok_or(Rejection::Decision)?;
-            let rows: Result<Vec<_>, Rejection> = charges
-                .iter()
-                .map(|charge| Ok((*charge, row(&policy.limits, charge.limit)?)))
-                .collect();
-            match tally.reserve(rows?.into_iter()) {
-                Ok(held) => Ok(EvaluatedElement::Allow(held, None)),
-                Err(spent) => spent_ruling(policy, spent, tally.t).map(EvaluatedElement::Deny),
-            }
-        }
-        Decision::Deny(cause) => cause_ruling(policy, element, *cause).map(EvaluatedElement::Deny),
-    }
-}
-
-fn spent_ruling(
-    policy: &Policy,
-    spent: ExceededLimit,
-    now: Micros,
-) -> Result<DenialDetails, Rejection> {
-    let limit = row(&policy.limits, spent.row)?;
-    Ok(DenialDetails {
-        by: DeniedBy::Limit(spent.row),
-        rule: limit.rule.clone(),
-        pointer: Some(limit.pointer.clone()),
-        reason: Some(match spent.why {
-            LimitFailure::Amount => "amount",
-            LimitFailure::Max | LimitFailure::OverMax => "limit",
-        }),
-        message: limit.message.clone(),
-        request: None,
-        hint: (spent.why == LimitFailure::Max)
-            .then(|| DenialHint::ResetsAt(windows::span(limit.window, now).end)),
-    })
-}
-
-fn cause_ruling(
-    policy: Option<&Policy>,
-    element: &Element,
-    cause: Cause,
-) -> Result<DenialDetails, Rejection> {
-    let place = |rule: &str, pointer: Option<&str>| DenialDetails {
-        by: DeniedBy::Policy(cause),
-        rule: rule.into(),
-        pointer: pointer.map(String::from),
-        reason: None,
-        message: None,
-        request: None,
-        hint: None,
-    };
-    match (cause, policy) {
-        (Cause::NoPolicy, None) => {
-            Ok(DenialDetails { reason: Some("no_policy"), ..place("/default", None) })
-        }
-        (Cause::NoPolicy, Some(_)) | (_, None) => Err(Rejection::Decision),
-        (Cause::Default | Cause::Method { listed: false }, Some(_)) => {
-            Ok(place("/default", Some("/default")))
-        }
-        (Cause::Method { listed: true }, Some(_)) => {
-            Ok(place("/methods/deny", Some("/methods/deny")))
-        }
-        (Cause::Pin { changed }, Some(_)) => {
-            let tool = element.tool.as_deref().unwrap_or_default();
-            Ok(DenialDetails {
-                reason: Some(if changed { "changed" } else { "new" }),
-                ..place(&format!("/pin/{tool}"), None)
-            })
-        }
-        (Cause::NoSchema(rule), Some(policy)) => {
-            let row = row(&policy.rules, rule)?;
-            Ok(DenialDetails { reason: Some("no_schema"), ..place(&row.rule, Some(&row.pointer)) })
-        }
-        (Cause::NotCaptured(why), Some(_)) => {
-            Ok(DenialDetails { reason: Some(why.name()), ..place("/audit/required", None) })
-        }
-        (Cause::Hidden, Some(_)) => {
-            let tool = element.tool.as_deref().unwrap_or_default();
-            Ok(place(&format!("/hide/{tool}"), Some("/hide")))
-        }
-        (Cause::Rule { rule, indeterminate }, Some(policy)) => {
-            let row = row(&policy.rules, rule)?;
-            Ok(DenialDetails {
-                reason: indeterminate.then_some("indeterminate"),
-                message: row.message.clone(),
-                ..place(&row.rule, Some(&row.pointer))
-            })
-        }
-    }
-}
-
-fn row<T>(table: &[T], row: u32) -> Result<&T, Rejection> {
-    let at = usize::try_from(row).map_err(|_| Rejection::Row { row })?;
-    table.get(at).ok_or(Rejection::Row { row })
 }

@@ -5,6 +5,8 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
+use tollbook_audit::namespaces::Namespace;
+
 use crate::audit::describe;
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
@@ -14,6 +16,7 @@ use crate::command::{
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::planted::{self, Bug};
 use crate::rows::{Grant, QuotaReservation, Row};
+use crate::{Policy, StoredStack};
 use crate::{State, limits, windows};
 
 /// The amounts that one intent would reserve, on top of the current counters.
@@ -21,6 +24,7 @@ use crate::{State, limits, windows};
 pub(crate) struct PendingCharges<'a> {
     state: &'a State,
     grant: &'a Grant,
+    pub(crate) stack: StoredStack<'a>,
     pub(crate) t: Micros,
     added: BTreeMap<CounterKey, u64>,
     /// Reservations from an earlier round of the call, which are not charged again.
@@ -63,18 +67,19 @@ impl<'a> PendingCharges<'a> {
         t: Micros,
         kept: Vec<QuotaReservation>,
     ) -> Self {
-        Self { state, grant, t, added: BTreeMap::new(), waived: Vec::new(), kept }
+        let stack = state.stack_of(grant);
+        Self { state, grant, stack, t, added: BTreeMap::new(), waived: Vec::new(), kept }
     }
 
     /// Reserves all charges of one call. On failure it reserves none, and returns the failing
     /// limit.
-    pub(crate) fn reserve<'r>(
+    pub(crate) fn reserve(
         &mut self,
-        charges: impl Iterator<Item = (Charge, &'r LimitRow)>,
+        charges: &[Charge],
     ) -> Result<CallReservations, ExceededLimit> {
         let mut held = CallReservations::default();
-        for (charge, limit) in charges {
-            if let Err(why) = self.reserve_one(charge, limit, &mut held) {
+        for charge in charges {
+            if let Err(why) = self.reserve_one(*charge, &mut held) {
                 self.undo(held);
                 return Err(ExceededLimit { row: charge.limit, why });
             }
@@ -87,22 +92,22 @@ impl<'a> PendingCharges<'a> {
         let Decision::Allow { charges } = decision else {
             return false;
         };
-        let policy = self.grant.policy.as_deref().and_then(|name| self.state.policy(name));
-        let limit = policy.and_then(|policy| policy.limits.get(row as usize));
+
         let charge = charges.iter().copied().find(|charge| charge.limit == row);
-        let tried = self.reserve(charge.zip(limit).into_iter()).map(|held| self.undo(held));
+        let tried = self.reserve(charge.as_slice()).map(|held| self.undo(held));
         tried.is_err_and(|exceeded| exceeded.why != LimitFailure::Amount)
     }
 
     fn reserve_one(
         &mut self,
         charge: Charge,
-        limit: &LimitRow,
         held: &mut CallReservations,
     ) -> Result<(), LimitFailure> {
         let amount = charge.amount.filter(|amount| *amount <= limits::AMOUNT_MAX);
         let amount = amount.ok_or(LimitFailure::Amount)?;
-        let key = self.key(limit);
+        let (limit, policy, namespace) =
+            self.stack.limit(charge.limit).ok_or(LimitFailure::Amount)?;
+        let key = self.key(limit, policy, namespace);
         let kept = self.take_kept(&key, amount);
         let paid = kept.as_ref().map_or(0, |hold| hold.amount);
         held.kept.extend(kept);
@@ -148,10 +153,10 @@ impl<'a> PendingCharges<'a> {
         self.kept.extend(held.kept);
     }
 
-    fn key(&self, limit: &LimitRow) -> CounterKey {
+    fn key(&self, limit: &LimitRow, policy: &Policy, namespace: Namespace<'_>) -> CounterKey {
         let account = match limit.scope {
             Scope::Grant => Account::Grant(self.grant.id),
-            Scope::Policy => Account::Policy(self.grant.policy.clone().unwrap_or_default()),
+            Scope::Policy => Account::Policy(policy.name.clone()),
             Scope::Server => Account::Server(self.grant.server),
             Scope::Owner => self.state.account_of(self.grant),
         };
@@ -161,13 +166,13 @@ impl<'a> PendingCharges<'a> {
             start: span.start,
             window: limit.window,
             account,
-            counter: limit.counter.clone(),
+            counter: namespace.counter(&limit.counter),
         }
     }
 
     /// The amount to add to each counter. Zero amounts are left out, so that they create no
     /// counter.
-    pub(crate) fn into_added(self) -> impl Iterator<Item = (CounterKey, u64)> {
+    pub(crate) fn into_added(self) -> impl Iterator<Item = (CounterKey, u64)> + use<> {
         self.added.into_iter().filter(|(_, amount)| *amount > 0)
     }
 
@@ -193,12 +198,20 @@ impl State {
         grant: &'s Grant,
         now: Micros,
     ) -> impl Iterator<Item = (&'s LimitRow, u64)> {
-        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+        self.counter_keys(grant, now).map(|(limit, key)| (limit, self.used(&key)))
+    }
+
+    /// Each limit of a grant's own policy, with its counter at this time.
+    pub(crate) fn counter_keys<'s>(
+        &'s self,
+        grant: &'s Grant,
+        now: Micros,
+    ) -> impl Iterator<Item = (&'s LimitRow, CounterKey)> {
         let tally = PendingCharges::new(self, grant, now, Vec::new());
-        policy
-            .into_iter()
-            .flat_map(|policy| &policy.limits)
-            .map(move |limit| (limit, self.counters.get(&tally.key(limit)).copied().unwrap_or(0)))
+        let limits = tally.stack.layer(0).into_iter().flat_map(|(policy, namespace)| {
+            policy.limits.iter().map(move |limit| (limit, policy, namespace))
+        });
+        limits.map(move |(limit, policy, namespace)| (limit, tally.key(limit, policy, namespace)))
     }
 
     /// Adds a tally's reservations to the counters.

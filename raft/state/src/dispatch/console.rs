@@ -20,6 +20,7 @@ use crate::rows::console::{
 pub(crate) struct ConsoleTables {
     pub(crate) control: Option<ChangeControl>,
     pub(crate) changes: BTreeMap<String, ChangeRequest>,
+    pub(crate) changes_by_end: BTreeSet<(Micros, String)>,
     pub(crate) former: BTreeMap<(String, u64), FormerText>,
     pub(crate) authors: BTreeMap<String, PolicyAuthors>,
     pub(crate) tickets: BTreeMap<[u8; 32], Ticket>,
@@ -40,7 +41,7 @@ impl ConsoleTables {
     pub(crate) fn value(&self, row: &ConsoleRow) -> Option<Vec<u8>> {
         match row {
             ConsoleRow::Authors(name) => self.authors.get(name).map(encode),
-            ConsoleRow::Change(id) => self.changes.get(id).map(encode),
+            ConsoleRow::Change(id) => self.changes.get(id).map(ChangeRequest::to_row),
             ConsoleRow::Control => self.control.as_ref().map(encode),
             ConsoleRow::Former(name, revision) => {
                 self.former.get(&(name.clone(), *revision)).map(encode)
@@ -57,7 +58,7 @@ impl ConsoleTables {
     ) -> Result<Option<ConsoleRow>, CodecError> {
         Ok(Some(match key.first().copied() {
             Some(rows::AUTHORS) => self.insert_authors(decode(value)?),
-            Some(rows::CHANGE) => self.insert_change(decode(value)?),
+            Some(rows::CHANGE) => self.insert_change(ChangeRequest::from_row(value)?),
             Some(rows::CONTROL) => {
                 self.control = Some(decode(value)?);
                 ConsoleRow::Control
@@ -76,7 +77,9 @@ impl State {
         command: ConsoleCommand,
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
-            ConsoleCommand::Propose(id, change, kind) => self.propose(entry, id, change, kind),
+            ConsoleCommand::Propose(id, change, kind) => {
+                self.propose(entry, id, (change, None), kind)
+            }
             ConsoleCommand::Decide { user, request, refusal } => {
                 self.decide_change(entry, &user, &request, ApproverRuling::of(refusal.as_deref()))
             }

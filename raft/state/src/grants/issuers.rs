@@ -14,6 +14,7 @@ use super::lifecycle::AdminChange;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
+use crate::command::GrantPut;
 use crate::command::{
     Command, GrantId, IssuerCommand, IssuerKeys, IssuerProof, IssuerSettings, Micros,
 };
@@ -70,7 +71,7 @@ impl Grant {
     /// part, ask [`State::token_holder`].
     #[must_use]
     pub fn issuer(&self) -> Option<&str> {
-        self.token.issuer()
+        GrantPut::issuer_in(&self.token, &self.options)
     }
 }
 

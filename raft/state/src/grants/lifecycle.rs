@@ -1,5 +1,7 @@
 //! Creates, updates, rotates and permanently revokes grants.
 
+use alloc::vec::Vec;
+
 use tollbook_audit::Record;
 use tollbook_audit::record::AdminRecord;
 
@@ -7,10 +9,12 @@ use crate::audit::describe::{self, BeforeAndAfter, DescribedFields};
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::cluster::genesis::too_large;
+use crate::command::GrantOption;
 use crate::command::{
     GARBAGE_COLLECTION, GRANT_PARTS, GrantId, GrantPut, GrantRotate, ServerId, SignInEnd,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
+use crate::errors::TeamFault;
 use crate::rows::{FormerToken, Grant, Row};
 use crate::{State, limits};
 
@@ -34,7 +38,13 @@ impl State {
         later.filter_map(|(_, id)| self.grants.get(id))
     }
 
-    pub(crate) fn grant_put(&mut self, entry: &mut Entry, put: GrantPut) -> CommandResult {
+    /// `options` are those of a new grant. An existing one keeps its own.
+    pub(crate) fn grant_put(
+        &mut self,
+        entry: &mut Entry,
+        put: GrantPut,
+        options: Vec<GrantOption>,
+    ) -> CommandResult {
         if let Err(rejection) = check(&put) {
             return CommandResult::Rejected(rejection);
         }
@@ -45,6 +55,9 @@ impl State {
         if !known || !has_server {
             return CommandResult::NotFound;
         }
+        if put.policy.as_ref().is_some_and(|name| !self.may_use_policy(put.server, name)) {
+            return TeamFault::ForeignPolicy.into();
+        }
         if self.version() >= GARBAGE_COLLECTION
             && self.grants.len() >= limits::GRANTS
             && !self.grants.contains_key(&put.grant)
@@ -54,7 +67,9 @@ impl State {
         let old = self.grants.get(&put.grant);
         let revision = old.map_or(0, |grant| grant.revision);
         let revoked = old.is_some_and(|grant| grant.revoked_at.is_some());
-        let changes_issuer = old.is_some_and(|grant| grant.issuer() != put.token.issuer());
+        let changes_issuer = old.is_some_and(|grant| {
+            grant.token != put.token && grant.issuer().or_else(|| put.token.issuer()).is_some()
+        });
         // Revocation is final: a revoked token must never become valid again.
         if revoked || changes_issuer || put.expected != revision || self.breaks_parts(&put) {
             return CommandResult::Conflict { revision };
@@ -81,6 +96,7 @@ impl State {
             created,
             revoked_at: None,
             revision,
+            options: old.map_or(options, |grant| grant.options.clone()),
         };
         if old == Some(&grant) {
             return CommandResult::Put { revision, changed: false };
@@ -173,18 +189,8 @@ impl State {
         let (id, revision, name) = (grant.id, grant.revision, grant.label.clone());
         let row = Row::Grant(id);
         let before = self.row_digest(&row);
-        if let Some(old) = self.grants.get(&id) {
-            self.grant_labels.remove(&old.label);
-            if let Some(end) = old.end() {
-                self.ended.remove(&(end, id));
-            }
-        }
-        self.ended.extend(grant.end().map(|end| (end, id)));
-        if grant.revoked_at.is_none() {
-            self.grant_labels.insert(grant.label.clone(), id);
-        }
         let is_active = grant.revoked_at.is_none();
-        let former = self.grants.insert(id, grant);
+        let former = self.insert_grant(grant);
         if is_active {
             self.register_grant(entry, id);
         }
@@ -203,6 +209,26 @@ impl State {
             self.update_parts(entry, actor, &former);
         }
         CommandResult::Put { revision, changed: true }
+    }
+
+    /// Stores a grant and updates the indexes. Returns the grant that it replaces.
+    pub(crate) fn insert_grant(&mut self, grant: Grant) -> Option<Grant> {
+        let id = grant.id;
+        if let Some(old) = self.grants.get(&id) {
+            self.grant_labels.remove(&old.label);
+            if let Some(end) = old.end() {
+                self.ended.remove(&(end, id));
+            }
+            if let Some(end) = old.access_end() {
+                self.access_ends.remove(&end);
+            }
+        }
+        self.ended.extend(grant.end().map(|end| (end, id)));
+        self.access_ends.extend(grant.access_end());
+        if grant.revoked_at.is_none() {
+            self.grant_labels.insert(grant.label.clone(), id);
+        }
+        self.grants.insert(id, grant)
     }
 
     pub(crate) fn change(&mut self, entry: &mut Entry, change: &AdminChange<'_>) {

@@ -20,6 +20,7 @@ use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::command::{GrantId, GrantPut, NewPart, PartCommand, ServerId, TokenHash};
 use crate::effects::{Bound, CommandResult, Unauthorised};
+use crate::errors::TeamFault;
 use crate::rows::{Grant, Row};
 use crate::{GATEWAY_ACTOR, State, limits};
 
@@ -34,6 +35,14 @@ pub(crate) struct GrantParts {
     pub(crate) grant: GrantId,
     /// Ordered by prefix.
     parts: Vec<(String, GrantId)>,
+}
+
+impl GrantParts {
+    /// The row with only some of its parts.
+    pub(crate) fn only(&self, is_kept: impl Fn(&GrantId) -> bool) -> Self {
+        let parts = self.parts.iter().filter(|(_, part)| is_kept(part));
+        Self { grant: self.grant, parts: parts.cloned().collect() }
+    }
 }
 
 /// The rows, and an index of them.
@@ -228,6 +237,9 @@ impl State {
         if !has_policy || self.server(&new.server).is_none() {
             return Err(CommandResult::NotFound);
         }
+        if new.policy.as_ref().is_some_and(|name| !self.may_use_policy(new.server, name)) {
+            return Err(TeamFault::ForeignPolicy.into());
+        }
         if others.len() >= limits::GRANT_SERVERS || row.parts.len() >= 4 * limits::GRANT_SERVERS {
             return Err(CommandResult::Full(Bound::GrantServers));
         }
@@ -257,6 +269,7 @@ impl State {
             former: None,
             created: entry.t,
             revision: 1,
+            options: Vec::new(),
             ..grant
         };
         Ok(self.grant_change(entry, actor, "grant_put", part))
@@ -307,6 +320,36 @@ impl State {
                 Err(failure) => return Err(failure),
             }
         }
+        self.set_sso_parts(entry, &grant, ids)
+    }
+
+    /// Adds a server to the user's SSO grant for all servers, if there is one, or removes it.
+    pub(crate) fn set_sso_part(
+        &mut self,
+        entry: &mut Entry,
+        user: &str,
+        server: ServerId,
+        is_part: bool,
+    ) {
+        let of = |server| self.grant(self.sso_user(user)?.grants.get(&server)?);
+        let Some(all) = of(ServerId::ALL).filter(|it| it.revoked_at.is_none()).cloned() else {
+            return;
+        };
+        let others = self.parts_of(&all).map(|(_, part)| part).filter(|it| it.server != server);
+        // A hooks server needs a sign-in of its own.
+        let is_mcp = self.server(&server).is_some_and(|it| !it.upstream.is_hooks());
+        let parts = others.chain(of(server).filter(|_| is_part && is_mcp));
+        let ids = parts.take(limits::GRANT_SERVERS).map(|it| (it.id, it.server)).collect();
+        drop(self.set_sso_parts(entry, &all, ids));
+    }
+
+    fn set_sso_parts(
+        &mut self,
+        entry: &mut Entry,
+        grant: &Grant,
+        ids: Vec<(GrantId, ServerId)>,
+    ) -> CommandStepResult {
+        let id = grant.id;
         let old = self.parts.rows.get(&id).map(|row| row.parts.clone());
         let mut parts = old.clone().unwrap_or_default();
         parts.retain(|(_, part)| ids.iter().any(|(id, _)| id == part));
@@ -319,9 +362,9 @@ impl State {
         if old.as_ref() == Some(&parts) {
             return Ok(UNCHANGED);
         }
-        let before = self.endpoint_fields(&grant);
+        let before = self.endpoint_fields(grant);
         entry.touch(self.parts.insert(GrantParts { grant: id, parts }));
-        applied(self.record_endpoint(entry, GATEWAY_ACTOR, &grant, before))?;
+        applied(self.record_endpoint(entry, GATEWAY_ACTOR, grant, before))?;
         Ok(DONE)
     }
 

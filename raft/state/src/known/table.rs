@@ -72,6 +72,25 @@ pub(crate) struct KnownTables {
 }
 
 impl KnownTables {
+    /// A copy for reading, with only some sets of these holders.
+    pub(crate) fn part(
+        &self,
+        holders: &BTreeSet<SetHolder>,
+        is_kept: impl Fn(&str) -> bool,
+    ) -> Self {
+        let keys = holders.iter().filter_map(|holder| Some((*holder, *self.keys.get(holder)?)));
+        let sets = holders.iter().flat_map(|holder| {
+            let later = self.sets.range((*holder, Label::default())..);
+            later.take_while(move |((of, _), _)| of == holder)
+        });
+        let sets = sets.filter(|((_, name), _)| is_kept(name));
+        Self {
+            keys: keys.collect(),
+            sets: sets.map(|(id, set)| (id.clone(), set.clone())).collect(),
+            ..Self::default()
+        }
+    }
+
     /// A copy with only the keys and the shared sets.
     pub(crate) fn configuration(&self) -> Self {
         let shared = self.sets.iter().take_while(|((holder, _), _)| *holder == SetHolder::Shared);

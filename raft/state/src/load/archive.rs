@@ -155,7 +155,7 @@ const fn place(kind: RowKind) -> ArchivePlace {
         | RowKind::Shadow
         | RowKind::SignInRules
         | RowKind::Software
-        | RowKind::Sums => ArchivePlace::WriteOnce,
+        | RowKind::Team | RowKind::TeamObject | RowKind::Sums => ArchivePlace::WriteOnce,
     }
 }
 

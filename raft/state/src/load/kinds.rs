@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::State;
+use crate::rows::TeamRow;
 use crate::rows::console::ConsoleRow;
 use crate::rows::oauth::OAuthRow;
 use crate::rows::tools::ToolRow;
@@ -26,6 +27,7 @@ pub enum RowKind {
     FormerPolicy,
     /// A policy's shadow.
     Shadow,
+    Team,
     /// A user's ID and names.
     User,
     /// A user who has signed in.
@@ -59,6 +61,8 @@ pub enum RowKind {
     Scim,
     /// A setting other than the two-person setting.
     Setting,
+    /// The team of an object, or the guardrails on some servers.
+    TeamObject,
     /// A call that is open or was just settled, or that goes on after user input or as a task.
     Call,
     /// A call or a change that waits for approval.
@@ -77,7 +81,7 @@ impl State {
     }
 }
 
-pub(super) const fn kind(row: &Row) -> RowKind {
+pub(super) fn kind(row: &Row) -> RowKind {
     match row {
         Row::Cluster
         | Row::JoinToken(_)
@@ -104,12 +108,17 @@ pub(super) const fn kind(row: &Row) -> RowKind {
         ) => RowKind::Inventory,
         Row::Software(_) => RowKind::Software,
         Row::Issuer(_) => RowKind::Issuer,
+        Row::Team(row) => match **row {
+            TeamRow::Team(_) => RowKind::Team,
+            TeamRow::Object(_) | TeamRow::Guardrails(_) => RowKind::TeamObject,
+            TeamRow::Roles(_) => RowKind::Role,
+        },
         Row::Policy(_) => RowKind::Policy,
         Row::Console(ConsoleRow::Former(..) | ConsoleRow::Authors(_)) => RowKind::FormerPolicy,
         Row::Annotations => RowKind::Request,
         Row::User(_) => RowKind::User,
         Row::Shadow(_) => RowKind::Shadow,
-        Row::Grant(_) | Row::Sender(SenderRow::Binding(_)) => RowKind::Grant,
+        Row::Grant(_) | Row::Parts(_) | Row::Sender(SenderRow::Binding(_)) => RowKind::Grant,
         Row::Sender(SenderRow::Key(_) | SenderRow::Proof(_) | SenderRow::Assertion(_)) => {
             RowKind::Session
         }
@@ -122,7 +131,7 @@ pub(super) const fn kind(row: &Row) -> RowKind {
         Row::Tools(ToolRow::Staff(_) | ToolRow::RoleTerms(_)) => RowKind::Role,
         Row::Console(ConsoleRow::Control) => RowKind::ChangeControl,
         Row::Capture | Row::Setting(_) => RowKind::Setting,
-        Row::Parts(_) => RowKind::Grant,
+
         Row::Destination(_) => RowKind::Destination,
         Row::LegalHold(_) => RowKind::LegalHold,
         Row::Scim(_) => RowKind::Scim,

@@ -15,6 +15,7 @@ use crate::command::{
     AutoLockRule, CallId, Captured, DenialThreshold, GrantId, IntentParts, LockId, LockSource,
     LockTarget, LockTerms, Micros,
 };
+use crate::command::{TeamObject, split_row};
 use crate::rows::Row;
 use crate::{GATEWAY_ACTOR, State, limits};
 
@@ -89,9 +90,18 @@ impl State {
         rule: &AutoLockRule,
         cause: &str,
     ) {
+        let (layer, index) = split_row(rule.index);
+        let stack = self.grant(&grant).map(|it| (it.server, self.stack_of(it)));
+        let namespace = stack.as_ref().and_then(|(_, stack)| Some(stack.layer(layer)?.1));
+        let name = namespace.unwrap_or_default().rule(&format!("/auto_lock/{index}"));
+        // A team's policy stops the agent only at the server that it is for.
+        let team = stack
+            .filter(|_| layer == 0)
+            .and_then(|(server, it)| Some((server, String::from(it.team?))));
         let user = self.grant_history(&grant).and_then(|it| it.user);
         let user = user.filter(|_| rule.locks_user);
         let target = LockTarget {
+            server: team.as_ref().map(|(server, _)| *server),
             user,
             grant: user.is_none().then(|| self.whole_grant(grant)),
             ..LockTarget::default()
@@ -100,16 +110,20 @@ impl State {
         while self.lock(id).is_some() {
             id.0 = id.0.wrapping_add(1);
         }
-        let (index, call) = (rule.index, text::call(&rule.call));
+        let call = text::call(&rule.call);
         let terms = LockTerms {
             id,
             target,
-            reason: format!("{cause} (rule /auto_lock/{index}, call {call})"),
+            reason: format!("{cause} (rule {name}, call {call})"),
             source: LockSource::Policy,
             author: String::from(GATEWAY_ACTOR),
             until: Some(Micros(entry.t.0.saturating_add(micros_of(rule.seconds)))),
         };
-        drop(self.lock_add(entry, GATEWAY_ACTOR, terms));
+        if self.lock_add(entry, GATEWAY_ACTOR, terms).is_ok()
+            && let Some((_, team)) = team
+        {
+            self.set_team(entry, GATEWAY_ACTOR, TeamObject::Lock(id), Some(&team));
+        }
     }
 
     /// Charges the payload of a denied call to its grant. Returns false if the budget has no room.

@@ -4,8 +4,10 @@ use alloc::string::String;
 
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
+use crate::command::TeamObject;
 use crate::command::{LimitRow, PolicyPut, RuleRow};
 use crate::effects::{Bound, CommandResult, Rejection};
+use crate::errors::TeamFault;
 use crate::grants::lifecycle::AdminChange;
 use crate::rows::{PastRevision, Policy, Row};
 use crate::{State, limits};
@@ -95,6 +97,10 @@ impl State {
             let others = u64::try_from(users.count()).expect("a count fits 64 bits");
             return CommandResult::InUse { grant: first.id, count: others.saturating_add(1) };
         }
+        if self.is_guardrail(&name) {
+            return TeamFault::Attached.into();
+        }
+        self.set_team(entry, actor, TeamObject::Policy(name.clone()), None);
         self.shadow_remove(entry, actor, &name);
         let row = Row::Policy(name.clone());
         let (before, old) = (self.row_digest(&row), self.policy_fields(&name));

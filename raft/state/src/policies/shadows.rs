@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use tollbook_audit::record::ShadowDecision;
 
+use crate::StoredStack;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
@@ -34,6 +35,16 @@ pub struct ShadowPolicy {
 }
 
 impl State {
+    /// The one shadow that a call is evaluated under, with its layer. A guardrail's comes before that
+    /// of the grant's policy.
+    #[must_use]
+    pub fn evaluated_shadow(&self, stack: &StoredStack<'_>) -> Option<(u8, &ShadowPolicy)> {
+        self.shadows.first_key_value()?;
+        let guardrails = (1..=u8::MAX).zip(stack.guardrails.iter().copied());
+        let mut layers = guardrails.chain(stack.own.map(|own| (0, own)));
+        layers.find_map(|(layer, policy)| Some((layer, self.shadow(&policy.name)?)))
+    }
+
     /// All shadow policies, ordered by name.
     pub fn shadows(&self) -> impl Iterator<Item = &ShadowPolicy> {
         self.shadows.values()
@@ -113,7 +124,7 @@ impl State {
         grant: &Grant,
         ruling: &'r ShadowRuling,
     ) -> Option<ShadowDecision<'r>> {
-        let shadow = self.shadow(grant.policy.as_deref()?)?;
+        let (_, shadow) = self.evaluated_shadow(&self.stack_of(grant))?;
         (shadow.digest == ruling.digest).then_some(())?;
         let decision = |rule: &ShadowRule| {
             let account = self.account_of(grant);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::joined;
 use super::tools::ApprovalStatus;
+use crate::codec::{CodecError, decode, encode};
 use crate::command::{Micros, ProposedChange, TwoPersonMode};
 use crate::times::micros;
 
@@ -25,9 +26,29 @@ pub struct ChangeRequest {
     pub status: ApprovalStatus,
     /// The names of the approvers so far, one per line.
     pub approver: Option<String>,
+    /// Set for a team's change. In the row it follows all other fields.
+    #[serde(skip)]
+    pub team: Option<TeamOrigin>,
+}
+
+/// The team for which a change is proposed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TeamOrigin {
+    pub team: String,
+    /// Only a central administrator can approve the change.
+    pub needs_central: bool,
 }
 
 impl ChangeRequest {
+    pub(crate) fn to_row(&self) -> Vec<u8> {
+        self.team.as_ref().map_or_else(|| encode(self), |team| encode(&(self, team)))
+    }
+
+    pub(crate) fn from_row(row: &[u8]) -> Result<Self, CodecError> {
+        let with_team = |(request, team)| Self { team: Some(team), ..request };
+        decode(row).or_else(|_trailing| decode(row).map(with_team))
+    }
+
     /// The users who have approved the change so far.
     pub fn approvers(&self) -> impl Iterator<Item = &str> {
         self.approver.iter().flat_map(|all| all.lines())

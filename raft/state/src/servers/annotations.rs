@@ -13,7 +13,7 @@ use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::command::{
-    AdminCommand, Command, ConsoleCommand, OAuthCommand, ProposedChange, ServerId, ToolCommand,
+    Command, ConsoleCommand, OAuthCommand, ProposedChange, ServerId, ToolCommand,
 };
 use crate::effects::CommandResult;
 use crate::rows::Row;
@@ -28,6 +28,17 @@ pub(crate) struct Annotations {
 }
 
 impl Annotations {
+    /// The annotations of the objects in a team's view.
+    pub(crate) fn within(&self, view: &State) -> Self {
+        let rejected = self.rejected.iter().filter(|(server, _)| view.server(server).is_some());
+        let managed =
+            self.managed.iter().filter(|(object, _)| view.has_managed(object) == Some(true));
+        Self {
+            rejected: rejected.copied().collect(),
+            managed: managed.map(|(object, source)| (object.clone(), source.clone())).collect(),
+        }
+    }
+
     /// None while there is nothing to store.
     pub(crate) fn stored(&self) -> Option<&Self> {
         (!self.rejected.is_empty() || !self.managed.is_empty()).then_some(self)
@@ -74,6 +85,17 @@ impl State {
         ))
     }
 
+    /// Whether the object `KIND/NAME` exists. `None` for a kind that is never removed.
+    fn has_managed(&self, object: &str) -> Option<bool> {
+        Some(match object.split_once('/')? {
+            ("server", name) => self.server_by_name(name).is_some(),
+            ("policy", name) => self.policy(name).is_some(),
+            ("grant", name) => self.grant_by_label(name).is_some(),
+            ("role", name) => self.role_assignment_of(name).is_some(),
+            _ => return None,
+        })
+    }
+
     /// Marks the objects of applied configuration files as managed, and drops the marks of objects
     /// that no longer exist.
     pub(crate) fn note_managed(
@@ -84,13 +106,7 @@ impl State {
     ) {
         let mut managed = core::mem::take(&mut self.annotations.managed);
         managed.extend(objects.into_iter().map(|object| (object, source.into())));
-        managed.retain(|object, _| match object.split_once('/') {
-            Some(("server", name)) => self.server_by_name(name).is_some(),
-            Some(("policy", name)) => self.policy(name).is_some(),
-            Some(("grant", name)) => self.grant_by_label(name).is_some(),
-            Some(("role", name)) => self.role_assignment_of(name).is_some(),
-            Some(_) | None => true,
-        });
+        managed.retain(|object, _| self.has_managed(object) != Some(false));
         self.annotations.managed = managed;
         entry.touch(Row::Annotations);
     }
@@ -110,10 +126,10 @@ pub(crate) fn managed_object(command: &Command) -> Option<String> {
         && let ConsoleCommand::Propose(_, ProposedChange::Policy(put), _) = &**inner
     {
         ("policy", &put.name)
-    } else if let Command::GrantPut(put) = command {
+    } else if let Some((put, _)) = command.grant_put() {
         ("grant", &put.label)
     } else if let Command::Admin(inner) = command
-        && let AdminCommand::RoleAssign { role, .. } = &**inner
+        && let Some((role, _)) = inner.assigned_roles()
     {
         ("role", &role.staff.user)
     } else if let Command::OAuth(inner) = command

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use crate::audit::describe::{self, BeforeAndAfter};
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
+use crate::command::TeamObject;
 use crate::command::{
     CHANGE_SETS, CredentialId, CredentialPut, GrantId, Micros, OAUTH_OPTIONS, RELEASE_1_1,
     Resealed, SetHolder, VaultCommand, VaultKeyPut, signing_key_name,
@@ -230,6 +231,9 @@ impl State {
         };
         let first = self.next_index(entry);
         let (id, revision) = (old.id, old.version);
+        if owner.is_none() {
+            self.set_team(entry, actor, TeamObject::Credential(name.into()), None);
+        }
         self.credentials.remove(&id);
         let of = (id, revision);
         self.credential_record(entry, of, "credential_remove", (actor, owner), name);

@@ -12,6 +12,7 @@ use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::cluster::genesis::too_large;
+use crate::command::{GuardrailScope, TeamObject};
 use crate::command::{ServerId, ServerOption, ServerPut, StdioDefinition, StdioOption, Transport};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::grants::lifecycle::AdminChange;
@@ -76,6 +77,8 @@ impl State {
             let others = u64::try_from(users.count()).expect("a count fits 64 bits");
             return CommandResult::InUse { grant: first.id, count: others.saturating_add(1) };
         }
+        self.set_team(entry, actor, TeamObject::Server(id), None);
+        self.set_guardrails(entry, (actor, ""), &GuardrailScope::Server(id), Default::default());
         self.connector_remove(entry, actor, id);
         self.inventory_remove(entry, id);
         let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));

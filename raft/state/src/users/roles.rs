@@ -7,10 +7,13 @@ use super::names::{USER_KEYS, may_be_same_user};
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::entry::Entry;
 use crate::command::{CHANGE_SETS, GrantId, Permission, RoleAssignment, ScopedRole, TokenHash};
+use crate::command::{FurtherRole, ServerId, StaffRole};
 use crate::dispatch::tools::ToolTables;
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
+use crate::rows::TeamRow;
 use crate::rows::tools::{RoleTerms, ToolRow};
+use crate::teams::table::StoredTeamRow;
 use crate::{GATEWAY_ACTOR, State, limits};
 
 impl ToolTables {
@@ -64,12 +67,64 @@ impl State {
         terms.is_some_and(|terms| terms.is_from_sso)
     }
 
-    /// Whether the grant's server is among those that an approver is limited to, if any.
+    /// The roles that a user has in addition to that of their assignment.
+    #[must_use]
+    pub fn further_roles(&self, user: &str) -> &[FurtherRole] {
+        let staff = self
+            .teams
+            .roles
+            .first_key_value()
+            .and_then(|_| self.tools.staff.get(user).or_else(|| self.role_assignment_of(user)));
+        staff.and_then(|staff| self.teams.roles.get(&staff.user)).map_or(&[], Vec::as_slice)
+    }
+
+    /// A user's roles in a team or, for `None`, for the whole cluster. They may have expired.
+    pub fn roles_in<'s>(
+        &'s self,
+        staff: &RoleAssignment,
+        team: Option<&'s str>,
+    ) -> impl Iterator<Item = StaffRole> + use<'s> {
+        let further = self.teams.roles.get(&staff.user).into_iter().flatten();
+        let further = further.filter(move |it| it.team.as_deref() == team).map(|it| it.role);
+        team.is_none().then_some(staff.role).into_iter().chain(further)
+    }
+
+    /// Whether a user has a permission in a team or, for `None`, for the whole cluster.
+    #[must_use]
+    pub fn has_permission(&self, user: &str, team: Option<&str>, permission: Permission) -> bool {
+        let staff = self.role_assignment_of(user).filter(|staff| self.now() < staff.expires);
+        staff.is_some_and(|staff| self.roles_in(staff, team).any(|role| role.may(permission)))
+    }
+
+    /// The users who have a role in this team.
+    pub fn team_members<'s>(&'s self, team: &'s str) -> impl Iterator<Item = &'s String> {
+        let all = self.teams.roles.iter();
+        let members =
+            all.filter(move |(_, roles)| roles.iter().any(|it| it.team.as_deref() == Some(team)));
+        members.map(|(user, _)| user)
+    }
+
+    /// Whether a user may approve anything, for the whole cluster or in a team.
+    #[must_use]
+    pub fn is_any_approver(&self, user: &str) -> bool {
+        let teams = self.further_roles(user).iter().map(|it| it.team.as_deref());
+        teams.chain([None]).any(|team| self.has_permission(user, team, Permission::Approve))
+    }
+
+    /// Whether a user may decide on a server's calls and access requests: in its team, or for the
+    /// whole cluster unless they are limited to other servers.
+    #[must_use]
+    pub fn may_decide_at(&self, user: &str, server: ServerId) -> bool {
+        let (servers, team) = (self.role_servers(user), self.team_of_server(server));
+        let is_named = || self.server(&server).is_some_and(|it| servers.contains(&it.name));
+        (self.has_permission(user, None, Permission::Approve) && (servers.is_empty() || is_named()))
+            || (team.is_some() && self.has_permission(user, team, Permission::Approve))
+    }
+
+    /// Like [`Self::may_decide_at`], for a grant's server.
     #[must_use]
     pub fn may_decide_for(&self, user: &str, grant: &GrantId) -> bool {
-        let servers = self.role_servers(user);
-        let server = self.grant(grant).and_then(|one| self.server(&one.server));
-        servers.is_empty() || server.is_some_and(|server| servers.contains(&server.name))
+        self.may_decide_at(user, self.grant(grant).map_or(ServerId::ALL, |grant| grant.server))
     }
 
     /// Assigns a role or replaces its token. A role's limits stay as they are.
@@ -86,22 +141,28 @@ impl State {
             return Err(CommandResult::Stale);
         }
         let servers = self.role_servers(&staff.user).to_vec();
+        let further = self.further_roles(&staff.user).to_vec();
         self.check_replaces(&staff, replaces)?;
-        self.store_role(entry, actor, ScopedRole { staff, servers }, false)
+        self.store_role(entry, actor, (ScopedRole { staff, servers }, further), false)
     }
 
     pub(crate) fn role_assign(
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        role: ScopedRole,
+        (role, further): (ScopedRole, Vec<FurtherRole>),
         replaces: Option<TokenHash>,
     ) -> CommandStepResult {
         self.check_replaces(&role.staff, replaces)?;
-        if !role.staff.role.may(Permission::Approve) || !role.servers.is_empty() {
+        if further.iter().filter_map(|it| it.team.as_deref()).any(|team| !self.has_team(team)) {
+            return Err(CommandResult::NotFound);
+        }
+        let central = further.iter().filter(|it| it.team.is_none()).map(|it| it.role);
+        let approves = central.chain([role.staff.role]).any(|it| it.may(Permission::Approve));
+        if !approves || !role.servers.is_empty() {
             self.check_approver_removable(&role.staff.user)?;
         }
-        self.store_role(entry, actor, role, false)
+        self.store_role(entry, actor, (role, further), false)
     }
 
     /// A token also identifies its user, so no two users may have the same.
@@ -126,13 +187,13 @@ impl State {
         entry: &mut Entry,
         user: &str,
         rules: u64,
-        role: Option<ScopedRole>,
+        role: Option<(ScopedRole, Vec<FurtherRole>)>,
     ) -> CommandStepResult {
         let current = self.role_assignment_of(user).map(|staff| staff.token);
         if current.is_some() && !self.is_sso_role(user) {
             return Ok(DONE);
         }
-        let Some(mut role) = role else {
+        let Some((mut role, further)) = role else {
             self.role_remove(entry, GATEWAY_ACTOR, user);
             return Ok(DONE);
         };
@@ -142,18 +203,19 @@ impl State {
             return Err(CommandResult::Stale);
         }
         role.staff.token = current.unwrap_or(role.staff.token);
-        self.store_role(entry, GATEWAY_ACTOR, role, true)
+        self.store_role(entry, GATEWAY_ACTOR, (role, further), true)
     }
 
     fn store_role(
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        ScopedRole { mut staff, servers }: ScopedRole,
+        (ScopedRole { mut staff, servers }, further): (ScopedRole, Vec<FurtherRole>),
         is_from_sso: bool,
     ) -> CommandStepResult {
         within("person", staff.user.len(), limits::NAME_BYTES)?;
         within("servers", servers.len(), limits::ROLE_SERVERS)?;
+        within("roles", further.len(), limits::FURTHER_ROLES)?;
         for server in &servers {
             within("server", server.len(), limits::NAME_BYTES)?;
         }
@@ -166,6 +228,9 @@ impl State {
         let old = self.role_fields(&user);
         entry.touch(Row::Tools(self.tools.insert_staff(staff)));
         self.remove_role_terms(entry, &user);
+        if !further.is_empty() {
+            entry.touch(self.teams.insert(StoredTeamRow::Roles(user.clone(), further)));
+        }
         if is_from_sso || !servers.is_empty() {
             let terms = RoleTerms { user: user.clone(), servers, is_from_sso };
             entry.touch(Row::Tools(self.tools.insert_role_terms(terms)));
@@ -188,6 +253,7 @@ impl State {
     }
 
     fn remove_role_terms(&mut self, entry: &mut Entry, user: &str) {
+        self.teams.remove(entry, TeamRow::Roles(user.into()));
         if self.tools.role_terms.remove(user).is_some() {
             entry.touch(Row::Tools(ToolRow::RoleTerms(user.into())));
         }
@@ -199,10 +265,11 @@ impl State {
         };
         let servers: Vec<String> = self.role_servers(from).to_vec();
         let is_from_sso = self.is_sso_role(from);
+        let further = self.further_roles(from).to_vec();
         self.role_remove(entry, actor, from);
         staff.user = to.into();
         // This cannot fail: the role was within all limits under the former name.
-        drop(self.store_role(entry, actor, ScopedRole { staff, servers }, is_from_sso));
+        drop(self.store_role(entry, actor, (ScopedRole { staff, servers }, further), is_from_sso));
     }
 
     pub(crate) fn role_remove(

@@ -187,7 +187,8 @@ impl State {
     }
 
     /// Creates or updates the user's SSO grant for a server, with this policy. `new` is the ID for
-    /// a new grant.
+    /// a new grant. Requested access takes the place of that policy, which is empty if the user has
+    /// the server only on request.
     pub(crate) fn sso_user_grant(
         &mut self,
         entry: &mut Entry,
@@ -199,8 +200,13 @@ impl State {
         let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
         self.check_unbarred(&sso_user, &server)?;
         self.check_not_suspended(owner)?;
+        let requested = self.requested_grant(owner, server).map(|grant| grant.policy.clone());
+        let old = sso_user.grants.get(&server).and_then(|id| self.grant(id)?.access_end());
+        if let Some((_, id)) = old.filter(|_| requested.is_none()) {
+            self.end_access(entry, GATEWAY_ACTOR, id);
+        }
         let (name, policy) = match self.server(&server) {
-            Some(server) => (&*server.name, policy),
+            Some(server) => (&*server.name, requested.unwrap_or(policy)),
             None if server == ServerId::ALL => ("all", None),
             None => return Err(CommandResult::NotFound),
         };
@@ -218,7 +224,7 @@ impl State {
             expires: None,
             expected: old.map_or(0, |old| old.revision),
         };
-        applied(self.grant_put(entry, put))?;
+        applied(self.grant_put(entry, put, Vec::new()))?;
         if sso_user.grants.insert(server, grant).is_none() {
             entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         }

@@ -74,6 +74,15 @@ impl State {
         actor: &str,
         text: String,
     ) -> CommandStepResult {
+        self.store_rules(entry, actor, self.with_team_rules(text))
+    }
+
+    pub(crate) fn store_rules(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        text: String,
+    ) -> CommandStepResult {
         within("rules", text.len(), limits::OAUTH_TEXT_BYTES)?;
         let digest = |text: &str| -> [u8; 32] { Sha256::digest(text).into() };
         let old = self.sign_in_rules();

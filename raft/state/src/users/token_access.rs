@@ -8,8 +8,10 @@ use alloc::vec::Vec;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::Server;
 use crate::State;
 use crate::audit::entry::Entry;
+use crate::command::SsoUser;
 use crate::command::{
     CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, ServerId,
 };
@@ -22,6 +24,7 @@ const IDENTITY: [&str; 6] =
 /// The part of the SSO rules that decides access to servers.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) struct AccessRules {
+    #[serde(default)]
     provider: BTreeMap<String, Value>,
     grants: Vec<AccessRule>,
     #[serde(default)]
@@ -36,6 +39,24 @@ struct AccessRule {
     policy: String,
     groups: Option<Vec<String>>,
     owners: Option<Vec<String>>,
+    team: Option<String>,
+    request: Option<RequestTerms>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+struct RequestTerms {
+    max: String,
+    description: Option<String>,
+}
+
+/// Access that an SSO grant rule offers to a user on request.
+#[derive(Clone, Copy, Debug)]
+pub struct AccessOffer<'s> {
+    pub server: &'s Server,
+    pub policy: &'s str,
+    /// The longest duration, as the rule has it.
+    pub max: &'s str,
+    pub description: Option<&'s str>,
 }
 
 impl AccessRules {
@@ -101,18 +122,65 @@ impl State {
         user.is_none_or(|user| !user.profile.is_active) || self.compare_access(grant) == Some(true)
     }
 
+    /// The usable grant rules that match a user, in order.
+    fn rules_of<'s>(&'s self, user: &'s SsoUser) -> impl Iterator<Item = &'s AccessRule> {
+        let provisioned = self.provisioned_groups(&user.owner);
+        let rules = self.oauth.access.iter().flat_map(|rules| &rules.grants);
+        rules.filter(move |rule| {
+            let groups = provisioned.as_ref().unwrap_or(&user.groups);
+            let matches = (rule.groups.is_none() && rule.owners.is_none())
+                || rule.groups.iter().flatten().any(|group| groups.contains(group))
+                || rule.owners.iter().flatten().any(|name| self.is_same_user(name, &user.owner));
+            matches && self.is_rule_usable(rule.team.as_deref(), &rule.server, &rule.policy)
+        })
+    }
+
+    /// The policy that the rules give a user on a server without a request.
+    pub(crate) fn standing_policy(&self, user: &str, server: ServerId) -> Option<&str> {
+        let name = &self.server(&server)?.name;
+        let mut rules = self.rules_of(self.sso_user(user)?);
+        let rule = rules.find(|rule| rule.server == *name && rule.request.is_none())?;
+        self.policy(&rule.policy).map(|policy| &*policy.name)
+    }
+
+    /// What a user can request. For each server and policy, the first rule decides.
+    #[must_use]
+    pub fn access_offers(&self, user: &str) -> Vec<AccessOffer<'_>> {
+        let user = self.sso_user(user).filter(|user| !user.removed);
+        let mut offers: Vec<AccessOffer<'_>> = Vec::new();
+        for rule in user.into_iter().flat_map(|user| self.rules_of(user)) {
+            if let Some(terms) = &rule.request
+                && let Some(server) = self.server_by_name(&rule.server)
+                && self.policy(&rule.policy).is_some()
+                && !offers.iter().any(|it| it.server.id == server.id && it.policy == rule.policy)
+            {
+                let description = terms.description.as_deref();
+                offers.push(AccessOffer {
+                    server,
+                    policy: &rule.policy,
+                    max: &terms.max,
+                    description,
+                });
+            }
+        }
+        offers
+    }
+
+    pub(crate) fn offers(&self, user: &str, server: ServerId, policy: &str) -> bool {
+        self.access_offers(user).iter().any(|it| it.server.id == server && it.policy == policy)
+    }
+
+    /// The server and the policy of each grant rule.
+    pub fn sso_rule_targets(&self) -> impl Iterator<Item = (&str, &str)> {
+        let rules = self.oauth.access.iter().flat_map(|rules| &rules.grants);
+        rules.map(|rule| (&*rule.server, &*rule.policy))
+    }
+
     fn compare_access(&self, grant: &GrantId) -> Option<bool> {
         let grant = self.grant(grant)?;
         let user = self.sso_user(grant.owner.as_deref()?)?;
-        let provisioned = self.provisioned_groups(&user.owner);
-        let groups = provisioned.as_ref().unwrap_or(&user.groups);
-        let matches = |rule: &AccessRule| {
-            (rule.groups.is_none() && rule.owners.is_none())
-                || rule.groups.iter().flatten().any(|group| groups.contains(group))
-                || rule.owners.iter().flatten().any(|name| self.is_same_user(name, &user.owner))
-        };
         let mut given = BTreeMap::new();
-        for rule in &self.oauth.access.as_ref()?.grants {
+        for rule in self.rules_of(user).filter(|rule| rule.request.is_none()) {
             let server = self.server_by_name(&rule.server);
             // A hooks server needs a sign-in of its own. Members of an earlier version count it
             // among all servers anyway.
@@ -124,7 +192,6 @@ impl State {
             if let Some(server) = server.map(|server| server.id)
                 && [ServerId::ALL, server].contains(&grant.server)
                 && !given.contains_key(&server)
-                && matches(rule)
                 && self.check_unbarred(user, &server).is_ok()
             {
                 given.insert(server, Some(&rule.policy));
@@ -137,6 +204,10 @@ impl State {
         let parts = self.parts_of(grant).filter(|(_, part)| part.revoked_at.is_none());
         let held: BTreeMap<_, _> =
             parts.map(|(_, part)| (part.server, part.policy.as_ref())).collect();
+        for server in held.keys() {
+            let requested = self.requested_grant(&user.owner, *server);
+            given.extend(requested.map(|grant| (*server, grant.policy.as_ref())));
+        }
         Some(!given.is_empty() && given == held)
     }
 }

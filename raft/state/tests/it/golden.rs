@@ -352,6 +352,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::issuers::commands())
         .chain(crate::log_keys::commands())
         .chain(crate::eviction::commands())
+        .chain(crate::teams::commands())
         .chain([("refused_workloads", Command::RefusedWorkloads(vec![refused_workload()]))])
 }
 
@@ -376,6 +377,8 @@ fn every_command_is_read_as_it_was_written() {
             | Command::ServerRemove { .. }
             | Command::PolicyPut(_)
             | Command::GrantPut(_)
+            | Command::GrantPutWith(..)
+            | Command::Team(_)
             | Command::GrantRevoke { .. }
             | Command::Intent(_)
             | Command::Outcome(_)
@@ -585,6 +588,7 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::software::rows())
         .chain(crate::scim::rows())
         .chain(crate::issuers::rows())
+        .chain(crate::teams::rows())
         .chain(crate::change_sets::annotation_rows())
     {
         let length = u8::try_from(key.len()).unwrap();

@@ -83,6 +83,8 @@ mod software;
 #[cfg(test)]
 mod tasks;
 #[cfg(test)]
+mod teams;
+#[cfg(test)]
 mod tools;
 #[cfg(test)]
 mod two_person;

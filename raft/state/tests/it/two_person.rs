@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
+use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand, KnownCommand,
     LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_1_1, STALE_CHANGES,
@@ -34,7 +35,8 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Sender.Redeem Sender.UseProof SealedKeysPut User.Import User.ImportDone Known.KeyPut
     Scim.UserPut Scim.UserDelete Scim.GroupPut Scim.GroupDelete Scim.Refuse RefusedWorkloads
     Known.Learn Known.Decide HookPut Connections SoftwareSeen
-    ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict";
+    ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict
+    Admin.SsoRoles Team.OnBehalf";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore
@@ -45,10 +47,11 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Export.HoldRemove Export.PruneUnexported Parts.Add Shadow.Put Shadow.Remove Sender.Bind
     Admin.ToolReject User.Erase Lock.SetEnd Lock.Remove Known.Add Known.SuppliedReset
     Scim.Configure Scim.TokenPut Scim.Forget Scim.Restore
-    Known.SuppliedRestore SoftwareRestore Issuer.Put";
-const GROUPS: [&str; 14] = [
+    Known.SuppliedRestore SoftwareRestore Issuer.Put GrantPutWith Admin.RolesAssign
+    Team.Put Team.Remove Team.Move Team.GuardrailPut Team.SsoRulesPut";
+const GROUPS: [&str; 15] = [
     "Admin", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Scim", "Sender",
-    "Shadow", "Tools", "User", "Vault",
+    "Shadow", "Team", "Tools", "User", "Vault",
 ];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
@@ -111,6 +114,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
             variants::<SenderCommand>("Sender."),
             variants::<UserCommand>("User."),
             variants::<ShadowCommand>("Shadow."),
+            variants::<TeamCommand>("Team."),
             variants::<ToolCommand>("Tools."),
             variants::<VaultCommand>("Vault."),
         ]

@@ -5,7 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp;
 
-use super::{DenialDetails, EvaluatedElement, GrantAndPolicy, cause_ruling, evaluate, row};
+use super::rulings::{cause_ruling, evaluate};
+use super::{DenialDetails, EvaluatedElement, GrantAndPolicy};
 use crate::apply_helpers::within;
 use crate::calls::quota::PendingCharges;
 use crate::command::{
@@ -97,8 +98,10 @@ impl State {
             if !self.is_pinned_so(parties.grant.server, &parties.grant.id, element) {
                 return Err(CommandResult::Stale);
             }
+            let mut denials = parts.stack.iter().flat_map(|stack| &stack.denials);
+            let layer = denials.find(|(call, _)| *call == element.call).map_or(0, |(_, it)| *it);
             let Some((own, earlier)) = controls.get(..=at).and_then(<[_]>::split_last) else {
-                all.push(evaluate(parties.policy, tally, element)?);
+                all.push(evaluate(tally, element, layer)?);
                 continue;
             };
             within("labels", own.labels.iter().map(Label::len).sum(), limits::LABELS_BYTES)?;
@@ -121,7 +124,7 @@ impl State {
             }
             all.push(match clearance {
                 Clearance::Stopped(ruling) => EvaluatedElement::Deny(*ruling),
-                Clearance::Cleared(request) => match evaluate(parties.policy, tally, element)? {
+                Clearance::Cleared(request) => match evaluate(tally, element, layer)? {
                     EvaluatedElement::Allow(held, _) => EvaluatedElement::Allow(held, request),
                     EvaluatedElement::Deny(ruling) => EvaluatedElement::Deny(DenialDetails {
                         message: own.message.clone().or(ruling.message),
@@ -161,8 +164,9 @@ impl State {
             return Ok(Clearance::Cleared(None));
         };
         let policy = parties.policy.ok_or(Rejection::Decision)?;
+        let stack = self.stack_of(parties.grant);
         let cause = Cause::Rule { rule: first.rule, indeterminate: first.indeterminate };
-        let mut ruling = Box::new(cause_ruling(Some(policy), element, cause)?);
+        let mut ruling = Box::new(cause_ruling(&stack, element, cause, 0)?);
         if !asks(first) {
             ruling.hint = (!first.seen.is_empty()).then_some(DenialHint::Seen);
             return Ok(Clearance::Stopped(ruling));
@@ -189,7 +193,7 @@ impl State {
                 }
             }
         };
-        let rows = matching.iter().filter_map(|rule| row(&policy.rules, rule.rule).ok());
+        let rows = matching.iter().filter_map(|rule| Some(stack.rule(rule.rule)?.0));
         let messages: Vec<_> =
             rows.filter_map(|row| row.message.as_deref()).take(MESSAGES_MAX).collect();
         ruling.message = (!messages.is_empty()).then(|| messages.join(" "));

@@ -1,0 +1,324 @@
+//! Teams, and the objects that belong to them. An object without a team is central.
+
+pub(crate) mod commands;
+pub(crate) mod guardrails;
+mod sso_rules;
+pub(crate) mod table;
+mod view;
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+pub use self::sso_rules::{join_sso_rules, split_sso_rules};
+use self::table::StoredTeamRow;
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::describe::{self, DescribedFields};
+use crate::audit::destinations::UNCHANGED;
+use crate::audit::entry::BatchProposer;
+use crate::audit::entry::Entry;
+use crate::audit::text;
+use crate::command::{Command, GuardrailScope, ServerId, TeamCommand, TeamObject};
+use crate::errors::TeamFault;
+use crate::rows::TeamRow;
+use crate::{CommandResult, Grant, Rejection, State, limits};
+
+impl From<TeamFault> for CommandResult {
+    fn from(fault: TeamFault) -> Self {
+        Self::Rejected(Rejection::Team(fault))
+    }
+}
+
+/// Whether a text is a valid name for a team: `[a-z][a-z0-9-]*`, of at most 24 bytes.
+#[must_use]
+pub fn is_team_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    text.starts_with(|first: char| first.is_ascii_lowercase())
+        && text.len() <= limits::TEAM_NAME_BYTES
+        && text.bytes().all(is_allowed)
+}
+
+/// The object as the `target` of audit records.
+fn target_of(object: &TeamObject) -> String {
+    match object {
+        TeamObject::Server(id) => format!("server/{}", text::server(id)),
+        TeamObject::Policy(name) => format!("policy/{name}"),
+        TeamObject::Credential(name) => format!("credential/{name}"),
+        TeamObject::Lock(id) => format!("lock/{id}"),
+    }
+}
+
+impl State {
+    /// The name and the description of each team, ordered by name.
+    pub fn teams(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.teams.descriptions.iter()
+    }
+
+    #[must_use]
+    pub fn has_team(&self, name: &str) -> bool {
+        self.teams.descriptions.contains_key(name)
+    }
+
+    /// `None` for a central object.
+    #[must_use]
+    pub fn team_of(&self, object: &TeamObject) -> Option<&str> {
+        self.teams.owners.get(object).map(String::as_str)
+    }
+
+    #[must_use]
+    pub fn team_of_server(&self, server: ServerId) -> Option<&str> {
+        self.team_of(&TeamObject::Server(server))
+    }
+
+    #[must_use]
+    pub fn team_of_policy(&self, name: &str) -> Option<&str> {
+        // Every call asks, and the key needs an allocation.
+        self.teams.owners.first_key_value()?;
+        self.team_of(&TeamObject::Policy(name.into()))
+    }
+
+    /// The team that has all of a grant's servers.
+    #[must_use]
+    pub fn team_of_grant(&self, grant: &Grant) -> Option<&str> {
+        if !grant.has_token() {
+            return self.team_of_server(grant.server);
+        }
+        let mut teams = self.parts_of(grant).map(|(_, part)| self.team_of_server(part.server));
+        let first = teams.next()??;
+        teams.all(|team| team == Some(first)).then_some(first)
+    }
+
+    pub fn objects_of<'s>(&'s self, team: &'s str) -> impl Iterator<Item = &'s TeamObject> {
+        self.teams.owners.iter().filter(move |(_, of)| *of == team).map(|(object, _)| object)
+    }
+
+    /// The object's name; `None` if it does not exist.
+    #[must_use]
+    pub fn object_name(&self, object: &TeamObject) -> Option<String> {
+        match object {
+            TeamObject::Server(id) => self.server(id).map(|it| it.name.clone()),
+            TeamObject::Policy(name) => self.policy(name).map(|it| it.name.clone()),
+            TeamObject::Credential(name) => {
+                self.credential(None, name).filter(|it| !it.is_internal()).map(|it| it.name.clone())
+            }
+            TeamObject::Lock(id) => self.lock(*id).map(|it| self.lock_title(&it.terms.target)),
+        }
+    }
+
+    /// Whether a grant for this server may have this policy: a central one, or one of the server's
+    /// team. Otherwise one team would decide on another's calls.
+    #[must_use]
+    pub fn may_use_policy(&self, server: ServerId, policy: &str) -> bool {
+        self.team_of_policy(policy).is_none_or(|team| self.team_of_server(server) == Some(team))
+    }
+
+    /// The grants that would have another team's policy after a move.
+    pub fn grants_against_move<'s>(
+        &'s self,
+        objects: &'s [TeamObject],
+        to: Option<&'s str>,
+    ) -> impl Iterator<Item = &'s Grant> {
+        let moved = BTreeSet::from_iter(objects);
+        let team = move |object| if moved.contains(&object) { to } else { self.team_of(&object) };
+        self.grants_after("").filter(move |grant| {
+            let of_policy = grant.policy.clone().and_then(|name| team(TeamObject::Policy(name)));
+            of_policy.is_some() && of_policy != team(TeamObject::Server(grant.server))
+        })
+    }
+
+    /// The commands that restore the teams, without their objects.
+    #[must_use]
+    pub fn team_commands(&self, actor: &str) -> Vec<Command> {
+        let puts = self.teams().map(|(name, description)| TeamCommand::Put {
+            actor: actor.into(),
+            name: name.clone(),
+            description: description.clone(),
+        });
+        puts.map(Command::from).collect()
+    }
+
+    /// The commands that give the restored objects back to their teams, servers first, and attach
+    /// the guardrails.
+    #[must_use]
+    pub fn team_object_commands(
+        &self,
+        actor: &str,
+        is_restored: impl Fn(&TeamObject) -> bool,
+    ) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for (team, _) in self.teams() {
+            let own = Vec::from_iter(self.objects_of(team).filter(|it| is_restored(it)).cloned());
+            commands.extend(own.chunks(limits::MOVED_OBJECTS).map(|objects| TeamCommand::Move {
+                actor: actor.into(),
+                objects: objects.to_vec(),
+                to: Some(team.clone()),
+            }));
+        }
+        commands.extend(self.guardrails().into_iter().map(|(policy, scopes)| {
+            TeamCommand::GuardrailPut { actor: actor.into(), policy: policy.into(), scopes }
+        }));
+        commands.into_iter().map(Command::from).collect()
+    }
+
+    pub(crate) fn team_command(
+        &mut self,
+        entry: &mut Entry,
+        by: BatchProposer,
+        command: TeamCommand,
+    ) -> CommandStepResult {
+        match command {
+            TeamCommand::Put { actor, name, description } => {
+                self.team_put(entry, &actor, &name, description)
+            }
+            TeamCommand::Remove { actor, name } => self.team_remove(entry, &actor, name),
+            TeamCommand::Move { actor, objects, to } => {
+                self.team_move(entry, &actor, objects, to.as_deref())
+            }
+            TeamCommand::GuardrailPut { actor, policy, scopes } => {
+                self.guardrail_put(entry, &actor, &policy, &scopes)
+            }
+            TeamCommand::SsoRulesPut { actor, team, rules } => {
+                self.team_rules_put(entry, &actor, &team, &rules)
+            }
+            TeamCommand::OnBehalf { team, is_central, command } => {
+                self.on_behalf(entry, by, (team, is_central), &command)
+            }
+        }
+    }
+
+    fn team_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        name: &str,
+        description: String,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        within("description", description.len(), limits::REASON_BYTES)?;
+        if !is_team_name(name) {
+            return Err(TeamFault::Name.into());
+        }
+        match self.teams.descriptions.get(name) {
+            Some(old) if *old == description => return Ok(UNCHANGED),
+            Some(_) => {}
+            None => {
+                within("teams", self.teams.descriptions.len().saturating_add(1), limits::TEAMS)?;
+            }
+        }
+        let before = self.team_fields(name);
+        entry.touch(self.teams.insert(StoredTeamRow::Team(name.into(), description)));
+        let fields = (before, self.team_fields(name));
+        self.described_record(entry, (actor, "team_put"), (name, name), &fields);
+        Ok(DONE)
+    }
+
+    fn team_remove(&mut self, entry: &mut Entry, actor: &str, name: String) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        if !self.has_team(&name) {
+            return Err(CommandResult::NotFound);
+        }
+        // A role from SSO ends with the rule that gives it, and gives nothing without its team.
+        let mut holders = self.team_members(&name).filter(|user| !self.is_sso_role(user));
+        if self.objects_of(&name).next().is_some()
+            || holders.next().is_some()
+            || self.teams.guardrails.contains_key(&GuardrailScope::Team(name.clone()))
+            || self.sso_rules_name_team(&name)
+        {
+            return Err(TeamFault::NotEmpty.into());
+        }
+        drop(holders);
+        let fields = (self.team_fields(&name), Vec::new());
+        self.described_record(entry, (actor, "team_remove"), (&name, &name), &fields);
+        self.void_changes_of_team(entry, &name);
+        self.teams.remove(entry, TeamRow::Team(name));
+        Ok(DONE)
+    }
+
+    fn team_move(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        objects: Vec<TeamObject>,
+        to: Option<&str>,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        within("objects", objects.len(), limits::MOVED_OBJECTS)?;
+        let is_missing = |object| self.object_name(object).is_none();
+        if to.is_some_and(|team| !self.has_team(team)) || objects.iter().any(is_missing) {
+            return Err(CommandResult::NotFound);
+        }
+        let is_guardrail =
+            |object: &TeamObject| matches!(object, TeamObject::Policy(it) if self.is_guardrail(it));
+        if to.is_some() && objects.iter().any(is_guardrail) {
+            return Err(TeamFault::TeamGuardrail.into());
+        }
+        if self.grants_against_move(&objects, to).next().is_some() {
+            return Err(TeamFault::ForeignPolicy.into());
+        }
+        // The replay of an archive applies the records one by one. So a policy leaves its team before
+        // the servers do, and joins the next one after them.
+        let (policies, others): (Vec<_>, Vec<_>) =
+            objects.into_iter().partition(|it| matches!(it, TeamObject::Policy(_)));
+        for policy in &policies {
+            if self.team_of(policy) != to {
+                self.set_team(entry, actor, policy.clone(), None);
+            }
+        }
+        for object in others.into_iter().chain(policies) {
+            self.set_team(entry, actor, object, to);
+        }
+        self.void_outdated_requests(entry, None);
+        Ok(DONE)
+    }
+
+    /// Gives an object to a team, or makes it central, and records that if it is a change.
+    pub(crate) fn set_team(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        object: TeamObject,
+        team: Option<&str>,
+    ) {
+        let old = self.team_of(&object);
+        if old == team {
+            return;
+        }
+        let fields = [old, team].map(|it| describe::single("team", it.unwrap_or_default())).into();
+        let name = self.object_name(&object).unwrap_or_default();
+        self.described_record(entry, (actor, "team_move"), (&target_of(&object), &name), &fields);
+        match team {
+            Some(team) => {
+                entry.touch(self.teams.insert(StoredTeamRow::Object(object, team.into())));
+            }
+            None => self.teams.remove(entry, TeamRow::Object(object)),
+        }
+    }
+
+    fn team_fields(&self, name: &str) -> DescribedFields {
+        self.teams.descriptions.get(name).map_or_else(Vec::new, |description| {
+            Vec::from([("name", name.into()), ("description", description.clone())])
+        })
+    }
+
+    /// Describes the first row from `from` on in a baseline. Returns the next one.
+    pub(crate) fn describe_team_row(&self, entry: &mut Entry, from: &TeamRow) -> Option<TeamRow> {
+        let mut rows = self.teams.described_from(from);
+        match &rows.next()? {
+            TeamRow::Team(name) => {
+                self.describe(entry, ("team", name, name), 0, &self.team_fields(name));
+            }
+            TeamRow::Object(object) => {
+                let fields = describe::single("team", self.team_of(object).unwrap_or_default());
+                let name = self.object_name(object).unwrap_or_default();
+                self.describe(entry, ("team_object", &target_of(object), &name), 0, &fields);
+            }
+            TeamRow::Guardrails(scope) => {
+                let object = ("guardrails", &*guardrails::target_of(scope), "");
+                self.describe(entry, object, 0, &self.guardrail_fields(scope));
+            }
+            TeamRow::Roles(_) => {}
+        }
+        rows.next()
+    }
+}
