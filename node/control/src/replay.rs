@@ -7,6 +7,7 @@ mod evaluate;
 mod files;
 mod report;
 pub mod shadow;
+mod subject;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -29,6 +30,7 @@ use tollbook_policy::Policy;
 use tollbook_state::command::{CallId, CaptureLevel, GrantId};
 
 use self::arguments::LegacyArgumentStore;
+pub use self::subject::ReplaySubject;
 use crate::audit_log::AuditLog;
 use crate::background;
 use crate::cluster::rpc::marked;
@@ -54,9 +56,15 @@ pub struct ReplayJob {
 }
 
 impl ReplayJob {
-    pub fn run(&self, name: &str, draft: &Policy, since: Micros) -> io::Result<ReplayReport> {
+    pub fn run(
+        &self,
+        subject: &ReplaySubject,
+        draft: &Policy,
+        since: Micros,
+    ) -> io::Result<ReplayReport> {
         let (replica, identity) = (&self.audit_log.gateway.replica, &self.audit_log.identity);
-        let mut replayer = Replayer::new(draft, self.audit_log.gateway.value_keys().clone());
+        let mut replayer =
+            Replayer::new(subject, draft, self.audit_log.gateway.value_keys().clone());
         let (size, end) = (
             replica.read(|state| state.head().map_or(0, Head::size)),
             identity.clock.moment().after(REPLAY_DONE_WITHIN),
@@ -86,13 +94,13 @@ impl ReplayJob {
                 }
             }
             let uncaptured = turn.iter().filter(|(_, call, payload)| {
-                payload.is_none() && call.is_under(name) && !call.commitments.is_empty()
+                payload.is_none() && call.is_under(subject) && !call.commitments.is_empty()
             });
             let uncaptured = uncaptured.map(|(index, call, _)| (*index, call.node));
             let sealed = self.collect(uncaptured, &mut report.silent_nodes);
             for (index, call, payload) in turn {
                 background::give_way(index);
-                if !call.is_under(name) {
+                if !call.is_under(subject) {
                     replayer.observe(&call);
                     continue;
                 }

@@ -9,6 +9,7 @@ mod access;
 mod change;
 mod locks;
 mod sso;
+mod teams;
 mod texts;
 
 use std::collections::BTreeMap;
@@ -71,6 +72,7 @@ pub enum HistoryError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ObjectKind {
     Grant,
+    Guardrails,
     Lock,
     Pinning,
     Policy,
@@ -78,6 +80,7 @@ pub(crate) enum ObjectKind {
     Server,
     SsoRules,
     Suspension,
+    TeamObject,
     Tool,
 }
 
@@ -304,6 +307,8 @@ impl History {
             "server" => ObjectKind::Server,
             "sso_rules" => ObjectKind::SsoRules,
             "suspension" => ObjectKind::Suspension,
+            "guardrails" => ObjectKind::Guardrails,
+            "team_object" => ObjectKind::TeamObject,
             _ => return false,
         };
         let is_removal = change.action.ends_with("_remove");
@@ -348,6 +353,8 @@ impl History {
             "server" => (ObjectKind::Server, record.target),
             "sso_rules" => (ObjectKind::SsoRules, record.target),
             "suspension" => (ObjectKind::Suspension, record.target),
+            "guardrails" => (ObjectKind::Guardrails, record.target),
+            "team_object" => (ObjectKind::TeamObject, record.target),
             "tool" => {
                 let key = format!("{}/{}", record.target, record.name);
                 self.first_listed.entry(record.target).or_insert(record.t);

@@ -16,6 +16,7 @@ mod records;
 mod report;
 mod sets;
 mod sources;
+mod stack;
 
 use std::io;
 use std::path::Path;

@@ -221,6 +221,9 @@ fn approvals(
             }
             ProposedChange::Set(set) => (&set.actor, set.title.clone()),
             ProposedChange::Action(actor, action) => (actor, action.clone()),
+            ProposedChange::Access(access) => {
+                (&access.user, format!("get access to {}", access.server_name))
+            }
         };
         pending(&request.id, request.asked, request.until)
             .with("user", author)

@@ -11,7 +11,7 @@ use tollbook_audit::commitment::{ARGUMENTS, CLAIMS, DELIVERED, Openings, PARAMS,
 use tollbook_audit::fits;
 use tollbook_audit::limits::{ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CLEAR_BYTES_MAX, CLEAR_MAX};
 use tollbook_mcp::{Message, ToolCall};
-use tollbook_policy::{AuditLevel, Capture, CaptureRule, Policy};
+use tollbook_policy::{AuditLevel, Capture, CaptureRule, PolicyStack};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     CallId, CaptureLevel, Captured, Ciphertext, EVIDENCE, GrantId, NotCaptured, PAYLOADS,
@@ -94,7 +94,7 @@ pub(crate) struct ReplyEvidence {
 
 impl WantedEvidence {
     /// Reads the policy's audit settings for a call. Without a policy, the defaults apply.
-    pub(crate) fn by(policy: Option<&Policy>, tool: Option<&ToolCall<'_>>) -> Self {
+    pub(crate) fn by(policy: Option<&PolicyStack>, tool: Option<&ToolCall<'_>>) -> Self {
         let rule = policy.map(|policy| policy.capture(tool.map(|tool| &*tool.name)));
         let rule = rule.unwrap_or_default();
         let Some(tool) = tool else {
@@ -106,14 +106,20 @@ impl WantedEvidence {
         let short = values.filter(|(path, value)| {
             fits(path, ARGUMENT_KEY_BYTES_MAX) && fits(value.raw(), CLEAR_BYTES_MAX)
         });
-        let shown = short.map(|(path, value)| (path.to_owned(), value.raw().to_owned()));
+        let mut shown: Vec<(String, String)> = Vec::new();
+        for (path, value) in short {
+            // Several policies may name a path.
+            if shown.len() < CLEAR_MAX && shown.iter().all(|(known, _)| known != path) {
+                shown.push((path.to_owned(), value.raw().to_owned()));
+            }
+        }
         Self {
             rule,
             commits: matches!(level, AuditLevel::Commit | AuditLevel::Sealed),
-            shown: shown.take(CLEAR_MAX).collect(),
+            shown,
             reduced: policy
                 .filter(|_| rule.omits)
-                .and_then(|policy| Some(policy.without_omitted(&tool.name, tool.arguments?))),
+                .and_then(|policy| Some(policy.own().without_omitted(&tool.name, tool.arguments?))),
         }
     }
 
@@ -200,6 +206,11 @@ impl Committers {
         };
         // A result often repeats the arguments.
         let level = if rule.omits { level.min(CaptureLevel::Arguments) } else { level };
+        let level = match rule.at_least {
+            Some(Capture::Arguments) => level.max(CaptureLevel::Arguments),
+            Some(Capture::All) => CaptureLevel::All,
+            Some(Capture::None) | None => level,
+        };
         let is_left_off = is_known && rule.capture.is_none() && level == CaptureLevel::None;
         let is_for_replay = is_left_off && wanted.commits && self.captures_for_replay;
         CapturePlan {

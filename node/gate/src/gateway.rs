@@ -370,6 +370,15 @@ impl Gateway {
         self.note_unauthenticated(None, &Refusal::Unauthenticated(reason));
     }
 
+    /// The policy of this name with the server's guardrails. `None` if it cannot be used.
+    pub async fn policy_stack(
+        &self,
+        server: tollbook_state::command::ServerId,
+        name: &str,
+    ) -> Option<tollbook_policy::PolicyStack> {
+        self.policies.stack(server, name).await.ok().flatten()
+    }
+
     /// The labels that the active policies assign, except for the policy named `policy`.
     pub async fn labels_of_other_policies(&self, policy: &str) -> BTreeSet<String> {
         self.policies.labels_of_other_policies(policy).await

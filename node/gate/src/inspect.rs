@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 use std::mem;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -12,7 +12,8 @@ use smol_str::SmolStr;
 use tollbook_mcp::inspect::{ServerMessage, classify_simple_response, inspect};
 use tollbook_mcp::{DataMarkers, reply, with_meta, with_notice};
 use tollbook_policy::{
-    Delivery, FilterOutcome, LABELS_KEY, LabelsInsertionPoint, Policy, ResultReader, write_labels,
+    Delivery, FilterOutcome, LABELS_KEY, LabelsInsertionPoint, PolicyStack, ResultReader,
+    write_labels,
 };
 use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels};
 
@@ -45,7 +46,7 @@ pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
 /// Applies response rules and labels to one call's messages, under the policy that admitted it.
 #[derive(Debug)]
 pub(crate) struct Inspector {
-    pub(crate) policy: Arc<Policy>,
+    pub(crate) policy: PolicyStack,
     /// The tool whose rules apply in addition to those of `*`.
     pub(crate) tool: Option<SmolStr>,
     pub(crate) labels: Labels,
@@ -68,7 +69,7 @@ pub(crate) struct Inspector {
 impl Inspector {
     /// Returns `None` if the policy has no rules or labels for the tool.
     pub(crate) fn new(
-        policy: &Arc<Policy>,
+        policy: &PolicyStack,
         tool: Option<&str>,
         asker: RequesterInfo,
     ) -> Option<Self> {
@@ -76,7 +77,7 @@ impl Inspector {
         let mut labels = Labels::new();
         inspection.labels().for_each(|label| labels.push(Label::new(label)));
         (!inspection.is_empty()).then(|| Self {
-            policy: Arc::clone(policy),
+            policy: policy.clone(),
             tool: tool.map(SmolStr::new),
             labels,
             asker,
@@ -108,7 +109,7 @@ impl Inspector {
         let examined = if is_cheap {
             Ok(READER.with_borrow_mut(|reader| inspection.examine_in(message, reader)))
         } else {
-            let (policy, tool) = (Arc::clone(&self.policy), self.tool.clone());
+            let (policy, tool) = (self.policy.clone(), self.tool.clone());
             let message = message.clone();
             tokio::task::spawn_blocking(move || {
                 policy.inspection(tool.as_deref()).examine(&message)

@@ -271,7 +271,11 @@ async fn seal(audit_log: &AuditLog) -> Option<u64> {
     if !audit_log.cluster.status().leads {
         return None;
     }
-    let due = audit_log.cluster.read(|state| state.head().is_some_and(Head::seal_is_due));
+    let now = audit_log.gateway.replica.now();
+    // On an idle cluster, this is also the entry that ends requested access.
+    let is_due =
+        |state: &State| state.head().is_some_and(Head::seal_is_due) || state.has_access_to_end(now);
+    let due = audit_log.cluster.read(is_due);
     // Another `seal` record may already cover everything, but not be signed yet.
     let sealed = || audit_log.cluster.read(|state| state.head().map(Head::sealed_size));
     if !due {

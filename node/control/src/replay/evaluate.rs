@@ -5,6 +5,7 @@ mod limits;
 mod locks;
 
 use std::collections::HashMap;
+use std::rc::Rc;
 
 use serde::Deserialize;
 
@@ -18,7 +19,10 @@ use tollbook_state::command::{GrantId, Micros, ServerId};
 
 use self::limits::{LimitReplay, Room};
 use self::locks::LockReplay;
+use super::subject::ReplaySubject;
+use tollbook_audit::namespaces::Namespace;
 use tollbook_gate::known::ValueKeys;
+use tollbook_state::command::PolicyDigest;
 
 /// The fields of an intent or an outcome that a replay reads.
 #[derive(Debug, Default, Deserialize)]
@@ -50,6 +54,8 @@ pub(super) struct RecordedCall {
     prompt: Option<String>,
     shadow: Option<String>,
     shadow_rule: Option<String>,
+    shadow_of: Option<String>,
+    guardrails: Vec<(String, String)>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -66,14 +72,18 @@ struct RecordedCharge {
 }
 
 impl RecordedCall {
-    /// Whether this is a tool call that was evaluated by the policy `name`.
-    pub(super) fn is_under(&self, name: &str) -> bool {
-        self.tool.is_some() && self.names_policy(name)
+    /// Whether this is a tool call that was evaluated by the subject.
+    pub(super) fn is_under(&self, subject: &ReplaySubject) -> bool {
+        self.tool.is_some() && self.names_policy(subject)
     }
 
-    /// Whether this call, of any method, was evaluated by the policy `name`.
-    pub(super) fn names_policy(&self, name: &str) -> bool {
-        self.policy.as_ref().is_some_and(|policy| policy.name == name)
+    /// Whether this call, of any method, was evaluated by the subject.
+    pub(super) fn names_policy(&self, subject: &ReplaySubject) -> bool {
+        let is_named = match subject.is_guardrail {
+            true => self.guardrails.iter().any(|(name, _)| *name == subject.name),
+            false => self.policy.as_ref().is_some_and(|policy| policy.name == subject.name),
+        };
+        is_named && subject.covers_server(&self.server)
     }
 
     fn is_locked(&self) -> bool {
@@ -104,7 +114,10 @@ pub(super) enum DraftDecision {
 /// Replays calls against one draft, and tracks their use of its rate limits and quotas.
 #[derive(Debug)]
 pub(super) struct Replayer<'p> {
+    subject: &'p ReplaySubject,
     draft: &'p Policy,
+    /// The other guardrails, compiled.
+    guardrails: HashMap<[u8; 32], Option<Rc<Policy>>>,
     keys: ValueKeys,
     recount: LimitReplay<'p>,
     locks: LockReplay,
@@ -114,11 +127,13 @@ pub(super) struct Replayer<'p> {
 
 impl<'p> Replayer<'p> {
     /// All counters begin at 0.
-    pub(super) fn new(draft: &'p Policy, keys: ValueKeys) -> Self {
+    pub(super) fn new(subject: &'p ReplaySubject, draft: &'p Policy, keys: ValueKeys) -> Self {
         Self {
+            subject,
             draft,
+            guardrails: HashMap::new(),
             keys,
-            recount: LimitReplay::new(draft),
+            recount: LimitReplay::new(draft, subject.namespace()),
             locks: LockReplay::default(),
             schemas: HashMap::new(),
         }
@@ -146,16 +161,27 @@ impl<'p> Replayer<'p> {
         if let Some(rule) = self.locks.denies(draft, call) {
             return DraftDecision::Denied(rule);
         }
-        if let Some(rule) = call.rule.as_ref().filter(|rule| rule.starts_with("/pin/")) {
+        if let Some(rule) = call
+            .rule
+            .as_ref()
+            .filter(|rule| rule.starts_with("/pin/") || self.subject.is_foreign_rule(rule))
+        {
             return DraftDecision::Denied(rule.clone());
         }
-        let permit = match self.decide(call, tool, kept) {
+        // The recorded denial has ended the evaluation before the other guardrails.
+        if let Some(decision) =
+            call.rule.as_ref().and_then(|_| self.by_guardrails(call, tool, kept.as_deref()))
+        {
+            return decision;
+        }
+        let namespace = self.subject.namespace();
+        let permit = match self.decide(draft, call, tool, kept) {
             Ok(Verdict::Allow(permit)) => permit,
             Ok(Verdict::Deny(cause)) => {
                 if !matches!(cause, Cause::Schema { misfit: None, .. }) {
                     self.locks.count(draft, call);
                 }
-                return DraftDecision::Denied(draft.explain(cause, tool).rule);
+                return DraftDecision::Denied(namespace.rule(&draft.explain(cause, tool).rule));
             }
             Err(why) => {
                 self.recount.charge(call, &draft.possible_charges(tool), false);
@@ -167,7 +193,9 @@ impl<'p> Replayer<'p> {
         }
         let doubt = match self.recount.room(call, permit.charges()) {
             Room::None(limit) => {
-                return DraftDecision::Denied(draft.explain_limit(limit, LimitCause::Spent).rule);
+                return DraftDecision::Denied(
+                    namespace.rule(&draft.explain_limit(limit, LimitCause::Spent).rule),
+                );
             }
             _ if let Some(doubt) =
                 permit.deferred().iter().find_map(|rule| self.doubt(call, rule)) =>
@@ -182,13 +210,46 @@ impl<'p> Replayer<'p> {
         doubt.map_or(DraftDecision::Passes, DraftDecision::Unknown)
     }
 
+    /// The decision of the server's guardrails, other than the draft, if one of them denies.
+    fn by_guardrails(
+        &mut self,
+        call: &RecordedCall,
+        tool: &str,
+        kept: Option<&str>,
+    ) -> Option<DraftDecision> {
+        let server = ServerId(uuid::Uuid::try_parse(&call.server).ok()?.into_bytes());
+        let others: Vec<(String, PolicyDigest)> = self.keys.replica.read(|state| {
+            let all = state.guardrails_on(server).into_iter();
+            all.filter(|it| it.name != self.subject.name)
+                .map(|it| (it.name.clone(), it.digest))
+                .collect()
+        });
+        for (name, digest) in others {
+            let text = || self.keys.replica.read(|state| Some(state.policy(&name)?.text.clone()));
+            let load = || tollbook_policy::load(&text()?).ok().map(Rc::new);
+            let policy = self.guardrails.entry(digest.0).or_insert_with(load).clone()?;
+            match self.decide(&policy, call, tool, kept.map(str::to_owned)) {
+                Ok(Verdict::Allow(_)) => {}
+                Ok(Verdict::Deny(cause)) => {
+                    let rule = policy.explain(cause, tool).rule;
+                    return Some(DraftDecision::Denied(Namespace::Guardrail(&name).rule(&rule)));
+                }
+                Err(why) => return Some(DraftDecision::Unknown(why)),
+            }
+        }
+        None
+    }
+
     /// Why a deferred rule may match. Values are looked up in the sets as they are now.
     fn doubt(&self, call: &RecordedCall, rule: &Deferred) -> Option<&'static str> {
         let Some(test) = &rule.values else {
             return rule.limit.is_none().then_some("it depends on `seen` or `ask`");
         };
-        let grant = call.grant.as_bytes().try_into().map(GrantId);
-        let is_known = grant.is_ok_and(|grant| self.keys.knows_all(&grant, test));
+        let (grant, mut test) = (call.grant.as_bytes().try_into().map(GrantId), test.clone());
+        if let Some(team) = &self.subject.team {
+            test.move_to_team(team);
+        }
+        let is_known = grant.is_ok_and(|grant| self.keys.knows_all(&grant, &test));
         (!is_known).then_some("it has a value that is not known")
     }
 
@@ -197,6 +258,15 @@ impl<'p> Replayer<'p> {
     pub(super) fn shadowed(&mut self, call: &RecordedCall) -> Option<(String, Option<String>)> {
         if let Some(rule) = self.locks.denies(self.draft, call) {
             return Some(("deny".to_owned(), Some(rule)));
+        }
+        // A call has one shadow decision, which may be that of another policy's shadow.
+        let own = self.subject.is_guardrail.then_some(&self.subject.name);
+        (call.shadow_of.as_ref() == own).then_some(())?;
+        // A shadow is evaluated without the other policies' limits.
+        if call.rule.as_deref().is_some_and(|rule| self.subject.is_foreign_rule(rule))
+            && call.reason.as_deref() == Some("limit")
+        {
+            return Some(("deny".to_owned(), call.rule.clone()));
         }
         let is_counted = |rule: &str| {
             !rule.starts_with("/pin/") && self.draft.limits().iter().all(|it| it.rule != rule)
@@ -235,11 +305,11 @@ impl<'p> Replayer<'p> {
 
     fn decide(
         &mut self,
+        draft: &Policy,
         call: &RecordedCall,
         tool: &str,
         kept: Option<String>,
     ) -> Result<Verdict, &'static str> {
-        let draft = self.draft;
         let is_cut = |text: &str| text.ends_with('…');
         if is_cut(tool) {
             return Err("the tool name is truncated in the audit log");
@@ -253,7 +323,7 @@ impl<'p> Replayer<'p> {
             .and_then(|text| parse(text, &ProfileLimits::CALL).ok())
             .filter(|json| !draft.reads_omitted(tool, json.root()))
             .ok_or("the arguments were not retained")?;
-        let inputs = self.inputs(call, tool)?;
+        let inputs = self.inputs(draft, call, tool)?;
         let schema = match &call.tool_definition {
             Some(hash) if draft.needs_schema(tool) && draft.shows(tool) => {
                 self.schema(&call.server, tool, hash)?
@@ -265,9 +335,14 @@ impl<'p> Replayer<'p> {
 
     /// A record has only the groups and claims that its own policy read. So the groups are those of
     /// today, and a rule on claims is inconclusive.
-    fn inputs(&self, call: &RecordedCall, tool: &str) -> Result<CallInputs, &'static str> {
-        let needed = self.draft.needed_inputs(tool);
-        if !needed.claims.is_empty() && self.draft.shows(tool) {
+    fn inputs(
+        &self,
+        draft: &Policy,
+        call: &RecordedCall,
+        tool: &str,
+    ) -> Result<CallInputs, &'static str> {
+        let needed = draft.needed_inputs(tool);
+        if !needed.claims.is_empty() && draft.shows(tool) {
             return Err("it depends on the caller's claims");
         }
         let owner = call.owner.as_deref().filter(|owner| !owner.is_empty());
@@ -276,7 +351,7 @@ impl<'p> Replayer<'p> {
             name: owner.map(String::from),
             groups: replica.read(|state| state.groups_for_rules(owner.filter(|_| needed.groups))),
             claims: None,
-            time: self.draft.local_time(call.t),
+            time: draft.local_time(call.t),
             // A draft would be applied today, under the newest edition.
             ..CallInputs::default()
         })

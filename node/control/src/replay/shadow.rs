@@ -12,6 +12,7 @@ use tollbook_audit::{Head, Micros};
 use tollbook_policy::Policy;
 use tollbook_state::ShadowPolicy;
 
+use super::subject::ReplaySubject;
 use crate::audit_log::AuditLog;
 use crate::background;
 use crate::counts::is_of_call;
@@ -34,7 +35,8 @@ pub fn compare(
     let since = since.max(shadow.applied);
     let end = clock.moment().after(super::REPLAY_DONE_WITHIN);
     let size = replica.read(|state| state.head().map_or(0, Head::size));
-    let mut counter = Replayer::new(compiled, audit_log.gateway.value_keys().clone());
+    let subject = replica.read(|state| ReplaySubject::of(state, &shadow.name));
+    let mut counter = Replayer::new(&subject, compiled, audit_log.gateway.value_keys().clone());
     let begins = counter.begins(since).max(shadow.applied);
     let mut changes = BTreeMap::<_, ShadowChange>::new();
     let mut report = ShadowReport {
@@ -54,7 +56,7 @@ pub fn compare(
             continue;
         }
         let call: RecordedCall = serde_json::from_slice(&bytes)?;
-        if !call.names_policy(&shadow.name) {
+        if !call.names_policy(&subject) {
             counter.observe(&call);
             continue;
         }

@@ -7,6 +7,7 @@
 mod changes;
 mod grants;
 mod locks;
+mod teams;
 mod tools;
 mod usage;
 mod users;

@@ -13,6 +13,7 @@ use tollbook_base::clock::Clock;
 use tollbook_control::config::Config;
 use tollbook_control::dir::{ClusterKeys, DataDirBuilder, DirError};
 use tollbook_control::version;
+use tollbook_state::command::TeamObject;
 use tollbook_state::command::{
     Command, Genesis, GrantId, MAX_CLUSTER_VERSION, Micros, SealedDayKey, SenderCommand, SetHolder,
 };
@@ -33,6 +34,9 @@ use self::objects::{
     connectors, destinations, grant, inventories, legal_holds, locks, parts, policy, quotas, roles,
     server, shadow, sign_in_rules, software, sso_users, sums, turn, two_person, users,
 };
+
+/// A team's lock that ends within this time is restored as a central one.
+const LOCK_MARGIN_US: u64 = 3_600_000_000;
 
 /// The actor of the changes in the new log.
 pub(super) const ACTOR: &str = "restore";
@@ -233,6 +237,18 @@ impl RestoreSource<'_> {
         self.state.set_commands(ACTOR, |it| self.keeps_sets_of(it))
     }
 
+    fn team_objects(&self) -> Vec<Command> {
+        self.state.team_object_commands(ACTOR, |object| match object {
+            TeamObject::Server(_) | TeamObject::Policy(_) => true,
+            TeamObject::Credential(_) => self.has_key,
+            // A lock may expire during the restore, and then could not be moved.
+            TeamObject::Lock(id) => {
+                let soon = Micros(self.now.0.saturating_add(LOCK_MARGIN_US));
+                self.state.lock(*id).is_some_and(|lock| lock.is_active(soon))
+            }
+        })
+    }
+
     fn count_known_values(&self) -> usize {
         let holders = self.state.holder_keys().map(|(holder, _)| holder);
         let kept = holders.filter(|holder| self.keeps_sets_of(*holder));
@@ -251,7 +267,9 @@ impl RestoreSource<'_> {
             RowKind::Software => ("a server's versions", software(state)),
             RowKind::Policy => ("a policy", state.policies().map(policy).collect()),
             RowKind::Shadow => ("a shadow policy", state.shadows().map(shadow).collect()),
-            RowKind::User => ("a user's ID", users(state)),
+            RowKind::Team => ("a team", state.team_commands(ACTOR)),
+RowKind::TeamObject => ("a guardrail or a team's object", self.team_objects()),
+RowKind::User => ("a user's ID", users(state)),
             RowKind::Grant => ("a grant", self.live_grants()),
             RowKind::Issuer => ("a trusted issuer", state.issuer_commands(ACTOR)),
             RowKind::DayKey => ("a day key", self.day_keys()),

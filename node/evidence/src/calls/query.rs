@@ -50,6 +50,9 @@ pub struct CallFilter {
     pub call: Option<String>,
     /// A name or ID.
     pub server: Option<String>,
+    /// The IDs of the only servers whose calls the reader may see.
+    #[serde(skip)]
+    pub visible_servers: Option<Vec<String>>,
     /// A tool, or the method of a call without one.
     pub tool: Option<String>,
     /// `allow` or `deny`.
@@ -214,7 +217,9 @@ impl CallFilter {
             hashes.sort_unstable();
             (column, hashes)
         };
+        let visible = self.visible_servers.as_deref().map(|ids| ([ServerId].as_slice(), ids));
         set.chain(of_user)
+            .chain(visible)
             .map(|(columns, values)| columns.iter().map(|it| hashed(*it, values)).collect())
             .collect()
     }
@@ -231,6 +236,7 @@ impl CallFilter {
             && (self.grants.is_empty() || self.grants.iter().any(is_grant))
             && self.selected_user.as_ref().is_none_or(is_user)
             && self.server.as_ref().is_none_or(is_server)
+            && self.visible_servers.as_ref().is_none_or(|ids| ids.contains(&row.server_id))
             && (self.tool.as_deref()).is_none_or(|tool| tool == row.tool_or_method())
             && (self.decision.as_ref())
                 .is_none_or(|it| *it == row.decision || it == row.shown_decision())

@@ -132,6 +132,9 @@ pub struct CallRow {
     /// The rule behind that decision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shadow_rule: Option<String>,
+    /// The name and the digest of each guardrail that applied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub guardrails: Vec<(String, String)>,
     /// What the sender proved beyond its token: `certificate`, `dpop` and `network`, joined by `+`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sender: Option<String>,
@@ -330,6 +333,8 @@ struct RowIntent {
     argument_keys: Vec<String>,
     shadow: Option<String>,
     shadow_rule: Option<String>,
+    #[serde(default)]
+    guardrails: Vec<(String, String)>,
     sender: Option<String>,
     certificate: Option<String>,
     issuer: Option<String>,
@@ -438,6 +443,7 @@ impl CallRow {
             resumes: intent.resumes,
             shadow: intent.shadow,
             shadow_rule: intent.shadow_rule,
+            guardrails: intent.guardrails,
             sender: intent.sender,
             certificate: intent.certificate,
             issuer: intent.issuer,

@@ -53,16 +53,19 @@ pub(super) fn values(
                 until: filter.until,
                 from_index: filter.from_index,
                 until_index: filter.until_index,
+                visible_servers: filter.visible_servers.clone(),
                 ..CallFilter::default()
             };
             set(&mut only, value.clone());
             only.selected_user = only.user.as_ref().and_then(|_| filter.selected_user.clone());
             if !has_any(log, &only, progress)? {
-                unknown.push(UnknownValue {
-                    filter: name.to_owned(),
-                    value: value.clone(),
-                    similar: similar(value, sample(log, filter, column, progress)?),
-                });
+                // The summaries have the names of all servers' calls.
+                let names = match filter.visible_servers {
+                    Some(_) => BTreeSet::new(),
+                    None => sample(log, filter, column, progress)?,
+                };
+                let (filter, similar) = (name.to_owned(), similar(value, names));
+                unknown.push(UnknownValue { filter, value: value.clone(), similar });
             }
         }
     }

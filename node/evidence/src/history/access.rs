@@ -64,6 +64,8 @@ pub struct AccessRow {
     pub quarantined: Vec<String>,
     /// When the grant was to expire.
     pub expires: Option<String>,
+    /// The reason that the user gave, if they requested the access.
+    pub reason: Option<String>,
     /// The grant is from SSO, and the log cannot show that its user still had this policy.
     pub unconfirmed: bool,
     /// The ID of a lock that stopped all of the grant's calls.
@@ -304,7 +306,8 @@ impl History {
             tools: policy.map_or_else(|| Some(CallableTools::Only(BTreeSet::new())), |_| callable),
             quarantined: self.quarantined(&server_id, index),
             server_id,
-            expires: field("expires"),
+            expires: field("expires").or_else(|| field("access_until")),
+            reason: field("reason"),
             unconfirmed,
             locked_by: None,
         })

@@ -56,7 +56,7 @@ struct AdminFields {
 
 impl RecordedChange {
     /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 29] = [
+    pub const OBJECTS: [&'static str; 32] = [
         "capture",
         "cluster",
         "configuration",
@@ -65,6 +65,7 @@ impl RecordedChange {
         "destination",
         "endpoint",
         "grant",
+        "guardrails",
         "hold",
         "issuer",
         "label",
@@ -83,6 +84,8 @@ impl RecordedChange {
         "sign_in",
         "sso_rules",
         "suspension",
+        "team",
+        "team_object",
         "tool",
         "two_person",
         "user",
@@ -141,7 +144,8 @@ impl RecordedChange {
     /// The object's display name.
     #[must_use]
     pub fn subject(&self) -> &str {
-        let is_in_target = ["capture", "label", "pinning", "proposal", "role", "two_person"];
+        let is_in_target =
+            ["capture", "guardrails", "label", "pinning", "proposal", "role", "two_person"];
         if self.name.is_empty() || is_in_target.contains(&self.object) {
             &self.target
         } else {
@@ -201,6 +205,9 @@ fn object_of(action: &str) -> &'static str {
         ("second_person" | "break_glass", _) => "two_person",
         ("labels_add" | "owner_review", _) => "label",
         ("approver_group" | "owner_confirm", _) => "confirmation",
+        ("team_move", _) => "team_object",
+        (_, "team") => "team",
+        (_, "guardrails") => "guardrails",
         (_, "capture") => "capture",
         (_, "change") => "proposal",
         (_, "credential" | "vault" | "recovery") => "credential",

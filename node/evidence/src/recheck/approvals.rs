@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use tollbook_policy::{ApproverKind, ApproverList, Ask, Policy};
+use tollbook_policy::Deferred;
+use tollbook_policy::PolicyStack;
+use tollbook_policy::{ApproverKind, ApproverList, Ask};
 
 use super::records::{CheckedApproval, CheckedIntent};
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
@@ -34,6 +36,7 @@ pub(super) type ApprovalKey = (String, String);
 struct RequestedCall {
     tool: Option<String>,
     policy: Option<String>,
+    guardrails: Vec<String>,
     definition: Option<String>,
 }
 
@@ -42,6 +45,7 @@ impl RequestedCall {
         Self {
             tool: intent.tool.as_deref().map(String::from),
             policy: intent.policy.as_ref().map(|policy| (*policy.digest).to_owned()),
+            guardrails: intent.guardrails.iter().map(|(_, digest)| (**digest).to_owned()).collect(),
             definition: intent.tool_definition.as_deref().map(String::from),
         }
     }
@@ -63,6 +67,7 @@ struct TrackedRequest {
     /// The name of the grant's owner at the first attempt.
     owner: Option<String>,
     first_attempt: String,
+    server: String,
     asked_at: u64,
     call: RequestedCall,
     /// The digest of the first attempt's arguments, if they are known.
@@ -76,7 +81,7 @@ struct TrackedRequest {
 #[derive(Clone, Debug)]
 pub(super) struct ApprovalNeed<'a> {
     /// The first rule that requires approval.
-    pub(super) rule: &'a str,
+    pub(super) rule: String,
     /// The approval that satisfies all such rules.
     pub(super) ask: Ask,
     /// The approvers that those rules name, each with the number of their votes that is needed.
@@ -88,14 +93,14 @@ pub(super) struct ApprovalNeed<'a> {
 }
 
 impl<'a> ApprovalNeed<'a> {
-    pub(super) const fn of(rule: &'a str, ask: Ask) -> Self {
+    pub(super) const fn of(rule: String, ask: Ask) -> Self {
         Self { rule, ask, named: Vec::new(), arguments: None, may_be_earlier: false }
     }
 
     /// Adds the requirement of a rule that matches.
-    pub(super) fn add(&mut self, policy: &'a Policy, ask: Ask) {
+    pub(super) fn add(&mut self, policy: &'a PolicyStack, rule: &Deferred, ask: Ask) {
         self.ask = self.ask.and(ask);
-        self.named.extend(policy.approvers_of(ask).map(|list| (list, ask.approver_count)));
+        self.named.extend(policy.approvers_of(rule).map(|list| (list, ask.approver_count)));
     }
 }
 
@@ -134,6 +139,7 @@ impl ApprovalLedger {
             let request = TrackedRequest {
                 owner: intent.owner.as_deref().map(String::from),
                 first_attempt: (*intent.call).to_owned(),
+                server: (*intent.server).to_owned(),
                 asked_at: intent.t,
                 call: RequestedCall::of(intent),
                 arguments,
@@ -192,7 +198,7 @@ impl ApprovalLedger {
         history: &History,
         found: &mut CallFindings,
     ) {
-        let rule = need.rule;
+        let rule = &need.rule;
         let Some(key) = request_key(intent) else {
             let reason = format!("the rule `{rule}` requires approval, and it had none");
             return found.violates(ViolationKind::Approval, reason);
@@ -325,7 +331,7 @@ impl TrackedRequest {
             let is_valid = if is_owner {
                 given.confirms(ask, history).ok_or(UncheckedReason::OwnerAuthentication)
             } else {
-                may_approve(history, user, at).ok_or(UncheckedReason::ApproverRoles)
+                may_approve(history, (user, &self.server), at).ok_or(UncheckedReason::ApproverRoles)
             };
             if *t < until && is_valid != Ok(false) {
                 doubts.extend(is_valid.err());
@@ -351,12 +357,24 @@ impl GivenApproval {
 }
 
 /// Whether a user could approve calls at this index and time, if the log says so.
-fn may_approve(history: &History, user: &str, (index, t): (u64, u64)) -> Option<bool> {
+fn may_approve(
+    history: &History,
+    (user, server): (&str, &str),
+    (index, t): (u64, u64),
+) -> Option<bool> {
     match history.state(ObjectKind::Role, &user_key(user), index).0 {
-        ObjectState::Exists(role) => Some(
-            matches!(role.get("role"), Some("approver" | "administrator"))
-                && role.time("expires").ok()?.is_none_or(|end| t < end),
-        ),
+        ObjectState::Exists(role) => {
+            let further = role.get("further_roles").into_iter().flat_map(|all| all.split(", "));
+            let roles = role.get("role").into_iter().chain(further);
+            let roles = roles
+                .map(|it| it.split_once('@').map_or((it, None), |(role, team)| (role, Some(team))));
+            let roles = roles.filter(|(role, _)| matches!(*role, "approver" | "administrator"));
+            let teams = Vec::from_iter(roles.map(|(_, team)| team));
+            let has_role = teams.contains(&None)
+                || (!teams.is_empty()
+                    && teams.contains(&history.team_of("server", server, index)?));
+            Some(has_role && role.time("expires").ok()?.is_none_or(|end| t < end))
+        }
         ObjectState::Absent => Some(false),
         ObjectState::Unknown => None,
     }

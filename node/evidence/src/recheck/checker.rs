@@ -6,7 +6,8 @@ use std::rc::Rc;
 use tollbook_audit::Micros;
 use tollbook_audit::partial::PartialFacts;
 use tollbook_audit::read::RecordKind;
-use tollbook_policy::{ApproverKind, Ask, Deferred, Policy};
+use tollbook_policy::PolicyStack;
+use tollbook_policy::{ApproverKind, Ask, Deferred};
 
 use super::approvals::{ApprovalKey, ApprovalLedger, ApprovalNeed, REQUEST_LIFE_US, request_key};
 use super::evaluate::{self, CallArguments, CallEvaluator};
@@ -16,6 +17,7 @@ use super::records::{CUT, CheckedIntent, CheckedOutcome, parse};
 use super::report::{CallFindings, RecheckTotals, UncheckedReason, Violation, ViolationKind};
 use super::sets::{AddedValues, SetLedger, SetSurvey, ValueStatus};
 use super::sources::{SourceCall, SourceCalls};
+use super::stack;
 use crate::calls::PayloadLine;
 use crate::history::{
     History, HistoryError, LockSubject, ObjectFields, ObjectKind, ObjectState, PlacedLocks,
@@ -194,7 +196,8 @@ impl<'h> CallChecker<'h> {
         let (index, intent) = call;
         let grant = self.grant(&intent.grant, index);
         let policy = intent.policy.as_ref().and_then(|named| self.evaluator.policy(&named.digest));
-        let mut source = SourceCall::new(intent, grant.holder.as_deref(), policy.as_deref());
+        let policy = policy.and_then(|own| stack::recorded(&mut self.evaluator, intent, own));
+        let mut source = SourceCall::new(intent, grant.holder.as_deref(), policy.as_ref());
         if let Some(policy) = policy.filter(|_| !intent.is_allowed()) {
             // A denied call violates nothing.
             let ignored = &mut CallFindings::default();
@@ -246,7 +249,7 @@ impl<'h> CallChecker<'h> {
         (index, intent): (u64, &CheckedIntent<'_>),
         grant: &GrantAtIndex<'_>,
         found: &mut CallFindings,
-    ) -> Option<Rc<Policy>> {
+    ) -> Option<PolicyStack> {
         if self.history.is_before_upgrade(index) {
             found.cannot_check(UncheckedReason::BeforeUpgrade);
             return None;
@@ -279,7 +282,9 @@ impl<'h> CallChecker<'h> {
             }
             Some(_) | None => found.cannot_check(UncheckedReason::PolicyText),
         }
+        stack::check(self.history, (index, intent), found);
         let policy = self.evaluator.policy(&named.digest);
+        let policy = policy.and_then(|own| stack::recorded(&mut self.evaluator, intent, own));
         if policy.is_none() {
             found.cannot_check(UncheckedReason::PolicyText);
         }
@@ -290,7 +295,7 @@ impl<'h> CallChecker<'h> {
     fn evaluate(
         &mut self,
         (index, intent): (u64, &CheckedIntent<'_>),
-        policy: &Policy,
+        policy: &PolicyStack,
         grant: &GrantAtIndex<'_>,
         arguments: CallArguments,
         found: &mut CallFindings,
@@ -309,7 +314,7 @@ impl<'h> CallChecker<'h> {
             (None, _) => return self.quotas.charge_as_recorded(intent),
         };
         let charges = CallCharges {
-            limits: policy.limits(),
+            policy,
             charges: permit.as_ref().map_or(&possible[..], |permit| permit.charges()),
             are_arguments_known: permit.is_some(),
         };
@@ -330,7 +335,7 @@ impl<'h> CallChecker<'h> {
     fn deferred<'p>(
         &self,
         (index, intent): (u64, &CheckedIntent<'_>),
-        policy: &'p Policy,
+        policy: &'p PolicyStack,
         grant: &GrantAtIndex<'_>,
         (rules, exceeded): (&[Deferred], &[u32]),
         found: &mut CallFindings,
@@ -346,7 +351,7 @@ impl<'h> CallChecker<'h> {
             && from.is_some_and(|from| from == 0 || from.saturating_add(LABEL_SPAN_US) <= intent.t);
         let mut needed = None;
         for rule in rules {
-            let name = policy.rules().get(rule.rule as usize).map_or("", |row| &row.rule);
+            let name = policy.name_of_rule(rule.rule);
             let status = |test| self.sets.status(test, grant.holder.as_deref(), (index, intent.t));
             let values = rule.values.as_deref().map(status);
             let is_of_client = rule.ask.is_some_and(|ask| ask.approver == ApproverKind::Client);
@@ -368,9 +373,9 @@ impl<'h> CallChecker<'h> {
             } else if let Some(status) =
                 values.filter(|_| ask.is_none() || intent.request.is_none())
             {
-                found.violates(ViolationKind::UnknownValue, unknown_value(name, ask, status));
+                found.violates(ViolationKind::UnknownValue, unknown_value(&name, ask, status));
             } else if let Some(ask) = ask {
-                needed.get_or_insert_with(|| ApprovalNeed::of(name, ask)).add(policy, ask);
+                needed.get_or_insert_with(|| ApprovalNeed::of(name, ask)).add(policy, rule, ask);
             } else if rule.seen.is_empty() {
                 found.violates(ViolationKind::Rule, format!("the rule `{name}` denies it"));
             } else {
@@ -384,7 +389,7 @@ impl<'h> CallChecker<'h> {
     }
 
     /// A call that can return labelled data counts one byte under each label when it is admitted.
-    fn count_labels(&mut self, intent: &CheckedIntent<'_>, policy: &Policy) -> Vec<String> {
+    fn count_labels(&mut self, intent: &CheckedIntent<'_>, policy: &PolicyStack) -> Vec<String> {
         let tool = intent.tool.as_deref();
         if tool.is_none() && !matches!(&*intent.method, "resources/read" | "prompts/get") {
             return Vec::new();
@@ -493,6 +498,7 @@ impl<'h> CallChecker<'h> {
         let (state, until) = self.history.state(ObjectKind::Grant, id, index);
         let validity = state.fields().and_then(|grant| {
             let (start, end) = (grant.time("not_before").ok()?, grant.time("expires").ok()?);
+            let end = end.into_iter().chain(grant.time("access_until").ok()?).min();
             Some((start.unwrap_or(0), end.unwrap_or(u64::MAX)))
         });
         let holder = state.fields().and_then(|grant| match grant.get("owner") {

@@ -1,10 +1,12 @@
 //! Evaluates one call again, under the policy and the tool definition that its record names.
 
 use std::collections::HashMap;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use tollbook_audit::commitment::{ARGUMENTS, commit};
 use tollbook_audit::{hex, unhex};
+use tollbook_policy::PolicyStack;
+use tollbook_policy::StackLayer;
 use tollbook_policy::json::{self, Json, TapeBuffers};
 use tollbook_policy::{
     Cause, ConditionEdition, LanguageVersion, MethodDecision, Permit, Pin, Policy, Schema,
@@ -71,24 +73,24 @@ struct RecordedDefinition {
 pub(super) struct CallEvaluator<'h> {
     history: &'h History,
     /// By digest; `None` if the text is missing or has another digest.
-    policies: HashMap<String, Option<Rc<Policy>>>,
-    definitions: HashMap<String, Option<Rc<RecordedDefinition>>>,
+    policies: HashMap<String, Option<Arc<Policy>>>,
+    definitions: HashMap<String, Option<Arc<RecordedDefinition>>>,
     spare: TapeBuffers,
 }
 
 fn cached<T>(
-    cache: &mut HashMap<String, Option<Rc<T>>>,
+    cache: &mut HashMap<String, Option<Arc<T>>>,
     digest: &str,
     compile: impl FnOnce() -> Option<T>,
-) -> Option<Rc<T>> {
+) -> Option<Arc<T>> {
     if let Some(known) = cache.get(digest) {
-        return known.as_ref().map(Rc::clone);
+        return known.as_ref().map(Arc::clone);
     }
     if cache.len() >= COMPILED_MAX {
         cache.clear();
     }
-    let compiled = compile().map(Rc::new);
-    cache.insert(digest.to_owned(), compiled.as_ref().map(Rc::clone));
+    let compiled = compile().map(Arc::new);
+    cache.insert(digest.to_owned(), compiled.as_ref().map(Arc::clone));
     compiled
 }
 
@@ -102,14 +104,14 @@ impl<'h> CallEvaluator<'h> {
         }
     }
 
-    pub(super) fn policy(&mut self, digest: &str) -> Option<Rc<Policy>> {
+    pub(super) fn policy(&mut self, digest: &str) -> Option<Arc<Policy>> {
         cached(&mut self.policies, digest, || {
             let text = self.history.text_of(TextKind::Policy, digest)?;
             tollbook_policy::load(text).ok().filter(|policy| hex(&policy.digest()) == digest)
         })
     }
 
-    fn definition(&mut self, digest: &str) -> Option<Rc<RecordedDefinition>> {
+    fn definition(&mut self, digest: &str) -> Option<Arc<RecordedDefinition>> {
         cached(&mut self.definitions, digest, || {
             let text = self.history.text_of(TextKind::Tool, digest)?;
             let tool = ToolDefinition::read(text.to_owned());
@@ -126,7 +128,7 @@ impl<'h> CallEvaluator<'h> {
     pub(super) fn permit(
         &mut self,
         (index, intent): (u64, &CheckedIntent<'_>),
-        policy: &Policy,
+        policy: &PolicyStack,
         arguments: CallArguments,
         found: &mut CallFindings,
     ) -> Option<Permit> {
@@ -152,7 +154,7 @@ impl<'h> CallEvaluator<'h> {
             inputs.edition = *edition;
             policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs)
         });
-        let verdict = decisions.min_by_key(|verdict| match verdict {
+        let (verdict, layer) = decisions.min_by_key(|(verdict, _)| match verdict {
             Verdict::Allow(permit) => permit.deferred().len(),
             Verdict::Deny(_) => usize::MAX,
         })?;
@@ -160,7 +162,7 @@ impl<'h> CallEvaluator<'h> {
         match verdict {
             Verdict::Allow(permit) => Some(permit),
             Verdict::Deny(cause) => {
-                report_denial(policy, tool, cause, found);
+                report_denial((policy, layer), tool, cause, found);
                 None
             }
         }
@@ -168,9 +170,9 @@ impl<'h> CallEvaluator<'h> {
 
     /// The editions by which a call of this time may have been evaluated. There are two just after
     /// an upgrade, and if the records do not show the cluster version.
-    fn editions(&self, policy: &Policy, t: u64) -> &'static [ConditionEdition] {
+    fn editions(&self, policy: &PolicyStack, t: u64) -> &'static [ConditionEdition] {
         use ConditionEdition::{First, Second};
-        if policy.language() < LanguageVersion::ParsedConditions {
+        if policy.policies().all(|it| it.language() < LanguageVersion::ParsedConditions) {
             return &[Second];
         }
         let at = |t| self.history.cluster_version(t).map(ConditionEdition::of_cluster_version);
@@ -185,7 +187,7 @@ impl<'h> CallEvaluator<'h> {
     fn permit_for_method(
         &mut self,
         intent: &CheckedIntent<'_>,
-        policy: &Policy,
+        policy: &PolicyStack,
         found: &mut CallFindings,
     ) -> Option<Permit> {
         let page =
@@ -213,7 +215,7 @@ impl<'h> CallEvaluator<'h> {
     fn parse(
         &mut self,
         intent: &CheckedIntent<'_>,
-        policy: &Policy,
+        policy: &PolicyStack,
         arguments: CallArguments,
         found: &mut CallFindings,
     ) -> Option<Json> {
@@ -229,9 +231,11 @@ impl<'h> CallEvaluator<'h> {
         let json = text.and_then(|text| {
             json::read(text, &ANY_SIZE, &mut self.spare).map_err(|_| UncheckedReason::Unreadable)
         });
-        let json = json.and_then(|json| match policy.reads_omitted(tool, json.root()) {
-            true if policy.capture(Some(tool)).omits => Err(UncheckedReason::NotCaptured),
-            true | false => Ok(json),
+        let json = json.and_then(|json| {
+            match policy.policies().any(|it| it.reads_omitted(tool, json.root())) {
+                true if policy.capture(Some(tool)).omits => Err(UncheckedReason::NotCaptured),
+                true | false => Ok(json),
+            }
         });
         json.inspect_err(|reason| found.cannot_check(*reason)).ok()
     }
@@ -241,7 +245,7 @@ impl<'h> CallEvaluator<'h> {
     fn check_pinning(
         &self,
         (index, intent): (u64, &CheckedIntent<'_>),
-        policy: &Policy,
+        policy: &PolicyStack,
         is_text_missing: bool,
         found: &mut CallFindings,
     ) {
@@ -256,7 +260,7 @@ impl<'h> CallEvaluator<'h> {
         }
         let needs_listing = intent.tool_definition.is_none()
             && matches!(
-                policy.decide_pinned(tool, None, Pin::Unlisted),
+                policy.own().decide_pinned(tool, None, Pin::Unlisted),
                 Verdict::Deny(Cause::Pin { .. })
             );
         if needs_listing {
@@ -279,12 +283,19 @@ impl<'h> CallEvaluator<'h> {
     }
 }
 
-fn report_denial(policy: &Policy, tool: &str, cause: Cause, found: &mut CallFindings) {
-    let rule = policy.explain(cause, tool).rule;
+fn report_denial(
+    (policy, layer): (&PolicyStack, StackLayer),
+    tool: &str,
+    cause: Cause,
+    found: &mut CallFindings,
+) {
+    let rule = policy.rule_name(layer, &policy.policy(layer).explain(cause, tool).rule);
+    let guardrail = policy.guardrail(layer).map(|it| format!("the guardrail `{}`", it.name));
+    let subject = guardrail.as_deref().unwrap_or("the policy");
     let (kind, reason) = match cause {
-        Cause::Hidden => (ViolationKind::Tool, "the policy hides the tool".to_owned()),
+        Cause::Hidden => (ViolationKind::Tool, format!("{subject} hides the tool")),
         Cause::Default | Cause::Pin { .. } => {
-            (ViolationKind::Tool, "the policy does not list the tool".to_owned())
+            (ViolationKind::Tool, format!("{subject} does not list the tool"))
         }
         Cause::Schema { misfit: Some(misfit), .. } => (
             ViolationKind::Schema,

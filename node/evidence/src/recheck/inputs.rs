@@ -3,7 +3,8 @@
 use tollbook_audit::commitment::commit;
 use tollbook_audit::limits::LOCAL_TIME_SKEW_US;
 use tollbook_audit::unhex;
-use tollbook_policy::{CallInputs, CallerClaims, LocalTime, Policy};
+use tollbook_policy::PolicyStack;
+use tollbook_policy::{CallInputs, CallerClaims, LocalTime};
 
 use super::records::{CUT, CheckedIntent};
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
@@ -13,7 +14,7 @@ use crate::calls::ExportedClaims;
 /// owner, and the time has its recorded offset, so today's zone rules play no part.
 pub(super) fn recorded(
     intent: &CheckedIntent<'_>,
-    (policy, tool): (&Policy, &str),
+    (policy, tool): (&PolicyStack, &str),
     found: &mut CallFindings,
 ) -> Option<CallInputs> {
     if !policy.reads_inputs() {

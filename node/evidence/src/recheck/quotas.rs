@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use jiff::tz::Offset;
 use jiff::{Timestamp, civil};
 
+use tollbook_audit::namespaces::{Namespace, guardrail_in};
 use tollbook_policy::{Charge, LimitRow, Window};
+use tollbook_policy::{PolicyStack, StackLayer};
 
 use super::records::{CheckedIntent, CheckedOutcome, RecordedAmount};
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
@@ -53,10 +55,20 @@ pub(super) struct QuotaCoverage {
 /// The charges of one call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallCharges<'a> {
-    pub(super) limits: &'a [LimitRow],
+    pub(super) policy: &'a PolicyStack,
     pub(super) charges: &'a [Charge],
     /// If false, a charge without an amount uses the amount in the record.
     pub(super) are_arguments_known: bool,
+}
+
+impl<'a> CallCharges<'a> {
+    fn namespace_of(self, row: u32) -> Namespace<'a> {
+        let guardrail = self.policy.guardrail(StackLayer::split(row).0);
+        guardrail.map_or_else(
+            || Namespace::of_team(self.policy.team()),
+            |it| Namespace::Guardrail(&it.name),
+        )
+    }
 }
 
 #[derive(Debug, Default)]
@@ -96,11 +108,13 @@ impl QuotaLedger {
         let mut recorded: Vec<&RecordedAmount<'_>> = intent.reservations.iter().collect();
         let (mut holds, mut exceeded) = (Vec::new(), Vec::new());
         for charge in call.charges {
-            let Some(limit) = call.limits.get(charge.limit as usize) else {
+            let Some(limit) = call.policy.limit(charge.limit) else {
                 continue;
             };
             let window_start = window_start(limit.window, intent.t);
-            let names = (limit.scope.name(), limit.window.name(), &*limit.counter);
+            let namespace = call.namespace_of(charge.limit);
+            let stored_name = namespace.counter(&limit.counter);
+            let names = (limit.scope.name(), limit.window.name(), &*stored_name);
             let counter = self.id(intent, names);
             let is_it = |one: &&RecordedAmount<'_>| {
                 one.names() == names && one.window_start == window_start
@@ -116,7 +130,10 @@ impl QuotaLedger {
                     amount - paid
                 }
                 None if call.are_arguments_known => {
-                    let reason = format!("the limit `{}` cannot read its amount", limit.rule);
+                    let reason = format!(
+                        "the limit `{}` cannot read its amount",
+                        namespace.rule(&limit.rule)
+                    );
                     found.violates(ViolationKind::Quota, reason);
                     continue;
                 }
@@ -134,7 +151,7 @@ impl QuotaLedger {
             holds.push(hold);
             let may_exceed = limit.asks && intent.request.is_some();
             exceeded.extend((may_exceed && total > limit.max).then_some(charge.limit));
-            check(limit, may_exceed, (due, reserved, total), found);
+            check((limit, namespace), may_exceed, (due, reserved, total), found);
             if let Some(reason) = coverage.gap(names.0, intent, window_start) {
                 found.cannot_check(reason);
             }
@@ -218,7 +235,7 @@ impl QuotaLedger {
         let owner = intent.owner.as_deref().filter(|_| scope == "owner").map(user_key);
         let (tag, account) = match (scope, &owner, &intent.policy) {
             ("owner", Some(owner), _) => ("user", owner.as_str()),
-            ("policy", _, Some(policy)) => (scope, &*policy.name),
+            ("policy", _, Some(policy)) => (scope, guardrail_in(counter).unwrap_or(&policy.name)),
             ("server", ..) => (scope, &*intent.server),
             ("owner", ..) => (scope, intent.token_holder()),
             _ => (scope, &*intent.grant),
@@ -272,26 +289,28 @@ impl QuotaCoverage {
 }
 
 fn check(
-    limit: &LimitRow,
+    (limit, namespace): (&LimitRow, Namespace<'_>),
     may_exceed: bool,
     (due, reserved, total): (u64, Option<u64>, u64),
     found: &mut CallFindings,
 ) {
-    let (rule, max, window) = (&limit.rule, limit.max, limit.window.name());
+    let rule = || namespace.rule(&limit.rule);
+    let (max, window) = (limit.max, limit.window.name());
     let reserved = reserved.unwrap_or(0);
     // With `decimals`, amounts are in the unit that ends the counter's name.
     let unit = || {
         limit.counter.rfind(" (in 0.").and_then(|at| limit.counter.get(at..)).unwrap_or_default()
     };
     if total > max && !may_exceed {
-        let (unit, unless) = (unit(), if limit.asks { " without approval" } else { "" });
+        let (rule, unit, unless) =
+            (rule(), unit(), if limit.asks { " without approval" } else { "" });
         let reason = format!(
             "the limit `{rule}` allows {max}{unit} per {window}{unless}, and this call made it \
              {total}"
         );
         found.violates(ViolationKind::Quota, reason);
     } else if reserved < due {
-        let unit = unit();
+        let (rule, unit) = (rule(), unit());
         let reason = format!("the limit `{rule}` was charged {reserved} instead of {due}{unit}");
         found.violates(ViolationKind::Quota, reason);
     }

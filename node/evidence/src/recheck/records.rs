@@ -40,6 +40,10 @@ pub(super) struct CheckedIntent<'a> {
     verdict: BorrowedText<'a>,
     pub(super) reason: Option<BorrowedText<'a>>,
     pub(super) policy: Option<NamedPolicy<'a>>,
+    pub(super) policy_team: Option<BorrowedText<'a>>,
+    /// Names and digests.
+    #[serde(default)]
+    pub(super) guardrails: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
     pub(super) grant_revision: u64,
     #[serde(default)]
     pub(super) reservations: Vec<RecordedAmount<'a>>,

@@ -3,7 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use tollbook_audit::commitment::value_hash;
-use tollbook_policy::{Ask, Permit, Policy, SetDefinition};
+use tollbook_policy::PolicyStack;
+use tollbook_policy::{Ask, Permit, SetDefinition};
 
 use super::approvals::{ApprovalKey, ApprovalLedger, REQUEST_LIFE_US, request_key};
 use super::records::{CUT, CheckedIntent};
@@ -31,7 +32,7 @@ impl SourceCall {
     pub(super) fn new(
         intent: &CheckedIntent<'_>,
         holder: Option<&str>,
-        policy: Option<&Policy>,
+        policy: Option<&PolicyStack>,
     ) -> Self {
         Self {
             holder: holder.map(String::from),
@@ -70,15 +71,20 @@ impl SourceCall {
     }
 }
 
-fn fillable_sets(intent: &CheckedIntent<'_>, policy: &Policy) -> Vec<SetDefinition> {
+fn fillable_sets(intent: &CheckedIntent<'_>, policy: &PolicyStack) -> Vec<SetDefinition> {
+    let (team, guardrails, policy) = (policy.team(), policy.guardrails(), policy.own());
     let own = policy.sets().iter().filter(|set| !set.is_shared);
+    let stored = |set: &SetDefinition| set.of_team(team);
     match intent.tool.as_deref() {
-        _ if !intent.is_allowed() => own.cloned().collect(),
-        Some(tool) if !tool.ends_with(CUT) => policy.sets_filled_by(tool).cloned().collect(),
+        _ if !intent.is_allowed() => {
+            let further = guardrails.iter().flat_map(|it| it.policy.sets());
+            own.map(stored).chain(further.filter(|set| !set.is_shared).cloned()).collect()
+        }
+        Some(tool) if !tool.ends_with(CUT) => policy.sets_filled_by(tool).map(stored).collect(),
         None if !intent.method.starts_with("tasks/") => Vec::new(),
         // No record says which tool started a task.
         Some(_) | None => {
-            own.filter(|set| policy.learned_kinds().contains(&set.kind)).cloned().collect()
+            own.filter(|set| policy.learned_kinds().contains(&set.kind)).map(stored).collect()
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Rechecks logs that are validly signed: an honest one, and ones with a planted enforcement bug.
 
+mod guardrails;
 mod history;
 mod inputs;
 mod known_values;

@@ -13,7 +13,7 @@ use tollbook_base::clock::Moment;
 use tollbook_mcp::headers::INVALID_PARAMS;
 use tollbook_mcp::names::split_uri;
 use tollbook_mcp::{ClientCapabilities, Era, JsonReply, reply, sse};
-use tollbook_policy::{MethodDecision, Policy};
+use tollbook_policy::{MethodDecision, PolicyStack};
 use tollbook_upstream::headers::{AcceptedFormats, EVENTS};
 
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -173,9 +173,9 @@ impl AggregateClient {
 
     /// The part's active policy. `None`, which denies everything, if it has none or it does not
     /// compile.
-    pub(super) async fn policy(&self, part: &GrantPart) -> Option<Arc<Policy>> {
+    pub(super) async fn policy(&self, part: &GrantPart) -> Option<PolicyStack> {
         let active_policy = self.gateway.policies.active_policy(&part.grant).await;
-        active_policy.ok().flatten().map(|(_, policy)| policy)
+        active_policy.ok().flatten()
     }
 
     /// The servers whose policy allows a method.

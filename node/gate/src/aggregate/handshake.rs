@@ -183,7 +183,7 @@ async fn instructions(client: &AggregateClient, parts: &[GrantPart]) -> String {
         let Some(policy) = client.policy(part).await else {
             continue;
         };
-        let filtered = policy.filter_unrecorded_response(&list.greeting);
+        let filtered = policy.inspection(None).filter_unrecorded_response(&list.greeting);
         let greeting = filtered.as_deref().or_else(|| str::from_utf8(&list.greeting).ok());
         let text = greeting.and_then(|it| edit::string(it, &["result", "instructions"]));
         // Remove line breaks, so that no server can forge another server's line.

@@ -11,13 +11,14 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_mcp::names::{hash_in, name_hash, shown_name};
 use tollbook_mcp::{ClientCapabilities, Era};
-use tollbook_policy::Policy;
-use tollbook_state::command::{GrantId, PolicyDigest};
+use tollbook_policy::PolicyStack;
+use tollbook_state::command::GrantId;
 use tollbook_state::{State, ToolState};
 
 use super::client::AggregateClient;
 use super::servers;
 use crate::answer::refusal::Refusal;
+use crate::decide::policies::own_digest;
 use crate::gateway::Gateway;
 use crate::grants::{self, GrantPart};
 use crate::inventory;
@@ -227,7 +228,7 @@ pub(super) async fn views(
         (client.gateway.places.lists.acquire().await, client.gateway.replica.clone());
     let views = tokio::task::spawn_blocking(move || {
         let views = lists.into_iter().map(|(part, policy, list)| {
-            let mut accepted = replica.read(|state| accepted(state, &part, &policy.1, &list));
+            let mut accepted = replica.read(|state| accepted(state, &part, &policy, &list));
             accepted.retain(|(_, text)| is_wanted(&text.json));
             view(part, &policy, &list, accepted)
         });
@@ -242,7 +243,7 @@ pub(super) async fn views(
 fn accepted<'l>(
     state: &State,
     part: &GrantPart,
-    policy: &Policy,
+    policy: &PolicyStack,
     list: &'l ServerList,
 ) -> Vec<(&'l str, Arc<ToolText>)> {
     let (server, grant): (_, GrantId) = (part.grant.server, part.grant.id);
@@ -262,7 +263,7 @@ fn accepted<'l>(
 
 fn view(
     part: GrantPart,
-    (digest, policy): &(PolicyDigest, Arc<Policy>),
+    policy: &PolicyStack,
     list: &ServerList,
     accepted: Vec<(&str, Arc<ToolText>)>,
 ) -> ServerView {
@@ -272,14 +273,15 @@ fn view(
         let is_unique = list.by_hash.get(&name_hash(own)) != Some(&None)
             || hash_in(&name).is_none()
                 && list.tools.iter().filter(|it| it.name == own).count() == 1;
-        let edited = policy.changes_listed(own).then(|| policy.listed_tool(own, &text.json));
+        let rules = policy.inspection(Some(own));
+        let edited = rules.changes_listed().then(|| rules.listed_tool(&text.json));
         let text = edited.flatten().map_or(text, ToolText::new);
         is_unique.then_some(ShownTool { name, text })
     });
     let tools: Vec<ShownTool> = tools.collect();
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
     let listed = Listed {
-        policy: Some(*digest),
+        policy: Some(own_digest(policy)),
         offered: count(list.tools.len()),
         shown: count(tools.len()),
         // A cached list is not evidence of what the server offers now.
@@ -320,6 +322,9 @@ pub(super) fn digest(gateway: &Gateway, parts: &[GrantPart], known: &[KnownList]
         for part in parts {
             let policy = part.grant.policy.as_ref().and_then(|name| state.policy(name));
             (&part.prefix, part.grant.id, policy.map(|it| it.digest.0)).hash(&mut hasher);
+            for guardrail in state.guardrails_on(part.grant.server) {
+                guardrail.digest.0.hash(&mut hasher);
+            }
         }
         for (part, known) in parts.iter().zip(known) {
             let list = known.list.as_ref().map(|(list, _)| (list.hash, list.era == Era::Modern));

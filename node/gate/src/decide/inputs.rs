@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tollbook_audit::fits;
 use tollbook_audit::limits::GROUPS_BYTES_MAX;
 use tollbook_mcp::ToolCall;
-use tollbook_policy::{CallInputs, CallerClaims, ConditionEdition, Policy};
+use tollbook_policy::{CallInputs, CallerClaims, ConditionEdition, PolicyStack};
 use tollbook_raft::Replica;
 use tollbook_state::command::{CallId, DecisionInputs, RELEASE_1_1};
 use tollbook_state::groups_digest;
@@ -39,7 +39,7 @@ impl InputSources<'_> {
     #[inline]
     pub(super) fn resolve(
         self,
-        policy: &Policy,
+        policy: &PolicyStack,
         call: CallId,
         tool: &ToolCall<'_>,
     ) -> Option<Box<ResolvedInputs>> {
@@ -54,7 +54,7 @@ impl InputSources<'_> {
     /// An input that is too large for the record is unknown, because the decision could not be
     /// repeated.
     #[inline(never)]
-    fn look_up(self, policy: &Policy, call: CallId, tool: &ToolCall<'_>) -> ResolvedInputs {
+    fn look_up(self, policy: &PolicyStack, call: CallId, tool: &ToolCall<'_>) -> ResolvedInputs {
         let Self { replica, broker, grant, edition } = self;
         let needed = policy.needed_inputs(&tool.name);
         let mut is_asserted = false;

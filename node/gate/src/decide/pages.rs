@@ -2,7 +2,7 @@
 
 use tollbook_mcp::links::pages_of;
 use tollbook_mcp::names::is_page;
-use tollbook_policy::{MethodDecision, Policy};
+use tollbook_policy::{MethodDecision, PolicyStack};
 use tollbook_raft::Replica;
 use tollbook_state::State;
 
@@ -39,7 +39,7 @@ pub(crate) fn app_tools(replica: &Replica, grant: &Grant) -> Vec<AppTool> {
 pub(super) fn evaluate(
     replica: &Replica,
     grant: &Grant,
-    policy: &Policy,
+    policy: &PolicyStack,
     call: &Call,
 ) -> Option<CallDecision> {
     let uri = call.message()?.params()?.get("uri")?.as_str();

@@ -8,11 +8,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
+use tollbook_audit::limits::GUARDRAILS_MAX;
 use tollbook_mcp::ToolCall;
 use tollbook_policy::limits::DENIED_BYTES_PER_DAY;
 use tollbook_policy::{CallInputs, Cause, ConditionEdition, MethodDecision, Pin, Policy};
+use tollbook_policy::{Guardrail, PolicyStack, StackLayer};
 use tollbook_raft::Replica;
 use tollbook_state::State;
+use tollbook_state::command::{AppliedStack, ROW_BITS, ServerId};
 use tollbook_state::command::{
     AutoLockRule, LimitRow, PolicyDigest, PolicyPut, RuleRow, Scope, ShadowRuling, ValueUse, Window,
 };
@@ -36,6 +39,11 @@ use crate::limits::CostlyWork;
 /// The cache size: all policies that can be active, their shadows, and as many former ones.
 const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
 
+const _: () = assert!(StackLayer::ROW_BITS == ROW_BITS);
+
+/// The digest and the text of a policy that this node has not compiled yet.
+type UncompiledPolicy = (PolicyDigest, String);
+
 /// The decisions on a set of calls, and the policy that made them. Only [`Policies::decide`]
 /// constructs it.
 #[derive(Debug)]
@@ -53,7 +61,7 @@ pub(crate) struct BatchDecision {
     /// Empty unless the policy reads the caller or the time.
     pub(crate) inputs: Vec<ResolvedInputs>,
     kept: Vec<WantedEvidence>,
-    policy: Option<PolicyDigest>,
+    policy: Option<PolicyStack>,
 }
 
 /// Every policy that this node has compiled, by digest.
@@ -79,24 +87,41 @@ pub(crate) struct Policies {
 }
 
 impl BatchDecision {
-    fn new(policy: Option<&(PolicyDigest, Arc<Policy>)>, calls: usize) -> Self {
+    fn new(policy: Option<PolicyStack>, calls: usize) -> Self {
         Self {
             shadows: Vec::new(),
             auto_locks: Vec::new(),
             denied_bytes_per_day: policy
-                .map_or(DENIED_BYTES_PER_DAY, |(_, it)| it.denied_bytes_per_day()),
+                .as_ref()
+                .map_or(DENIED_BYTES_PER_DAY, PolicyStack::denied_bytes_per_day),
             rulings: Vec::with_capacity(calls),
             inspectors: SmallVec::new(),
             values: None,
             inputs: Vec::new(),
             kept: Vec::with_capacity(calls),
-            policy: policy.map(|(digest, _)| *digest),
+            policy,
         }
     }
 
     /// The digest of the policy that decided. `None` if the grant has no policy.
     pub(crate) fn policy(&self) -> Option<PolicyDigest> {
-        self.policy
+        self.policy.as_ref().map(own_digest)
+    }
+
+    /// What else the calls were evaluated under. `None` for a central policy without guardrails.
+    pub(crate) fn applied_stack(&self, calls: &[&Call]) -> Option<Box<AppliedStack>> {
+        let stack =
+            self.policy.as_ref().filter(|it| it.team().is_some() || !it.guardrails().is_empty())?;
+        let layers = calls.iter().zip(&self.rulings).map(|(call, it)| (call.id(), it.denied_by.0));
+        Some(Box::new(AppliedStack {
+            team: stack.team().map(str::to_owned),
+            guardrails: stack
+                .guardrails()
+                .iter()
+                .map(|it| PolicyDigest(it.policy.digest()))
+                .collect(),
+            denials: layers.filter(|(_, layer)| *layer > 0).collect(),
+        }))
     }
 
     /// Takes the data that the policy wants recorded for each call.
@@ -142,9 +167,9 @@ impl Policies {
         if let ([call], [ruled]) = (calls, &mut decided.rulings[..])
             && let Some(hook) = call.hook.as_ref().filter(|hook| hook.can_prompt)
         {
-            let policy = decided.policy.and_then(|digest| self.compiled(&digest));
+            let policy = decided.policy.as_ref();
             *hook.question.lock() = self.replica.read(|state| {
-                super::prompt::question((state, &self.approvals), (grant, &*policy?), call, ruled)
+                super::prompt::question((state, &self.approvals), (grant, policy?), call, ruled)
             });
         }
         self.approvals.prepare(grant, calls, &mut decided.rulings)
@@ -176,7 +201,7 @@ impl Policies {
         }
     }
 
-    /// Evaluates calls against the current version of the grant's policy.
+    /// Evaluates calls against the current versions of the grant's policy and of the guardrails.
     pub(crate) async fn decide(
         &self,
         grant: &Grant,
@@ -184,21 +209,26 @@ impl Policies {
         within: Duration,
     ) -> Result<BatchDecision, Refusal> {
         let active_policy = self.active_policy(grant).await?;
-        let policy = active_policy.as_ref().map(|(_, policy)| policy);
-        let shadow = match self.shadow_of(grant) {
-            Some(Err((digest, text))) => Box::pin(self.load(digest, text)).await,
-            compiled => compiled.and_then(Result::ok),
+        let policy = active_policy.as_ref();
+        let shadow = match policy.and_then(|active| Some((active, self.shadow_of(grant)?))) {
+            Some((active, (layer, shadow))) => {
+                let shadow = match shadow {
+                    Ok(compiled) => Some(compiled),
+                    Err((digest, text)) => Box::pin(self.load(digest, text)).await,
+                };
+                shadow.map(|shadow| (active.replacing(layer, shadow), layer))
+            }
+            None => None,
         };
         let edition = ConditionEdition::of_cluster_version(self.replica.read(State::version));
         let caller = InputSources { replica: &self.replica, broker: &self.broker, grant, edition };
         let shadowed = |call: &Call, pin: Pin<'_>| {
             let is_known = |test: &_| self.keys.knows_all(&grant.id, test);
-            let policies = (shadow.as_deref()?, &**policy?);
-            Some(shadow::evaluate(policies, caller, call, pin, &is_known))
+            Some(shadow::evaluate((shadow.as_ref()?, policy?), caller, call, pin, &is_known))
         };
-        let mut decided = BatchDecision::new(active_policy.as_ref(), calls.len());
+        let mut decided = BatchDecision::new(active_policy.clone(), calls.len());
         for (at, call) in calls.iter().enumerate() {
-            let (tool, rules) = (call.tool(), policy.map(Arc::as_ref));
+            let (tool, rules) = (call.tool(), policy);
             decided.kept.push(WantedEvidence::by(rules, tool.as_ref()));
             let ruled = match &tool {
                 None => {
@@ -212,7 +242,8 @@ impl Policies {
                     }
                 }
                 Some(tool) => {
-                    let both = [rules, shadow.as_deref()].into_iter().flatten();
+                    let both =
+                        [rules, shadow.as_ref().map(|(stack, _)| stack)].into_iter().flatten();
                     let needs_schema = both.clone().any(|rules| rules.needs_schema(&tool.name));
                     let ids = (grant.server, grant.id);
                     let pinned = self.tools.pinned(&self.replica, ids, &tool.name, needs_schema);
@@ -245,7 +276,7 @@ impl Policies {
     }
 
     /// Makes `tasks/*` responses subject to the response rules of the tool that started the task,
-    /// under the policy of that time.
+    /// under the policy of that time and the guardrails of today.
     pub(crate) async fn find_tasks(
         &self,
         grant: &Grant,
@@ -263,6 +294,11 @@ impl Policies {
             if let Some((origin, text)) = origin {
                 let policy =
                     Box::pin(self.compile(origin.policy, text.ok_or(Refusal::NotHanded)?)).await?;
+                let active = decided
+                    .policy
+                    .as_ref()
+                    .map(|it| it.replacing(StackLayer::OWN, Arc::clone(&policy)));
+                let policy = active.unwrap_or_else(|| policy.into());
                 decided.inspect(at, Inspector::new(&policy, origin.tool.as_deref(), call.asker()));
             }
         }
@@ -289,34 +325,66 @@ impl Policies {
         })
     }
 
-    /// The current version of the grant's policy, compiled. Compiling takes milliseconds, so it
-    /// happens off the runtime's threads while the call waits.
+    /// The current versions of the grant's policy and of the guardrails, compiled. Compiling takes
+    /// milliseconds, so it happens off the runtime's threads while the call waits.
     pub(crate) async fn active_policy(
         &self,
         grant: &Grant,
-    ) -> Result<Option<(PolicyDigest, Arc<Policy>)>, Refusal> {
-        let Some(name) = &grant.policy else {
-            return Ok(None);
-        };
-        let found = self.replica.read(|state| {
-            state.policy(name).map(|policy| {
-                let compiled = self.compiled(&policy.digest);
-                (policy.digest, compiled.ok_or_else(|| policy.text.clone()))
-            })
-        });
-        match found {
+    ) -> Result<Option<PolicyStack>, Refusal> {
+        match &grant.policy {
+            Some(name) => self.stack(grant.server, name).await,
             None => Ok(None),
-            Some((digest, Ok(policy))) => Ok(Some((digest, policy))),
-            Some((digest, Err(text))) => Ok(Some((digest, self.compile(digest, text).await?))),
         }
     }
 
-    /// The shadow of the grant's policy, or its digest and text if it is not compiled yet.
-    fn shadow_of(&self, grant: &Grant) -> Option<Result<Arc<Policy>, (PolicyDigest, String)>> {
+    /// Like [`Self::active_policy`], for the policy of this name on this server.
+    pub(crate) async fn stack(
+        &self,
+        server: ServerId,
+        name: &str,
+    ) -> Result<Option<PolicyStack>, Refusal> {
+        // Each turn compiles one policy. More are needed only if they keep changing.
+        for _ in 0..=2 * (GUARDRAILS_MAX + 1) {
+            match self.replica.read(|state| self.compiled_stack(state, server, name)) {
+                Ok(stack) => return Ok(stack),
+                Err((digest, text)) => Box::pin(self.compile(digest, text)).await?,
+            };
+        }
+        Err(Refusal::Stale)
+    }
+
+    fn compiled_stack(
+        &self,
+        state: &State,
+        server: ServerId,
+        name: &str,
+    ) -> Result<Option<PolicyStack>, UncompiledPolicy> {
+        let stored = state.stack(server, Some(name));
+        let Some(own) = stored.own else {
+            return Ok(None);
+        };
+        let cache = self.compiled.lock();
+        let compiled = |policy: &tollbook_state::Policy| {
+            cache.get(&policy.digest).cloned().ok_or_else(|| (policy.digest, policy.text.clone()))
+        };
+        let mut guardrails = Vec::with_capacity(stored.guardrails.len());
+        for policy in &stored.guardrails {
+            guardrails.push(Guardrail { name: policy.name.clone(), policy: compiled(policy)? });
+        }
+        Ok(Some(PolicyStack::new(compiled(own)?, stored.team.map(str::to_owned), guardrails)))
+    }
+
+    /// The shadow that the grant's calls are evaluated under, and the layer that it replaces.
+    fn shadow_of(
+        &self,
+        grant: &Grant,
+    ) -> Option<(StackLayer, Result<Arc<Policy>, UncompiledPolicy>)> {
         self.replica.read(|state| {
-            let shadow = state.shadow(grant.policy.as_deref()?)?;
+            state.shadows().next()?;
+            let (layer, shadow) =
+                state.evaluated_shadow(&state.stack(grant.server, grant.policy.as_deref()))?;
             let compiled = self.compiled(&shadow.digest);
-            Some(compiled.ok_or_else(|| (shadow.digest, shadow.text.clone())))
+            Some((StackLayer(layer), compiled.ok_or_else(|| (shadow.digest, shadow.text.clone()))))
         })
     }
 
@@ -371,8 +439,13 @@ impl Policies {
     }
 }
 
+/// The digest of the grant's own policy.
+pub(crate) fn own_digest(stack: &PolicyStack) -> PolicyDigest {
+    PolicyDigest(stack.own().digest())
+}
+
 fn evaluate_tool(
-    policy: Option<&Policy>,
+    policy: Option<&PolicyStack>,
     call: &Call,
     tool: &ToolCall<'_>,
     pinned: &PinnedTool,
@@ -397,7 +470,7 @@ fn evaluate_tool(
 
 /// The rules and labels of `*` apply to every method. A notification stream has no response, and
 /// its events are inspected one by one.
-fn inspector(policy: &Arc<Policy>, call: &Call, tool: Option<&str>) -> Option<Inspector> {
+fn inspector(policy: &PolicyStack, call: &Call, tool: Option<&str>) -> Option<Inspector> {
     if call.kind() == CallKind::Listen {
         return None;
     }
@@ -409,13 +482,16 @@ fn inspector(policy: &Arc<Policy>, call: &Call, tool: Option<&str>) -> Option<In
     Some(inspector)
 }
 
-fn evaluate_method(policy: Option<&Policy>, call: &Call) -> Result<CallDecision, Refusal> {
+fn evaluate_method(policy: Option<&PolicyStack>, call: &Call) -> Result<CallDecision, Refusal> {
     Ok(match policy.map(|policy| policy.method(call.method())) {
         Some(MethodDecision::Allow(permit)) => CallDecision::allow(&permit),
         // Clients open this stream automatically and work without it, so act as if it did not
         // exist.
         Some(MethodDecision::Deny(_)) | None if call.is_get() => return Err(Refusal::NO_STREAM),
-        Some(MethodDecision::Deny(denied)) => CallDecision::deny(denied),
+        Some(MethodDecision::Deny(denied)) => {
+            let layer = policy.and_then(|policy| policy.guardrail_against(call.method()));
+            CallDecision::deny_in(layer.unwrap_or_default(), denied)
+        }
         // Unrecorded messages do not reach this point, so this is a request that uses the name of a
         // notification, which has no legitimate use.
         Some(MethodDecision::Call | MethodDecision::Drop | MethodDecision::Pass) => {

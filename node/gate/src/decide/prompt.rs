@@ -1,7 +1,7 @@
 //! Leaves an approval to the prompt of a coding agent. The hook never learns the answer, so the
 //! call is admitted and charged as if the user had agreed.
 
-use tollbook_policy::Policy;
+use tollbook_policy::PolicyStack;
 use tollbook_state::command::RELEASE_1_1;
 use tollbook_state::{ApprovalStatus, State};
 
@@ -13,7 +13,7 @@ use crate::grants::Grant;
 /// The question for the user, if the prompt may answer every rule that stops this call.
 pub(super) fn question(
     (state, approvals): (&State, &Approvals),
-    (grant, policy): (&Grant, &Policy),
+    (grant, policy): (&Grant, &PolicyStack),
     call: &Call,
     ruled: &mut CallDecision,
 ) -> Option<String> {
@@ -30,7 +30,7 @@ pub(super) fn question(
     }
     let mut question = "Tollbook asks before this call.".to_owned();
     for row in ruled.leave_to_prompt(state, &grant.id)? {
-        let rule = policy.rules().get(row as usize);
+        let rule = policy.rule(row);
         question.extend(rule.map(|it| format!(" {}", it.message.as_ref().unwrap_or(&it.rule))));
         let objections = ruled.unrecorded.iter().flat_map(|texts| &texts.objections);
         let own = objections.filter(|(of, _)| *of == row);

@@ -5,10 +5,11 @@ use std::cell::LazyCell;
 
 use smallvec::SmallVec;
 
+use tollbook_policy::StackLayer;
 use tollbook_policy::json::Value;
 use tollbook_policy::{
-    self as policy, ApproverKind, ApproverList, CallInputs, Deferred, LockTrigger, Permit, Policy,
-    ValueTest, Verdict,
+    self as policy, ApproverKind, ApproverList, CallInputs, Deferred, LockTrigger, Permit,
+    PolicyStack, ValueTest, Verdict,
 };
 use tollbook_state::command::{
     AdmissionControls, AutoLockRule, CallId, Cause, Charge, Decision, DeferredRule,
@@ -32,6 +33,8 @@ pub struct CallDecision {
     pub(crate) controls: Option<Box<AdmissionControls>>,
     pub unrecorded: Option<Box<UnrecordedTexts>>,
     details: Option<Box<RuleDetails>>,
+    /// The policy that denies the call, if one does.
+    pub(crate) denied_by: StackLayer,
 }
 
 /// What some deferred rules have beyond a [`DeferredRule`].
@@ -62,9 +65,9 @@ fn options_of(rule: &Deferred) -> Option<RuleOptions> {
     })
 }
 
-fn approvers_of(policy: &Policy, rule: &Deferred) -> Option<(u32, NamedApprovers)> {
+fn approvers_of(policy: &PolicyStack, rule: &Deferred) -> Option<(u32, NamedApprovers)> {
     let ask = rule.ask?;
-    let ApproverList { users, groups, notify } = policy.approvers_of(ask)?.clone();
+    let ApproverList { users, groups, notify } = policy.approvers_of(rule)?.clone();
     Some((rule.rule, NamedApprovers { users, groups, count: ask.approver_count, notify }))
 }
 
@@ -81,14 +84,14 @@ pub struct UnrecordedTexts {
 
 impl CallDecision {
     pub fn of_tool(
-        policy: &Policy,
+        policy: &PolicyStack,
         tool: &str,
         arguments: Option<Value<'_>>,
         pinned: &PinnedTool,
         inputs: &CallInputs,
     ) -> Self {
-        let verdict = policy.decide_with(tool, arguments, pinned.pin(), inputs);
-        let objections = policy.objections(&verdict, tool, arguments, inputs);
+        let (verdict, layer) = policy.decide_with(tool, arguments, pinned.pin(), inputs);
+        let objections = policy.objections((&verdict, layer), tool, arguments, inputs);
         let mut ruled = match verdict {
             Verdict::Allow(permit) => {
                 let mut ruled = Self::allow(&permit);
@@ -98,7 +101,7 @@ impl CallDecision {
                 ruled
             }
             Verdict::Deny(cause) => {
-                let mut ruled = Self::deny(cause);
+                let (mut ruled, policy) = (Self::deny_in(layer, cause), policy.policy(layer));
                 let pin = pinned.pin();
                 ruled.unrecorded.get_or_insert_default().hint =
                     policy.argument_hint(cause, tool, arguments);
@@ -235,20 +238,29 @@ impl CallDecision {
     }
 
     pub(crate) fn deny(cause: policy::Cause) -> Self {
-        Self::new(Decision::Deny(match cause {
+        Self::deny_in(StackLayer::OWN, cause)
+    }
+
+    /// `cause` is that of the policy in this layer.
+    pub(crate) fn deny_in(layer: StackLayer, cause: policy::Cause) -> Self {
+        let decision = Decision::Deny(match cause {
             policy::Cause::Default => Cause::Default,
             policy::Cause::Hidden => Cause::Hidden,
             policy::Cause::Method { listed } => Cause::Method { listed },
             policy::Cause::NoPolicy => Cause::NoPolicy,
             policy::Cause::Pin { changed } => Cause::Pin { changed },
-            policy::Cause::Rule { rule, indeterminate } => Cause::Rule { rule, indeterminate },
+            policy::Cause::Rule { rule, indeterminate } => {
+                Cause::Rule { rule: layer.row(rule), indeterminate }
+            }
             policy::Cause::Schema { rule, misfit } => {
+                let rule = layer.row(rule);
                 misfit.map_or(Cause::NoSchema(rule), |misfit| Cause::Rule {
                     rule,
                     indeterminate: misfit.indeterminate,
                 })
             }
-        }))
+        });
+        Self { denied_by: layer, ..Self::new(decision) }
     }
 
     /// Denies a call whose arguments must be captured but cannot be. An earlier denial keeps its
@@ -263,11 +275,11 @@ impl CallDecision {
     /// The rules of the policy's `auto_lock` that this call may set off.
     pub fn auto_locks<'a>(
         &'a self,
-        policy: &'a Policy,
+        policy: &'a PolicyStack,
         call: CallId,
         tool: &'a str,
     ) -> impl Iterator<Item = AutoLockRule> + 'a {
-        policy.auto_locks().iter().filter_map(move |rule| {
+        policy.auto_locks().filter_map(move |(index, rule)| {
             let is_deferred = self.controls.as_ref().is_some_and(|it| !it.open.is_empty());
             let threshold = match rule.trigger {
                 LockTrigger::Denials { count, seconds } if is_deferred || !self.allows() => {
@@ -278,7 +290,7 @@ impl CallDecision {
             };
             Some(AutoLockRule {
                 call,
-                index: rule.index,
+                index,
                 threshold,
                 locks_user: rule.locks_user,
                 seconds: rule.seconds,
@@ -287,7 +299,14 @@ impl CallDecision {
     }
 
     fn new(decision: Decision) -> Self {
-        Self { decision, definition: None, controls: None, unrecorded: None, details: None }
+        Self {
+            decision,
+            definition: None,
+            controls: None,
+            unrecorded: None,
+            details: None,
+            denied_by: StackLayer::OWN,
+        }
     }
 
     pub fn controls(&mut self) -> &mut AdmissionControls {

@@ -1,8 +1,7 @@
 //! Evaluates a call under a shadow policy. The result is only recorded, and never enforced.
 
-use tollbook_policy::{
-    Cause, Deferred, LimitCause, MethodDecision, Permit, Pin, Policy, ValueTest, Verdict,
-};
+use tollbook_policy::{Cause, Deferred, MethodDecision, Permit, Pin, ValueTest, Verdict};
+use tollbook_policy::{PolicyStack, StackLayer};
 use tollbook_state::command::{PolicyDigest, ShadowRule, ShadowRuling};
 
 use super::inputs::InputSources;
@@ -11,34 +10,37 @@ use crate::call::Call;
 /// The most rules that one intent carries for a call. Rules that deny come first.
 const RULES_MAX: usize = 16;
 
-/// `active` is the enforced policy that `shadow` is compared with.
+/// `shadow` is the stack `active` with a shadow policy in one layer.
 pub(super) fn evaluate(
-    (shadow, active): (&Policy, &Policy),
+    ((shadow, replaced), active): (&(PolicyStack, StackLayer), &PolicyStack),
     caller: InputSources<'_>,
     call: &Call,
     pin: Pin<'_>,
     is_known: &dyn Fn(&ValueTest) -> bool,
 ) -> ShadowRuling {
     let tool = call.tool();
-    let verdict = match &tool {
-        Some(tool) => {
-            let used = caller.resolve(shadow, call.id(), tool);
-            shadow.decide_with(&tool.name, tool.arguments, pin, caller.values(used.as_deref()))
-        }
-        None => match shadow.method(call.method()) {
+    let (verdict, layer) = if let Some(tool) = &tool {
+        let used = caller.resolve(shadow, call.id(), tool);
+        shadow.decide_with(&tool.name, tool.arguments, pin, caller.values(used.as_deref()))
+    } else {
+        let verdict = match shadow.method(call.method()) {
             MethodDecision::Allow(permit) => Verdict::Allow(permit),
             MethodDecision::Deny(cause) => Verdict::Deny(cause),
             MethodDecision::Call | MethodDecision::Drop | MethodDecision::Pass => {
                 Verdict::Deny(Cause::Method { listed: false })
             }
-        },
+        };
+        (verdict, shadow.guardrail_against(call.method()).unwrap_or_default())
     };
     let name = tool.as_ref().map_or("", |tool| &*tool.name);
     let rules = match verdict {
-        Verdict::Allow(permit) => open_rules(shadow, active, &permit, name, is_known),
-        Verdict::Deny(cause) => vec![denial(shadow.explain(cause, name).rule)],
+        Verdict::Allow(permit) => open_rules(shadow, active, &permit, is_known),
+        Verdict::Deny(cause) => {
+            let rule = shadow.policy(layer).explain(cause, name).rule;
+            vec![denial(shadow.rule_name(layer, &rule))]
+        }
     };
-    ShadowRuling { call: call.id(), digest: PolicyDigest(shadow.digest()), rules }
+    ShadowRuling { call: call.id(), digest: PolicyDigest(shadow.policy(*replaced).digest()), rules }
 }
 
 const fn denial(rule: String) -> ShadowRule {
@@ -47,25 +49,25 @@ const fn denial(rule: String) -> ShadowRule {
 
 /// The rules that the label counters decide, and a limit whose amount cannot be read.
 fn open_rules(
-    shadow: &Policy,
-    active: &Policy,
+    shadow: &PolicyStack,
+    active: &PolicyStack,
     permit: &Permit,
-    tool: &str,
     is_known: &dyn Fn(&ValueTest) -> bool,
 ) -> Vec<ShadowRule> {
-    let assigns = |policy: &Policy, label: &str| policy.labels().any(|own| own == label);
+    let assigns = |stack: &PolicyStack, label: &str| {
+        stack.policies().any(|policy| policy.labels().any(|own| own == label))
+    };
     let open = |rule: &Deferred| {
-        let cause = Cause::Rule { rule: rule.rule, indeterminate: rule.indeterminate };
         let mut labels = rule.seen.iter().map(|(label, _)| label);
         ShadowRule {
-            rule: shadow.explain(cause, tool).rule,
+            rule: shadow.name_of_rule(rule.rule),
             asks: rule.ask.is_some() && !rule.indeterminate,
             seen: Vec::from_iter(rule.seen.iter().map(|(label, least)| (label.into(), *least))),
             has_uncounted_label: labels.any(|it| assigns(shadow, it) && !assigns(active, it)),
         }
     };
     let unreadable = permit.charges().iter().find(|it| it.amount.is_none());
-    let unreadable = unreadable.map(|it| shadow.explain_limit(it.limit, LimitCause::Amount).rule);
+    let unreadable = unreadable.map(|it| shadow.name_of_limit(it.limit));
     // A shadow's limits are counted from the audit log.
     let may_match =
         |rule: &&Deferred| rule.limit.is_none() && !rule.values.as_deref().is_some_and(is_known);

@@ -21,7 +21,7 @@ pub(super) use self::decode::negotiated;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::inspect::RpcResponse;
 use tollbook_mcp::{Era, Id, reply};
-use tollbook_policy::{MethodDecision, Policy};
+use tollbook_policy::{MethodDecision, PolicyStack};
 use tollbook_state::State;
 use tollbook_state::command::{RELEASE_1_1, Status};
 use tollbook_upstream::cookies::CookieJar;
@@ -74,7 +74,7 @@ pub(super) struct Exchange<'a> {
     /// Lets the client cancel the request with a notification, in the legacy era.
     open: Option<Cancellable<'a>>,
     /// Decides which requests of the server reach the client. None: none do.
-    policy: Option<Arc<Policy>>,
+    policy: Option<PolicyStack>,
     /// The deadline for the response if no progress is reported before it.
     pub(super) deadline: Moment,
     /// The deadline for the response, regardless of progress.
@@ -141,7 +141,7 @@ impl<'a> Exchange<'a> {
             is_of_call: false,
 
             inspector: None,
-            policy: policy.map(|(_, policy)| policy),
+            policy,
             deadline: now.after(deadlines.call),
             deadline_max: now.after(deadlines.longest_call()),
             committer: None,
@@ -155,7 +155,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// The policy that was active when the exchange began.
-    pub(super) fn policy(&self) -> Option<&Arc<Policy>> {
+    pub(super) fn policy(&self) -> Option<&PolicyStack> {
         self.policy.as_ref()
     }
 

@@ -1,12 +1,10 @@
 //! Notifies listening clients that the tool list changed. Clients fetch the list only once, but a
 //! policy change or a newly accepted tool changes which tools they are offered.
 
-use std::sync::Arc;
-
 use tollbook_mcp::methods::{LISTEN, TOOLS_LIST};
 use tollbook_mcp::{sse, with_changing_tools};
 use tollbook_policy::json::{Kind, Value};
-use tollbook_policy::{Cause, MethodDecision, Policy};
+use tollbook_policy::{Cause, MethodDecision, PolicyStack};
 
 use super::exchange::Exchange;
 use crate::call::Call;
@@ -71,12 +69,14 @@ impl Subscriptions {
         let Ok(now) = gateway.policies.active_policy(&grant).await else {
             return Some(Vec::new());
         };
-        let (before, now) = (exchange.policy(), now.as_ref().map(|(_, policy)| policy));
-        let digest = |policy: Option<&Arc<Policy>>| policy.map(|policy| policy.digest());
-        if digest(before) == digest(now) && self.decisions == decisions(gateway, &grant) {
+        let (before, now) = (exchange.policy(), now.as_ref());
+        let is_same = before
+            .zip(now)
+            .map_or_else(|| before.is_none() && now.is_none(), |(old, new)| old.is_same(new));
+        if is_same && self.decisions == decisions(gateway, &grant) {
             return None;
         }
-        let shows = |policy: Option<&Arc<Policy>>, list: &ListKind| {
+        let shows = |policy: Option<&PolicyStack>, list: &ListKind| {
             policy.is_some_and(|p| matches!(p.method(list.method), MethodDecision::Allow(_)))
         };
         let differs = |list: &&&ListKind| {
@@ -91,13 +91,13 @@ impl Subscriptions {
 /// Adds the tools' `listChanged` capability to an `initialize` response, if the policy lets such
 /// notifications through.
 pub(super) fn announced(exchange: &Exchange<'_>, answer: &[u8]) -> Option<Vec<u8>> {
-    let may_hear = exchange.opens(LISTEN) || exchange.policy().is_some_and(|p| is_silent(p));
+    let may_hear = exchange.opens(LISTEN) || exchange.policy().is_some_and(is_silent);
     may_hear.then(|| with_changing_tools(answer)).flatten()
 }
 
 /// Whether only the policy's default denies listening. List change notifications then still pass,
 /// as `tools/list` does.
-fn is_silent(policy: &Policy) -> bool {
+fn is_silent(policy: &PolicyStack) -> bool {
     let verdict = policy.method(LISTEN);
     matches!(verdict, MethodDecision::Deny(Cause::Method { listed: false }))
 }
@@ -114,7 +114,7 @@ pub(crate) async fn opens_notices(gateway: &Gateway, grant: &Grant, call: &Call)
                 .all(|(key, value)| is_list(key) && value.kind() == Kind::Bool)
     });
     let policy = gateway.policies.active_policy(grant).await.ok().flatten();
-    wants_only_lists && policy.is_some_and(|(_, policy)| is_silent(&policy))
+    wants_only_lists && policy.is_some_and(|policy| is_silent(&policy))
 }
 
 /// The gateway's own copy of a server's list change notification, without any of the server's text.

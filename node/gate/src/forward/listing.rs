@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use tollbook_mcp::list::{self, ListEntry, ListReply};
 use tollbook_mcp::{Message, sse};
-use tollbook_policy::Policy;
+use tollbook_policy::PolicyStack;
 use tollbook_state::command::PolicyDigest;
 use tollbook_upstream::headers::AcceptedFormats;
 
@@ -21,6 +21,7 @@ use super::{get_credentials, unrecorded};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
+use crate::decide::policies::own_digest;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inventory::{self, ComparedList, PageExtent};
@@ -48,12 +49,12 @@ pub(crate) async fn list(
     let (unused, _pending) = ResponseSender::pair();
     let came = exchange.send(call, send_by, &unused).await;
     let came = came.map_err(|evaluated| unrecorded(evaluated.refusal()))?;
-    let policy = active_policy.as_ref().map(|(_, policy)| policy.as_ref());
+    let policy = active_policy.as_ref();
     let (head, before, came) = match came {
         ReceivedResponse::Whole { head, body } => {
             if !head.reply.status.is_success() {
                 // Forward the error, because a client of both eras uses it to fall back.
-                let digest = active_policy.as_ref().map(|(digest, _)| *digest);
+                let digest = policy.map(own_digest);
                 let reply = classify_buffered(&exchange, head.reply, &body).reply;
                 return Ok(unlisted(digest, reply.map_err(unrecorded)?));
             }
@@ -76,7 +77,7 @@ pub(crate) async fn list(
     });
     let (filtered, needs_survey) =
         compare_and_filter(&exchange, policy, &came, (from_first, has_apps)).await?;
-    let digest = active_policy.map(|(digest, _)| digest);
+    let digest = policy.map(own_digest);
     let page = match filtered {
         // `gather` has checked that a streamed error makes no request of the client. A buffered
         // error has yet to be checked.
@@ -113,7 +114,7 @@ enum Filtered {
 
 async fn compare_and_filter(
     exchange: &Exchange<'_>,
-    policy: Option<&Policy>,
+    policy: Option<&PolicyStack>,
     came: &Filtered,
     (is_first, has_apps): (bool, bool),
 ) -> Result<(ListReply, bool), Refusal> {
@@ -125,7 +126,9 @@ async fn compare_and_filter(
     };
     let extent = PageExtent { is_first, is_last: !page.has_next };
     let definitions = std::mem::take(&mut page.definitions);
-    let edits = policy.filter(|policy| page.shown_names.iter().any(|n| policy.changes_listed(n)));
+    let edits = policy.filter(|policy| {
+        page.shown_names.iter().any(|n| policy.inspection(Some(n)).changes_listed())
+    });
     let edits = edits.map(|policy| (policy, definitions.clone()));
     let caller = (exchange.grant.server, Some(exchange.grant.id), has_apps);
     let ComparedList { mut entries, needs_survey, .. } =
@@ -143,7 +146,7 @@ async fn compare_and_filter(
 }
 
 /// Applies the policy's response rules to the definitions that a client receives.
-fn edit(policy: &Policy, definitions: &[String], entries: &mut HashMap<String, ListEntry>) {
+fn edit(policy: &PolicyStack, definitions: &[String], entries: &mut HashMap<String, ListEntry>) {
     #[derive(Deserialize)]
     struct Named {
         name: String,
@@ -156,7 +159,7 @@ fn edit(policy: &Policy, definitions: &[String], entries: &mut HashMap<String, L
     for (name, entry) in entries {
         let shown = match (&*entry, listed.get(name)) {
             (ListEntry::Instead(definition), _) | (ListEntry::AsListed, Some(&definition)) => {
-                policy.listed_tool(name, definition).map(ListEntry::Instead)
+                policy.inspection(Some(name)).listed_tool(definition).map(ListEntry::Instead)
             }
             (ListEntry::Absent | ListEntry::AsListed, _) => Some(ListEntry::Absent),
         };

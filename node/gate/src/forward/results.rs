@@ -202,7 +202,8 @@ impl Exchange<'_> {
             self.sent.is_handshake.then(|| without_blocked_extensions(response)).flatten();
         let policy = self.policy().filter(|_| !self.is_of_call);
         let response = declared.as_deref().unwrap_or(response);
-        let filtered = policy.and_then(|policy| policy.filter_unrecorded_response(response));
+        let filtered =
+            policy.and_then(|policy| policy.inspection(None).filter_unrecorded_response(response));
         filtered.map(String::into_bytes).or(declared)
     }
 
@@ -215,6 +216,9 @@ impl Exchange<'_> {
             "notifications/progress" => !self.is_of_call,
             _ => false,
         };
-        is_unplaced && self.policy().is_some_and(|policy| policy.inspects_named_tools())
+        is_unplaced
+            && self
+                .policy()
+                .is_some_and(|stack| stack.policies().any(|it| it.inspects_named_tools()))
     }
 }

@@ -7,7 +7,7 @@ use http::header::AUTHORIZATION;
 use uuid::Uuid;
 
 use tollbook_base::clock::Moment;
-use tollbook_policy::{MethodDecision, Policy};
+use tollbook_policy::{MethodDecision, PolicyStack};
 use tollbook_state::GATEWAY_ACTOR;
 use tollbook_state::command::CallId;
 use tollbook_upstream::assertion::Assertion;
@@ -84,7 +84,7 @@ pub(super) async fn send(
     let may_ask = if route.is_kept() {
         // Use the current policy. Without one that compiles, the server may request nothing.
         let policy = gateway.policies.active_policy(grant).await.ok().flatten();
-        policy.map_or_else(ServerRequestFilter::nothing, |(_, policy)| may_ask(policy))
+        policy.map_or_else(ServerRequestFilter::nothing, may_ask)
     } else {
         ServerRequestFilter::nothing()
     };
@@ -124,7 +124,7 @@ pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<
     Ok(waited)
 }
 
-fn may_ask(policy: Arc<Policy>) -> ServerRequestFilter {
+fn may_ask(policy: PolicyStack) -> ServerRequestFilter {
     ServerRequestFilter::by(move |method| {
         matches!(policy.server_request(method), MethodDecision::Allow(_))
     })

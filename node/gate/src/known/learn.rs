@@ -1,11 +1,9 @@
 //! Adds the values in a result's trusted fields to the user's sets.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use smol_str::SmolStr;
 
-use tollbook_policy::{Delivery, Policy, SetDefinition};
+use tollbook_policy::{Delivery, PolicyStack, SetDefinition};
 use tollbook_state::State;
 use tollbook_state::command::{
     CallId, Command, GrantId, KnownCommand, PolicyDigest, ValueFingerprint, ValueHash, ValueSource,
@@ -19,7 +17,7 @@ const LEARNED_MAX: usize = 250;
 /// A response of a tool that has `remember`.
 #[derive(Debug)]
 pub struct TrustedResponse {
-    policy: Arc<Policy>,
+    policy: PolicyStack,
     tool: SmolStr,
     received: Bytes,
     redacted: Option<String>,
@@ -36,7 +34,7 @@ pub struct FieldValues {
 impl TrustedResponse {
     /// `None` if the response was blocked.
     pub fn of(
-        policy: &Arc<Policy>,
+        policy: &PolicyStack,
         tool: &str,
         received: &Bytes,
         delivery: &Delivery,
@@ -47,7 +45,7 @@ impl TrustedResponse {
             Delivery::Withheld(_) => return None,
         };
         Some(Self {
-            policy: Arc::clone(policy),
+            policy: policy.clone(),
             tool: tool.into(),
             received: received.clone(),
             redacted,
@@ -71,7 +69,7 @@ impl TrustedResponse {
                 (value, hash, fingerprint)
             });
             FieldValues {
-                policy: PolicyDigest(self.policy.digest()),
+                policy: PolicyDigest(self.policy.own().digest()),
                 values: values.collect(),
                 set,
             }

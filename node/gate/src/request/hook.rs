@@ -12,6 +12,7 @@ use tollbook_hooks::{
     HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, POWERSHELL, RolloutStage,
     STAGE_HEADER, UNREPORTED_HEADER,
 };
+use tollbook_policy::PolicyStack;
 use tollbook_state::command::{ClaimedStage, HookFact, HookFactKind, HookKey, SetHolder, Status};
 
 use crate::answer::hook::{self, pass};
@@ -50,11 +51,11 @@ pub(super) async fn handle(
         drop(body);
         if event.tool() == POWERSHELL || event.is_shell_patch() {
             let policy = gateway.policies.active_policy(grant).await.ok().flatten();
-            let policy = policy.as_ref().map(|(_, policy)| policy);
+            let policy = policy.as_ref();
             if event.is_shell_patch() && policy.is_some_and(|it| it.capture(Some("write")).omits) {
                 event.without_patch_text();
             }
-            if !policy.is_some_and(|policy| policy.names_tool(POWERSHELL)) {
+            if !policy.is_some_and(evaluates_powershell) {
                 event.without_powershell();
             }
         }
@@ -128,7 +129,7 @@ impl HookRequest<'_> {
                     HookStatus::Cancelled => Status::Cancelled,
                 };
                 let policy = gateway.policies.active_policy(grant).await?;
-                let rules = (policy.as_ref().map(|(_, policy)| &**policy), event.tool());
+                let rules = (policy.as_ref(), event.tool());
                 gateway.ledger.record_reported(grant, key, rules, (status, event.result())).await?;
             }
         }
@@ -208,4 +209,11 @@ impl HookRequest<'_> {
         let key = HookKey::new(HookFactKind::Conversation, holder, id.as_bytes());
         self.gateway.ledger.put_fact(key, Some(HookFact::Conversation(conversation))).await
     }
+}
+
+/// Whether PowerShell is a tool of its own. It must not escape a guardrail's rules for `shell`.
+fn evaluates_powershell(stack: &PolicyStack) -> bool {
+    let mut guardrails = stack.guardrails().iter().map(|it| &it.policy);
+    stack.own().names_tool(POWERSHELL)
+        && guardrails.all(|it| it.names_tool(POWERSHELL) || !it.names_tool("shell"))
 }

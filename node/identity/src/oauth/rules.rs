@@ -15,9 +15,12 @@ use tollbook_state::command::{CHANGE_SETS, IDENTITY, OAUTH, OAUTH_OPTIONS, Staff
 use tollbook_upstream::secret::Reference;
 
 use super::redirects;
+use serde_json::json;
 use tollbook_oauth::client::check_parameters;
 use tollbook_oauth::discovery::lists;
 use tollbook_oauth::fetch::is_network;
+use tollbook_state::command::{FurtherRole, RELEASE_1_1};
+use tollbook_state::limits;
 
 /// A validated SSO rules document.
 #[derive(Debug, Deserialize)]
@@ -104,6 +107,20 @@ pub struct GrantRule {
     pub(super) groups: Option<Vec<String>>,
     #[serde(default, deserialize_with = "list")]
     owners: Option<Vec<String>>,
+    /// The rule gives access only for a while, after an approver has agreed.
+    request: Option<OfferedAccess>,
+    /// The team whose rule this is. The gateway sets it.
+    pub team: Option<String>,
+}
+
+/// The terms on which a rule's users can request its access.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OfferedAccess {
+    #[serde(deserialize_with = "duration")]
+    max: Duration,
+    /// For the user who chooses a server.
+    description: Option<String>,
 }
 
 /// A rule that gives users an admin role.
@@ -118,6 +135,11 @@ pub struct RoleRule {
     /// Limits an approver to the calls of these servers.
     #[serde(default, deserialize_with = "list")]
     pub servers: Option<Vec<String>>,
+    /// The role is for this team only.
+    pub team: Option<String>,
+    /// The role is for the whole cluster, in addition to that of the first matching rule.
+    #[serde(default)]
+    additional: bool,
 }
 
 /// Why a document is rejected.
@@ -160,6 +182,12 @@ fn explain(text: &str, source: serde_json::Error) -> RulesError {
 }
 
 impl Rules {
+    /// Checks a team's grant rules. `groups` is that field of the central rules' provider.
+    pub fn of_grants(grants: &Value, groups: &Value) -> Result<Self, RulesError> {
+        let provider = json!({"issuer": "", "client_id": "-", "owner": "", "groups": groups});
+        Self::parse(&json!({"version": "1", "provider": provider, "grants": grants}).to_string())
+    }
+
     /// Parses and validates a document. Does not check that its servers and policies exist.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
         let mut rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
@@ -202,6 +230,7 @@ impl Rules {
             "have no name that is empty or has a space at either end",
         )?;
         rules.roles.iter().try_for_each(RoleRule::check)?;
+        rules.grants.iter().try_for_each(GrantRule::check_request)?;
         let uses_groups = rules.grants.iter().any(|rule| rule.groups.is_some())
             || rules.roles.iter().any(|rule| !rule.groups.is_empty());
         check(
@@ -224,7 +253,11 @@ impl Rules {
 
     /// The lowest cluster version at which every node can read this document.
     pub fn cluster_version(&self) -> u16 {
-        if self.provider.claims.is_some() {
+        if self.roles.iter().any(RoleRule::adds_up)
+            || self.grants.iter().any(|rule| rule.request.is_some())
+        {
+            RELEASE_1_1
+        } else if self.provider.claims.is_some() {
             IDENTITY
         } else if self.has_roles_field {
             let versions = self.roles.iter().map(|rule| rule.role.version());
@@ -252,12 +285,25 @@ impl Rules {
         lists.flatten().map(String::as_str)
     }
 
-    /// The rule that gives a user their admin role, if any does.
-    pub fn role_of(&self, is_user: impl Fn(&str) -> bool, groups: &[String]) -> Option<&RoleRule> {
-        self.roles.iter().find(|rule| {
+    /// The rule that gives a user their admin role, if any does, and the roles that other rules add.
+    pub fn roles_of(
+        &self,
+        is_user: impl Fn(&str) -> bool,
+        groups: &[String],
+    ) -> (Option<&RoleRule>, Vec<FurtherRole>) {
+        let matching = self.roles.iter().filter(|rule| {
             rule.owners.iter().any(|named| is_user(named))
                 || rule.groups.iter().any(|named| groups.contains(named))
-        })
+        });
+        let (adding, deciding): (Vec<_>, Vec<_>) = matching.partition(|rule| rule.adds_up());
+        let mut further = Vec::new();
+        for rule in adding {
+            let role = FurtherRole { role: rule.role, team: rule.team.clone() };
+            if !further.contains(&role) && further.len() < limits::FURTHER_ROLES {
+                further.push(role);
+            }
+        }
+        (deciding.first().copied(), further)
     }
 
     /// The rule that decides a user's access to a server, and its index. `None` means no access.
@@ -267,14 +313,32 @@ impl Rules {
         is_user: impl Fn(&str) -> bool,
         groups: &[String],
     ) -> Option<(usize, &GrantRule)> {
-        self.grants
-            .iter()
-            .enumerate()
-            .find(|(_, rule)| rule.server == server && rule.matches(&is_user, groups))
+        self.standing_rules(server, is_user, groups).next()
+    }
+
+    /// Whether the user can request access to any server.
+    pub(crate) fn offers_access(&self, is_user: impl Fn(&str) -> bool, groups: &[String]) -> bool {
+        self.grants.iter().any(|rule| rule.request.is_some() && rule.matches(&is_user, groups))
+    }
+
+    /// The matching rules that give access without a request, in order.
+    pub(crate) fn standing_rules(
+        &self,
+        server: &str,
+        is_user: impl Fn(&str) -> bool,
+        groups: &[String],
+    ) -> impl Iterator<Item = (usize, &GrantRule)> {
+        self.grants.iter().enumerate().filter(move |(_, rule)| {
+            rule.server == server && rule.request.is_none() && rule.matches(&is_user, groups)
+        })
     }
 }
 
 impl RoleRule {
+    const fn adds_up(&self) -> bool {
+        self.additional || self.team.is_some()
+    }
+
     fn check(&self) -> Result<(), RulesError> {
         let mut names = self.groups.iter().chain(&self.owners).peekable();
         let wanted = if names.peek().is_none() {
@@ -287,6 +351,12 @@ impl RoleRule {
             .is_some_and(|servers| servers.is_empty() || self.role != StaffRole::Approver)
         {
             "have `servers` only for the role `approver`, and not empty"
+        } else if self.role == StaffRole::Member {
+            "not give the role `member`, which only marks a user whose roles are all in teams"
+        } else if self.adds_up() && self.servers.is_some() {
+            "not have `servers` together with `team` or `additional`"
+        } else if self.team.is_some() && !self.role.fits_a_team() {
+            "not have `team` for the roles `monitor` and `backup`, which cover the whole cluster"
         } else {
             return Ok(());
         };
@@ -295,6 +365,25 @@ impl RoleRule {
 }
 
 impl GrantRule {
+    fn check_request(&self) -> Result<(), RulesError> {
+        let longest = Duration::from_secs(limits::ACCESS_SECONDS.into());
+        let (member, wanted) = match &self.request {
+            Some(it) if it.max < Duration::from_secs(1) || it.max > longest => {
+                ("request.max", "be from `1s` to `30d`")
+            }
+            Some(it)
+                if it
+                    .description
+                    .as_ref()
+                    .is_some_and(|text| text.len() > limits::REASON_BYTES) =>
+            {
+                ("request.description", "have at most 200 bytes")
+            }
+            Some(_) | None => return Ok(()),
+        };
+        Err(RulesError::Value { member, wanted })
+    }
+
     /// A stray space would let the rule's users fall through to the next rule, which may allow
     /// more.
     fn can_match(&self) -> bool {
@@ -348,6 +437,12 @@ fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Reference>, D::Er
         )),
         Ok(reference) => Ok(Some(reference)),
     }
+}
+
+/// The grant rules of a document that has nothing else, as that of a team has.
+pub fn team_grants(text: &str) -> Option<Value> {
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_str(text).ok()?;
+    fields.remove("grants").filter(|_| fields.is_empty())
 }
 
 #[cfg(test)]

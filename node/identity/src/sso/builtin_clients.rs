@@ -131,10 +131,13 @@ impl AuthorizationServer {
         user: &IdentifiedUser,
     ) -> Result<(), Rejected> {
         let owner = &user.owner;
-        let has_rule = provider.rules.role_of(self.broker.is_user(owner), &user.groups).is_some();
+        let (main, further) = provider.rules.roles_of(self.broker.is_user(owner), &user.groups);
+        let has_rule = main.is_some() || !further.is_empty();
+        let has_offer = provider.rules.offers_access(self.broker.is_user(owner), &user.groups);
         let (has_it, lacks) = self.broker.store.replica.read(|state| match own {
             BuiltinClient::Access => (
-                state.grants().any(|grant| state.is_owned_by(grant.owner.as_deref(), owner)),
+                has_offer
+                    || state.grants().any(|grant| state.is_owned_by(grant.owner.as_deref(), owner)),
                 "no grant yet",
             ),
             BuiltinClient::Console => (

@@ -136,9 +136,15 @@ impl AuthorizationServer {
         } else {
             format!("`{name}`")
         };
-        Err(Rejected::denied(&format!(
-            "no rule gives you access to {server}; ask an administrator"
-        )))
+        let can_request = replica.read(|state| {
+            let mut offers = state.access_offers(owner).into_iter();
+            offers.any(|offer| [ServerId::ALL, offer.server.id].contains(&flow.server))
+        });
+        let advice = match can_request {
+            true => format!("request it at {}", self.broker.url("/me/")),
+            false => "ask an administrator".to_owned(),
+        };
+        Err(Rejected::denied(&format!("no rule gives you access to {server}; {advice}")))
     }
 
     /// If the server needs a per-user account that is not connected yet, returns the redirect to

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use tollbook_audit::namespaces::Namespace;
 use tollbook_policy::{Charge, LimitRow, Policy, Scope, Window};
 use tollbook_state::command::{self, Micros};
 use tollbook_state::windows::{Span, span};
@@ -31,6 +32,7 @@ pub(super) enum Room {
 #[derive(Debug)]
 pub(super) struct LimitReplay<'p> {
     limits: &'p [LimitRow],
+    namespace: Namespace<'p>,
     counters: BTreeMap<CounterName<'p>, UsedRange>,
     /// The charges of the calls that have no outcome yet.
     open: HashMap<String, Vec<(CounterName<'p>, UsedRange)>>,
@@ -66,8 +68,8 @@ fn name_of<'p>(limit: &'p LimitRow, call: &RecordedCall) -> CounterName<'p> {
 }
 
 impl<'p> LimitReplay<'p> {
-    pub(super) fn new(draft: &'p Policy) -> Self {
-        Self { limits: draft.limits(), counters: BTreeMap::new(), open: HashMap::new() }
+    pub(super) fn new(draft: &'p Policy, namespace: Namespace<'p>) -> Self {
+        Self { limits: draft.limits(), namespace, counters: BTreeMap::new(), open: HashMap::new() }
     }
 
     pub(super) fn begins(&self, since: Micros) -> Micros {
@@ -129,9 +131,9 @@ impl<'p> LimitReplay<'p> {
     pub(super) fn observe(&mut self, record: &RecordedCall) {
         for held in record.reservations.iter().filter(|held| held.scope != Scope::Policy.name()) {
             let is_same = |limit: &&LimitRow| {
-                limit.counter == held.counter
-                    && limit.window.name() == held.window
+                limit.window.name() == held.window
                     && limit.scope.name() == held.scope
+                    && self.namespace.counter(&limit.counter) == held.counter
             };
             if let Some(limit) = self.limits.iter().find(is_same) {
                 self.add(record, limit, UsedRange { least: held.amount, most: held.amount });

@@ -3,6 +3,7 @@
 
 use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::decide::policies::policy_put;
+use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     CaptureLevel, CaptureSetting, Command, ExportCommand, IssuerCommand, LegalHold, LockTarget,
     OAuthCommand, PolicyDigest, ShadowCommand, TwoPersonMode, UserId, VaultCommand,
@@ -35,6 +36,25 @@ impl StateReplay<'_> {
             "lock" => self.lock_change(change)?,
             "role" => self.role_change(change),
             "scim" => self.scim_change(change)?,
+            "guardrails" | "team" | "team_object" => {
+                let is_done = self
+                    .team_commands(change)
+                    .is_some_and(|all| all.into_iter().all(|it| self.run(it)));
+                if is_done { ChangeResult::Done } else { all_calls() }
+            }
+            "sso_rules" => {
+                // The recorded text has all teams' rules, also if none are left.
+                let teams =
+                    self.state.sso_rule_parts().into_iter().flat_map(|(_, it)| it.into_keys());
+                for team in Vec::from_iter(teams) {
+                    self.run(TeamCommand::SsoRulesPut {
+                        actor: ACTOR.to_owned(),
+                        team,
+                        rules: "[]".to_owned(),
+                    });
+                }
+                self.run_or(self.rule_command(change), all_calls())
+            }
             "suspension" => self.suspension(change)?,
             "user" => self.user_change(change)?,
             "oauth" | "pinning" | "server" | "tool" => self.server_change(change),
@@ -192,6 +212,9 @@ pub(super) fn repeating_command(change: &RecordedChange) -> String {
         (_, "pinning" | "server") => "server set",
         (_, "credential") => "credential set",
         (_, "role") => "role add",
+        (_, "guardrails") => "guardrail attach",
+        (_, "team") => "team add",
+        (_, "team_object") => "team move",
         ("scim_token", _) => "scim token",
         (_, "scim" | "suspension") => return "let the identity provider send it again".to_owned(),
         ("destination_put", _) => "destination add",

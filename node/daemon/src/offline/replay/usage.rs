@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde::Deserialize;
 
+use tollbook_audit::namespaces::guardrail_in;
 use tollbook_evidence::history::RecordedChange;
 use tollbook_policy::Policy;
 use tollbook_state::command::{Command, GrantId, Micros, ToolCommand, Window};
@@ -25,6 +26,8 @@ pub(super) struct ReplayedIntent {
     tool: Option<String>,
     verdict: String,
     policy: Option<ReplayedPolicy>,
+    #[serde(default)]
+    guardrails: Vec<(String, String)>,
     #[serde(default)]
     reservations: Vec<ReplayedAmount>,
 }
@@ -190,15 +193,21 @@ impl StateReplay<'_> {
         let tool = intent.tool.as_deref();
         let has_result =
             tool.is_some() || matches!(&*intent.method, "resources/read" | "prompts/get");
-        let stored = intent.policy.as_ref().and_then(|named| self.state.policy(&named.name));
-        let Some(stored) = stored.filter(|_| has_result) else {
-            return Vec::new();
-        };
-        let compiled = self.usage.policies.entry(stored.digest.0);
-        match compiled.or_insert_with(|| tollbook_policy::load(&stored.text).ok()) {
-            Some(policy) => policy.inspection(tool).labels().map(String::from).collect(),
-            None => Vec::new(),
+        let own = intent.policy.iter().map(|named| &named.name);
+        let names =
+            own.chain(intent.guardrails.iter().map(|(name, _)| name)).filter(|_| has_result);
+        let mut labels = Vec::new();
+        for stored in names.filter_map(|name| self.state.policy(name)) {
+            let compiled = self.usage.policies.entry(stored.digest.0);
+            if let Some(policy) =
+                compiled.or_insert_with(|| tollbook_policy::load(&stored.text).ok())
+            {
+                labels.extend(policy.inspection(tool).labels().map(String::from));
+            }
         }
+        labels.sort_unstable();
+        labels.dedup();
+        labels
     }
 
     fn counter_key(
@@ -209,7 +218,9 @@ impl StateReplay<'_> {
     ) -> Option<CounterKey> {
         let account = match (&*reserved.scope, &intent.owner) {
             ("grant", _) => Account::Grant(grant),
-            ("policy", _) => Account::Policy(intent.policy.as_ref()?.name.clone()),
+            ("policy", _) => Account::Policy(
+                guardrail_in(&reserved.counter).unwrap_or(&intent.policy.as_ref()?.name).to_owned(),
+            ),
             ("server", _) => Account::Server(server_id(&intent.server)?),
             ("owner", Some(owner)) => Account::Owner(UserKey::of(owner).into()),
             ("owner", None) => {

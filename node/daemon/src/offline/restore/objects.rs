@@ -8,6 +8,7 @@ use tollbook_state::command::{
     LockCommand, Micros, NewPart, OAuthCommand, PartCommand, PolicyPut, ScopedRole, ServerPut,
     ShadowCommand, ToolCommand, UserCommand,
 };
+use tollbook_state::command::{GrantOption, TokenHash};
 use tollbook_state::{Counter, Grant, State, limits};
 
 use super::ACTOR;
@@ -50,7 +51,7 @@ pub(super) fn shadow(shadow: &tollbook_state::ShadowPolicy) -> Command {
 
 /// Restores a grant. If two tokens are valid, this uses the older one, and [`turn`] adds the newer.
 pub(super) fn grant(grant: &Grant, now: Micros) -> Command {
-    Command::GrantPut(GrantPut {
+    let put = GrantPut {
         actor: ACTOR.to_owned(),
         grant: grant.id,
         label: grant.label.clone(),
@@ -61,7 +62,14 @@ pub(super) fn grant(grant: &Grant, now: Micros) -> Command {
         not_before: grant.not_before,
         expires: grant.expires,
         expected: 0,
-    })
+    };
+    match grant.issuer() {
+        Some(issuer) => {
+            let put = GrantPut { token: TokenHash::NONE_FOR_ISSUER, ..put };
+            Command::GrantPutWith(Box::new(put), vec![GrantOption::Issuer(issuer.to_owned())])
+        }
+        None => Command::GrantPutWith(Box::new(put), grant.options.clone()),
+    }
 }
 
 /// A grant's own server comes first, so that its default prefix is free for another.
@@ -163,7 +171,8 @@ pub(super) fn sums(state: &State) -> Vec<Command> {
 /// A role from SSO comes back when its user signs in.
 pub(super) fn roles(state: &State) -> Vec<Command> {
     let assigned = state.staff().filter(|staff| !state.is_sso_role(&staff.user));
-    let roles = assigned.map(|staff| AdminCommand::RoleAssign {
+    let roles = assigned.map(|staff| AdminCommand::RolesAssign {
+        further: state.further_roles(&staff.user).to_vec(),
         actor: ACTOR.to_owned(),
         role: ScopedRole {
             staff: staff.clone(),

@@ -49,6 +49,8 @@ pub(crate) struct TestCall<'a> {
     pub(crate) claims: Option<&'a str>,
     /// What the export has in place of those claims, as JSON.
     pub(crate) exported_claims: Option<&'a str>,
+    /// The name and the digest of each guardrail.
+    pub(crate) guardrails: &'a [(&'a str, &'a str)],
 }
 
 pub(crate) struct SignedLog {
@@ -174,11 +176,17 @@ impl SignedLog {
     }
 
     pub(crate) fn apply_policy(&mut self, text: &str) {
+        let (revision, before) = std::mem::take(&mut self.policy);
+        self.policy = (revision + 1, self.store_policy("main", (revision, &before), text));
+    }
+
+    /// Stores the revision after `previous`, a number and a digest. Returns the new digest.
+    pub(crate) fn store_policy(&mut self, name: &str, previous: (u64, &str), text: &str) -> String {
+        let (revision, before) = previous;
         let digest = hex(&tollbook_policy::load(text).expect("the policy is valid").digest());
-        let next = (self.policy.0 + 1, digest.clone());
-        let (revision, before) = std::mem::replace(&mut self.policy, next);
-        self.admin(("policy_put", "main", "main"), revision + 1, &[("digest", &before, &digest)]);
+        self.admin(("policy_put", name, name), revision + 1, &[("digest", before, &digest)]);
         self.text("policy", &digest, text);
+        digest
     }
 
     pub(crate) fn accept_tool(&mut self, definition: &str) {
@@ -267,6 +275,7 @@ impl SignedLog {
                     local_time: call.local_time,
                     claims: claims.as_ref().map(|claims| (claims, &b"ciphertext"[..])),
                 }),
+                guardrails: call.guardrails,
                 ..RecordedContext::default()
             },
             sender: None,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tollbook_state::command::split_row;
 use tollbook_state::command::{CallId, Cause, NotCaptured, OwnerProof};
 use tollbook_state::{ApprovalRequest, Denial, DeniedBy, ElementResult, State};
 
@@ -136,7 +137,8 @@ fn tests_values(state: &State, grant: &Grant, denial: &Denial) -> Option<bool> {
     };
     // A matching rule is reported by its first condition. The rows of its other conditions follow.
     let conditions = denial.pointer.as_deref()?.strip_suffix('0')?;
-    let rows = &state.policy(grant.policy.as_deref()?)?.rules;
+    let (layer, rule) = split_row(rule);
+    let rows = &state.stack(grant.server, grant.policy.as_deref()).layer(layer)?.0.rules;
     let rows = rows.get(usize::try_from(rule).ok()?..)?.iter();
     let mut own = rows.take_while(|row| row.pointer.starts_with(conditions));
     Some(conditions.ends_with("/conditions/") && own.any(|row| row.rule.ends_with("-not_known")))

@@ -4,7 +4,7 @@ use tollbook_audit::commitment::commit;
 use tollbook_audit::hex;
 use tollbook_audit::record::{HOOK_CAUSE, NOT_REPORTED_CAUSE};
 use tollbook_mcp::ToolCall;
-use tollbook_policy::Policy;
+use tollbook_policy::PolicyStack;
 use tollbook_state::command::{
     Command, HookFact, HookFactKind, HookKey, InspectionSummary, Label, Labels, OutcomeField,
     SetHolder, Status,
@@ -90,7 +90,7 @@ impl Ledger {
         &self,
         grant: &Grant,
         key: HookKey,
-        (policy, tool): (Option<&Policy>, &str),
+        (policy, tool): (Option<&PolicyStack>, &str),
         (status, result): (Status, &str),
     ) -> Result<(), Refusal> {
         let (mut labels, bytes) = (Labels::new(), result.len() as u64);

@@ -24,6 +24,7 @@ pub(super) fn command(
     let has_controls = decided.rulings.iter().any(|ruled| ruled.controls.is_some());
     let (mut fields, mut controls, mut missing) = (Vec::new(), Vec::new(), Vec::new());
     let mut elements = Vec::with_capacity(calls.len());
+    fields.extend(decided.applied_stack(calls).map(IntentField::Stack));
     // All payloads of a batch share one Raft entry, whose size is limited.
     let mut room = PAYLOAD_BYTES;
     let each = calls.iter().zip(committers).zip(&wanted);

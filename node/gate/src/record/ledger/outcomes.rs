@@ -4,13 +4,14 @@
 use tollbook_base::timeout::timeout;
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    CLIENT_VIEWS, CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, PolicyDigest,
-    Status, TaskOrigin, ToolCommand,
+    CLIENT_VIEWS, CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, Status,
+    TaskOrigin, ToolCommand,
 };
 use tollbook_state::{CommandResult, State, TASK_CAUSE};
 
 use super::{Admitted, CallOutcome, Ledger};
 use crate::answer::refusal::Refusal;
+use crate::decide::policies::own_digest;
 use crate::grants::Grant;
 use crate::inspect::Inspector;
 use crate::record::uncaptured::why_missing;
@@ -125,7 +126,7 @@ impl Ledger {
             grant: grant.id,
             handle,
             tool: inspector.tool.as_deref().map(str::to_owned),
-            policy: PolicyDigest(inspector.policy.digest()),
+            policy: own_digest(&inspector.policy),
         };
         let (is_known, has_text) = self.replica.read(|state| {
             (
@@ -136,7 +137,14 @@ impl Ledger {
         if is_known && has_text {
             return Ok(());
         }
-        let text = inspector.policy.source().filter(|_| !has_text).map(str::to_owned);
+        // A policy without tool control keeps no text. Only its guardrails then filter the task's result.
+        let stored = || {
+            self.replica.read(|state| {
+                Some(state.policies().find(|it| it.digest == origin.policy)?.text.clone())
+            })
+        };
+        let source = || inspector.policy.own().source().map(str::to_owned).or_else(stored);
+        let text = (!has_text).then(source).flatten();
         self.put(&ToolCommand::TaskPut(origin, text).into()).await
     }
 

@@ -135,7 +135,8 @@ impl TokenBroker {
     }
 
     /// The allowed servers with their policies: only `server`, or all MCP servers for
-    /// [`ServerId::ALL`]. A provisioned user's SCIM groups replace `groups`.
+    /// [`ServerId::ALL`]. A provisioned user's SCIM groups replace `groups`. The policy is
+    /// empty for a server that the user has only on request.
     pub(crate) fn allowed(
         &self,
         provider: &Provider,
@@ -152,8 +153,15 @@ impl TokenBroker {
             all.map(|one| (one.id, one.name.clone())).collect()
         });
         let allowed = asked.into_iter().filter_map(|(id, name)| {
-            let (_, rule) = provider.rules.decide(&name, self.is_user(owner), groups)?;
-            Some((id, rule.policy.clone()))
+            let mut rules = provider.rules.standing_rules(&name, self.is_user(owner), groups);
+            let rule = rules.find(|(_, rule)| {
+                replica
+                    .read(|state| state.is_rule_usable(rule.team.as_deref(), &name, &rule.policy))
+            });
+            // The state puts the requested policy in its place, for as long as that access lasts.
+            let is_requested = || replica.read(|state| state.requested_grant(owner, id).is_some());
+            let policy = rule.map(|(_, rule)| rule.policy.clone());
+            Some((id, policy.or_else(|| is_requested().then(String::new))?))
         });
         allowed.take(limits::GRANT_SERVERS).collect()
     }

@@ -1,0 +1,46 @@
+//! The policy that a replay or a shadow report is about, and its place among a call's policies.
+
+use std::collections::BTreeSet;
+
+use tollbook_audit::namespaces::{Namespace, guardrail_in};
+use tollbook_state::State;
+use uuid::Uuid;
+
+#[derive(Clone, Debug)]
+pub struct ReplaySubject {
+    pub(super) name: String,
+    pub(super) team: Option<String>,
+    pub(super) is_guardrail: bool,
+    /// For a team's policy, the IDs of the team's servers. The name may have been another policy's.
+    servers: Option<BTreeSet<String>>,
+}
+
+impl ReplaySubject {
+    pub fn of(state: &State, name: &str) -> Self {
+        let team = state.team_of_policy(name);
+        let own = state.servers().filter(|server| state.team_of_server(server.id) == team);
+        let ids = own.map(|server| Uuid::from_bytes(server.id.0).to_string());
+        Self {
+            name: name.to_owned(),
+            team: team.map(str::to_owned),
+            is_guardrail: state.is_guardrail(name),
+            servers: team.map(|_| ids.collect()),
+        }
+    }
+
+    pub(super) fn namespace(&self) -> Namespace<'_> {
+        match self.is_guardrail {
+            true => Namespace::Guardrail(&self.name),
+            false => Namespace::of_team(self.team.as_deref()),
+        }
+    }
+
+    pub(super) fn covers_server(&self, id: &str) -> bool {
+        self.servers.as_ref().is_none_or(|servers| servers.contains(id))
+    }
+
+    /// Whether a recorded rule is one of another policy that applied to the same call.
+    pub(super) fn is_foreign_rule(&self, rule: &str) -> bool {
+        guardrail_in(rule) != self.is_guardrail.then_some(&*self.name)
+    }
+}

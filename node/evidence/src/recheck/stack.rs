@@ -1,0 +1,53 @@
+//! Finds the policies that a call's record names, and compares its guardrails with those that were
+//! attached.
+
+use std::sync::Arc;
+
+use tollbook_policy::{Guardrail, Policy, PolicyStack};
+
+use super::evaluate::CallEvaluator;
+use super::records::CheckedIntent;
+use super::report::{CallFindings, UncheckedReason, ViolationKind};
+use crate::history::{History, ObjectKind};
+
+/// The grant's policy with the guardrails of the record. `None` if a text is missing.
+pub(super) fn recorded(
+    evaluator: &mut CallEvaluator<'_>,
+    intent: &CheckedIntent<'_>,
+    own: Arc<Policy>,
+) -> Option<PolicyStack> {
+    let guardrails = intent.guardrails.iter().map(|(name, digest)| {
+        Some(Guardrail { name: (**name).to_owned(), policy: evaluator.policy(digest)? })
+    });
+    let team = intent.policy_team.as_deref().map(String::from);
+    Some(PolicyStack::new(own, team, guardrails.collect::<Option<_>>()?))
+}
+
+/// Checks that the record names the active text of each attached guardrail, and its policy's team.
+pub(super) fn check(
+    history: &History,
+    (index, intent): (u64, &CheckedIntent<'_>),
+    found: &mut CallFindings,
+) {
+    for name in history.guardrails_on(&intent.server, index) {
+        let named = intent.guardrails.iter().find(|(named, _)| **named == *name);
+        let active = history.state(ObjectKind::Policy, name, index).0.fields();
+        let reason = match (named, active.and_then(|it| it.get("digest"))) {
+            (None, _) => format!("it skipped the guardrail `{name}`"),
+            (Some((_, digest)), Some(active)) if **digest != *active => {
+                format!("it was not evaluated under the active text of guardrail `{name}`")
+            }
+            (Some(_), Some(_)) => continue,
+            (Some(_), None) => {
+                found.cannot_check(UncheckedReason::PolicyText);
+                continue;
+            }
+        };
+        found.violates(ViolationKind::Grant, reason);
+    }
+    let team = intent.policy.as_ref().and_then(|it| history.team_of("policy", &it.name, index));
+    if team.is_some_and(|team| team != intent.policy_team.as_deref()) {
+        let reason = "it used the sets and counters of another team than its policy's";
+        found.violates(ViolationKind::Grant, reason);
+    }
+}
