@@ -37,7 +37,8 @@ export function command(...words) {
   const quoted = words
     .flatMap((word, at) => word || (word === "" && words.slice(0, at).includes("--") ? [""] : []))
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`));
-  return el("code", { className: "command" }, `tollbook ${quoted.join(" ")}`);
+  const team = sessionStorage.team ? `TOLLBOOK_TEAM=${sessionStorage.team} ` : "";
+  return el("code", { className: "command" }, `${team}tollbook ${quoted.join(" ")}`);
 }
 
 /** The values that are set, as flags of a command.

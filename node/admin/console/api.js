@@ -47,6 +47,7 @@ export async function request(path, options = {}) {
   const { body, method = body === undefined ? "GET" : "POST", revision, signal } = options;
   const headers = new Headers({ "Content-Type": "application/json" });
   if (revision !== undefined) headers.set("If-Match", `"${revision}"`);
+  if (sessionStorage.team && isConsole) headers.set("Tollbook-Team", sessionStorage.team);
   if (options.inBackground) headers.set("Tollbook-Background", "1");
   const sent = {
     method,
@@ -74,14 +75,19 @@ export async function request(path, options = {}) {
 /** @type {(path: string, options?: Options) => ReturnType<Response["json"]>} */
 export const api = async (path, options) => (await request(path, options)).json();
 
+/** Reads a route that covers the whole cluster. In a team, the result is `otherwise`.
+ * @type {(path: string, otherwise: unknown, options?: Options) => ReturnType<typeof api>} */
+export const centralApi = async (path, otherwise, options) =>
+  sessionStorage.team ? otherwise : api(path, options);
+
 /** A path whose names cannot leave their place.
  * @type {(...names: (string | number)[]) => string} */
 export const path = (...names) => names.map(encodeURIComponent).join("/");
 
 /** The node decides about rights; a page only leaves out what would be refused.
- * @type {(me: Viewer, role: "approver" | "administrator") => boolean} */
+ * @type {(me: Viewer, role: string) => boolean} */
 export const may = (me, role) =>
-  (me.role === role && !me.onlyServers) || me.role === "administrator";
+  (me.roles.includes(role) && !me.onlyServers) || me.roles.includes("administrator");
 
 /** For `catch`: an object that does not exist is no error.
  * @type {(error: unknown) => undefined} */

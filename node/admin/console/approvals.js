@@ -63,6 +63,8 @@ export async function page({ query: { id, view }, me, signal }) {
   const { change, status, owner, approvers, grant } = asked;
   const about = facts({
     [change ? "Proposed by" : "User"]: foreign(owner),
+    Team: asked.team,
+    Reason: foreign(asked.reason),
     Grant: grant,
     Server: asked.server,
     "Rule that asked": asked.rules.map((rule) => box("", rule)),
@@ -70,7 +72,7 @@ export async function page({ query: { id, view }, me, signal }) {
       box("", `${number(bytes)} bytes of ${label}`),
     ),
     Approvals: [`${approvers.length} of ${asked.people} `, foreign(approvers.join(", "))],
-    "Must be approved by": namedVotes(asked),
+    "Must be approved by": asked.needs_central ? "A central administrator" : namedVotes(asked),
     "Owner may confirm": !change && (OWNER_PROOFS[asked.owner_confirmation ?? ""] ?? "No"),
     Requested: time(asked.asked),
     Expires: time(asked.until),

@@ -39,7 +39,8 @@ const MISSING = {
 export async function page({ query, me, signal }) {
   const id = query.id ?? (await fetchRecord(query.record)).call;
   if (!id) throw new Error("This record does not belong to a call.");
-  const isAuditor = me.role === "auditor" || (me.is_dev === true && me.role === "administrator");
+  const isAuditor =
+    me.roles.includes("auditor") || (me.is_dev === true && me.role === "administrator");
   const found = await findCalls(
     { filter: { call: id }, approvals: true, arguments: isAuditor, results: isAuditor, limit: 2 },
     signal,
@@ -96,7 +97,8 @@ export async function page({ query, me, signal }) {
         ? section(
             "Denying rule",
             line(el("code", {}, foreign(rule))),
-            later(fetchRecord(call.index).then((intent) => ruleOf(intent, me))),
+            !sessionStorage.team &&
+              later(fetchRecord(call.index).then((intent) => ruleOf(intent, me))),
           )
         : section(
             "Result",

@@ -2,6 +2,9 @@
 
 const UNSEEN = /(?![\n\t])[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu;
 const SHOWN_CHARS = 200;
+const CENTRAL = ["overview", "denied", "users", "roles", "cluster", "settings"];
+/** Their further views read the records of the whole audit log. */
+const LOG_PAGES = ["audit-log", "approvals", "call"];
 const ZONES = new Intl.DateTimeFormat("en", { timeZoneName: "short" });
 
 /** @type {(text: string) => string} */
@@ -64,6 +67,9 @@ export const lines = (text = "") =>
     .split("\n")
     .map((one) => one.trim())
     .filter(Boolean);
+/** The names in a field, between commas or spaces.
+ * @type {(text: string) => string[]} */
+export const names = (text) => text.split(/[\s,]+/).filter(Boolean);
 /** @type {(label: string, properties: Partial<HTMLInputElement>) => HTMLElement} */
 export const checkbox = (label, properties) =>
   el("label", { className: "check" }, el("input", { type: "checkbox", ...properties }), label);
@@ -189,8 +195,15 @@ export function address(page, query = {}) {
   return `${page}${given.length ? "?" : ""}${new URLSearchParams(given.map(([name, value]) => [name, String(value)]))}`;
 }
 
+/** Whether a view can be shown. Those of the whole cluster cannot while a team is chosen.
+ * @type {(page: string, query?: Record<string, unknown>) => boolean} */
+export const isOpen = (page, query = {}) =>
+  !sessionStorage.team ||
+  !(CENTRAL.includes(page) || (LOG_PAGES.includes(page) && ("view" in query || "record" in query)));
+
 /** @type {(label: Child, page: string, query?: Record<string, unknown>) => HTMLElement} */
-export const link = (label, page, query) => el("a", { href: address(`#/${page}`, query) }, label);
+export const link = (label, page, query) =>
+  isOpen(page, query) ? el("a", { href: address(`#/${page}`, query) }, label) : span("", label);
 
 /** @type {(error: unknown) => HTMLElement} */
 export const problem = (error) =>

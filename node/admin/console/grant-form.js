@@ -35,6 +35,8 @@ export async function issueGrant(values) {
   });
   if (issuer)
     return notice("allow", `Grant ${made.name} created. Add a rule for it under Settings.`);
+  if (!made.token && !made.link)
+    return notice("allow", `Grant ${made.name} created. Its user collects the token on My access.`);
   return [
     notice("allow", `Grant ${made.name} created.`),
     made.warnings?.map((one) => notice("unsure", prose(one))),

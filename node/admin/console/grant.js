@@ -1,7 +1,7 @@
 // The page of one grant: its usage and client configuration, and the changes to it.
 
 import { dialogButton, flags, managed, refresh, shownOnce } from "./actions.js";
-import { api, may, path } from "./api.js";
+import { api, centralApi, may, path } from "./api.js";
 import { limitsUsed } from "./charts.js";
 import { clientConfiguration } from "./clients.js";
 import { differenceList, widens } from "./differences.js";
@@ -33,8 +33,8 @@ export async function page({ query, me }) {
   /** @type {[Api["UsagePage"], Api["SignIn"][], Api["Owner"] | undefined, (name: string) => Child]} */
   const [usage, signIns, user, warning] = await Promise.all([
     api(address("usage", { find: name, after: name.slice(0, -1) })),
-    owner ? api(address("sign-ins", { owner })) : [],
-    api(path("owners", owner ?? id)).catch(() => undefined),
+    owner ? centralApi(address("sign-ins", { owner }), []) : [],
+    centralApi(path("owners", owner ?? id), undefined).catch(() => undefined),
     managed("grant", name),
   ]);
   const used = usage.grants.find((one) => one.grant.id === id);

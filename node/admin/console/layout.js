@@ -1,6 +1,6 @@
 // The parts that pages are built from: titles, tabs, badges, notices and loading states.
 
-import { box, choice, el, fill, heading, link, problem, span } from "./dom.js";
+import { box, choice, el, fill, heading, isOpen, link, problem, span } from "./dom.js";
 
 /** @type {Record<Tone, string>} */
 const SIGNS = { allow: "✓ ", deny: "✕ ", ask: "? ", error: "▲ ", unsure: "◆ ", neutral: "" };
@@ -35,9 +35,11 @@ export const tabs = (current, all) =>
   el(
     "nav",
     { className: "tabs", ariaLabel: "Views" },
-    all.map(([label, page, query]) =>
-      Object.assign(link(label, page, query), { ariaCurrent: label === current ? "page" : null }),
-    ),
+    all
+      .filter(([, page, query]) => isOpen(page, query))
+      .map(([label, page, query]) =>
+        Object.assign(link(label, page, query), { ariaCurrent: label === current ? "page" : null }),
+      ),
   );
 
 /** A link that looks like the page's main button.

@@ -84,7 +84,7 @@ function changeButtons(lock) {
 /** The dialog offers the page's `targets`, with the first one chosen.
  * @type {(me: Viewer, targets: Target[], text?: string, look?: string) => Child} */
 export const lockButton = (me, targets, text = "Lock", look = "danger") =>
-  (me.role === "responder" || may(me, "administrator")) &&
+  (me.roles.includes("responder") || may(me, "administrator")) &&
   dialogButton(text, look, () => lockDialog(me, targets));
 
 /** @type {(me: Viewer, targets: Target[]) => import("./actions.js").Dialog} */
@@ -124,7 +124,7 @@ function lockDialog(me, targets) {
       field("Reason (agents never see it)", { name: "reason", required: true, maxLength: 200 }),
       field("Duration, such as 30m or 4h (optional)", {
         name: "for",
-        placeholder: me.role === "responder" ? "24h, the most for a responder" : "Until removed",
+        placeholder: may(me, "administrator") ? "Until removed" : "24h, the most for a responder",
       }),
     ],
     words: (values) => {

@@ -1,8 +1,8 @@
 // The console's shell: the signed-in user, the header and routing.
 
 import { filters } from "./actions.js";
-import { api, signIn, takeCode } from "./api.js";
-import { box, button, el, fill, heading, line, problem, span } from "./dom.js";
+import { api, centralApi, signIn, takeCode } from "./api.js";
+import { box, button, choice, el, fill, heading, line, problem, span } from "./dom.js";
 import { preferences } from "./preferences.js";
 import { banner, drawSidebar, markCurrent, PAGES, pollStatus } from "./sidebar.js";
 
@@ -12,8 +12,10 @@ const FORMER = new Map([
   ["book", "audit-log"],
   ["nodes", "cluster"],
 ]);
+/** Roles for the whole cluster that see no objects. */
+const NOT_READING = ["member", "monitor", "backup"];
 const [header, sidebar, main] = document.body.children;
-const [cluster, who] = [span("cluster"), span("faint who")];
+const [cluster, who, teamChoice] = [span("cluster"), span("faint who"), box("")];
 const search = el("input", {
   name: "q",
   type: "search",
@@ -26,18 +28,41 @@ let me;
 
 /** @type {(signedIn: Api["Me"]) => Promise<void>} */
 async function greet(signedIn) {
-  me = signedIn;
-  fill(who, `${me.is_person ? me.name : "admin.token"}, ${me.role}`);
-  api("status").then(
+  const held = [signedIn.role, ...(signedIn.further_roles ?? [])].map((one) => one.split("@"));
+  const own = held.flatMap(([, team]) => team ?? []);
+  const central = held.filter(([role, team]) => !team && !NOT_READING.includes(role));
+  if (!central.length && !own.includes(sessionStorage.team)) sessionStorage.team = own[0] ?? "";
+  const roles = held.filter(([, team]) => !team || team === sessionStorage.team);
+  me = { ...signedIn, roles: roles.map(([role]) => role).filter((role) => role !== "member") };
+  fill(who, `${me.is_person ? me.name : "admin.token"}, ${me.roles.join(", ")}`);
+  drawSidebar(sidebar);
+  offerTeams(central.length > 0, own).catch(() => {});
+  centralApi("status", {}).then(
     ({ origin }) => fill(cluster, origin?.split("/")[0]),
     () => {},
   );
   if (me.role !== "approver") return;
   /** @type {Api["RoleHolder"][]} */
-  const roles = await api("admins");
-  me.onlyServers = roles.find(
+  const holders = await centralApi("admins", []);
+  me.onlyServers = holders.find(
     ({ person: user, servers }) => user === me.name && servers?.length,
   )?.servers;
+}
+
+/** @type {(isCentral: boolean, own: string[]) => Promise<void>} */
+async function offerTeams(isCentral, own) {
+  /** @type {{name: string}[]} */
+  const all = isCentral ? await centralApi("teams", [{ name: sessionStorage.team }]) : [];
+  const teams = new Set([...(isCentral ? [""] : []), ...own, ...all.map(({ name }) => name)]);
+  /** @type {(event: Event) => void} */
+  const onchange = ({ target }) => {
+    if (target instanceof HTMLSelectElement) sessionStorage.team = target.value;
+    history.replaceState(null, "", location.pathname);
+    location.reload();
+  };
+  const chosen = { value: sessionStorage.team ?? "", onchange };
+  const hasTeams = [...teams].some(Boolean);
+  fill(teamChoice, hasTeams && choice("Team", [...teams], chosen, { "": "Whole cluster" }));
 }
 
 /** @type {(event?: Event) => Promise<void>} */
@@ -55,7 +80,8 @@ async function show(event) {
     if (code)
       await api("session", { body: { code, verifier } }).then(greet, (why) => signIn(why.message));
     if (!me) await greet(await api("me"));
-    const [, asked = "overview", rest] = location.hash.match(/^#\/([\w-]+)\??(.*)/) ?? [];
+    const first = sessionStorage.team ? "servers" : "overview";
+    const [, asked = first, rest] = location.hash.match(/^#\/([\w-]+)\??(.*)/) ?? [];
     const name = FORMER.get(asked) ?? asked;
     if (!PAGES.has(name)) throw new Error("This page does not exist.");
     markCurrent(name);
@@ -105,10 +131,10 @@ header.append(
   Object.assign(filters("search", null, search), { role: "search", onchange: null }),
   box(
     "bar account",
+    teamChoice,
     who,
     preferences(search),
     button("Sign out", () => signOut().catch(alert), "quiet"),
   ),
 );
-drawSidebar(sidebar);
 show();

@@ -1,5 +1,6 @@
 // The My access page, where users see and manage their own grants and known values.
 
+import { accessOffers } from "./access-requests.js";
 import { action, copyable, dialogButton, shownOnce } from "./actions.js";
 import { api, path, request, signIn, takeCode } from "./api.js";
 import { limitsUsed } from "./charts.js";
@@ -155,6 +156,7 @@ async function show(collects) {
     title,
     later(api("confirmations").then(pendingCalls)),
     grants.map((own) => card(own, made?.token)),
+    later(api("requests").then(accessOffers)),
     later(api("sets").then((sets) => sets.map(knownValues))),
     line(
       button("Sign out", () =>

@@ -1,13 +1,13 @@
 // Says when a period reaches back beyond the audit log, as after a restore.
 
-import { api } from "./api.js";
+import { centralApi } from "./api.js";
 import { address, prose } from "./dom.js";
 import { notice } from "./layout.js";
 
 /** @type {(since?: number | "") => Promise<string | null | undefined>} */
 export async function missingHistory(since) {
   /** @type {Api["MissingHistory"]} */
-  const { missing } = await api(address("audit/missing", { since }));
+  const { missing } = await centralApi(address("audit/missing", { since }), {});
   return missing;
 }
 

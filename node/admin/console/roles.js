@@ -2,7 +2,7 @@
 
 import { dialogButton, flags, managed, refresh, shownOnce } from "./actions.js";
 import { api, may, path } from "./api.js";
-import { box, choice, field, foreign, line, link, time } from "./dom.js";
+import { box, choice, field, foreign, line, link, names, time } from "./dom.js";
 import { panel, title } from "./layout.js";
 import { dataTable } from "./table.js";
 
@@ -14,6 +14,7 @@ const ROLES = {
   administrator: "Administrator: changes anything",
   monitor: "Monitor: reads metrics and status",
   backup: "Backup: takes backups",
+  member: "Member: has only the further roles",
 };
 
 /** @type {(holder?: Api["RoleHolder"]) => Child} */
@@ -23,17 +24,28 @@ const roleFields = (holder) => [
     name: "servers",
     value: holder?.servers?.join(", ") ?? "",
   }),
+  field("Further roles, such as approver@payments (optional)", {
+    name: "further",
+    value: holder?.further_roles?.join(", ") ?? "",
+  }),
 ];
-/** @type {(text: string) => string[]} */
-const names = (text) => text.split(/[\s,]+/).filter(Boolean);
+
 /** @type {(verb: string, values: Record<string, string>) => (string | undefined)[]} */
-const roleWords = (verb, { person: user, servers, ...rest }) => [
+const roleWords = (verb, { person: user, servers, further, role, ...rest }) => [
   "role",
   verb,
   user || "NAME",
+  ...[role, ...names(further)].map((one) => (one === "member" ? undefined : `--role=${one}`)),
   ...flags(rest),
   ...names(servers).map((one) => `--server=${one}`),
 ];
+
+/** @type {(values: Record<string, string>) => object} */
+const bodyOf = ({ servers, further, ...rest }) => ({
+  ...rest,
+  servers: names(servers),
+  further_roles: names(further),
+});
 
 /** @type {Page} */
 export async function page({ me }) {
@@ -48,10 +60,7 @@ export async function page({ me }) {
       field("Valid for", { name: "expires", value: "90d", required: true }),
     ],
     words: (values) => roleWords("add", values),
-    run: (values) =>
-      api("admins", { body: { ...values, servers: names(values.servers) } }).then(({ token }) =>
-        shownOnce(token),
-      ),
+    run: (values) => api("admins", { body: bodyOf(values) }).then(({ token }) => shownOnce(token)),
   }));
   return [
     title(
@@ -70,7 +79,8 @@ export async function page({ me }) {
           ],
           [
             "Role",
-            ({ role, servers }) => (servers?.length ? `${role} for ${servers.join(", ")}` : role),
+            ({ role, servers, further_roles: further = [] }) =>
+              [servers?.length ? `${role} for ${servers.join(", ")}` : role, ...further].join(", "),
           ],
           [
             "Source",
@@ -102,10 +112,8 @@ function changeButtons(holder, warning) {
         label: "Save role",
         fields: roleFields(holder),
         words: (values) => roleWords("set", { ...values, person: user }),
-        run: ({ role, servers }) =>
-          api(route, { method: "PUT", body: { role, servers: names(servers) } }).then(() =>
-            refresh("Role changed."),
-          ),
+        run: (values) =>
+          api(route, { method: "PUT", body: bodyOf(values) }).then(() => refresh("Role changed.")),
       })),
       dialogButton("Rotate token", "", () => ({
         about: line(

@@ -1,6 +1,6 @@
 // The results of the header's search field.
 
-import { api } from "./api.js";
+import { api, centralApi } from "./api.js";
 import { address, foreign, line, link, section } from "./dom.js";
 import { title } from "./layout.js";
 import { dataTable } from "./table.js";
@@ -12,7 +12,7 @@ export async function page({ query }) {
   const [servers, policies, users, usage] = await Promise.all([
     api("servers"),
     api("policies"),
-    api("owners"),
+    centralApi("owners", []),
     api(address("usage", { find: wanted })),
   ]);
   /** @type {(kind: string, page: string, all: {name: string}[]) => {kind: string, page: string, name: string}[]} */

@@ -72,6 +72,7 @@ export function versionsSection(server, versions = []) {
  * @type {(server: Api["Server"]) => Child} */
 export const connectionsSection = (server) =>
   !!(server.sandbox?.network || server.sandbox?.observe) &&
+  !sessionStorage.team &&
   section("Recent connections", later(connections(server)));
 
 /** @type {(server: Api["Server"]) => Promise<Child>} */

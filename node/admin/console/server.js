@@ -47,6 +47,8 @@ export async function page({ query, me }) {
   const isAdministrator = may(me, "administrator");
   const about = facts({
     Health: badge(tone, text),
+    Team: server.team,
+    Guardrails: server.guardrails?.join(", "),
     "Last failure": failure && [
       link(time(failure.last), "call", { record: failure.index }),
       " ",

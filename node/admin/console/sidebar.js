@@ -1,7 +1,7 @@
 // The sidebar: a link to each page, and the number of pending approvals. Also the banner for locks.
 
-import { api } from "./api.js";
-import { box, counted, el, fill, link, number, shape, span } from "./dom.js";
+import { api, centralApi } from "./api.js";
+import { box, counted, el, fill, isOpen, link, number, shape, span } from "./dom.js";
 import { notice } from "./layout.js";
 
 const AGAIN_MS = 10_000;
@@ -22,6 +22,7 @@ const GROUPS = {
     ["users", "Users", "M8 2a3 3 0 1 0 0 6 3 3 0 0 0 0-6M2 14.5c1-5 11-5 12 0"],
     ["grants", "Grants", "M1.5 4h13v8h-13zM10.5 4v8M4 7h4M4 9h2"],
     ["roles", "Roles", "M8 2l1.8 4 4.2.4-3.2 2.9 1 4.3L8 11.4l-3.8 2.2 1-4.3L2 6.4 6.2 6z"],
+    ["teams", "Teams", "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z"],
     ["sso", "SSO", "M9 2h5v12H9M2 8h8M7 5l3 3-3 3"],
     ["credentials", "Credentials", "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2"],
     ["access-review", "Access review", "M2 4l1.5 1.5L6 3M8 4h6M2 11l1.5 1.5L6 10M8 11h6"],
@@ -54,8 +55,9 @@ const links = new Map();
 /** @type {(sidebar: Element) => void} */
 export function drawSidebar(sidebar) {
   const groups = Object.entries(GROUPS).map(([group, pages]) => [
-    box("group", group),
+    pages.some(([page]) => isOpen(page)) && box("group", group),
     pages.map(([page, label, d]) => {
+      if (!isOpen(page)) return null;
       const icon = shape(
         "svg",
         { viewBox: "0 0 16 16", "aria-hidden": true },
@@ -88,7 +90,7 @@ function showLocks({ locks = 0 }) {
 export async function pollStatus(signal) {
   for (; !signal.aborted; await new Promise((again) => setTimeout(again, AGAIN_MS))) {
     if (document.hidden) continue;
-    api("status", { signal, inBackground: true }).then(showLocks, () => {});
+    centralApi("status", {}, { signal, inBackground: true }).then(showLocks, () => {});
     /** @type {Api["AskedCall"][] | undefined} */
     const all = await api("approvals", { signal, inBackground: true }).catch(() => undefined);
     const pending = all?.filter(({ status }) => status === "waiting").length;

@@ -1,7 +1,7 @@
 // The SSO page: the identity provider's rules, and the clients that are signed in.
 
 import { dialogButton, managed, refresh } from "./actions.js";
-import { api, ifMissing, may, path } from "./api.js";
+import { api, centralApi, ifMissing, may, path } from "./api.js";
 import { details, el, facts, foreign, line, link, section, textField, time } from "./dom.js";
 import { card, empty, title } from "./layout.js";
 import { scimCard } from "./scim.js";
@@ -24,7 +24,7 @@ export async function page({ me }) {
   /** @type {[Api["RulesInForce"] | undefined, Api["SignIn"][], (name: string) => Child]} */
   const [active, signIns, warning] = await Promise.all([
     api("sign-in").catch(ifMissing),
-    api("sign-ins"),
+    centralApi("sign-ins", []),
     managed("sso"),
   ]);
   const text = JSON.stringify(active?.rules ?? EXAMPLE, null, 2);
@@ -67,11 +67,13 @@ export async function page({ me }) {
               Revision: `${active.revision}`,
             }),
             details("All rules", el("pre", {}, text)),
+            Object.entries(active.team_grants ?? {}).map(([team, rules]) =>
+              details(`Rules of team ${team}`, el("pre", {}, JSON.stringify(rules, null, 2))),
+            ),
           ]
         : empty("SSO is not set up."),
     ),
-    await scimCard(me),
-    section("Sign-ins", signInTable(signIns, me)),
+    !sessionStorage.team && [await scimCard(me), section("Sign-ins", signInTable(signIns, me))],
   ];
 }
 

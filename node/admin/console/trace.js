@@ -22,12 +22,13 @@ const shown = ({ decision, rule, message, steps }) => [
   el(
     "ol",
     { className: "timeline" },
-    steps.map(({ step, denies, decides, details }) =>
+    steps.map(({ step, guardrail, denies, decides, details }) =>
       el(
         "li",
         {},
         box(
           "",
+          guardrail && `Guardrail ${guardrail}: `,
           el("code", {}, step),
           " ",
           denies

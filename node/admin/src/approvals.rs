@@ -17,7 +17,8 @@ use crate::web::route::{AdminRoute, get, post, put};
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("second-person", Read, two_person::setting, "Get the two-person approval setting")
-            .returns::<api::TwoPersonSetting>(),
+            .returns::<api::TwoPersonSetting>()
+            .for_teams(),
         put(
             "second-person",
             Administer,
@@ -27,13 +28,17 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .returns::<api::TwoPersonSetting>()
         .responds::<api::TwoPersonSetting>(StatusCode::ACCEPTED),
         get("approvals", Read, handlers::list, "List approval requests for calls and changes")
-            .returns::<Vec<api::AskedCall>>(),
+            .returns::<Vec<api::AskedCall>>()
+            .for_teams(),
         get("approvals/{id}", Decide, handlers::show, "Get an approval request in full")
-            .returns::<api::AskedCallInFull>(),
+            .returns::<api::AskedCallInFull>()
+            .for_teams(),
         post("approvals/{id}/give", Decide, handlers::give, "Approve a request")
-            .returns::<api::AskedCall>(),
+            .returns::<api::AskedCall>()
+            .for_teams(),
         post("approvals/{id}/refuse", Decide, handlers::refuse, "Reject a request")
-            .returns::<api::AskedCall>(),
+            .returns::<api::AskedCall>()
+            .for_teams(),
         post(
             "owners/{name}/review",
             Approve,

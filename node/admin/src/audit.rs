@@ -29,7 +29,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             counts::counts,
             "Count the calls of the last `since` (`1h`), as in `by=rule,grant&step=1m`",
         )
-        .returns::<api::CallCounts>(),
+        .returns::<api::CallCounts>()
+        .for_teams(),
         post(
             "audit/census",
             Read,
@@ -47,7 +48,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         get("audit/records", Read, records::records, "List audit records, oldest first")
             .sends(LINES),
         post("audit/calls", Read, calls::search, "Search calls; payloads need the role `auditor`")
-            .output(StatusCode::OK, LINES, Some(schema_of::<CallLine>)),
+            .output(StatusCode::OK, LINES, Some(schema_of::<CallLine>))
+            .for_teams(),
         post(
             "audit/payloads",
             ReadPayloads,

@@ -41,6 +41,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             handlers::link,
             "Create a one-time link to the console; requires a token",
         )
-        .returns::<api::ConsoleLink>(),
+        .returns::<api::ConsoleLink>()
+        .for_any_team(),
     ]
 }

@@ -39,14 +39,18 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             .returns::<api::SigningKeys>()
             .may_wait(),
         get("credentials", Read, handlers::list, "List credentials, without their values")
-            .returns::<Vec<api::Credential>>(),
+            .returns::<Vec<api::Credential>>()
+            .for_teams(),
         get("credentials/{name}", Read, handlers::show, "Get a credential, without its value")
-            .returns::<api::Credential>(),
+            .returns::<api::Credential>()
+            .for_teams(),
         put("credentials/{name}", Administer, handlers::set, "Store a credential")
             .returns::<api::CredentialSet>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         delete("credentials/{name}", Administer, handlers::remove, "Remove a credential")
             .returns::<api::Credential>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
     ]
 }

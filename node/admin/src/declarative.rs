@@ -23,16 +23,19 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             managed::list,
             "List the objects that an apply has added or changed, with its source",
         )
-        .returns::<std::collections::BTreeMap<String, String>>(),
+        .returns::<std::collections::BTreeMap<String, String>>()
+        .for_teams(),
         get("configuration", Read, handlers::show, "Export the configuration")
-            .returns::<api::ExportedConfiguration>(),
+            .returns::<api::ExportedConfiguration>()
+            .for_teams(),
         post(
             "configuration/plan",
             Read,
             handlers::plan,
             "Show what applying a configuration would change",
         )
-        .returns::<api::ConfigurationPlan>(),
+        .returns::<api::ConfigurationPlan>()
+        .for_teams(),
         post(
             "configuration/apply",
             Administer,
@@ -40,6 +43,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Apply a configuration, whole or not at all; 202 if it needs approval",
         )
         .returns::<api::ConfigurationApplied>()
-        .responds::<api::ConfigurationApplied>(StatusCode::ACCEPTED),
+        .responds::<api::ConfigurationApplied>(StatusCode::ACCEPTED)
+        .for_teams(),
     ]
 }

@@ -26,41 +26,53 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .takes::<api::GrantBinding>()
         .returns::<api::Grant>()
-        .may_wait(),
+        .may_wait()
+        .for_teams(),
         get(
             "grants/{name}/clients",
             Read,
             client_config::show,
             "Get a grant's configuration for each known MCP client",
         )
-        .returns::<Vec<api::ClientLines>>(),
-        get("grants", Read, handlers::list, "List grants").returns::<Vec<api::Grant>>(),
+        .returns::<Vec<api::ClientLines>>()
+        .for_teams(),
+        get("grants", Read, handlers::list, "List grants").returns::<Vec<api::Grant>>().for_teams(),
         post("grants", Administer, handlers::create, "Create a grant")
             .creates::<api::GrantMade>()
-            .may_wait(),
-        get("grants/{name}", Read, handlers::show, "Get a grant").returns::<api::Grant>(),
+            .may_wait()
+            .for_teams(),
+        get("grants/{name}", Read, handlers::show, "Get a grant")
+            .returns::<api::Grant>()
+            .for_teams(),
         patch("grants/{name}", Administer, handlers::set, "Give a grant another policy")
             .returns::<api::Grant>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         delete("grants/{name}", Administer, handlers::revoke, "Revoke a grant")
-            .returns::<api::Grant>(),
+            .returns::<api::Grant>()
+            .for_teams(),
         post("grants/{name}/extend", Administer, handlers::extend, "Extend a grant")
             .returns::<api::Grant>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         post("grants/{name}/servers", Administer, handlers::add_server, "Add a server to a grant")
             .returns::<api::Grant>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         delete(
             "grants/{name}/servers/{server}",
             Administer,
             handlers::remove_server,
             "Remove a server from a grant",
         )
-        .returns::<api::Grant>(),
+        .returns::<api::Grant>()
+        .for_teams(),
         post("grants/{name}/rotate", Administer, handlers::rotate, "Rotate the token")
             .returns::<api::GrantRotated>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         get("usage", Read, usage::list, "List grants by page, with last use and limits")
-            .returns::<api::UsagePage>(),
+            .returns::<api::UsagePage>()
+            .for_teams(),
     ]
 }

@@ -32,12 +32,13 @@ use tollbook_control::vault::Vault;
 use tollbook_gate::gateway::Gateway;
 use tollbook_gate::ingress::Tls;
 use tollbook_identity::oauth::broker::TokenBroker;
-use tollbook_raft::{Members, Replica};
+use tollbook_raft::Members;
 
 use self::console::sessions::ConsoleSessions;
 use self::grants::my_access;
 use self::roles::sso_roles;
 use self::servers::oauth;
+use crate::scope::ScopedReplica;
 
 mod approvals;
 mod audit;
@@ -48,6 +49,7 @@ mod credentials;
 mod declarative;
 mod destinations;
 mod grants;
+mod guardrails;
 mod issuers;
 mod keys;
 mod legal_holds;
@@ -56,10 +58,12 @@ mod policies;
 mod reviews;
 mod roles;
 mod routes;
+mod scope;
 mod servers;
 mod sets;
 mod settings;
 mod sso;
+mod teams;
 mod users;
 mod web;
 
@@ -71,9 +75,9 @@ const LIVE_VIEWS: usize = 128;
 const READERS: usize = 8;
 
 /// State shared by all admin API requests.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct AdminContext {
-    replica: Replica,
+    replica: ScopedReplica,
     members: Members,
     gateway: Arc<Gateway>,
     identity: Arc<Identity>,
@@ -83,12 +87,12 @@ struct AdminContext {
     vault: Arc<Vault>,
     broker: Arc<TokenBroker>,
     senders: Arc<Senders>,
-    connecting: oauth::PendingAuthorizations,
+    connecting: Arc<oauth::PendingAuthorizations>,
     admins: Arc<NodeAdminTokens>,
     readers: Arc<Semaphore>,
     /// Held while a copy of the configuration is in use.
     planning: Arc<Semaphore>,
-    console: ConsoleParts,
+    console: Arc<ConsoleParts>,
     /// Under `tollbook dev`, administrators also read payloads.
     is_dev: bool,
 }
@@ -124,7 +128,7 @@ impl AdminService {
         is_dev: bool,
     ) -> Result<Self, DirError> {
         Ok(Self(Arc::new(AdminContext {
-            replica: audit_log.cluster.replica().clone(),
+            replica: ScopedReplica::new(audit_log.cluster.replica().clone()),
             members: audit_log.cluster.members().clone(),
             gateway: Arc::clone(&audit_log.gateway),
             identity: Arc::clone(&audit_log.identity),
@@ -134,19 +138,19 @@ impl AdminService {
             vault: Arc::clone(&broker.store.vault),
             broker: Arc::clone(broker),
             senders: Arc::clone(senders),
-            connecting: oauth::PendingAuthorizations::default(),
+            connecting: Arc::default(),
             admins: Arc::new(NodeAdminTokens::open(&audit_log.identity.dir)?),
             readers: Arc::new(Semaphore::new(READERS)),
             planning: Arc::new(Semaphore::new(1)),
             is_dev,
-            console: ConsoleParts {
+            console: Arc::new(ConsoleParts {
                 sessions: Arc::clone(sessions),
                 counts: Arc::clone(&senders.counts),
                 arguments: Arc::clone(arguments),
                 live_views: Arc::new(Semaphore::new(LIVE_VIEWS)),
                 replays: Arc::new(Semaphore::new(1)),
                 noted: Mutex::default(),
-            },
+            }),
         })))
     }
 

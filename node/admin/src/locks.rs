@@ -12,13 +12,17 @@ use crate::web::route::{AdminRoute, delete, get, patch, post};
 
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get("locks", Read, handlers::list, "List active locks").returns::<Vec<api::LockInfo>>(),
-        post("locks", Lock, handlers::add, "Place a lock").creates::<api::LockInfo>(),
+        get("locks", Read, handlers::list, "List active locks")
+            .returns::<Vec<api::LockInfo>>()
+            .for_teams(),
+        post("locks", Lock, handlers::add, "Place a lock").creates::<api::LockInfo>().for_teams(),
         patch("locks/{id}", Administer, handlers::set_end, "Extend or shorten a lock")
             .returns::<api::LockInfo>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         delete("locks/{id}", Administer, handlers::remove, "Remove a lock")
             .returns::<api::LockInfo>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
     ]
 }

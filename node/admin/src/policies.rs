@@ -19,9 +19,12 @@ use crate::web::route::{AdminRoute, AnyObject, delete, get, post, put};
 #[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get("policies", Read, handlers::list, "List policies").returns::<Vec<api::Policy>>(),
+        get("policies", Read, handlers::list, "List policies")
+            .returns::<Vec<api::Policy>>()
+            .for_teams(),
         get("policies/{name}", Read, handlers::show, "Get a policy with its text")
-            .returns::<api::Policy>(),
+            .returns::<api::Policy>()
+            .for_teams(),
         put(
             "policies/{name}",
             Administer,
@@ -30,16 +33,19 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .takes::<AnyObject>()
         .returns::<api::PolicyApplied>()
-        .responds::<api::PolicyApplied>(StatusCode::ACCEPTED),
+        .responds::<api::PolicyApplied>(StatusCode::ACCEPTED)
+        .for_teams(),
         delete("policies/{name}", Administer, handlers::remove, "Remove a policy")
-            .returns::<api::Policy>(),
+            .returns::<api::Policy>()
+            .for_teams(),
         get(
             "policies/{name}/revisions/{revision}",
             Read,
             drafts::revision,
             "Get the text of a policy revision",
         )
-        .returns::<api::PolicyText>(),
+        .returns::<api::PolicyText>()
+        .for_teams(),
         post(
             "policies/{name}/check",
             Approve,
@@ -47,7 +53,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Check a draft policy and compare it with the active one",
         )
         .takes::<AnyObject>()
-        .returns::<api::DraftChecked>(),
+        .returns::<api::DraftChecked>()
+        .for_teams(),
         post(
             "policies/{name}/rehearsal",
             Approve,
@@ -55,7 +62,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Replay the calls of the last `since` (`7d`) against a draft policy",
         )
         .takes::<AnyObject>()
-        .returns::<api::ReplayReport>(),
+        .returns::<api::ReplayReport>()
+        .for_teams(),
         post(
             "policies/{name}/proposals",
             Approve,
@@ -64,9 +72,11 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .takes::<AnyObject>()
         .returns::<api::PolicyApplied>()
-        .responds::<api::PolicyApplied>(StatusCode::ACCEPTED),
+        .responds::<api::PolicyApplied>(StatusCode::ACCEPTED)
+        .for_teams(),
         get("policies/{name}/shadow", Read, shadows::show, "Get a policy's shadow")
-            .returns::<api::Shadow>(),
+            .returns::<api::Shadow>()
+            .for_teams(),
         put(
             "policies/{name}/shadow",
             Administer,
@@ -75,17 +85,20 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .takes::<AnyObject>()
         .returns::<api::Shadow>()
-        .may_wait(),
+        .may_wait()
+        .for_teams(),
         delete("policies/{name}/shadow", Administer, shadows::remove, "Remove a policy's shadow")
             .returns::<api::Shadow>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         get(
             "policies/{name}/shadow/report",
             Read,
             shadows::report,
             "Compare a shadow's recorded decisions with the enforced ones",
         )
-        .returns::<api::ShadowReport>(),
+        .returns::<api::ShadowReport>()
+        .for_teams(),
         post(
             "policies/{name}/trace",
             Read,
@@ -93,6 +106,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "Evaluate one call against a policy's text, step by step",
         )
         .takes::<api::TraceRequest>()
-        .returns::<api::CallTrace>(),
+        .returns::<api::CallTrace>()
+        .for_teams(),
     ]
 }

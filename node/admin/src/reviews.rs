@@ -17,8 +17,10 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             handlers::list,
             "List grants, roles and SSO rules for an access review, by page",
         )
-        .returns::<api::ReviewPage>(),
+        .returns::<api::ReviewPage>()
+        .for_teams(),
         post("access/decisions", Approve, handlers::decide, "Record decisions of an access review")
-            .returns::<api::ReviewReceipt>(),
+            .returns::<api::ReviewReceipt>()
+            .for_teams(),
     ]
 }

@@ -11,6 +11,8 @@ use http::StatusCode;
 
 use tollbook_state::command::Permission::{Administer, Monitor};
 
+use crate::web::guard::RouteGuard;
+use crate::web::route::TeamUse;
 use crate::web::route::{AdminRoute, AnyObject, get};
 use crate::web::{guard, openapi, problem, respond};
 use crate::{
@@ -18,6 +20,7 @@ use crate::{
     grants, issuers, keys, legal_holds, locks, policies, reviews, roles, servers, sets, settings,
     sso, users,
 };
+use crate::{guardrails, teams};
 
 static DESCRIPTION: LazyLock<String> =
     LazyLock::new(|| format!("{:#}\n", openapi::document(&all())));
@@ -44,9 +47,12 @@ fn all() -> Vec<AdminRoute> {
         sso::routes(),
         users::routes(),
         keys::routes(),
+        teams::routes(),
+        guardrails::routes(),
     ];
     let own = get("openapi.json", Monitor, description, "Get this OpenAPI document")
-        .returns::<AnyObject>();
+        .returns::<AnyObject>()
+        .for_any_team();
     groups.into_iter().flatten().chain([own]).collect()
 }
 
@@ -55,21 +61,26 @@ async fn description() -> Response {
 }
 
 pub(crate) fn router(context: Arc<AdminContext>) -> Router {
-    let guard =
-        |needed| from_fn_with_state((Arc::clone(&context), needed), guard::require_admin_auth);
+    let guard = |needed, teams, handler| {
+        let guard = RouteGuard { context: Arc::clone(&context), needed, teams, handler };
+        from_fn_with_state(Arc::new(guard), guard::require_admin_auth)
+    };
     let mut router = Router::new();
     for route in all() {
         let path = route.path();
         let handler = match route.needs {
-            Some(needed) => route.handler.route_layer(guard(needed)),
+            Some(needed) => {
+                route.handler.clone().route_layer(guard(needed, route.teams, route.handler))
+            }
             None => route.handler,
         };
         router = router.route(&path, handler);
     }
     // The fallbacks need a token too, so that an unauthenticated client cannot discover routes.
+    let closed = || guard(Administer, TeamUse::Closed, axum::routing::MethodRouter::new());
     router
-        .method_not_allowed_fallback(problem::method_unknown.layer(guard(Administer)))
-        .fallback(problem::path_unknown.layer(guard(Administer)))
+        .method_not_allowed_fallback(problem::method_unknown.layer(closed()))
+        .fallback(problem::path_unknown.layer(closed()))
         .merge(console::handlers::pages())
         .with_state(context)
 }

@@ -22,35 +22,46 @@ use crate::web::route::{AdminRoute, delete, get, post, put};
 #[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
-        get("servers", Read, handlers::list, "List servers").returns::<Vec<api::Server>>(),
+        get("servers", Read, handlers::list, "List servers")
+            .returns::<Vec<api::Server>>()
+            .for_teams(),
         post("servers", Administer, handlers::create, "Add a server")
             .creates::<api::Server>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         get("inventory", Read, software::list, "List the versions that servers run")
-            .returns::<Vec<api::ServerSoftware>>(),
+            .returns::<Vec<api::ServerSoftware>>()
+            .for_teams(),
         get(
             "inventory/sbom",
             Read,
             sbom::export,
             "Export the current versions as a CycloneDX SBOM",
         )
-        .sends(sbom::CYCLONEDX),
-        get("servers/{name}", Read, handlers::show, "Get a server").returns::<api::Server>(),
+        .sends(sbom::CYCLONEDX)
+        .for_teams(),
+        get("servers/{name}", Read, handlers::show, "Get a server")
+            .returns::<api::Server>()
+            .for_teams(),
         put("servers/{name}", Administer, handlers::replace, "Update a server")
             .returns::<api::Server>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         delete("servers/{name}", Administer, handlers::remove, "Remove a server")
-            .returns::<api::Server>(),
+            .returns::<api::Server>()
+            .for_teams(),
         get(
             "servers/{name}/tools",
             Read,
             tools::list,
             "List a server's pinned and quarantined tools",
         )
-        .returns::<api::ServerTools>(),
+        .returns::<api::ServerTools>()
+        .for_teams(),
         post("servers/{name}/accept", Administer, tools::accept, "Accept tool definitions")
             .returns::<api::ServerTools>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         post("servers/{name}/oauth", Administer, oauth::begin, "Start upstream OAuth for a server")
             .returns::<api::ConnectBegun>()
             .may_wait(),
@@ -75,14 +86,16 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             tools::recommendation,
             "Recommend a policy for a server's accepted tools",
         )
-        .returns::<api::ServerRecommendation>(),
+        .returns::<api::ServerRecommendation>()
+        .for_teams(),
         post(
             "servers/{name}/test",
             Administer,
             handlers::test,
             "Connect to a server and list its tools",
         )
-        .returns::<api::Server>(),
+        .returns::<api::Server>()
+        .for_teams(),
         post(
             "servers/{name}/reject",
             Administer,
@@ -91,6 +104,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .takes::<api::ToolRejection>()
         .returns::<api::ServerTools>()
-        .may_wait(),
+        .may_wait()
+        .for_teams(),
     ]
 }

@@ -21,19 +21,23 @@ pub(crate) const SEE_VALUES: Permission = Permission::Approve;
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("sets", Read, handlers::list, "List sets of known values, without the values")
-            .returns::<api::SetList>(),
+            .returns::<api::SetList>()
+            .for_teams(),
         get(
             "sets/{name}",
             SEE_VALUES,
             handlers::show,
             "Get a set's values; the access is recorded",
         )
-        .returns::<api::KnownSet>(),
+        .returns::<api::KnownSet>()
+        .for_teams(),
         post("sets/{name}/add", Administer, handlers::add, "Add values to a set")
             .returns::<api::SetChanged>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         post("sets/{name}/remove", Administer, handlers::remove, "Remove values from a set")
-            .returns::<api::SetChanged>(),
+            .returns::<api::SetChanged>()
+            .for_teams(),
         post(
             "supplied-values/reset",
             Administer,

@@ -19,11 +19,14 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<api::UserChanged>()
         .may_wait(),
-        get("sign-in", Read, handlers::show, "Get the SSO rules").returns::<api::ActiveSsoRules>(),
+        get("sign-in", Read, handlers::show, "Get the SSO rules")
+            .returns::<api::ActiveSsoRules>()
+            .for_teams(),
         put("sign-in", Administer, handlers::apply, "Apply the body as the SSO rules")
             .takes::<AnyObject>()
             .returns::<api::ActiveSsoRules>()
-            .may_wait(),
+            .may_wait()
+            .for_teams(),
         get("sign-ins", Read, handlers::list, "List SSO sign-ins").returns::<Vec<api::SignIn>>(),
         delete("sign-ins/{id}", Administer, handlers::end, "End an SSO sign-in")
             .returns::<api::SignIn>(),

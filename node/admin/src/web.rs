@@ -6,3 +6,4 @@ pub(crate) mod openapi;
 pub(crate) mod problem;
 pub(crate) mod respond;
 pub(crate) mod route;
+mod team_choice;

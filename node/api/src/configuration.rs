@@ -18,6 +18,17 @@ pub struct Configuration {
     /// The location of this schema, for editors. It is ignored.
     #[serde(rename = "$schema", skip_serializing_if = "Option::is_none")]
     pub schema: Option<String>,
+    /// The team that these files describe. They then have only its servers, policies, shadows, sets,
+    /// grants and SSO grant rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
+    /// Teams. Without this field, they are left as they are, even with `prune`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub teams: Option<BTreeMap<String, crate::TeamConfig>>,
+    /// Where policies apply as guardrails, by their names. Without this field, guardrails are left as
+    /// they are, even with `prune`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guardrails: Option<BTreeMap<String, crate::GuardrailConfig>>,
     /// Upstream MCP servers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub servers: BTreeMap<String, ServerConfig>,
@@ -115,7 +126,8 @@ pub struct GrantServerConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleConfig {
-    /// The role.
+    /// The role for the whole cluster.
+    #[serde(default = "crate::teams::member")]
     #[schemars(with = "RoleWord")]
     pub role: StaffRole,
     /// Limits an approver to the calls of these servers.
@@ -124,6 +136,10 @@ pub struct RoleConfig {
     /// As for a grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
+    /// is `member`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_roles: Vec<String>,
 }
 
 /// The cluster's current configuration.

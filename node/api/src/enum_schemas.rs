@@ -9,6 +9,19 @@ use tollbook_commands::command::{
 };
 use tollbook_policy::ValueKind;
 
+pub(crate) enum RoleWord {}
+
+impl JsonSchema for RoleWord {
+    fn schema_name() -> Cow<'static, str> {
+        "StaffRole".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        let roles = StaffRole::ALL.into_iter().chain([StaffRole::Member]);
+        json_schema!({ "type": "string", "enum": Vec::from_iter(roles.map(StaffRole::name)) })
+    }
+}
+
 macro_rules! schema_of_words {
     ($schema:ident, $words:ident) => {
         schema_of_words!($schema, $words, stringify!($words));
@@ -33,6 +46,6 @@ schema_of_words!(EventFormatWord, EventFormat);
 schema_of_words!(IssuerUseWord, IssuerUse);
 schema_of_words!(NotificationKindWord, NotificationKind);
 schema_of_words!(OnChangeWord, OnChange);
-schema_of_words!(RoleWord, StaffRole);
+
 schema_of_words!(TwoPersonWord, TwoPersonMode, "SecondPerson");
 schema_of_words!(ValueKindWord, ValueKind);

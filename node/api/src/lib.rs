@@ -31,6 +31,7 @@ mod server;
 mod sets;
 mod settings;
 mod software;
+mod teams;
 mod tools;
 mod trace;
 
@@ -60,6 +61,7 @@ pub use self::server::*;
 pub use self::sets::*;
 pub use self::settings::*;
 pub use self::software::*;
+pub use self::teams::*;
 pub use self::tools::*;
 pub use self::trace::*;
 pub use tollbook_commands::command::{OnChange, StaffRole, TwoPersonMode};

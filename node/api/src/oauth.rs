@@ -19,6 +19,9 @@ pub struct ActiveSsoRules {
     pub redirect: String,
     /// The document.
     pub rules: Value,
+    /// Each team's grant rules, which follow those in `rules`.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub team_grants: BTreeMap<String, Vec<Value>>,
 }
 
 /// One user's sign-in from one client to one server.

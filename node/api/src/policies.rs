@@ -29,6 +29,9 @@ pub struct Policy {
     /// Former revisions, oldest first; not in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub past: Vec<PolicyRevision>,
+    /// Absent for a central object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
 }
 
 /// A revision of a policy.

@@ -44,6 +44,9 @@ pub struct ReviewRow {
     pub flags: Vec<String>,
     /// The latest decision. A `keep` is shown only while the terms are unchanged.
     pub last_decision: Option<PastDecision>,
+    /// The reason and the approver of an access request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
 }
 
 /// A recorded decision on a row.

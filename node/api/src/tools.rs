@@ -108,6 +108,10 @@ pub struct RoleNew {
     /// The hash of a token that the user has generated with `tollbook role token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_hash: Option<String>,
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
+    /// is `member`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_roles: Vec<String>,
 }
 
 /// A request to rotate a user's admin token.
@@ -141,6 +145,10 @@ pub struct RoleHolder {
     /// The token; only in the response that creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
+    /// is `member`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_roles: Vec<String>,
 }
 
 impl std::fmt::Debug for RoleHolder {
@@ -197,6 +205,15 @@ pub struct AskedCall {
     /// For each rule that names its approvers: who they are. Each must be met.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approved_by: Vec<RequiredApprovers>,
+    /// The team in whose queue the request is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
+    /// Only a central administrator can approve it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_central: bool,
+    /// The reason that a user gave for an access request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// The approvers that one rule names.

@@ -13,6 +13,10 @@ pub struct TraceRequest {
     pub tool: String,
     /// The arguments, as JSON text.
     pub arguments: String,
+    /// Also evaluate this server's guardrails. Without it, those on all servers and on the policy's
+    /// team are evaluated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
 }
 
 /// How a policy decides a call, if all counters are at zero and all sets are empty.
@@ -39,4 +43,7 @@ pub struct CallTraceStep {
     pub decides: bool,
     /// Each condition and limit, with its result.
     pub details: Vec<String>,
+    /// The guardrail that this step belongs to; absent for the draft.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guardrail: Option<String>,
 }

@@ -41,6 +41,7 @@ pub struct AdminClient {
     known: NodeTrust,
     /// `None` for routes that need no token.
     token: Option<Token>,
+    team: Option<String>,
     runtime: Runtime,
 }
 
@@ -101,7 +102,13 @@ impl AdminClient {
     /// A client for the admin listener at `base`, without a token.
     pub fn new(base: Url, known: NodeTrust) -> Result<Self, ClientError> {
         let runtime = Builder::new_current_thread().enable_all().build();
-        Ok(Self { base, known, token: None, runtime: runtime.map_err(ClientError::Runtime)? })
+        Ok(Self {
+            base,
+            known,
+            token: None,
+            team: None,
+            runtime: runtime.map_err(ClientError::Runtime)?,
+        })
     }
 
     /// The node's address, as a browser on this machine reaches it.
@@ -117,6 +124,12 @@ impl AdminClient {
     #[must_use]
     pub fn with_token(self, token: Token) -> Self {
         Self { token: Some(token), ..self }
+    }
+
+    /// Acts for this team, unless a team is already set.
+    #[must_use]
+    pub fn or_team(self, team: Option<String>) -> Self {
+        Self { team: self.team.or(team), ..self }
     }
 
     /// The URL of the admin listener.
@@ -305,6 +318,10 @@ impl AdminClient {
             let mut bearer = bearer.map_err(|_| wrong(url))?;
             bearer.set_sensitive(true);
             request = request.header(AUTHORIZATION, bearer);
+        }
+        if let Some(team) = &self.team {
+            // The node says what is wrong with a name that no header can have.
+            request = request.header(tollbook_api::TEAM_HEADER, team.escape_default().to_string());
         }
         if let Some(revision) = revision {
             request = request.header(IF_MATCH, format!("\"{revision}\""));

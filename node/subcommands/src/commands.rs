@@ -31,6 +31,7 @@ mod doctor;
 mod failure;
 mod findings;
 mod grant;
+mod guardrail;
 mod init;
 mod issuer;
 mod join;
@@ -54,6 +55,7 @@ mod set;
 mod signing_key;
 mod sso;
 mod status;
+mod team;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -125,6 +127,12 @@ enum TopLevelCommand {
     /// Stop the calls of an agent, tool or server at once, and resume them
     #[command(subcommand)]
     Lock(lock::LockSubcommand),
+    /// Attach policies that apply to calls in addition to each grant's own
+    #[command(subcommand)]
+    Guardrail(guardrail::GuardrailCommand),
+    /// Manage teams, which administer their own servers, policies and grants
+    #[command(subcommand)]
+    Team(team::TeamSubcommand),
     /// Manage sets of known values, such as the recipients that need no approval
     #[command(subcommand)]
     Set(set::SetSubcommand),
@@ -212,6 +220,9 @@ struct NodeArgs {
     /// PEM file of the CA that issued the certificate at --addr [env: `TOLLBOOK_CA_FILE`]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
+    /// Team to act for, if you have roles in several [env: `TOLLBOOK_TEAM`]
+    #[arg(long, value_name = "TEAM")]
+    team: Option<String>,
 }
 
 impl NodeArgs {
@@ -225,7 +236,9 @@ impl NodeArgs {
     }
 
     fn client(self) -> Result<AdminClient, Failure> {
-        self.location().client(|name| std::env::var_os(name))
+        let from_environment = std::env::var("TOLLBOOK_TEAM").ok().filter(|team| !team.is_empty());
+        let client = self.location().client(|name| std::env::var_os(name))?;
+        Ok(client.or_team(self.team).or_team(from_environment))
     }
 
     /// The node's data directory, unless the node is named by its address.
@@ -304,6 +317,8 @@ fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Fail
         TopLevelCommand::Server(server) => server::run(server, form.plain()?),
         TopLevelCommand::Grant(grant) => grant::run(grant, form.plain()?),
         TopLevelCommand::Access(command) => access::run(command, form.plain()?),
+        TopLevelCommand::Guardrail(command) => guardrail::run(command, form.plain()?),
+        TopLevelCommand::Team(command) => team::run(command, form.plain()?),
         TopLevelCommand::Lock(command) => lock::run(command, form.plain()?),
         TopLevelCommand::Set(command) => set::run(command, form.plain()?),
         TopLevelCommand::Credential(command) => credential::run(command, form.plain()?),

@@ -29,6 +29,7 @@ use tollbook_gate::decide::ruling::CallDecision;
 use tollbook_gate::decide::tools::{CompiledTool, PinnedTool};
 use tollbook_gate::inventory::{Difference, ListedTool, PageExtent};
 use tollbook_gate::known::NewValue;
+use tollbook_policy::PolicyStack;
 
 /// 2026-01-01, 00:00 UTC.
 const START: Micros = Micros(1_767_225_600_000_000);
@@ -281,14 +282,14 @@ impl ScenarioGateway {
     ) -> Option<ScenarioCallResult> {
         let grant = self.state.grant(&GrantId(id_of(grant)))?.clone();
         let name = grant.policy.as_ref()?;
-        let policy = Arc::clone(self.policies.get(name)?);
+        let policy = PolicyStack::from(Arc::clone(self.policies.get(name)?));
         let (state, accepted) = self.state.pin(grant.server, tool);
         let pinned = PinnedTool {
             state,
             hash: accepted.map(|one| one.hash),
             compiled: accepted.and_then(|one| Some(Arc::new(CompiledTool::new(one.text.clone()?)))),
         };
-        let given = given.map(|given| policy.given_inputs(given));
+        let given = given.map(|given| policy.own().given_inputs(given));
         let mut inputs = given.transpose().ok()?.unwrap_or_default();
         inputs.name = inputs.name.or_else(|| grant.owner.clone());
         inputs.time = inputs.time.or_else(|| policy.local_time(self.now.0));
@@ -341,7 +342,7 @@ impl ScenarioGateway {
         &mut self,
         grant: GrantId,
         call: CallId,
-        policy: &Policy,
+        policy: &PolicyStack,
         tool: &str,
         arguments: Option<Value<'_>>,
         ruled: &mut CallDecision,

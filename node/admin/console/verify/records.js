@@ -23,7 +23,7 @@ intent     gs:int grant label owner? client session? server server_name method t
            payload:payload?2 payload_missing?2 shadow?2 shadow_rule?2 sender?2 certificate?2
            dpop_key?2 receipt_key?2 conversation?2 tool_call_id?2 task_of?2 reported?2
            stage?2 unreported:more?2 prompt?2 groups?2 local_time?2 claims_commitment?2 claims?2
-           issuer?2 subject?2
+           issuer?2 subject?2 policy_team?2 guardrails:text+text*12?2 shadow_of?2
 key        epoch:u32 actor former log_key signatures?2
 list       gs:int grant server offered:u32 shown:u32 offered_hash shown_hash policy:policy?
            issuer?2 subject?2

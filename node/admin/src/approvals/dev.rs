@@ -40,7 +40,7 @@ pub(super) async fn assign_role(
             token: roles::operations::no_token()?,
             expires: old.map_or(expires, |old| old.expires.max(expires)),
         };
-        roles::operations::assign(state, APPROVER, staff, servers)
+        roles::operations::assign(state, APPROVER, staff, servers, Vec::new())
     })?;
     problem::done(context.replica.commit(&assign).await?)
 }

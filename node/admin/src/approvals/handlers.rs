@@ -1,6 +1,7 @@
 //! `/api/v1/approvals` and `/api/v1/owners/{name}/review`: approving or rejecting requests, and
 //! resetting a user's label counter.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -12,12 +13,14 @@ use serde_json::Value;
 use tollbook_api::{
     ApprovalReason, AskedCall, AskedCallInFull, RefusalReason, RequiredApprovers, Review, Reviewed,
 };
+use tollbook_audit::namespaces::Namespace;
 use tollbook_base::times;
 use tollbook_policy::is_label;
 use tollbook_state::command::{
     APPROVAL_TERMS, AdminCommand, CallReview, Command, KnownCommand, OwnerProof, RoleAssignment,
     TOOL_CONTROL, ToolCommand,
 };
+use tollbook_state::command::{RuleRow, split_row};
 use tollbook_state::{ApprovalFailure, ApprovalRequest, CommandResult, State as ClusterState};
 
 use super::canonical::canonical;
@@ -37,21 +40,16 @@ pub(crate) async fn list(
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let now = respond::now(&context);
-    let all: Vec<_> = context.replica.read(|state| {
-        let mut live: Vec<_> = state
-            .requests()
-            .filter(|request| now < request.until && !request.is_in_use())
-            .collect();
-        live.sort_by_key(|request| request.asked);
-        live.into_iter()
-            .map(|request| shown(state, request))
-            .chain(
-                state
-                    .change_requests()
-                    .filter(|one| now < one.until)
-                    .map(|one| two_person::shown(state, one)),
-            )
-            .collect()
+    let team = context.replica.team();
+    // A request's rules and approvers may be central, so a team's view cannot describe it.
+    let all: Vec<_> = context.replica.whole().read(|state| {
+        let is_visible = |id: &str| team.is_none() || state.team_of_request(id) == team;
+        let calls = state.requests().filter(|it| now < it.until && !it.is_in_use());
+        let mut calls = Vec::from_iter(calls.filter(|it| is_visible(&it.id)));
+        calls.sort_by_key(|request| request.asked);
+        let changes = state.change_requests().filter(|it| now < it.until && is_visible(&it.id));
+        let calls = calls.into_iter().map(|request| shown(state, request));
+        calls.chain(changes.map(|one| two_person::shown(state, one))).collect()
     });
     respond::object(StatusCode::OK, &all, None)
 }
@@ -65,7 +63,10 @@ pub(crate) async fn show(
         return two_person::show(&context, &admin, &id).await;
     }
     let request = find(&context, &id).await?;
-    if !context.replica.read(|state| state.may_decide_for(&admin.0, &request.grant)) {
+    let may_see = |state: &ClusterState| {
+        state.role_servers(&admin.0).is_empty() || state.may_decide_for(&admin.0, &request.grant)
+    };
+    if !context.replica.whole().read(may_see) {
         return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
     }
     respond::object(StatusCode::OK, &disclose(&context, &admin, &request).await?, None)
@@ -84,13 +85,15 @@ pub(crate) async fn disclose(
         evidence::told(context, actor, "disclose", format!("request={}", request.id)).await?;
     }
     let now = respond::now(context);
-    let rules = context.replica.read(|state| {
-        let policy = policy_of(state, request)?;
-        let rows = request.rules.iter().filter_map(|row| policy.rules.get(*row as usize));
-        Some((policy.text.clone(), Vec::from_iter(rows.map(|row| row.pointer.clone()))))
+    let rules = context.replica.whole().read(|state| {
+        let mut by_policy = BTreeMap::<String, Vec<String>>::new();
+        for (rule, policy, _) in rules_of(state, request) {
+            by_policy.entry(policy.text.clone()).or_default().push(rule.pointer.clone());
+        }
+        by_policy
     });
-    let tested_paths = rules.map(|(text, rules)| tested_paths(&text, &rules)).unwrap_or_default();
-    Ok(context.replica.read(|state| {
+    let tested_paths = rules.iter().flat_map(|(text, rules)| tested_paths(text, rules)).collect();
+    Ok(context.replica.whole().read(|state| {
         let account = state.grant(&request.grant).map(|grant| state.account_of(grant));
         AskedCallInFull {
             request: shown(state, request),
@@ -119,13 +122,17 @@ fn tested_paths(policy: &str, pointers: &[String]) -> BTreeSet<String> {
     paths.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
-/// The policy that asked, unless it has changed since.
-fn policy_of<'s>(
+/// The rules that asked, each with its policy, unless the policies have changed since.
+fn rules_of<'s>(
     state: &'s ClusterState,
     request: &ApprovalRequest,
-) -> Option<&'s tollbook_state::Policy> {
-    let policy = state.policy(state.grant(&request.grant)?.policy.as_ref()?)?;
-    (policy.digest == request.policy).then_some(policy)
+) -> Vec<(&'s RuleRow, &'s tollbook_state::Policy, Namespace<'s>)> {
+    let stack = state.grant(&request.grant).map(|grant| state.stack_of(grant));
+    let stack = stack.filter(|it| it.own.is_some_and(|own| own.digest == request.policy));
+    // A change of a guardrail voids the request, and may renumber the guardrails.
+    let is_void = request.status == tollbook_state::ApprovalStatus::Void;
+    let rows = request.rules.iter().filter(|row| !is_void || split_row(**row).0 == 0);
+    rows.filter_map(|row| stack.as_ref()?.rule(*row)).collect()
 }
 
 pub(crate) async fn give(
@@ -228,7 +235,7 @@ async fn commit_decision(
     // An agent that retries often may already have used the approval. Then respond from this copy.
     request.approvers.push(user);
     request.status = tollbook_state::ApprovalStatus::Approved;
-    Ok(context.replica.read(|state| {
+    Ok(context.replica.whole().read(|state| {
         let request = state.request(&request.id).unwrap_or(&request);
         AskedCall {
             remembered: values.map(|values| values.result(state, request)),
@@ -305,8 +312,7 @@ pub(crate) fn owner_proof(state: &ClusterState, request: &ApprovalRequest) -> Op
 
 pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
     let grant = state.grant(&request.grant);
-    let policy = policy_of(state, request);
-    let rules = request.rules.iter().filter_map(|row| policy?.rules.get(*row as usize));
+    let rules = rules_of(state, request).into_iter();
     let server = grant.and_then(|grant| state.server(&grant.server));
     AskedCall {
         id: request.id.clone(),
@@ -317,15 +323,18 @@ pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCal
         tool: request.tool.clone(),
         call: uuid::Uuid::from_bytes(request.call.0).to_string(),
         rules: rules
-            .map(|row| match &row.message {
-                Some(message) => format!("{}: {message}", row.rule),
-                None => row.rule.clone(),
+            .map(|(row, _, namespace)| match &row.message {
+                Some(message) => format!("{}: {message}", namespace.rule(&row.rule)),
+                None => namespace.rule(&row.rule),
             })
             .collect(),
         approver_count: request.approver_count,
         change: None,
         digest: None,
         is_action: false,
+        team: server.and_then(|server| state.team_of_server(server.id)).map(str::to_owned),
+        needs_central: false,
+        reason: None,
         owner_confirmation: owner_proof(state, request).map(|proof| proof.name().to_owned()),
         remembered: None,
         approvers: request.approvers.clone(),

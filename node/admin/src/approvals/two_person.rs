@@ -9,6 +9,7 @@ use http::StatusCode;
 use tollbook_api::{AskedCall, AskedCallInFull, PlanItem, TwoPersonNew, TwoPersonSetting};
 use tollbook_audit::hex;
 use tollbook_base::times;
+use tollbook_state::command::AccessRequest;
 use tollbook_state::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, ProposedChange, RoleAssignment,
 };
@@ -69,11 +70,12 @@ pub(crate) async fn set(
 
 fn answer(context: &AdminContext, request: Option<String>) -> Result<Response, AdminApiError> {
     let status = request.as_ref().map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
-    let shown = context.replica.read(|state| TwoPersonSetting {
+    let is_central = context.replica.team().is_none();
+    let shown = context.replica.whole().read(|state| TwoPersonSetting {
         setting: state.two_person(),
         approvers: state.approvers().count(),
         glass_broken: state.last_break_glass().map(|broken| times::time(broken.time)),
-        reason: state.last_break_glass().map(|broken| broken.reason.clone()),
+        reason: state.last_break_glass().filter(|_| is_central).map(|broken| broken.reason.clone()),
         request,
     });
     respond::object(status, &shown, None)
@@ -96,17 +98,26 @@ pub(crate) async fn show(
     id: &str,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(context).await?;
-    if !context.replica.read(|state| state.role_servers(&user.0).is_empty()) {
+    let request = find(context, id);
+    let may_see = |state: &ClusterState| {
+        state.role_servers(&user.0).is_empty()
+            || request.as_ref().is_ok_and(|it| state.may_review_change(&user.0, it))
+    };
+    if !context.replica.whole().read(may_see) {
         return Err(AdminApiError::NotDecided(ApprovalFailure::Limited));
     }
-    let request = find(context, id)?;
+    let request = request?;
     let mut full = AskedCallInFull {
-        request: context.replica.read(|state| shown(state, &request)),
+        request: context.replica.whole().read(|state| shown(state, &request)),
         ..AskedCallInFull::default()
     };
     if let Some(put) = request.change.policy() {
         full.text = Some(put.text.clone());
         full.differences = policies::handlers::compare(context, put).await?.0;
+    }
+    if let ProposedChange::Access(access) = &request.change {
+        let policy = context.replica.read(|state| Some(state.policy(&access.policy)?.text.clone()));
+        full.text = policy;
     }
     let commands = commands_of(&request);
     if !commands.is_empty() {
@@ -132,9 +143,10 @@ fn commands_of(request: &ChangeRequest) -> Vec<Command> {
         setting @ ProposedChange::Setting(..) if request.status == ApprovalStatus::Waiting => {
             vec![ConsoleCommand::Propose(String::new(), setting.clone(), ChangeKind::Change).into()]
         }
-        ProposedChange::Setting(..) | ProposedChange::Policy(_) | ProposedChange::Action(..) => {
-            Vec::new()
-        }
+        ProposedChange::Setting(..)
+        | ProposedChange::Policy(_)
+        | ProposedChange::Action(..)
+        | ProposedChange::Access(_) => Vec::new(),
     }
 }
 
@@ -164,22 +176,30 @@ pub(crate) async fn decide(
     if decided.status == ApprovalStatus::Approved {
         submit::follow_up(context, &commands_of(&pending)).await;
     }
-    let decided = context.replica.read(|state| shown(state, &decided));
+    let decided = context.replica.whole().read(|state| shown(state, &decided));
     respond::object(StatusCode::OK, &decided, None)
 }
 
 pub(crate) fn shown(state: &ClusterState, request: &ChangeRequest) -> AskedCall {
     let approvers: Vec<String> = request.approvers().map(str::to_owned).collect();
+    let access = if let ProposedChange::Access(it) = &request.change { Some(it) } else { None };
+    let terms = |it: &AccessRequest| {
+        format!(" with policy {} for {}", it.policy, duration_text(it.seconds))
+    };
     AskedCall {
         id: request.id.clone(),
+        team: state.team_of_request(&request.id).map(str::to_owned),
+        needs_central: request.team.as_ref().is_some_and(|origin| origin.needs_central),
+        reason: access.map(|it| it.reason.clone()),
+        server: access.map(|it| it.server_name.clone()).unwrap_or_default(),
         status: request.status.name().to_owned(),
         owner: Some(request.change.actor().to_owned()),
-        change: Some(request.change.title()),
+        change: Some(request.change.title() + &access.map(|it| terms(it)).unwrap_or_default()),
         digest: request.change.policy().map(|put| hex(&put.digest.0)),
         approver_count: match request.status {
             ApprovalStatus::Approved => approvers.len().try_into().unwrap_or(u8::MAX),
             ApprovalStatus::Waiting | ApprovalStatus::Refused | ApprovalStatus::Void => {
-                state.approvals_needed(request.change.actor())
+                state.approvals_needed_for(request)
             }
         },
         approvers,
@@ -188,4 +208,12 @@ pub(crate) fn shown(state: &ClusterState, request: &ChangeRequest) -> AskedCall 
         until: times::time(request.until),
         ..AskedCall::default()
     }
+}
+
+/// A duration in its largest whole unit, such as `8h`.
+fn duration_text(seconds: u32) -> String {
+    let units = [(86_400, 'd'), (3600, 'h'), (60, 'm')];
+    let whole = units.into_iter().find(|(size, _)| seconds.is_multiple_of(*size));
+    let (size, unit) = whole.unwrap_or((1, 's'));
+    format!("{}{unit}", seconds / size)
 }

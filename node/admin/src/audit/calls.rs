@@ -167,6 +167,10 @@ fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
 /// log would otherwise never finish.
 async fn open(context: &AdminContext, filter: &mut CallFilter) -> Result<CallLog, AdminApiError> {
     let size = context.replica.read(|state| state.head().map(Head::size));
+    let ids = |view: &ClusterState| {
+        Vec::from_iter(view.servers().map(|it| uuid::Uuid::from_bytes(it.id.0).to_string()))
+    };
+    filter.visible_servers = context.replica.team().map(|_| context.replica.read(ids));
     filter.until_index = [size, filter.until_index].into_iter().flatten().min();
     filter.selected_user = log_search::select_user(context, filter.user.as_deref()).await?;
     log_search::open(context).await

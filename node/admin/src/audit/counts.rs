@@ -67,8 +67,11 @@ pub(crate) async fn counts(
     let found = respond::blocking(move || {
         let owners = asked.by.contains("user").then(|| context.replica.read(GrantOwners::of));
         let owners = owners.unwrap_or_default();
+        let names =
+            |view: &tollbook_state::State| Vec::from_iter(view.servers().map(|it| it.name.clone()));
+        let servers = context.replica.team().map(|_| context.replica.read(names));
         let counts = context.console.counts.lock();
-        let (rows, total) = grouped((&counts, &owners), &asked, since, step);
+        let (rows, total) = grouped((&counts, &owners), (&asked, servers.as_deref()), since, step);
         CallCounts {
             since: since.max(counts.table.since),
             now,
@@ -119,7 +122,7 @@ impl GrantOwners {
 /// Returns the rows, and the total number of calls, including those of truncated rows.
 fn grouped(
     (counts, owners): (&Counts, &GrantOwners),
-    asked: &CountsParams,
+    (asked, servers): (&CountsParams, Option<&[String]>),
     since: u64,
     step: Option<u64>,
 ) -> (Vec<CountRow>, u64) {
@@ -127,7 +130,8 @@ fn grouped(
     let wanted = [&asked.grant, &asked.server, &asked.tool, &asked.rule, &asked.outcome];
     let unknown = CountedUser::default();
     let mut groups = BTreeMap::<_, CallSum>::new();
-    for (start, key, sum) in counts.table.rows(since) {
+    let is_visible = |key: &CountKey| servers.is_none_or(|names| names.contains(&key.server));
+    for (start, key, sum) in counts.table.rows(since).filter(|(_, key, _)| is_visible(key)) {
         let (user, user_id) = owners.get(key).unwrap_or(&unknown);
         let mut names =
             [&key.grant, &key.server, &key.tool, &key.rule, &key.outcome, user].map(Some);

@@ -64,8 +64,7 @@ pub(crate) async fn unless_approval_is_needed(
     title: String,
     commands: &[Command],
 ) -> Result<(), AdminApiError> {
-    let waits = |state: &State| commands.iter().any(|one| state.needs_approval(one));
-    if !context.replica.read(waits) {
+    if !context.replica.needs_approval(commands) {
         return Ok(());
     }
     let result = commit_all(context, actor, title, commands).await?;
@@ -95,7 +94,14 @@ pub(crate) async fn action(
 }
 
 fn pending(context: &AdminContext, actor: &Actor, request: String, next: &str) -> AdminApiError {
-    let who = if context.replica.read(|state| state.approvals_needed(&actor.0)) == 1 {
+    let (needed, needs_central) = context.replica.whole().read(|state| {
+        let origin =
+            state.change_requests().find(|one| one.id == request).and_then(|one| one.team.as_ref());
+        (state.approvals_needed(&actor.0), origin.is_some_and(|origin| origin.needs_central))
+    });
+    let who = if needs_central {
+        "a central administrator"
+    } else if needed == 1 {
         "another approver"
     } else {
         "`admin.token` belongs to no user, so two approvers"
@@ -156,7 +162,7 @@ pub(crate) async fn create_keys(
         let begun = context.vault.begin_payloads(&context.members, &actor.0).await;
         begun.map_err(AdminApiError::Vault)?;
     }
-    let is_missing = || context.replica.read(|state| state.vault().is_none());
+    let is_missing = || context.replica.whole().read(|state| state.vault().is_none());
     if needed.vault
         && is_missing()
         && let Err(error) = rotate(&context.vault, &context.members, actor.0.clone(), false).await

@@ -40,7 +40,10 @@ pub(crate) async fn me(
     Extension(admin): Extension<Actor>,
     Extension(staff): Extension<Option<RoleAssignment>>,
 ) -> Result<Response, AdminApiError> {
+    let further =
+        |state: &tollbook_state::State| roles::operations::texts(state.further_roles(&admin.0));
     let me = Me {
+        further_roles: staff.as_ref().map(|_| context.replica.read(further)).unwrap_or_default(),
         name: admin.0,
         is_user: staff.is_some(),
         is_dev: context.is_dev,

@@ -76,6 +76,14 @@ pub(crate) async fn set(
     JsonBody(new): JsonBody<CredentialValue>,
 ) -> Result<Response, AdminApiError> {
     checks::name("credential", &name)?;
+    if let Some(team) = context.replica.team() {
+        if of.owner.is_some() {
+            return Err(AdminApiError::CentralOnly);
+        }
+        if context.replica.read(|state| state.credential(None, &name).is_none()) {
+            crate::teams::operations::check_new_name(Some(team), &name)?;
+        }
+    }
     context.replica.read(|state| checks::user(state, of.owner.as_deref()))?;
     if of.owner.as_deref() == Some(SHARED) {
         return Err(AdminApiError::Owner);
@@ -124,6 +132,10 @@ pub(crate) fn check_assigned_certificate(
     context: &AdminContext,
     command: &Command,
 ) -> Result<(), AdminApiError> {
+    // The answer would tell a team which credentials exist outside it.
+    if context.replica.team().is_some() {
+        return Ok(());
+    }
     if let Command::Export(export) = command
         && let ExportCommand::DestinationPut { name, settings, .. } = &**export
         && let (DestinationKind::Syslog, Some(new)) = (settings.kind, &settings.credential)

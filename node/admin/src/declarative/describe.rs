@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::PlanItem;
 use tollbook_base::times::time;
+use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     AdminCommand, Command, ConsoleCommand, ExportCommand, GrantId, LegalHold, Micros, OAuthCommand,
     PartCommand, ProposedChange, ServerId, ToolCommand, ToolHashes, VaultCommand,
@@ -17,6 +18,7 @@ use super::items::{compared, field_lines, item, postponed, unknown, weakening};
 use crate::policies::describe::{PolicyTexts, sso_policies};
 use crate::sets::describe::{ValueView, is_one_change};
 use crate::{audit, destinations, locks, roles, servers, settings};
+use crate::{guardrails, teams};
 
 /// The state before the commands, and the objects that they add or remove.
 pub(crate) struct Describer<'a> {
@@ -30,9 +32,7 @@ pub(crate) struct Describer<'a> {
 pub(crate) fn plan(state: &State, commands: &[Command], values: &ValueView) -> Vec<PlanItem> {
     let puts = commands.iter().filter_map(servers::operations::put_by);
     let grants = commands.iter().filter_map(|one| {
-        let Command::GrantPut(put) = one else {
-            return None;
-        };
+        let (put, _) = one.grant_put()?;
         Some((put.grant, &*put.label))
     });
     let removed_parts = commands.iter().filter_map(|one| {
@@ -96,7 +96,9 @@ impl Describer<'_> {
             Command::Scim(inner) => settings::scim::describe(self.state, &self.policies, inner),
             Command::Sender(inner) => self.sender(inner),
             Command::Issuer(inner) => self.issuer(inner),
-            Command::GrantPut(put) => self.grant(put),
+            Command::GrantPut(put) => self.grant(put, &[]),
+            Command::GrantPutWith(put, options) => self.grant(put, options),
+            Command::Team(inner) => self.team(inner),
             Command::GrantRevoke { grant, .. } => plain(Remove, "grant", &self.grant_name(grant)),
             Command::GrantRotate(rotate) => self.rotation(rotate),
             Command::JoinTokenPut(put) => {
@@ -151,10 +153,64 @@ impl Describer<'_> {
         })
     }
 
+    fn team(&self, command: &TeamCommand) -> PlanItem {
+        match command {
+            TeamCommand::Put { name, description, .. } => {
+                let action = if self.state.has_team(name) { Change } else { Add };
+                let details =
+                    (!description.is_empty()).then(|| format!("description: {description}"));
+                PlanItem { widens: false, ..item(action, "team", name, Vec::from_iter(details)) }
+            }
+            TeamCommand::Remove { name, .. } => item(Remove, "team", name, Vec::new()),
+            TeamCommand::Move { objects, to, .. } => item(
+                Change,
+                "teams",
+                "",
+                teams::describe::effects(self.state, objects, to.as_deref()),
+            ),
+            TeamCommand::GuardrailPut { policy, scopes, .. } => {
+                let config =
+                    |scopes| guardrails::operations::config(scopes, |id| self.server_name(id));
+                let stored = self.state.guardrails().remove(&**policy);
+                let old = stored.as_ref().map(config);
+                if scopes.is_empty() {
+                    return weakening(
+                        "guardrail",
+                        policy,
+                        "it no longer applies",
+                        field_lines(&old),
+                    );
+                }
+                let mut item = compared("guardrail", policy, old.as_ref(), &config(scopes));
+                item.widens = self.state.detaches(policy, scopes);
+                self.policies.attach(&mut item, policy);
+                item
+            }
+            TeamCommand::SsoRulesPut { team, rules, .. } => {
+                let (old, new) = (
+                    crate::sso::operations::document(self.state, Some(team)),
+                    json!({ "grants": parsed(rules) }),
+                );
+                let mut item = compared("SSO rules of team", team, old.as_ref(), &new);
+                for policy in sso_policies(&new.to_string()) {
+                    self.policies.attach(&mut item, &policy);
+                }
+                item
+            }
+            TeamCommand::OnBehalf { .. } => unknown(),
+        }
+    }
+
     fn tools(&self, command: &ToolCommand) -> PlanItem {
         match command {
             ToolCommand::RolePut { staff, .. } => {
-                roles::describe::role(self.state, staff, self.state.role_servers(&staff.user))
+                let further = self.state.further_roles(&staff.user);
+                roles::describe::role(
+                    self.state,
+                    staff,
+                    self.state.role_servers(&staff.user),
+                    further,
+                )
             }
             ToolCommand::RoleRemove { user, .. } if self.state.has_role_rules() => {
                 let rules = self.sso_rules().unwrap_or_default();
@@ -208,7 +264,10 @@ impl Describer<'_> {
     fn admin(&self, command: &AdminCommand) -> PlanItem {
         match command {
             AdminCommand::RoleAssign { role, .. } => {
-                roles::describe::role(self.state, &role.staff, &role.servers)
+                roles::describe::role(self.state, &role.staff, &role.servers, &[])
+            }
+            AdminCommand::RolesAssign { role, further, .. } => {
+                roles::describe::role(self.state, &role.staff, &role.servers, further)
             }
             AdminCommand::UserRename { from, to, .. } => {
                 item(Change, "user", from, vec![format!("name: {from} -> {to}")])
@@ -254,7 +313,7 @@ impl Describer<'_> {
     }
 
     fn sso_rules(&self) -> Option<Value> {
-        self.state.sign_in_rules().map(|rules| parsed(&rules.text))
+        crate::sso::operations::document(self.state, None)
     }
 
     fn accepted(&self, server: ServerId, is_meant: impl Fn(&str, &[u8; 32]) -> bool) -> PlanItem {

@@ -11,18 +11,32 @@ use crate::roles::export::{assigned_roles, role};
 use crate::{destinations, issuers, servers, settings};
 
 /// Expired grants and roles are left out, because applying them would create nothing.
-pub(crate) fn configuration(state: &State, now: Micros) -> ExportedConfiguration {
+/// With a team, `state` is its view. The central files leave out the objects of teams.
+pub(crate) fn configuration(
+    state: &State,
+    team: Option<&str>,
+    now: Micros,
+) -> ExportedConfiguration {
     let mut warnings = Vec::new();
-    let policies = state.policies().map(|one| policy(&one.name, &one.text));
-    let shadows = BTreeMap::from_iter(state.shadows().map(|one| policy(&one.name, &one.text)));
-    let grants = managed_grants(state).filter(|one| is_active(one, now));
+    let is_own = |name: &str| state.team_of_policy(name) == team;
+    let policies =
+        state.policies().filter(|one| is_own(&one.name)).map(|one| policy(&one.name, &one.text));
+    let shadows = BTreeMap::from_iter(
+        state.shadows().filter(|one| is_own(&one.name)).map(|one| policy(&one.name, &one.text)),
+    );
+    let grants = managed_grants(state, team).filter(|one| is_active(one, now));
     let grants = grants.map(|one| (one.label.clone(), grant(state, one)));
     let roles = assigned_roles(state).filter(|one| now < one.expires);
-    let roles = roles.map(|one| (one.user.clone(), role(one, state.role_servers(&one.user))));
-    let sso = state.sign_in_rules();
+    let roles = roles.map(|one| {
+        (one.user.clone(), role(one, state.role_servers(&one.user), state.further_roles(&one.user)))
+    });
+
     let configuration = Configuration {
         schema: None,
-        servers: servers::export::servers(state, &mut warnings),
+        team: team.map(str::to_owned),
+        teams: crate::teams::plan::export(state).filter(|_| team.is_none()),
+        guardrails: crate::guardrails::plan::export(state),
+        servers: servers::export::servers(state, team, &mut warnings),
         policies: policies.collect(),
         shadows: (!shadows.is_empty()).then_some(shadows),
         sets: None,
@@ -36,9 +50,9 @@ pub(crate) fn configuration(state: &State, now: Micros) -> ExportedConfiguration
             .destinations()
             .map(|one| (one.name.clone(), destinations::operations::config(&one.settings)))
             .collect(),
-        sso: sso.and_then(|rules| serde_json::from_str(&rules.text).ok()),
+        sso: crate::sso::operations::document(state, team),
         scim: settings::scim::config(state),
-        settings: Some(settings::export(state)),
+        settings: team.is_none().then(|| settings::export(state)),
     };
     ExportedConfiguration { configuration, warnings }
 }

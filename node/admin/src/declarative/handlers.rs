@@ -55,8 +55,9 @@ pub(crate) async fn show(
     let now = respond::now(&context);
     let keys = guard::require(&context, staff.as_ref(), sets::SEE_VALUES)
         .map(|()| context.gateway.value_keys().clone());
+    let team = context.replica.team().map(str::to_owned);
     let exported = on_copy(&context, move |state| {
-        let mut exported = export::configuration(state, now);
+        let mut exported = export::configuration(state, team.as_deref(), now);
         let key = keys.and_then(|keys| Ok(keys.open(SetHolder::Shared)?));
         sets::export::add_to(&mut exported, state, key, now);
         exported
@@ -121,6 +122,7 @@ async fn planned(
     }
     let plan_context = PlanContext {
         actor: admin.0.clone(),
+        team: context.replica.team().map(str::to_owned),
         now: respond::now(context),
         stdio: context.gateway.servers.stdio_settings().clone(),
         data_url: context.gateway.door.base_url.clone(),
@@ -128,8 +130,16 @@ async fn planned(
         labels: context.gateway.labels_of_other_policies("").await,
         values,
     };
-    let planned =
+    let mut planned =
         on_copy(context, move |state| plan::plan(state, &plan_context, &request)).await??;
+    if let Some(team) = context.replica.team() {
+        let checked =
+            context.replica.whole().read(|it| it.check_team_commands(team, &planned.commands));
+        checked.map_err(AdminApiError::TeamRule)?;
+    }
+    if context.replica.needs_central(&planned.commands) {
+        planned.plan.warnings.push("a central administrator must approve this plan".to_owned());
+    }
     for command in &planned.commands {
         credentials::handlers::check_assigned_certificate(context, command)?;
     }

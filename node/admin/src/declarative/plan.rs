@@ -9,6 +9,7 @@ use tollbook_api::{Configuration, ConfigurationPlan, Finding, IssuedGrant, PlanR
 use tollbook_audit::hex;
 use tollbook_control::config::StdioSettings;
 use tollbook_identity::oauth::rules::Rules;
+use tollbook_state::command::TeamObject;
 use tollbook_state::command::{Command, Micros, ServerId};
 use tollbook_state::{State, limits};
 use tollbook_upstream::with_causes;
@@ -29,6 +30,8 @@ const PLAN_BYTES_MAX: usize = 28 << 20;
 /// The planner's inputs other than the state.
 pub(crate) struct PlanContext {
     pub(crate) actor: String,
+    /// The team whose files these are. The state is then that team's view.
+    pub(crate) team: Option<String>,
     pub(crate) now: Micros,
     pub(crate) stdio: StdioSettings,
     pub(crate) data_url: String,
@@ -74,11 +77,18 @@ pub(crate) fn plan(
         return Err(AdminApiError::PruneAll);
     }
     let mut planner = Planner::new(state, context, request);
+    planner.check_team_boundary();
+    if !planner.errors.is_empty() {
+        return Err(AdminApiError::Configuration(planner.errors.len(), planner.errors));
+    }
+    let is_central = context.team.is_none();
     // Approvers can be removed only after the mode is relaxed, and must exist before it is raised.
     planner.two_person(|new, old| new < old);
+    planner.teams();
     planner.servers();
     let labels = planner.policies();
     planner.shadows(&labels);
+    planner.guardrails();
     planner.sets();
     planner.grants();
     planner.issuers();
@@ -88,8 +98,11 @@ pub(crate) fn plan(
     planner.unlisted_servers();
     planner.destinations();
     settings::plan(&mut planner);
+    planner.unlisted_teams();
     planner.mention_locks();
-    planner.check_approvers();
+    if is_central {
+        planner.check_approvers();
+    }
     planner.two_person(|new, old| new > old);
     if planner.errors.is_empty() {
         let commands = planner.planned.commands.len();
@@ -182,7 +195,9 @@ impl<'a> Planner<'a> {
     pub(crate) fn server(&mut self, path: &[&str], name: &str) -> Option<ServerId> {
         let stored = self.state.server_by_name(name).map(|server| server.id);
         let id = self.server_ids.get(name).copied();
-        let id = id.or_else(|| stored.filter(|_| !self.request.prune));
+        let id = id.or_else(|| {
+            stored.filter(|id| !self.request.prune || self.is_foreign(&TeamObject::Server(*id)))
+        });
         if id.is_none() {
             self.missing(path, ("server", "servers"), name, stored.is_some());
         }
@@ -192,7 +207,9 @@ impl<'a> Planner<'a> {
     /// Checks that a policy exists after the change.
     pub(crate) fn policy(&mut self, path: &[&str], name: &str) {
         let is_stored = self.state.policy(name).is_some();
-        if !self.wanted.policies.contains_key(name) && (self.request.prune || !is_stored) {
+        let is_pruned =
+            self.request.prune && !self.is_foreign(&TeamObject::Policy(name.to_owned()));
+        if !self.wanted.policies.contains_key(name) && (is_pruned || !is_stored) {
             self.missing(path, ("policy", "policies"), name, is_stored);
         }
     }

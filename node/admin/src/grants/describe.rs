@@ -6,6 +6,7 @@ use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::{GrantBinding, GrantConfig, PlanItem};
 use tollbook_base::times::time;
 use tollbook_state::Grant;
+use tollbook_state::command::GrantOption;
 use tollbook_state::command::{GrantPut, GrantRotate, PartCommand, SenderCommand, ServerId};
 
 use super::export;
@@ -24,7 +25,7 @@ impl Describer<'_> {
         }
     }
 
-    pub(crate) fn grant(&self, put: &GrantPut) -> PlanItem {
+    pub(crate) fn grant(&self, put: &GrantPut, options: &[GrantOption]) -> PlanItem {
         let old = self.state.grant(&put.grant);
         let new = GrantConfig {
             server: Some(&put.server)
@@ -37,7 +38,8 @@ impl Describer<'_> {
             expires: put.expires.map(time),
             // A change of the binding is an item of its own.
             binding: None,
-            issuer: put.token.issuer().map(str::to_owned),
+            issuer: GrantPut::issuer_in(&put.token, old.map_or(options, |old| &old.options))
+                .map(str::to_owned),
         };
         let before =
             old.map(|old| GrantConfig { binding: None, ..export::own_terms(self.state, old) });

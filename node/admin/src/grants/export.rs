@@ -3,11 +3,23 @@
 use tollbook_api::{GrantConfig, GrantServerConfig};
 use tollbook_base::times;
 use tollbook_state::command::{Micros, ServerId};
+use tollbook_state::is_name_of_team;
 use tollbook_state::{Grant, State, default_prefix};
 
 /// The grants that configuration files manage: those that have a token and are not revoked.
-pub(crate) fn managed_grants(state: &State) -> impl Iterator<Item = &Grant> {
-    state.grants_after("").filter(|one| one.has_token())
+pub(crate) fn managed_grants<'s>(
+    state: &'s State,
+    team: Option<&'s str>,
+) -> impl Iterator<Item = &'s Grant> {
+    state.grants_after("").filter(move |one| one.has_token() && is_in_files_of(state, one, team))
+}
+
+/// Whether a grant is in a team's files or, for `None`, in the central ones. A team has those that
+/// only cover its servers, and that it has named.
+pub(crate) fn is_in_files_of(state: &State, grant: &Grant, team: Option<&str>) -> bool {
+    let is_named = |team: &&str| !grant.has_token() || is_name_of_team(team, &grant.label);
+    let of = state.team_of_grant(grant).filter(is_named);
+    of == team && !state.is_shared_grant(&grant.id)
 }
 
 pub(crate) fn is_active(grant: &Grant, now: Micros) -> bool {

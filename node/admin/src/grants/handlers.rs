@@ -59,9 +59,14 @@ pub(crate) async fn show(
 pub(crate) async fn create(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    JsonBody(new): JsonBody<GrantNew>,
+    JsonBody(mut new): JsonBody<GrantNew>,
 ) -> Result<Response, AdminApiError> {
     checks::name("grant", &new.name)?;
+    let team = context.replica.team();
+    crate::teams::operations::check_new_name(team, &new.name)?;
+    let collection =
+        operations::collection(team, new.owner.as_deref(), context.broker.sso.url.as_deref())?;
+    new.collect &= collection.is_none();
     if new.collect {
         operations::check_gets_token(new.issuer.as_deref())?;
         let url = context.broker.sso.url.as_ref();
@@ -94,7 +99,7 @@ pub(crate) async fn create(
     commands.extend(context.replica.read(more)?.into_iter().chain(ticket));
     let (title, secret) = (
         format!("create grant {}", new.name),
-        (!new.collect && new.issuer.is_none()).then(|| token.expose()),
+        (!new.collect && new.issuer.is_none() && collection.is_none()).then(|| token.expose()),
     );
     let waits = submit::unless_approval_is_needed(&context, &admin, title.clone(), &commands).await;
     waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
@@ -102,7 +107,7 @@ pub(crate) async fn create(
     commit_new(&context, &admin, (title, &commands), &new).await?;
     context.probe.wait_until_applied().await;
     let made = context.replica.read(|state| GrantMade {
-        warnings,
+        warnings: warnings.into_iter().chain(collection).collect(),
         id: token.id_text().to_owned(),
         name: new.name,
         server: server_name,
@@ -236,10 +241,16 @@ async fn change_servers(
     let (context, actor) = (&change.context, &change.actor.0);
     let command =
         context.replica.read(|state| make(state, &mut PartPlan::of(state, actor, &grant)))?;
+    let before = context.replica.read(|state| shown(context, state, &grant));
     change.commit(verb, &command, unknown, None).await?;
     context.probe.wait_until_applied().await;
-    let revision = context.replica.read(|state| state.grant(&grant.id).map_or(0, |it| it.revision));
-    changed(change, &grant.id, revision)
+    match context.replica.read(|state| Some(state.grant(&grant.id)?.revision)) {
+        Some(revision) => changed(change, &grant.id, revision),
+        // The team has removed its last server.
+        None => {
+            respond::object(StatusCode::OK, &api::Grant { servers: Vec::new(), ..before }, None)
+        }
+    }
 }
 
 /// Revokes a grant permanently. Safe to repeat.
@@ -248,8 +259,18 @@ pub(crate) async fn revoke(change: NamedChange) -> Result<Response, AdminApiErro
         change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
     let (grant, held_to) = target.await?;
     let revoke = Command::GrantRevoke { actor: change.actor.0.clone(), grant, expected: held_to };
+    let context = Arc::clone(&change.context);
+    let before = context.replica.read(|state| Some(shown(&context, state, state.grant(&grant)?)));
     let revision = change.commit("revoke grant", &revoke, unknown, held_to).await?;
-    changed(change, &grant, revision)
+    // A team that has taken its servers out of a shared grant no longer sees that grant.
+    match before.filter(|_| context.replica.read(|state| state.grant(&grant).is_none())) {
+        Some(before) => respond::object(
+            StatusCode::OK,
+            &api::Grant { status: GrantStatus::Revoked, ..before },
+            None,
+        ),
+        None => changed(change, &grant, revision),
+    }
 }
 
 /// Sets a grant's expiry, even if it has already expired. Its tokens do not change.
@@ -313,6 +334,9 @@ pub(crate) async fn rotate(
     let (grant, held_to) = change.target(with_token).await?;
     operations::check_gets_token(grant.issuer())?;
     let context = &change.context;
+    let sso_url = context.broker.sso.url.as_deref();
+    let is_shown =
+        operations::collection(context.replica.team(), grant.owner.as_deref(), sso_url)?.is_none();
     let token =
         Token::generate_for(TokenClass::Grant, grant.id.0).map_err(|_| AdminApiError::Random)?;
     // The state machine measures its limit from the replicated time, which may lag this clock.
@@ -329,13 +353,14 @@ pub(crate) async fn rotate(
         expected: Some(grant.revision),
     });
     // If the client disconnects here, the new token is lost, and the client must rotate again.
+    let secret = is_shown.then(|| token.expose());
     let revision = change.commit("rotate grant", &rotate, unknown, held_to).await;
-    let revision = revision.map_err(|refusal| refusal.with_secrets(Some(token.expose()), None))?;
+    let revision = revision.map_err(|refusal| refusal.with_secrets(secret, None))?;
     context.probe.wait_until_applied().await;
     let rotated = GrantRotated {
         id: token.id_text().to_owned(),
         name: grant.label,
-        token: token.expose().to_owned(),
+        token: secret.unwrap_or_default().to_owned(),
         former_until: (overlap > 0).then(|| times::time(overlap_until)),
         expires: grant.expires.map(times::time),
         endpoint: context.replica.read(|state| respond::endpoint(context, state, grant.server)),

@@ -2,6 +2,7 @@
 //! and known values. It calls the admin handlers with that user as the actor.
 
 mod confirmations;
+mod requests;
 mod sources;
 
 use std::sync::Arc;
@@ -47,6 +48,7 @@ pub(crate) fn routes() -> Router<Arc<AdminContext>> {
         .route("/me/confirmations", get(confirmations::list).post(confirmations::decide_all))
         .route("/me/confirmations/{id}", get(confirmations::show).post(confirmations::decide))
         .route("/me/confirmations/{id}/sources", get(confirmations::sources))
+        .route("/me/requests", get(requests::list).post(requests::create))
         .route("/me/sets", get(list_sets))
         .route("/me/sets/{name}/values/{id}", delete(remove_value))
 }
@@ -209,7 +211,7 @@ async fn list(
 }
 
 fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> OwnGrant {
-    let (usage, keys, policy) = context.replica.read(|state| {
+    let (usage, keys, policy, guardrails) = context.replica.read(|state| {
         let keys = key_names(state, grant).into_iter().map(|name| {
             let is_stored = state.credential(grant.owner.as_deref(), &name).is_some();
             (name, is_stored)
@@ -218,16 +220,17 @@ fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> 
             usage::shown(context, state, grant, now),
             keys.collect(),
             grant.policy.as_ref().and_then(|name| Some(state.policy(name)?.text.clone())),
+            Vec::from_iter(state.guardrails_on(grant.server).iter().map(|it| it.text.clone())),
         )
     });
-    let policy: Value =
-        serde_json::from_str(policy.unwrap_or_default().trim_start_matches('\u{feff}'))
-            .unwrap_or_default();
+    let parsed = |text: &str| {
+        serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')).unwrap_or_default()
+    };
+    let policy = parsed(&policy.unwrap_or_default());
     let mut tools = policy.get("tools").and_then(Value::as_object).cloned().unwrap_or_default();
-    for hidden in
-        policy.get("hide").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
-    {
-        tools.remove(hidden);
+    for document in guardrails.iter().map(|text| parsed(text)).chain([policy.clone()]) {
+        let hidden = document.get("hide").and_then(Value::as_array).into_iter().flatten();
+        hidden.filter_map(Value::as_str).for_each(|name| drop(tools.remove(name)));
     }
     OwnGrant {
         allows_others: policy.get("default").is_some_and(|action| action == "allow"),

@@ -10,6 +10,7 @@ use tollbook_state::command::{
     Command, ConsoleCommand, GrantId, GrantPut, Micros, SENDERS, SenderBinding, SenderCommand,
     ServerId, TicketHolder,
 };
+use tollbook_state::command::{GrantOption, RELEASE_1_1, TokenHash};
 use tollbook_state::{Grant, State, limits};
 
 use crate::change::checks;
@@ -51,7 +52,28 @@ pub(crate) fn create(
         expires: Some(terms.expires),
         expected: 0,
     };
-    Ok((Command::GrantPut(put), token))
+    let command = match terms.issuer.filter(|_| state.version() >= RELEASE_1_1) {
+        Some(issuer) => {
+            let put = GrantPut { token: TokenHash::NONE_FOR_ISSUER, ..put };
+            Command::GrantPutWith(Box::new(put), vec![GrantOption::Issuer(issuer.to_owned())])
+        }
+        None => Command::GrantPut(put),
+    };
+    Ok((command, token))
+}
+
+/// A token acts with its owner's credentials and groups, so a team never sees it. Returns how the
+/// owner gets it instead; `None` if the caller may see it.
+pub(crate) fn collection(
+    team: Option<&str>,
+    owner: Option<&str>,
+    sso_url: Option<&str>,
+) -> Result<Option<String>, AdminApiError> {
+    let Some(owner) = team.and(owner) else {
+        return Ok(None);
+    };
+    let url = sso_url.ok_or(AdminApiError::TeamNeedsSso)?.trim_end_matches('/');
+    Ok(Some(format!("only `{owner}` can get the token, by signing in at {url}/me/")))
 }
 
 /// Changes a grant and keeps its tokens.

@@ -6,6 +6,7 @@ use tollbook_api::{GrantConfig, IssuedGrant};
 use tollbook_base::times::time;
 use tollbook_gate::token::Token;
 use tollbook_state::Grant;
+use tollbook_state::command::TeamObject;
 use tollbook_state::command::{Command, GrantId, Micros, ServerId};
 
 use super::grant_servers::{PartPlan, PartTerms};
@@ -201,6 +202,16 @@ impl Planner<'_> {
     /// Returns a new grant's token with the result, or a link for collecting it.
     fn hand_out(&mut self, name: &str, wanted: &GrantConfig, token: &Token) {
         let context = self.context;
+        let collection = operations::collection(
+            context.team.as_deref(),
+            wanted.owner.as_deref(),
+            context.sso_url.as_deref(),
+        );
+        match self.at(&["grants", name, "owner"], collection) {
+            Some(None) => {}
+            Some(Some(how)) => return self.warn(format!("grant `{name}`: {how}")),
+            None => return,
+        }
         let base = context.data_url.trim_end_matches('/');
         let mut issued = IssuedGrant {
             name: name.to_owned(),
@@ -229,12 +240,22 @@ impl Planner<'_> {
             let own = state.parts_of(grant).map(|(_, part)| part);
             let own: Vec<_> = own.filter(|part| part.id == grant.id || part.is_part()).collect();
             let mut servers = own.iter().filter_map(|part| state.server(&part.server));
-            let keeps_server = servers.all(|one| wanted.servers.contains_key(&one.name));
+            let keeps_server = servers.all(|one| {
+                wanted.servers.contains_key(&one.name)
+                    || self.is_foreign(&TeamObject::Server(one.id))
+            });
             let mut policies = own.iter().filter_map(|part| part.policy.as_ref());
-            let keeps_policy = policies.all(|name| wanted.policies.contains_key(name));
+            let keeps_policy = policies.all(|name| {
+                wanted.policies.contains_key(name)
+                    || self.is_foreign(&TeamObject::Policy(name.clone()))
+            });
+            let is_managed = export::is_in_files_of(state, grant, self.context.team.as_deref());
             if wanted.grants.contains_key(&grant.label) || grant.is_part() {
                 continue;
-            } else if !grant.is_of_sign_ins() && export::is_active(grant, self.context.now) {
+            } else if is_managed
+                && !grant.is_of_sign_ins()
+                && export::is_active(grant, self.context.now)
+            {
                 self.unlisted("grant", &grant.label, self.revocation(grant.id));
             } else if !self.request.prune || (keeps_server && keeps_policy) {
                 continue;

@@ -10,13 +10,13 @@ use http::StatusCode;
 use tollbook_api::{LockEnd, LockInfo, LockRemoval, NewLock};
 use tollbook_base::times;
 use tollbook_state::StoredLock;
-use tollbook_state::command::{
-    LockCommand, LockId, LockSource, LockTerms, RoleAssignment, StaffRole,
-};
+use tollbook_state::command::Permission;
+use tollbook_state::command::{LockCommand, LockId, LockSource, LockTerms, RoleAssignment};
 
 use super::operations;
 use crate::AdminContext;
 use crate::change::{checks, submit};
+use crate::web::guard;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody, OptionalBody};
@@ -44,12 +44,13 @@ pub(super) async fn add(
 ) -> Result<Response, AdminApiError> {
     checks::reason(&new.reason)?;
     respond::catch_up(&context).await?;
-    let target = context.replica.read(|state| operations::target(state, &new))?;
+    let is_of_team = context.replica.team().is_some();
+    let target = context.replica.read(|state| operations::target(state, &new, is_of_team))?;
     let now = respond::now(&context);
     let mut until = operations::end(new.duration.as_deref().unwrap_or("forever"), now)?;
     let mut source = LockSource::Administrator;
     // In an emergency, a shorter lock is better than an error.
-    if staff.is_some_and(|staff| staff.role == StaffRole::Responder) {
+    if guard::require(&context, staff.as_ref(), Permission::Administer).is_err() {
         let latest = times::after(now, RESPONDER_MAX);
         (source, until) = (LockSource::Responder, Some(until.map_or(latest, |it| it.min(latest))));
     }

@@ -38,7 +38,11 @@ fn unknown<'a>(
     AdminApiError::Lock(format!("no {what} is named `{}`; {advice}", shortened(name)))
 }
 
-pub(super) fn target(state: &State, new: &NewLock) -> Result<LockTarget, AdminApiError> {
+pub(super) fn target(
+    state: &State,
+    new: &NewLock,
+    is_of_team: bool,
+) -> Result<LockTarget, AdminApiError> {
     if let Err(AdminApiError::TooOld { node }) = checks::version(state, LOCKS) {
         return Err(AdminApiError::LockTooOld { node });
     }
@@ -56,6 +60,10 @@ pub(super) fn target(state: &State, new: &NewLock) -> Result<LockTarget, AdminAp
         grant: new.grant.as_deref().map(|name| grant(state, name)).transpose()?,
     };
     let servers = servers_of(state, &target)?;
+    // A team's lock stops calls only at one of its own servers.
+    if let (true, [only]) = (is_of_team, &servers[..]) {
+        target.server = Some(*only);
+    }
     if let Some(name) = &new.tool {
         check_tool(state, &servers, name, new.unlisted)?;
         target.tool = Some(name.clone());

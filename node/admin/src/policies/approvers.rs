@@ -2,10 +2,19 @@
 
 use tollbook_api::{Finding, Severity};
 use tollbook_policy::{Policy, WARN_NO_APPROVER};
-use tollbook_state::command::Permission;
 use tollbook_state::{State, UserKey};
 
 use super::operations::findings;
+use crate::AdminContext;
+
+/// Like [`warnings`]. A team gets only the policy's own, because the others are about central
+/// objects and other teams' users.
+pub(crate) fn warnings_for(context: &AdminContext, policy: &Policy, text: &str) -> Vec<Finding> {
+    match context.replica.team() {
+        Some(_) => findings(policy.warnings()),
+        None => context.replica.read(|state| warnings(state, policy, text)),
+    }
+}
 
 /// The policy's own warnings, and those that depend on the cluster. `text` is its source.
 pub(crate) fn warnings(state: &State, policy: &Policy, text: &str) -> Vec<Finding> {
@@ -14,7 +23,7 @@ pub(crate) fn warnings(state: &State, policy: &Policy, text: &str) -> Vec<Findin
         return all;
     }
     let active = state.staff().filter(|it| state.now() < it.expires);
-    let approvers = active.filter(|it| it.role.may(Permission::Approve)).map(|it| &*it.user);
+    let approvers = active.filter(|it| state.is_any_approver(&it.user)).map(|it| &*it.user);
     let approvers = Vec::from_iter(approvers.filter(|user| !state.is_suspended(user)));
     let groups = Vec::from_iter(approvers.iter().filter_map(|it| state.groups_of(it)).flatten());
     let mut warn = |name: &str, message: String, help: &str| {

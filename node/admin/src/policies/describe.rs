@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::{PlanItem, PolicyDifference};
 use tollbook_base::text::escape_line;
-use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::State;
 use tollbook_state::command::{
     Command, OAuthCommand, PartCommand, PolicyDigest, PolicyPut, ShadowCommand,
@@ -126,8 +125,8 @@ fn given_by(command: &Command) -> BTreeSet<String> {
 
 /// The policies that SSO rules give to users. The rules were checked when they were submitted.
 pub(crate) fn sso_policies(rules: &str) -> BTreeSet<String> {
-    let grants = Rules::parse(rules).into_iter().flat_map(|all| all.grants);
-    grants.map(|rule| rule.policy).collect()
+    let grants = crate::servers::hooks::sso_grants(rules).into_iter();
+    grants.map(|(_, policy)| policy).collect()
 }
 
 /// Formats a policy like `tollbook policy fmt`. A text too large for the formatter is unchanged.

@@ -14,6 +14,7 @@ use tollbook_audit::hex;
 use tollbook_control::background;
 use tollbook_control::payload::Decryptor;
 use tollbook_control::replay::ReplayJob;
+use tollbook_control::replay::ReplaySubject;
 
 use super::handlers;
 use crate::AdminContext;
@@ -50,7 +51,7 @@ pub(crate) async fn check(
     let (put, policy) = handlers::read(&context, &admin, &name, request).await?;
     let (differences, kind) = handlers::compare(&context, &put).await?;
     let waits = context.replica.read(|state| state.needs_two_person_approval(&name, kind));
-    let warnings = context.replica.read(|it| super::approvers::warnings(it, &policy, &put.text));
+    let warnings = super::approvers::warnings_for(&context, &policy, &put.text);
     respond::object(StatusCode::OK, &DraftChecked { warnings, differences, waits }, None)
 }
 
@@ -96,9 +97,10 @@ pub(crate) async fn run_replay(
         runtime: tokio::runtime::Handle::current(),
         abandoned,
     };
+    let subject = context.replica.read(|state| ReplaySubject::of(state, &name));
     let report = background::run("rehearsal", move || {
         let _turn = turn;
-        job.run(&name, &draft, since)
+        job.run(&subject, &draft, since)
     });
     respond::object(StatusCode::OK, &report.await.flatten().map_err(respond::unreadable)?, None)
 }

@@ -20,6 +20,7 @@ use crate::web::named_change::NamedChange;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond;
 use crate::{AdminContext, declarative};
+use crate::{guardrails, teams};
 
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
@@ -68,6 +69,9 @@ pub(crate) async fn read(
     request: Request,
 ) -> Result<(PolicyPut, tollbook_policy::Policy), AdminApiError> {
     checks::name("policy", name)?;
+    if context.replica.read(|state| state.policy(name).is_none()) {
+        teams::operations::check_new_name(context.replica.team(), name)?;
+    }
     let (limits, deadlines) = (&context.gateway.limits, &context.gateway.deadlines());
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
     let text = String::from_utf8(bytes.into()).map_err(|_| AdminApiError::Utf8)?;
@@ -93,8 +97,7 @@ async fn put(
     mut kind: Option<ChangeKind>,
 ) -> Result<Response, AdminApiError> {
     let (mut put, policy) = read(&change.context, &change.actor, &change.name, request).await?;
-    let warnings =
-        change.context.replica.read(|it| super::approvers::warnings(it, &policy, &put.text));
+    let warnings = super::approvers::warnings_for(&change.context, &policy, &put.text);
     let digest = hex(&put.digest.0);
     let target = change.target(|state, name| {
         let revision = state.policy(name).map_or(0, |policy| policy.revision);
@@ -105,6 +108,7 @@ async fn put(
     put.expected = held_to;
     let keys = context.replica.read(|state| {
         hooks::check_revision(state, &name, &put.text)?;
+        guardrails::operations::check_revision(state, &name, &put.text)?;
         operations::admit(state, &policy)
     })?;
     submit::create_keys(&context, &change.actor, keys).await?;
@@ -165,6 +169,7 @@ fn shown(state: &ClusterState, policy: &Policy) -> api::Policy {
         shadow: state.shadow(&policy.name).map(|it| hex(&it.digest.0)),
         text: None,
         past: Vec::new(),
+        team: state.team_of_policy(&policy.name).map(str::to_owned),
     }
 }
 

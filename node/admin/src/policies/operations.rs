@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use tollbook_api::{Finding, PolicyDifference};
 use tollbook_gate::decide::policies::policy_put;
-use tollbook_identity::oauth::rules::Rules;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::{LanguageVersion, Policy, check_among, diff, is_stricter, only_restricts};
 use tollbook_state::State;
@@ -112,10 +111,7 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
     let named = parsed(&old).zip(parsed(&put.text));
     let named = named.and_then(|(old, new)| only_restricts(old.root(), new.root()));
     // SSO rules create grants without approval, for any server that they name.
-    let is_of_sso = state.sign_in_rules().is_some_and(|rules| {
-        Rules::parse(&rules.text)
-            .map_or(true, |rules| rules.grants.iter().any(|rule| rule.policy == put.name))
-    });
+    let is_of_sso = state.sso_rule_targets().any(|(_, policy)| policy == put.name);
     let grants = state.grants_after("").filter(|grant| grant.policy.as_ref() == Some(&put.name));
     let mut servers = BTreeSet::from_iter(grants.map(|grant| grant.server));
     servers.extend(state.servers().map(|server| server.id).filter(|_| is_of_sso));

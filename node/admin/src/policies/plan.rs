@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_api::{Finding, PolicyConfig};
 use tollbook_state::ShadowPolicy;
+use tollbook_state::command::TeamObject;
 use tollbook_state::command::{Command, ConsoleCommand, ProposedChange, SHADOWS, ShadowCommand};
 
 use super::operations;
@@ -82,7 +83,8 @@ impl Planner<'_> {
 
     pub(crate) fn unlisted_policies(&mut self) {
         for policy in self.state.policies() {
-            if !self.wanted.policies.contains_key(&policy.name) {
+            let is_foreign = self.is_foreign(&TeamObject::Policy(policy.name.clone()));
+            if !self.wanted.policies.contains_key(&policy.name) && !is_foreign {
                 let remove = Command::PolicyRemove {
                     actor: self.actor(),
                     name: policy.name.clone(),
@@ -99,6 +101,7 @@ impl Planner<'_> {
             return;
         };
         let mut remaining = BTreeMap::from_iter(self.state.shadows().map(|one| (&*one.name, one)));
+        remaining.retain(|name, _| !self.is_foreign(&TeamObject::Policy((*name).to_owned())));
         // A shadow is removed automatically when its text becomes the active policy.
         for put in self.planned.commands.iter().filter_map(operations::put_by) {
             if remaining.get(&*put.name).map(|one| &one.digest) == Some(&put.digest) {

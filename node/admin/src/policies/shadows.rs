@@ -75,6 +75,7 @@ pub(crate) async fn apply(
     respond::catch_up(context).await?;
     context.replica.read(|state| {
         operations::check_exists(state, name)?;
+        crate::guardrails::operations::check_revision(state, name, &put.text)?;
         operations::admit(state, &policy).map(drop)
     })?;
     let command =

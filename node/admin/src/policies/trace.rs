@@ -7,12 +7,16 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{CallTrace, CallTraceStep, TraceRequest};
+use tollbook_audit::namespaces::Namespace;
 use tollbook_policy::json::{Kind, ProfileLimits, parse};
+use tollbook_policy::load;
 use tollbook_policy::{Counters, Pin, TracedCondition, TracedRule, TracedStep, TracedValue, Truth};
+use tollbook_state::command::GuardrailScope;
 
 use super::operations;
 use crate::AdminContext;
 use crate::change::checks;
+use crate::servers;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, JsonBody};
@@ -25,6 +29,7 @@ pub(crate) async fn trace(
 ) -> Result<Response, AdminApiError> {
     checks::name("policy", &name)?;
     let labels = context.gateway.labels_of_other_policies(&name).await;
+    let guardrails = guardrails_for(&context, &name, asked.server.as_deref())?;
     let traced = respond::blocking(move || {
         let (_, policy) =
             operations::compile(&admin.0, &name, &asked.policy, &|one| labels.contains(one))?;
@@ -35,8 +40,23 @@ pub(crate) async fn trace(
             return Err(invalid("they are not an object".to_owned()));
         }
         let (tool, arguments) = (&asked.tool, Some(json.root()));
-        let denied = Counters::new().admit(&policy, tool, arguments, Pin::Free(None)).err();
-        let steps = policy.trace(tool, arguments, &Counters::new()).steps;
+        let (mut denials, mut steps) = (Vec::new(), Vec::new());
+        let compiled =
+            guardrails.iter().filter_map(|(name, text)| Some((Some(name), load(text).ok()?)));
+        for (guardrail, policy) in [(None, policy)].into_iter().chain(compiled) {
+            let namespace = guardrail.map_or(Namespace::Central, |name| Namespace::Guardrail(name));
+            if let Err(mut denied) =
+                Counters::new().admit(&policy, tool, arguments, Pin::Free(None))
+            {
+                denied.rule = namespace.rule(&denied.rule);
+                denials.push(denied);
+            }
+            let own = policy.trace(tool, arguments, &Counters::new()).steps;
+            steps.extend(
+                own.iter().map(|it| CallTraceStep { guardrail: guardrail.cloned(), ..shown(it) }),
+            );
+        }
+        let denied = denials.into_iter().min_by_key(|denied| denied.reason == Some("ask"));
         Ok(CallTrace {
             decision: match &denied {
                 None => "allow",
@@ -45,10 +65,40 @@ pub(crate) async fn trace(
             },
             rule: denied.as_ref().map(|denied| denied.rule.clone()),
             message: denied.and_then(|denied| denied.message),
-            steps: steps.iter().map(shown).collect(),
+            steps,
         })
     });
     respond::object(StatusCode::OK, &traced.await??, None)
+}
+
+/// The names and texts of the guardrails that would apply beside the policy `name`.
+fn guardrails_for(
+    context: &AdminContext,
+    name: &str,
+    server: Option<&str>,
+) -> Result<Vec<(String, String)>, AdminApiError> {
+    let find = |server| {
+        context
+            .replica
+            .read(|state| Ok::<_, AdminApiError>(servers::operations::find(state, server)?.id))
+    };
+    let server = server.map(find).transpose()?;
+    let own = context.replica.read(|state| state.team_of_policy(name).map(str::to_owned));
+    let own = own.or_else(|| context.replica.team().map(str::to_owned));
+    Ok(context.replica.whole().read(|state| {
+        let team = server.map_or(own, |id| state.team_of_server(id).map(str::to_owned));
+        let scopes = [
+            Some(GuardrailScope::All),
+            team.map(GuardrailScope::Team),
+            server.map(GuardrailScope::Server),
+        ];
+        let is_draft = |policy: &str| policy == name && context.replica.team().is_none();
+        let all = state.guardrails().into_iter().filter(|(policy, attached)| {
+            !is_draft(policy) && scopes.iter().flatten().any(|scope| attached.contains(scope))
+        });
+        all.filter_map(|(policy, _)| Some((policy.to_owned(), state.policy(policy)?.text.clone())))
+            .collect()
+    }))
 }
 
 fn shown(step: &TracedStep<'_, '_>) -> CallTraceStep {
@@ -64,6 +114,7 @@ fn shown(step: &TracedStep<'_, '_>) -> CallTraceStep {
         .map(|key| format!("the argument {} is not listed", checks::shortened(key.raw())));
     CallTraceStep {
         step: step.step.name(),
+        guardrail: None,
         denies: step.denies,
         decides: step.decides,
         details: stranger.into_iter().chain(conditions).chain(limits).collect(),

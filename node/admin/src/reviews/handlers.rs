@@ -25,6 +25,7 @@ use super::operations::{self, ReviewTally};
 use super::rows::{self, ReviewItem, UsageWindow};
 use crate::AdminContext;
 use crate::change::{checks, submit};
+use crate::web::guard;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody, QueryParams};
 
@@ -83,14 +84,20 @@ fn page(
 ) -> Result<(Vec<ReviewItem>, Option<String>), AdminApiError> {
     let mut items = Vec::new();
     if after.is_empty() {
-        let first = |state: &ClusterState| rows::roles_and_rules(state, now);
-        items = context.replica.read(first)?;
+        items = roles_and_rules(context, now)?;
     }
     for _ in 0..PAGE_TURNS {
         let next = context.replica.read(|state| {
             let mut last = None;
             for grant in state.grants_after(&after).take(TURN_GRANTS) {
-                items.extend(ReviewItem::of_grant(state, grant, now));
+                // A fingerprint covers terms that a team's view lacks, such as a central policy.
+                items.extend(match context.replica.team() {
+                    Some(_) => context
+                        .replica
+                        .whole()
+                        .read(|whole| ReviewItem::of_grant(whole, grant, now)),
+                    None => ReviewItem::of_grant(state, grant, now),
+                });
                 last = Some(&grant.label);
             }
             last.filter(|last| state.grants_after(last).next().is_some()).cloned()
@@ -101,6 +108,12 @@ fn page(
         }
     }
     Ok((items, Some(after)))
+}
+
+fn roles_and_rules(context: &AdminContext, now: Micros) -> Result<Vec<ReviewItem>, AdminApiError> {
+    let mut items = context.replica.whole().read(|state| rows::roles_and_rules(state, now))?;
+    items.retain(|item| item.is_visible_to(context.replica.team()));
+    Ok(items)
 }
 
 /// Returns whether the call counts have reached the records that exist now.
@@ -126,6 +139,7 @@ pub(crate) async fn decide(
 ) -> Result<Response, AdminApiError> {
     let reviewer = staff.ok_or(AdminApiError::NoReviewer)?;
     checks::name("review", &asked.review)?;
+    crate::teams::operations::check_new_name(context.replica.team(), &asked.review)?;
     if asked.decisions.len() > REVIEW_DECISIONS_MAX {
         let (what, limit) = ("decisions", REVIEW_DECISIONS_MAX);
         return Err(AdminApiError::Rejected(Rejection::TooLarge { what, limit }));
@@ -134,7 +148,7 @@ pub(crate) async fn decide(
     reasons.try_for_each(checks::reason)?;
     submit::check_version(&context, IDENTITY)?;
     let (now, shared) = (respond::now(&context), Arc::clone(&context));
-    let others = move || shared.replica.read(|it| rows::roles_and_rules(it, now));
+    let others = move || roles_and_rules(&shared, now);
     let others = respond::blocking(others).await??.into_iter();
     let session = ReviewSession {
         context: &context,
@@ -172,11 +186,12 @@ impl ReviewSession<'_> {
             detail: detail.map(str::to_owned),
         };
         let now = respond::now(self.context);
-        let found = replica.read(|state| operations::find(state, &self.others, &asked.row, now));
-        let Some(item) = found else {
+        let found =
+            replica.whole().read(|state| operations::find(state, &self.others, &asked.row, now));
+        let Some(item) = found.filter(|item| item.is_visible_to(replica.team())) else {
             return Ok(result(RowOutcome::Stale, Some(STALE)));
         };
-        if replica.read(|state| item.benefits(state, user)) {
+        if replica.whole().read(|state| item.benefits(state, user)) {
             return Ok(result(RowOutcome::OwnAccess, Some(OWN)));
         }
         let revokes = asked.decision == ReviewChoice::Revoke;
@@ -209,10 +224,10 @@ impl ReviewSession<'_> {
     /// Removes the access, or else returns why it remains.
     async fn revoke(&self, access: &ReviewedAccess) -> Result<Option<String>, AdminApiError> {
         let (replica, user) = (&self.context.replica, &self.reviewer.user);
-        if !self.reviewer.role.may(Permission::Administer) {
+        if guard::require(self.context, Some(self.reviewer), Permission::Administer).is_err() {
             return Ok(Some(NOT_PERMITTED.to_owned()));
         }
-        let command = match replica.read(|state| operations::removal(state, user, access)) {
+        let command = match replica.whole().read(|state| operations::removal(state, user, access)) {
             Ok(command) => command,
             Err(advice) => return Ok(Some(advice.to_owned())),
         };

@@ -8,6 +8,7 @@ use tollbook_api::{PastDecision, ReviewChoice, ReviewRow};
 use tollbook_audit::hex;
 use tollbook_base::times::time;
 use tollbook_control::counts::Counts;
+use tollbook_state::command::StaffRole;
 use tollbook_state::command::{Micros, ReviewedAccess, RoleAssignment};
 use tollbook_state::{Grant, State, limits};
 
@@ -24,6 +25,8 @@ pub(super) struct ReviewItem {
     usable_from: Option<Micros>,
     /// The groups and the users that an SSO rule names.
     named: (Vec<String>, Vec<String>),
+    /// The team of a grant's server, or of a grant rule.
+    team: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -42,6 +45,10 @@ struct ReviewedRule {
     servers: Option<Vec<String>>,
     groups: Option<Vec<String>>,
     owners: Option<Vec<String>>,
+    team: Option<String>,
+    request: Option<serde::de::IgnoredAny>,
+    #[serde(default)]
+    additional: bool,
 }
 
 impl ReviewItem {
@@ -52,7 +59,20 @@ impl ReviewItem {
             last_used: "unknown".to_owned(),
             ..shown
         };
-        Some(Self { access, id, fingerprint, shown, usable_from: None, named: Default::default() })
+        Some(Self {
+            access,
+            id,
+            fingerprint,
+            shown,
+            usable_from: None,
+            named: Default::default(),
+            team: None,
+        })
+    }
+
+    /// A team reviews only its own rows.
+    pub(super) fn is_visible_to(&self, team: Option<&str>) -> bool {
+        team.is_none() || self.team.as_deref() == team
     }
 
     /// `None` if the grant has ended, or only holds parts, which are grants with their own rows.
@@ -68,18 +88,25 @@ impl ReviewItem {
             issuer: state.token_holder(grant).issuer().map(str::to_owned),
             server: Some(state.server(&grant.server)?.name.clone()),
             policy: grant.policy.clone(),
-            expires: grant.expires.map(time),
+            expires: grant.expires.or_else(|| Some(grant.requested()?.until)).map(time),
+            request: grant
+                .requested()
+                .map(|it| format!("{} (approved by {})", it.reason, it.approver)),
             flags: owner_flags(state, grant.owner.as_deref()),
             ..ReviewRow::default()
         };
         Some(Self {
             usable_from: grant.not_before.max(Some(grant.created)),
+            team: state.team_of_server(grant.server).map(str::to_owned),
             ..Self::new(state, ReviewedAccess::Grant(grant.id), shown)?
         })
     }
 
     fn of_role(state: &State, staff: &RoleAssignment) -> Option<Self> {
-        let (user, role) = (&staff.user, staff.role.name());
+        let user = &staff.user;
+        let first = (staff.role != StaffRole::Member).then(|| staff.role.name().to_owned());
+        let further = state.further_roles(user).iter().map(ToString::to_string);
+        let role = &*Vec::from_iter(first.into_iter().chain(further)).join(", ");
         let is_sso = state.is_sso_role(user);
         let shown = ReviewRow {
             kind: if is_sso { "sso_role" } else { "role" }.to_owned(),
@@ -94,7 +121,7 @@ impl ReviewItem {
         Self::new(state, ReviewedAccess::Role(user.clone()), shown)
     }
 
-    fn of_rule(state: &State, place: String, rule: ReviewedRule) -> Option<Self> {
+    fn of_rule(state: &State, place: String, mut rule: ReviewedRule) -> Option<Self> {
         let groups = rule.groups.iter().flatten().map(|it| format!("group {it}"));
         let users = rule.owners.iter().flatten().map(|it| format!("user {it}"));
         let subjects = match Vec::from_iter(groups.chain(users)).join(", ") {
@@ -102,6 +129,16 @@ impl ReviewItem {
             named if named.is_empty() => "no user".to_owned(),
             named => named,
         };
+        // A role rule names its team, but is a central object.
+        let team = match &mut rule.role {
+            Some(role) => {
+                role.extend(rule.team.take().map(|team| format!("@{team}")));
+                None
+            }
+            None => rule.team.take(),
+        };
+        let subjects =
+            rule.request.map_or_else(|| subjects.clone(), |_| format!("{subjects}, on request"));
         let server = rule.server.or_else(|| Some(rule.servers?.join(", ")));
         let gives = [&rule.role, &server, &rule.policy].into_iter().flatten();
         let gives = Vec::from_iter(gives.map(String::as_str)).join(", ");
@@ -119,7 +156,7 @@ impl ReviewItem {
             ..ReviewRow::default()
         };
         let named = (rule.groups.unwrap_or_default(), rule.owners.unwrap_or_default());
-        Some(Self { named, ..Self::new(state, access, shown)? })
+        Some(Self { named, team, ..Self::new(state, access, shown)? })
     }
 
     /// Whether the access is this user's, or is a rule that names them or one of their groups.
@@ -232,7 +269,10 @@ fn role_members(state: &State, rules: &[ReviewedRule]) -> BTreeMap<usize, Vec<St
             rule.owners.iter().flatten().any(|named| state.is_same_user(named, &user.owner))
                 || rule.groups.iter().flatten().any(|named| user.groups.contains(named))
         };
-        if let Some(at) = rules.iter().position(matches) {
+        let matching = rules.iter().enumerate().filter(|(_, rule)| matches(rule));
+        let (adding, deciding): (Vec<_>, Vec<_>) =
+            matching.partition(|(_, rule)| rule.additional || rule.team.is_some());
+        for (at, _) in deciding.into_iter().take(1).chain(adding) {
             members.entry(at).or_default().push(user.owner.clone());
         }
     }

@@ -3,22 +3,32 @@
 use tollbook_api::PlanItem;
 use tollbook_audit::hex;
 use tollbook_state::State;
+use tollbook_state::command::FurtherRole;
 use tollbook_state::command::RoleAssignment;
 
 use super::{export, operations};
 use crate::declarative::items::compared;
 
-pub(crate) fn role(state: &State, staff: &RoleAssignment, servers: &[String]) -> PlanItem {
+pub(crate) fn role(
+    state: &State,
+    staff: &RoleAssignment,
+    servers: &[String],
+    further: &[FurtherRole],
+) -> PlanItem {
     let old = state.role_assignment_of(&staff.user);
     let old_servers = state.role_servers(&staff.user);
-    let before = old.map(|old| export::role(old, old_servers));
-    let mut item = compared("role", &staff.user, before.as_ref(), &export::role(staff, servers));
+    let old_further = state.further_roles(&staff.user);
+    let before = old.map(|old| export::role(old, old_servers, old_further));
+    let mut item =
+        compared("role", &staff.user, before.as_ref(), &export::role(staff, servers, further));
     if operations::is_usable(staff.token) && old.is_none_or(|old| old.token != staff.token) {
         // The approver can ask the user whether this is the hash of their own token.
         item.details.push(format!("token hash: {}", hex(&staff.token.0)));
     } else if let Some(old) = old {
-        item.widens =
-            old.role != staff.role || old_servers != servers || old.expires < staff.expires;
+        item.widens = old.role != staff.role
+            || old_servers != servers
+            || old_further != further
+            || old.expires < staff.expires;
     }
     item
 }

@@ -9,6 +9,8 @@ use http::{HeaderMap, StatusCode};
 
 use tollbook_api::{RoleChange, RoleHolder, RoleNew, RoleRotation};
 use tollbook_base::times;
+use tollbook_state::command::FurtherRole;
+use tollbook_state::command::StaffRole;
 use tollbook_state::command::{RoleAssignment, ToolCommand, TwoPersonMode};
 use tollbook_state::{CommandResult, State as ClusterState};
 
@@ -24,6 +26,7 @@ use crate::{AdminContext, servers};
 struct WantedRole {
     staff: RoleAssignment,
     servers: Vec<String>,
+    further: Vec<FurtherRole>,
     token: Option<String>,
 }
 
@@ -40,7 +43,7 @@ pub(crate) async fn add(
     JsonBody(new): JsonBody<RoleNew>,
 ) -> Result<Response, AdminApiError> {
     let expires = checks::expires(new.expires.as_deref(), respond::now(&context));
-    let title = format!("give {} the role {}", new.user, new.role.name());
+    let title = title(&new.user, new.role, &new.further_roles);
     let made = assign(&context, &admin, title, |state| {
         operations::check_name(state, &new.user)?;
         if operations::assigned(state, &new.user).is_ok() {
@@ -51,7 +54,7 @@ pub(crate) async fn add(
         let staff =
             RoleAssignment { user: new.user, role: new.role, token: hash, expires: expires? };
         let servers = server_names(state, &new.servers)?;
-        Ok(WantedRole { staff, servers, token })
+        Ok(WantedRole { staff, servers, further: further(state, &new.further_roles)?, token })
     });
     respond::object(StatusCode::CREATED, &made.await?, None)
 }
@@ -60,14 +63,15 @@ pub(crate) async fn change(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(user): Path<String>,
-    JsonBody(RoleChange { role, servers }): JsonBody<RoleChange>,
+    JsonBody(RoleChange { role, servers, further_roles }): JsonBody<RoleChange>,
 ) -> Result<Response, AdminApiError> {
-    let title = format!("give {user} the role {}", role.name());
+    let title = title(&user, role, &further_roles);
     let changed = assign(&context, &admin, title, |state| {
         let old = operations::assigned(state, &user)?;
         Ok(WantedRole {
             staff: RoleAssignment { role, ..old },
             servers: server_names(state, &servers)?,
+            further: further(state, &further_roles)?,
             token: None,
         })
     });
@@ -101,7 +105,9 @@ pub(crate) async fn rotate(
             return Err(AdminApiError::TokenOfOther { name: staff.user });
         }
         staff.token = hash;
-        Ok(WantedRole { servers: state.role_servers(&user).to_vec(), staff, token })
+        let (servers, further) =
+            (state.role_servers(&user).to_vec(), state.further_roles(&user).to_vec());
+        Ok(WantedRole { staff, servers, further, token })
     });
     respond::object(StatusCode::OK, &rotated.await?, None)
 }
@@ -157,10 +163,12 @@ async fn assign(
         let holder = RoleHolder {
             servers: wanted.servers.clone(),
             from_sso: false,
+            further_roles: operations::texts(&wanted.further),
             token: wanted.token,
             ..shown(state, &wanted.staff)
         };
-        let command = operations::assign(state, &admin.0, wanted.staff, wanted.servers)?;
+        let command =
+            operations::assign(state, &admin.0, wanted.staff, wanted.servers, wanted.further)?;
         Ok::<_, AdminApiError>((command, holder))
     })?;
     let result = submit::commit(context, admin, title, &command).await;
@@ -174,6 +182,19 @@ async fn assign(
     Ok(holder)
 }
 
+fn title(user: &str, role: StaffRole, further: &[String]) -> String {
+    let first = (role != StaffRole::Member).then(|| role.name());
+    let roles = Vec::from_iter(first.into_iter().chain(further.iter().map(String::as_str)));
+    format!("give {user} the role {}", roles.join(", "))
+}
+
+fn further(state: &ClusterState, texts: &[String]) -> Result<Vec<FurtherRole>, AdminApiError> {
+    let roles = operations::read_further(texts)?;
+    let mut teams = roles.iter().filter_map(|it| it.team.as_deref());
+    teams.try_for_each(|team| crate::teams::operations::check_exists(state, team))?;
+    Ok(roles)
+}
+
 fn server_names(state: &ClusterState, given: &[String]) -> Result<Vec<String>, AdminApiError> {
     let name = |text: &String| Ok(servers::operations::find(state, text)?.name.clone());
     given.iter().map(name).collect()
@@ -185,6 +206,7 @@ pub(crate) fn shown(state: &ClusterState, staff: &RoleAssignment) -> RoleHolder 
         role: staff.role,
         servers: state.role_servers(&staff.user).to_vec(),
         from_sso: state.is_sso_role(&staff.user),
+        further_roles: operations::texts(state.further_roles(&staff.user)),
         expires: times::time(staff.expires),
         token: None,
     }

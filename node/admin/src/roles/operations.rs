@@ -3,10 +3,13 @@
 use tollbook_control::names::is_reserved_actor;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::State;
+use tollbook_state::command::FurtherRole;
+use tollbook_state::command::Permission;
 use tollbook_state::command::{
     AdminCommand, Command, RoleAssignment, ScopedRole, StaffRole, TokenHash, ToolCommand,
     TwoPersonMode,
 };
+use tollbook_state::limits;
 
 use crate::change::checks;
 use crate::web::problem::AdminApiError;
@@ -28,7 +31,16 @@ pub(crate) fn assign(
     actor: &str,
     staff: RoleAssignment,
     mut servers: Vec<String>,
+    further: Vec<FurtherRole>,
 ) -> Result<Command, AdminApiError> {
+    let mut central = further.iter().filter(|it| it.team.is_none());
+    if !servers.is_empty() && central.any(|it| it.role.may(Permission::Approve)) {
+        return Err(AdminApiError::RoleServers);
+    }
+    if staff.role == StaffRole::Member && further.is_empty() {
+        let why = "the user would have no role; give one, such as `approver@payments`";
+        return Err(AdminApiError::Team(why.to_owned()));
+    }
     let (actor, current) = (actor.to_owned(), state.role_assignment_of(&staff.user));
     if current.is_none() {
         check_name(state, &staff.user)?;
@@ -40,12 +52,16 @@ pub(crate) fn assign(
     servers.dedup();
     let replaces = current.map(|old| old.token);
     let keeps_terms = state.role_servers(&staff.user) == servers
+        && state.further_roles(&staff.user) == further
         && !state.is_sso_role(&staff.user)
         && current.is_none_or(|old| old.role == staff.role);
     let command: Command = if keeps_terms {
         // Prefer the older command, which members of older versions understand.
         let put = ToolCommand::RolePut { actor, staff, replaces };
         put.into()
+    } else if !further.is_empty() {
+        AdminCommand::RolesAssign { actor, role: ScopedRole { staff, servers }, further, replaces }
+            .into()
     } else {
         let assign =
             AdminCommand::RoleAssign { actor, role: ScopedRole { staff, servers }, replaces };
@@ -53,6 +69,25 @@ pub(crate) fn assign(
     };
     checks::version(state, command.version())?;
     Ok(command)
+}
+
+/// Reads a user's further roles. The caller must check that their teams exist.
+pub(crate) fn read_further(texts: &[String]) -> Result<Vec<FurtherRole>, AdminApiError> {
+    let mut texts = Vec::from_iter(texts);
+    texts.sort();
+    texts.dedup();
+    if texts.len() > limits::FURTHER_ROLES {
+        let why = format!("a user can have at most {} further roles", limits::FURTHER_ROLES);
+        return Err(AdminApiError::Team(why));
+    }
+    texts
+        .into_iter()
+        .map(|text| tollbook_api::read_role(text).map_err(AdminApiError::Team))
+        .collect()
+}
+
+pub(crate) fn texts(further: &[FurtherRole]) -> Vec<String> {
+    further.iter().map(ToString::to_string).collect()
 }
 
 /// A user's assigned role. A role from SSO is not found: only the SSO rules change it.

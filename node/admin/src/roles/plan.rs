@@ -16,7 +16,9 @@ use crate::declarative::plan::Planner;
 const ROLE_NOTICE: Duration = Duration::from_hours(14 * 24);
 
 fn is_approver(role: &RoleConfig) -> bool {
-    role.role.may(Permission::Approve) && role.servers.is_none()
+    let further = role.further_roles.iter().filter_map(|text| tollbook_api::read_role(text).ok());
+    let mut central = further.filter(|it| it.team.is_none()).map(|it| it.role).chain([role.role]);
+    central.any(|it| it.may(Permission::Approve)) && role.servers.is_none()
 }
 
 impl Planner<'_> {
@@ -53,6 +55,10 @@ impl Planner<'_> {
         for server in &servers {
             self.server(&["roles", name, "servers"], server);
         }
+        let path = ["roles", name, "further_roles"];
+        let further =
+            self.at(&path, operations::read_further(&wanted.further_roles)).unwrap_or_default();
+        further.iter().filter_map(|it| it.team.as_deref()).for_each(|team| self.team(&path, team));
         let end = WantedExpiry::read(wanted.expires.as_deref(), self.context.now);
         let Some(end) = self.at(&["roles", name, "expires"], end) else {
             return;
@@ -84,11 +90,15 @@ impl Planner<'_> {
                 expires: end.at,
             }),
         };
-        if staff.as_ref().ok() == old.as_ref() && servers == self.state.role_servers(name) {
+        if staff.as_ref().ok() == old.as_ref()
+            && servers == self.state.role_servers(name)
+            && further == self.state.further_roles(name)
+        {
             return;
         }
         let actor = &self.context.actor;
-        let command = staff.and_then(|staff| operations::assign(self.state, actor, staff, servers));
+        let command =
+            staff.and_then(|staff| operations::assign(self.state, actor, staff, servers, further));
         if let Some(command) = self.at(&["roles", name], command) {
             self.push(command);
         }

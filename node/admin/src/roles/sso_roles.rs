@@ -8,6 +8,7 @@ use tollbook_base::times::after;
 use tollbook_identity::oauth::broker::ConfirmedAccount;
 use tollbook_oauth::error::OAuthError;
 use tollbook_state::command::{AdminCommand, RoleAssignment, ScopedRole};
+use tollbook_state::command::{FurtherRole, StaffRole};
 use tollbook_state::{CommandResult, Micros, State};
 
 use super::operations;
@@ -93,40 +94,43 @@ async fn follow_rules(
 ) -> Result<(), AdminApiError> {
     let (rules, revision) = (&account.provider.rules, account.provider.revision);
     let may_act = context.replica.read(|state| operations::check_name(state, user).is_ok());
-    let rule = rules.role_of(context.broker.is_user(user), &account.groups);
-    let Some(rule) = rule.filter(|_| may_act) else {
+    let (rule, further) = rules.roles_of(context.broker.is_user(user), &account.groups);
+    if !may_act || (rule.is_none() && further.is_empty()) {
         store(context, user, revision, None).await?;
         return Err(AdminApiError::NoSsoRole);
-    };
-    let servers = rule.servers.clone().unwrap_or_default();
+    }
+    let role = rule.map_or(StaffRole::Member, |rule| rule.role);
+    let servers = rule.and_then(|rule| rule.servers.clone()).unwrap_or_default();
     let is_current = context.replica.read(|state| {
         let staff = state.role_assignment_of(user);
-        staff.is_some_and(|one| one.role == rule.role && expires <= one.expires)
+        staff.is_some_and(|one| one.role == role && expires <= one.expires)
             && state.role_servers(user) == servers
+            && state.further_roles(user) == further
     });
     if is_current {
         return Ok(());
     }
-    let staff = RoleAssignment {
-        user: user.to_owned(),
-        role: rule.role,
-        token: operations::no_token()?,
-        expires,
-    };
-    store(context, user, revision, Some(ScopedRole { staff, servers })).await
+    let staff =
+        RoleAssignment { user: user.to_owned(), role, token: operations::no_token()?, expires };
+    store(context, user, revision, Some((ScopedRole { staff, servers }, further))).await
 }
 
 async fn store(
     context: &AdminContext,
     user: &str,
     rules: u64,
-    role: Option<ScopedRole>,
+    role: Option<(ScopedRole, Vec<FurtherRole>)>,
 ) -> Result<(), AdminApiError> {
     if role.is_none() && !context.replica.read(|state| state.is_sso_role(user)) {
         return Ok(());
     }
     let user = user.to_owned();
-    let command = AdminCommand::SsoRole { user, rules, role };
+    let command = match role {
+        Some((role, further)) if !further.is_empty() => {
+            AdminCommand::SsoRoles { user, rules, role, further }
+        }
+        role => AdminCommand::SsoRole { user, rules, role: role.map(|(role, _)| role) },
+    };
     let result = context.replica.commit(&command.into()).await?;
     if matches!(result, CommandResult::Stale | CommandResult::NotFound) {
         return Err(OAuthError::Changed.into());

@@ -213,6 +213,11 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
     let expiry = connection_expiry(state, &server.id).map(|end| end.warning(&server.name));
     let is_mcp = !upstream.is_hooks();
     api::Server {
+        team: state.team_of_server(server.id).map(str::to_owned),
+        guardrails: match context.replica.team() {
+            Some(_) => context.replica.whole().read(|whole| guardrail_names(whole, server)),
+            None => guardrail_names(state, server),
+        },
         id: Uuid::from_bytes(server.id.0).to_string(),
         name: server.name.clone(),
         url: upstream.url().map(str::to_owned),
@@ -283,4 +288,8 @@ fn rejected(state: &State, server: ServerId) -> usize {
     let held = state.tools_of(server).filter(|tool| state.is_quarantined(tool));
     held.filter(|tool| state.awaited(tool).is_some_and(|it| state.is_rejected(server, it.hash)))
         .count()
+}
+
+fn guardrail_names(state: &State, server: &Server) -> Vec<String> {
+    state.guardrails_on(server.id).iter().map(|policy| policy.name.clone()).collect()
 }

@@ -6,7 +6,9 @@ use tollbook_api::PlanAction::Change;
 use tollbook_api::{PlanItem, ServerConfig, StdioSandbox};
 use tollbook_audit::hex;
 use tollbook_state::State;
+use tollbook_state::command::TeamObject;
 use tollbook_state::command::{Definition, OnChange, ServerId, ServerPut, ToolHashes, Upstream};
+use tollbook_state::is_name_of_team;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::Reference;
 
@@ -46,10 +48,31 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
         }
     }
     if old.is_none_or(|old| old.upstream != put.upstream) {
-        let warnings = operations::warnings(&put.upstream);
+        let mut warnings = operations::warnings(&put.upstream);
+        warnings.extend(foreign_credentials(state, put));
         item.details.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     }
     item
+}
+
+/// A warning for each stored credential that the server gets, and that its team does not have.
+fn foreign_credentials(state: &State, put: &ServerPut) -> Vec<String> {
+    let mut teams = state.teams().map(|(team, _)| &**team);
+    let of_new = teams.find(|team| is_name_of_team(team, &put.name));
+    let own =
+        if state.server(&put.server).is_some() { state.team_of_server(put.server) } else { of_new };
+    let Ok(route) = Route::new(&put.upstream) else {
+        return Vec::new();
+    };
+    let warning = |reference: &Reference| {
+        let name = matches!(reference, Reference::Stored(_)).then(|| reference.name())?;
+        state.credential(None, name)?;
+        let team = state.team_of(&TeamObject::Credential(name.to_owned()));
+        let holder =
+            team.map_or_else(|| "is central".to_owned(), |it| format!("belongs to team `{it}`"));
+        (team != own).then(|| format!("the server gets the credential `{name}`, which {holder}"))
+    };
+    route.references().filter_map(warning).collect()
 }
 
 /// A plan shows an absent field as `(none)`, which for a sandbox limit would say the opposite.

@@ -10,8 +10,12 @@ use tollbook_state::command::{OnChange, ToolHashes};
 use super::{convert, secrets};
 
 /// Adds a warning for whatever is left out.
-pub(crate) fn servers(state: &State, warnings: &mut Vec<String>) -> BTreeMap<String, ServerConfig> {
-    let servers = state.servers().map(|one| {
+pub(crate) fn servers(
+    state: &State,
+    team: Option<&str>,
+    warnings: &mut Vec<String>,
+) -> BTreeMap<String, ServerConfig> {
+    let servers = state.servers().filter(|one| state.team_of_server(one.id) == team).map(|one| {
         let (name, on_change) = (&one.name, state.inventory(one.id).on_change);
         let mut config = convert::config(&one.upstream, on_change);
         let hashes = state.accepted_hashes(one.id);

@@ -92,10 +92,13 @@ async fn put(
     replaces: Option<(u64, Option<u64>)>,
 ) -> Result<api::Server, AdminApiError> {
     let (name, stdio) = (new.name.clone(), context.gateway.servers.stdio_settings());
+    if context.replica.read(|state| state.server_by_name(&name).is_none()) {
+        crate::teams::operations::check_new_name(context.replica.team(), &name)?;
+    }
     let planned = |state: &ClusterState| operations::put(state, &admin.0, id, new, stdio);
     let PlannedServer { command, upstream } = context.replica.read(planned)?;
     credentials::handlers::check_assigned_certificate(context, &command)?;
-    if context.replica.read(|state| state.needs_approval(&command))
+    if context.replica.needs_approval(std::slice::from_ref(&command))
         && let Some(field) = describe::hidden_field(&upstream)
     {
         return Err(AdminApiError::NotReviewable { advice: super::secrets::advice(&field), field });
@@ -150,6 +153,7 @@ async fn tested(
             TOOLS_WAIT.as_secs()
         )),
     };
+    context.replica.refresh();
     let shown = |state: &ClusterState| {
         state.server(&id).map(|server| api::Server {
             warnings: operations::warnings(upstream)

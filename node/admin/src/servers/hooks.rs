@@ -3,7 +3,6 @@
 
 use serde_json::Value;
 
-use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::command::ServerId;
 use tollbook_state::{Server, State};
 
@@ -18,7 +17,7 @@ pub(crate) const ONLY_SERVER: &str = "it must be the only server of its grant, w
                                       agent can read; create a separate grant for the same user";
 
 /// The fields of a policy's tool that cannot apply to a hook call, and why.
-const INAPPLICABLE_FIELDS: [(&str, &str); 4] = [
+pub(crate) const INAPPLICABLE_FIELDS: [(&str, &str); 4] = [
     ("results", "the gateway cannot filter a built-in tool's result"),
     ("wrap", "the gateway cannot change a built-in tool's result"),
     ("schema", "built-in tools have no pinned schema"),
@@ -55,37 +54,44 @@ pub(crate) fn check_revision(state: &State, policy: &str, text: &str) -> Result<
     let granted = grants.find_map(|grant| Some(server(state, grant.server)?.name.clone()));
     let is_hooks = |name: &str| state.server_by_name(name).is_some_and(|it| it.upstream.is_hooks());
     let of_sso = || {
-        let mut rules = sso_grants(&state.sign_in_rules()?.text).into_iter();
-        rules.find(|(server, named)| named == policy && is_hooks(server)).map(|(server, _)| server)
+        let mut rules = state.sso_rule_targets();
+        rules
+            .find(|(server, named)| *named == policy && is_hooks(server))
+            .map(|(it, _)| it.to_owned())
     };
     granted.or_else(of_sso).map_or(Ok(()), |server| check_policy(&server, policy, text))
 }
 
 /// The server and the policy of each grant rule in this text of the SSO rules.
 pub(crate) fn sso_grants(text: &str) -> Vec<(String, String)> {
-    let rules = Rules::parse(text).into_iter().flat_map(|rules| rules.grants);
-    rules.map(|rule| (rule.server, rule.policy)).collect()
+    let document: Value = serde_json::from_str(text).unwrap_or_default();
+    let rules = document.get("grants").and_then(Value::as_array).into_iter().flatten();
+    let name = |rule: &Value, field| Some(rule.get(field)?.as_str()?.to_owned());
+    rules.filter_map(|rule| name(rule, "server").zip(name(rule, "policy"))).collect()
 }
 
 /// Rejects a valid policy that promises a control which hook calls would not get.
 pub(crate) fn check_policy(server: &str, policy: &str, text: &str) -> Result<(), AdminApiError> {
     let document: Value =
         serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(AdminApiError::Json)?;
-    let is_used = |value: &Value| {
-        !value.is_null() && *value != false && value.as_array().is_none_or(|all| !all.is_empty())
-    };
-    let tools = document.get("tools").and_then(Value::as_object);
-    for (tool, rules) in tools.into_iter().flatten() {
-        for (field, why) in INAPPLICABLE_FIELDS {
-            if rules.get(field).is_some_and(is_used) {
-                let reason = format!(
-                    "its policy `{policy}` cannot use `{field}`: {why}; remove that field from the \
-                     tool `{}`, or use a separate policy",
-                    checks::shortened(tool)
-                );
-                return Err(refusal(server, &reason));
-            }
+    for (field, why) in INAPPLICABLE_FIELDS {
+        if let Some(tool) = tools_using(&document, field).next() {
+            let reason = format!(
+                "its policy `{policy}` cannot use `{field}`: {why}; remove that field from the \
+                 tool `{}`, or use a separate policy",
+                checks::shortened(tool)
+            );
+            return Err(refusal(server, &reason));
         }
     }
     Ok(())
+}
+
+/// The tools of a policy in which this field is set, and is not empty.
+pub(crate) fn tools_using<'d>(policy: &'d Value, field: &str) -> impl Iterator<Item = &'d String> {
+    let is_used = |value: &Value| {
+        !value.is_null() && *value != false && value.as_array().is_none_or(|all| !all.is_empty())
+    };
+    let tools = policy.get("tools").and_then(Value::as_object).into_iter().flatten();
+    tools.filter(move |(_, rules)| rules.get(field).is_some_and(is_used)).map(|(tool, _)| tool)
 }

@@ -2,6 +2,7 @@
 
 use tollbook_api::ServerConfig;
 use tollbook_audit::unhex;
+use tollbook_state::command::TeamObject;
 use tollbook_state::command::{AdminCommand, Command, OnChange, ServerId, ToolHashes, Upstream};
 use tollbook_state::limits;
 use tollbook_upstream::routes::{Route, RouteError};
@@ -138,7 +139,9 @@ impl Planner<'_> {
 
     pub(crate) fn unlisted_servers(&mut self) {
         for server in self.state.servers() {
-            if !self.wanted.servers.contains_key(&server.name) {
+            if !self.wanted.servers.contains_key(&server.name)
+                && !self.is_foreign(&TeamObject::Server(server.id))
+            {
                 let remove = Command::ServerRemove {
                     actor: self.actor(),
                     server: server.id,

@@ -9,21 +9,36 @@ use tollbook_state::State;
 /// Each declaration, with the name of its policy.
 pub(super) struct DeclaredSets(pub(super) Vec<(String, SetDefinition)>);
 
-/// The names and texts of the active and shadow policies that may declare sets.
-pub(super) fn policy_texts(state: &State) -> Vec<(String, String)> {
+/// A policy that may declare sets.
+pub(super) struct DeclaringPolicy {
+    pub(super) name: String,
+    pub(super) team: Option<String>,
+    pub(super) text: String,
+}
+
+/// The active and shadow policies that may declare sets.
+pub(super) fn policy_texts(state: &State) -> Vec<DeclaringPolicy> {
     let active = state.policies().map(|it| (&it.name, &it.text));
     let shadows = state.shadows().map(|it| (&it.name, &it.text));
     let all = active.chain(shadows).filter(|(_, text)| text.contains("\"sets\""));
-    all.map(|(name, text)| (name.clone(), text.clone())).collect()
+    let team = |name| state.team_of_policy(name).map(str::to_owned);
+    all.map(|(name, text)| DeclaringPolicy {
+        name: name.clone(),
+        team: team(name),
+        text: text.clone(),
+    })
+    .collect()
 }
 
 impl DeclaredSets {
     /// Compiles the policies, so it must not run on the runtime's threads.
-    pub(super) fn compile(texts: &[(String, String)]) -> Self {
+    pub(super) fn compile(texts: &[DeclaringPolicy]) -> Self {
         let mut all = Vec::new();
-        for (name, text) in texts {
+        for DeclaringPolicy { name, team, text } in texts {
             if let Ok(policy) = tollbook_policy::load(text) {
-                all.extend(policy.sets().iter().map(|set| (name.clone(), set.clone())));
+                all.extend(
+                    policy.sets().iter().map(|set| (name.clone(), set.of_team(team.as_deref()))),
+                );
             }
         }
         Self(all)

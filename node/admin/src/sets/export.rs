@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tollbook_api::{ExportedConfiguration, KnownSet, SetConfig};
 use tollbook_gate::known::ValueKey;
+use tollbook_policy::team_of_set;
 use tollbook_state::State;
 use tollbook_state::command::{Micros, SetHolder};
 
@@ -17,7 +18,8 @@ pub(crate) fn add_to(
     key: Result<Option<ValueKey>, AdminApiError>,
     now: Micros,
 ) {
-    let sets = SetSnapshot::all(state, SetHolder::Shared, now);
+    let mut sets = SetSnapshot::all(state, SetHolder::Shared, now);
+    sets.retain(|set| team_of_set(&set.name).0 == exported.configuration.team.as_deref());
     if sets.is_empty() {
         return;
     }

@@ -75,7 +75,7 @@ async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, A
         let grants = state.grants_of_holder(holder).filter(|it| it.revoked_at.is_none());
         let used: BTreeSet<_> = grants.filter_map(|grant| grant.policy.as_deref()).collect();
         let mut texts = policy_texts(state);
-        texts.retain(|(name, _)| is_shared || used.contains(&**name));
+        texts.retain(|it| is_shared || used.contains(&*it.name) || state.is_guardrail(&it.name));
         texts
     });
     let mut declared = respond::blocking(move || DeclaredSets::compile(&texts)).await?;
@@ -97,7 +97,8 @@ async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, A
         };
         SetList {
             sets: names.into_iter().map(summary).collect(),
-            supplied_percent: (!is_shared).then(|| state.supplied_percent(holder)),
+            supplied_percent: (!is_shared && context.replica.team().is_none())
+                .then(|| state.supplied_percent(holder)),
         }
     }))
 }
@@ -108,6 +109,7 @@ pub(super) async fn show(
     Path(name): Path<String>,
     QueryParams(whose): QueryParams<HolderParams>,
 ) -> Result<Response, AdminApiError> {
+    let name = operations::stored_name(context.replica.team(), &name);
     let set = whose.set(&context, &name).await?;
     let key = context.gateway.value_keys().open(set.holder)?;
     if set.values.is_empty() {
@@ -141,6 +143,7 @@ pub(super) async fn add(
     QueryParams(whose): QueryParams<HolderParams>,
     JsonBody(asked): JsonBody<SetAddition, REQUEST_BYTES_MAX>,
 ) -> Result<Response, AdminApiError> {
+    let name = operations::stored_name(context.replica.team(), &name);
     let set = whose.set(&context, &name).await?;
     let (holder, now, actor) = (set.holder, respond::now(&context), admin.0.clone());
     let (texts, subject) =
@@ -190,6 +193,7 @@ pub(super) async fn remove(
     if asked.all != asked.values.is_empty() {
         return Err(invalid("give either the values to remove, or `all`"));
     }
+    let name = operations::stored_name(context.replica.team(), &name);
     let set = whose.set(&context, &name).await?;
     let (holder, now, actor) = (set.holder, respond::now(&context), admin.0.clone());
     let unknown = || value_unknown(&context, holder, &name);

@@ -7,6 +7,7 @@ use tollbook_audit::hex;
 use tollbook_base::times::time;
 use tollbook_gate::known::{ValueKey, ValueKeyError};
 use tollbook_policy::{ValueKind, is_label};
+use tollbook_policy::{team_of_set, team_set};
 use tollbook_state::command::{Command, KnownCommand, Micros, SetHolder, ValueHash, ValueSource};
 use tollbook_state::{Bound, KnownValue, State, limits};
 
@@ -56,13 +57,22 @@ pub(super) fn holder(
     }
 }
 
+/// A team can leave its own name out of a set's.
+pub(super) fn stored_name(team: Option<&str>, name: &str) -> String {
+    team.filter(|_| team_of_set(name).0.is_none())
+        .map_or_else(|| name.to_owned(), |team| team_set(team, name))
+}
+
 pub(super) fn check_name(name: &str) -> Result<(), AdminApiError> {
-    is_label(name).then_some(()).ok_or_else(|| {
-        invalid(format!(
-            "`{}` is not a valid set name; use 1 to 32 characters from `a-z 0-9 _ -`",
-            shortened(name)
-        ))
-    })
+    let (team, own) = team_of_set(name);
+    (is_label(own) && team.is_none_or(tollbook_state::is_team_name)).then_some(()).ok_or_else(
+        || {
+            invalid(format!(
+                "`{}` is not a valid set name; use 1 to 32 characters from `a-z 0-9 _ -`",
+                shortened(name)
+            ))
+        },
+    )
 }
 
 pub(super) fn kind_named(name: &str) -> Result<ValueKind, AdminApiError> {

@@ -6,9 +6,11 @@ use tollbook_api::SetConfig;
 use tollbook_gate::known::ValueKey;
 use tollbook_gate::payload::PayloadSecret;
 use tollbook_policy::ValueKind;
+use tollbook_policy::team_of_set;
 use tollbook_state::command::{HolderKey, KNOWN_VALUES, SealedDayKey, SetHolder};
 use tollbook_state::limits;
 
+use super::declared::DeclaringPolicy;
 use super::declared::{DeclaredSets, policy_texts};
 use super::operations::{self, SetSnapshot};
 use crate::change::checks::{self, shortened};
@@ -32,8 +34,12 @@ impl Planner<'_> {
         let (Some(wanted), Some(key)) = (&self.wanted.sets, &self.context.values.key) else {
             return;
         };
+        let team = self.context.team.as_deref();
+        let wanted = BTreeMap::from_iter(
+            wanted.iter().map(|(name, it)| (operations::stored_name(team, name), it)),
+        );
         for set in SetSnapshot::all(self.state, SetHolder::Shared, self.context.now) {
-            if wanted.contains_key(&set.name) {
+            if wanted.contains_key(&set.name) || team_of_set(&set.name).0 != team {
                 continue;
             } else if self.request.prune {
                 let all = Vec::from_iter(set.values.keys().copied());
@@ -43,7 +49,7 @@ impl Planner<'_> {
             }
         }
         let declared = self.declared_sets();
-        for (name, config) in wanted {
+        for (name, config) in &wanted {
             let usable = checks::version(self.state, KNOWN_VALUES)
                 .and_then(|()| operations::check_name(name));
             self.at(&["sets", name], usable);
@@ -70,8 +76,13 @@ impl Planner<'_> {
         let puts = self.planned.commands.iter().filter_map(put_by);
         let new: BTreeMap<_, _> = puts.map(|put| (put.name.clone(), put.text.clone())).collect();
         let mut texts = policy_texts(self.state);
-        texts.retain(|(name, _)| !new.contains_key(name));
-        texts.extend(new);
+        texts.retain(|it| !new.contains_key(&it.name));
+        let team = || self.context.team.clone();
+        texts.extend(new.into_iter().map(|(name, text)| DeclaringPolicy {
+            name,
+            team: team(),
+            text,
+        }));
         DeclaredSets::compile(&texts)
     }
 

@@ -13,6 +13,7 @@ use tollbook_identity::oauth::rules::Rules;
 use tollbook_oauth::error::OAuthError;
 use tollbook_state::command::RELEASE_1_1;
 use tollbook_state::command::{OAUTH, OAuthCommand, SignInEnd, SignInId};
+use tollbook_state::errors::TeamFault;
 use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
 
 use super::operations;
@@ -30,10 +31,15 @@ pub(crate) async fn show(
 ) -> Result<Response, AdminApiError> {
     let row =
         context.replica.read(|state| state.sign_in_rules().cloned()).ok_or(OAuthError::NoRules)?;
+    let team = context.replica.team();
+    let (document, parts) =
+        context.replica.read(|state| (operations::document(state, team), state.sso_rule_parts()));
     let shown = api::ActiveSsoRules {
         revision: row.revision,
         redirect: context.broker.url("/signed-in"),
-        rules: serde_json::from_str(&row.text).map_err(|_| AdminApiError::Internal)?,
+        rules: serde_json::from_value(document.unwrap_or_default())
+            .map_err(|_| AdminApiError::Internal)?,
+        team_grants: parts.map(|(_, of_teams)| of_teams).unwrap_or_default(),
     };
     respond::object(StatusCode::OK, &shown, Some(row.revision))
 }
@@ -50,7 +56,9 @@ pub(crate) async fn apply(
     let text = str::from_utf8(&body).map_err(|_| AdminApiError::Utf8)?;
     respond::catch_up(&context).await?;
     let (put, rules) = context.replica.read(|state| {
-        let (put, rules) = operations::put(state, &admin.0, text)?;
+        let (put, rules) = operations::put(state, (&admin.0, context.replica.team()), text)?;
+        let mut teams = rules.roles.iter().filter_map(|rule| rule.team.as_deref());
+        teams.try_for_each(|team| crate::teams::operations::check_exists(state, team))?;
         let limits = rules.roles.iter().flat_map(|rule| rule.servers.iter().flatten());
         for name in rules.grants.iter().map(|rule| &rule.server).chain(limits) {
             let server = state.server_by_name(name);
@@ -59,6 +67,9 @@ pub(crate) async fn apply(
         for rule in &rules.grants {
             policies::operations::check_exists(state, &rule.policy)?;
             let server = servers::operations::find(state, &rule.server)?;
+            if !state.may_use_policy(server.id, &rule.policy) {
+                return Err(AdminApiError::TeamRule(TeamFault::ForeignPolicy));
+            }
             if server.upstream.is_hooks() {
                 checks::version(state, RELEASE_1_1)?;
                 servers::hooks::check_assigned_policy(state, server.id, &rule.policy)?;
@@ -81,7 +92,10 @@ pub(crate) async fn check_provider(
     rules: Rules,
 ) -> Result<(), AdminApiError> {
     let (broker, active) = (&context.broker, context.broker.provider());
-    if !active.is_ok_and(|old| old.rules.provider == rules.provider) {
+    // A team does not set the provider.
+    if context.replica.team().is_none()
+        && !active.is_ok_and(|old| old.rules.provider == rules.provider)
+    {
         let provider = Provider::new(rules, 0, &broker.provider_fetcher);
         broker.provider_client(&provider).await?;
     }

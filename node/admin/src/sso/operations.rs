@@ -2,8 +2,12 @@
 
 use serde_json::Value;
 
+use serde_json::json;
 use tollbook_identity::oauth::rules::Rules;
+use tollbook_identity::oauth::rules::team_grants;
+use tollbook_oauth::error::OAuthError;
 use tollbook_state::State;
+use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{Command, OAuthCommand};
 
 use crate::change::checks;
@@ -12,14 +16,57 @@ use crate::web::problem::AdminApiError;
 /// Validates an SSO rules document. The caller must check that its servers and policies exist.
 pub(crate) fn put(
     state: &State,
-    actor: &str,
+    (actor, team): (&str, Option<&str>),
     text: &str,
 ) -> Result<(Command, Rules), AdminApiError> {
+    if let Some(team) = team {
+        return put_for_team(state, actor, team, text);
+    }
     let rules = Rules::parse(text)?;
+    check_untagged(&rules)?;
     rules.check_new()?;
     checks::version(state, rules.cluster_version())?;
     // Store normalized JSON, so that a whitespace change does not invalidate users' tokens.
     let document: Value = serde_json::from_str(text).map_err(AdminApiError::Json)?;
+    // The teams' rules may need the groups claim.
+    Rules::parse(&state.with_team_rules(document.to_string()))?;
     let put = OAuthCommand::RulesPut { actor: actor.to_owned(), text: document.to_string() };
     Ok((put.into(), rules))
+}
+
+/// A team's document has only `grants`. It is checked within a stand-in for the central document.
+fn put_for_team(
+    view: &State,
+    actor: &str,
+    team: &str,
+    text: &str,
+) -> Result<(Command, Rules), AdminApiError> {
+    let (stored, _) = view.sso_rule_parts().ok_or(OAuthError::NoRules)?;
+    serde_json::from_str::<Value>(text).map_err(AdminApiError::Json)?;
+    let why = "a team's SSO rules have only the field `grants`; the rest is central";
+    let grants = team_grants(text).ok_or_else(|| AdminApiError::Team(why.to_owned()))?;
+    let rules =
+        Rules::of_grants(&grants, stored.pointer("/provider/groups").unwrap_or(&Value::Null))?;
+    check_untagged(&rules)?;
+    let (actor, team) = (actor.to_owned(), team.to_owned());
+    Ok((TeamCommand::SsoRulesPut { actor, team, rules: grants.to_string() }.into(), rules))
+}
+
+fn check_untagged(rules: &Rules) -> Result<(), AdminApiError> {
+    let why = "a grant rule cannot have `team`; each team applies its own rules, with `--team`";
+    let is_untagged = rules.grants.iter().all(|rule| rule.team.is_none());
+    is_untagged.then_some(()).ok_or_else(|| AdminApiError::Team(why.to_owned()))
+}
+
+/// The stored rules as they are applied: the central document, or a team's.
+pub(crate) fn document(state: &State, team: Option<&str>) -> Option<Value> {
+    let (central, mut of_teams) = state.sso_rule_parts()?;
+    let Some(team) = team else {
+        return Some(central);
+    };
+    // A team's view has only that team's rules, and no `version`.
+    let own = central.get("grants").filter(|_| central.get("version").is_none()).cloned();
+    Some(
+        json!({ "grants": own.unwrap_or_else(|| of_teams.remove(team).unwrap_or_default().into()) }),
+    )
 }

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use tollbook_state::command::OAuthCommand;
 use tollbook_state::command::RELEASE_1_1;
+use tollbook_state::command::TeamCommand;
 
 use super::operations;
 use crate::change::checks;
@@ -13,11 +14,12 @@ use crate::web::problem::AdminApiError;
 
 impl Planner<'_> {
     pub(crate) fn sso(&mut self) {
-        let stored = self.state.sign_in_rules().map(|rules| &*rules.text);
+        let team = self.context.team.as_deref();
+        let stored = operations::document(self.state, team);
         let Some(wanted) = &self.wanted.sso else {
             return self.unlisted_sso(stored);
         };
-        let put = operations::put(self.state, &self.context.actor, &wanted.to_string());
+        let put = operations::put(self.state, (&self.context.actor, team), &wanted.to_string());
         let Some((command, rules)) = self.at(&["sso"], put) else {
             return;
         };
@@ -30,11 +32,14 @@ impl Planner<'_> {
             self.policy(&["sso", "grants", &at.to_string(), "policy"], &rule.policy);
         }
         for (at, rule) in rules.roles.iter().enumerate() {
+            if let Some(team) = &rule.team {
+                self.team(&["sso", "roles", &at.to_string(), "team"], team);
+            }
             for server in rule.servers.iter().flatten() {
                 self.server(&["sso", "roles", &at.to_string(), "servers"], server);
             }
         }
-        if stored != Some(&wanted.to_string()) {
+        if stored.map(|it| it.to_string()) != Some(wanted.to_string()) {
             let url = self.context.sso_url.as_ref().ok_or(AdminApiError::SsoOff);
             self.at(&["sso"], url);
             self.planned.keys.add(KeysNeeded::VAULT);
@@ -45,14 +50,20 @@ impl Planner<'_> {
 
     /// Removes only the SSO rules. The identity provider stays, because stored accounts refer to
     /// it.
-    fn unlisted_sso(&mut self, stored: Option<&str>) {
-        let Some(Ok(Value::Object(mut document))) = stored.map(serde_json::from_str) else {
+    fn unlisted_sso(&mut self, stored: Option<Value>) {
+        let Some(Value::Object(mut document)) = stored else {
             return;
         };
         let lists = [document.insert("grants".to_owned(), json!([])), document.remove("roles")];
         if lists.iter().flatten().any(|list| *list != json!([])) {
             let (actor, text) = (self.actor(), Value::Object(document).to_string());
-            self.unlisted("SSO", "rules", OAuthCommand::RulesPut { actor, text }.into());
+            let command = match self.context.team.clone() {
+                Some(team) => {
+                    TeamCommand::SsoRulesPut { actor, team, rules: "[]".to_owned() }.into()
+                }
+                None => OAuthCommand::RulesPut { actor, text }.into(),
+            };
+            self.unlisted("SSO", "rules", command);
         }
     }
 }

@@ -168,7 +168,9 @@ pub(crate) async fn remove(
     let tokens = Vec::from_iter(names.iter().flat_map(|it| context.broker.tokens_of_owner(it)));
     let remove = |owner: &String| {
         let (actor, owner) = (admin.0.clone(), owner.clone());
-        context.replica.commit(&Command::Vault(VaultCommand::OwnerRemove { actor, owner }))
+        let command = Command::Vault(VaultCommand::OwnerRemove { actor, owner });
+        let replica = &context.replica;
+        async move { replica.commit(&command).await }
     };
     // One entry revokes all grants unless the user has thousands, so repeat until none is left.
     let mut record = problem::recorded(remove(&name).await?)?;

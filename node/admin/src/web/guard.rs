@@ -16,14 +16,18 @@ use http::header::{
 };
 use http::{HeaderMap, Method};
 
+use axum::routing::MethodRouter;
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{
-    Permission, RoleAssignment, StaffRole, Ticket, TicketHolder, TokenHash,
-};
-use tollbook_state::{ApprovalFailure, State as ClusterState};
+use tollbook_state::State as ClusterState;
+use tollbook_state::command::{Permission, RoleAssignment, Ticket, TicketHolder, TokenHash};
 
 use super::problem::AdminApiError;
 use super::respond;
+use super::route::TeamUse;
+use super::team_choice;
+pub(crate) use super::team_choice::require;
 use crate::AdminContext;
 use crate::console::sessions::{self, AdminCredential};
 use crate::roles::sso_roles;
@@ -39,25 +43,49 @@ const STREAM_CHECK_EVERY: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug)]
 pub(crate) struct Actor(pub(crate) String);
 
+/// What the middleware of one route needs.
+pub(crate) struct RouteGuard {
+    pub(crate) context: Arc<AdminContext>,
+    pub(crate) needed: Permission,
+    pub(crate) teams: TeamUse,
+    /// The route's handler, which runs with a context of its own for a team.
+    pub(crate) handler: MethodRouter<Arc<AdminContext>>,
+}
+
 /// Middleware that requires an admin token or session with this permission, and adds the caller's
 /// identity to the request.
 pub(crate) async fn require_admin_auth(
-    State((context, needed)): State<(Arc<AdminContext>, Permission)>,
+    State(guard): State<Arc<RouteGuard>>,
     mut request: Request,
     next: Next,
 ) -> Response {
+    let (context, needed) = (Arc::clone(&guard.context), guard.needed);
+    let named = team_choice::named(request.headers());
     let identified = identify(&context, request.method(), request.headers());
     let admitted = async {
         let (bearer, session) = identified?;
-        Ok::<_, AdminApiError>((authorize(&context, &bearer, needed).await?, bearer, session))
+        let (admin, staff) = authenticate(&context, &bearer, needed).await?;
+        let team = team_choice::choose(&context, staff.as_ref(), (needed, guard.teams), named?)?;
+        Ok::<_, AdminApiError>((admin, staff, team, bearer, session))
     };
     let mut response = match admitted.await {
-        Ok(((admin, staff), bearer, session)) => {
+        Ok((admin, staff, team, bearer, session)) => {
+            let is_central = || require(&context, staff.as_ref(), Permission::Administer).is_ok();
+            let replica = team.map(|team| context.replica.for_team(team, is_central()));
             request.extensions_mut().insert(admin);
             request.extensions_mut().insert(staff);
             request.extensions_mut().insert(bearer.clone());
-            let response = as_problem(next.run(request).await);
-            response.map(|body| while_allowed(context, bearer, session, body))
+            let response = match replica {
+                None => next.run(request).await,
+                Some(replica) => {
+                    let scoped =
+                        Arc::new(AdminContext { replica, ..AdminContext::clone(&context) });
+                    let handler: MethodRouter = guard.handler.clone().with_state(scoped);
+                    let Ok(response) = TowerToHyperService::new(handler).call(request).await;
+                    response
+                }
+            };
+            as_problem(response).map(|body| while_allowed(context, bearer, session, body))
         }
         Err(refused) => {
             let source = request.extensions().get::<ConnectInfo<IpAddr>>().map(|info| info.0);
@@ -185,9 +213,19 @@ fn presented(headers: &HeaderMap) -> Result<Token, AdminApiError> {
     Token::parse_as(TokenClass::Admin, token).map_err(AdminApiError::TokenWrong)
 }
 
-/// Checks the permission and returns the caller. A node's `admin.token` has the administrator role,
-/// but is not a user.
+/// Checks that the caller has a permission for the cluster or in any team, and returns the caller.
 pub(crate) async fn authorize(
+    context: &AdminContext,
+    bearer: &AdminCredential,
+    needed: Permission,
+) -> Result<(Actor, Option<RoleAssignment>), AdminApiError> {
+    let (admin, staff) = authenticate(context, bearer, needed).await?;
+    team_choice::choose(context, staff.as_ref(), (needed, TeamUse::Any), None)?;
+    Ok((admin, staff))
+}
+
+/// Returns the caller. A node's `admin.token` has the administrator role, but is not a user.
+async fn authenticate(
     context: &AdminContext,
     bearer: &AdminCredential,
     needed: Permission,
@@ -196,7 +234,7 @@ pub(crate) async fn authorize(
         // A console session ends with its token.
         check_still_valid(context, bearer)?;
         let actor = Actor(context.replica.read(|state| state.token_actor(id)));
-        return require(context, None, needed).map(|()| (actor, None));
+        return Ok((actor, None));
     }
     // Catch up, because the role may just have been removed through another node. Metrics are
     // needed most without a quorum, so they do not depend on one.
@@ -212,31 +250,8 @@ pub(crate) async fn authorize(
         Box::pin(sso_roles::confirm(context, &staff)).await?;
         staff = holder(context, bearer)?;
     }
-    require(context, Some(&staff), needed)?;
-    Ok((Actor(staff.user.clone()), Some(staff)))
-}
 
-/// The admin API's only permission check. `staff` is `None` for a node's `admin.token`.
-pub(crate) fn require(
-    context: &AdminContext,
-    staff: Option<&RoleAssignment>,
-    needed: Permission,
-) -> Result<(), AdminApiError> {
-    let role = staff.map_or(StaffRole::Administrator, |staff| staff.role);
-    let has = role.name();
-    let is_limited = |staff: &RoleAssignment| {
-        context.replica.read(|state| !state.role_servers(&staff.user).is_empty())
-    };
-    if needed == Permission::Approve && staff.is_some_and(is_limited) {
-        Err(AdminApiError::NotDecided(ApprovalFailure::Limited))
-    } else if role.may(needed) || (context.is_dev && role == StaffRole::Administrator) {
-        Ok(())
-    } else if needed == Permission::ReadPayloads {
-        Err(AdminApiError::NoAuditor { has })
-    } else {
-        let needed = needed.least_role().name();
-        Err(AdminApiError::Role { needed, has })
-    }
+    Ok((Actor(staff.user.clone()), Some(staff)))
 }
 
 /// Finds the caller's unexpired role. Only hashes are compared, so timing reveals nothing about a

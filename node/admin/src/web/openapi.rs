@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 
 use tollbook_api::{LabelledSources, LiveCalls, OwnGrant, Problem};
 
+use super::route::TeamUse;
 use super::route::{AdminRoute, SchemaOf, schema_of};
 
 /// Requests and responses need separate generators, because a field that is optional in a request
@@ -49,8 +50,9 @@ pub(crate) fn document(routes: &[AdminRoute]) -> Value {
         "info": {
             "title": "Tollbook's admin API",
             "version": "1",
-            "description": "`x-role` is the minimum role that a route requires. Later releases may \
-                            add fields to responses.",
+            "description": "`x-role` is the minimum role that a route requires. With `x-teams`, that \
+                            role in a team is enough, and the header `Tollbook-Team` selects the \
+                            team. Later releases may add fields to responses.",
         },
         "security": [{ "token": [] }],
         "paths": paths,
@@ -85,6 +87,9 @@ fn operation(route: &AdminRoute, generators: &mut SchemaGenerators) -> Value {
         Some(needed) => set("x-role", needed.least_role().name().into()),
         None => set("security", json!([])),
     };
+    if route.teams != TeamUse::Closed {
+        set("x-teams", true.into());
+    }
     let parameters = parameters(route, &mut generators.requests);
     if !parameters.is_empty() {
         set("parameters", parameters.into());

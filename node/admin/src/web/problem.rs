@@ -18,6 +18,7 @@ use tollbook_gate::token::TokenError;
 use tollbook_identity::oauth::rules::RulesError;
 use tollbook_oauth::error::OAuthError;
 use tollbook_raft::{ChangeError, CommitError, NodeId};
+use tollbook_state::errors::TeamFault;
 use tollbook_state::limits::SET_COMMANDS;
 use tollbook_state::{ApprovalFailure, Bound, CommandResult, Rejection};
 use tollbook_upstream::routes::RouteError;
@@ -205,6 +206,11 @@ pub(crate) enum AdminApiError {
     OwnerNotBarred { name: String },
     #[error("this node has no SSO listener; set `sso.listen` and `sso.url`")]
     SsoOff,
+    #[error(
+        "a team never sees a user's token, and the user needs SSO to collect it; have `sso.listen` \
+         and `sso.url` set, or ask a central administrator for the grant"
+    )]
+    TeamNeedsSso,
     #[error("this link was used already; if that was not you, tell an administrator")]
     LinkUsed,
     #[error("this link has expired; ask for a new one")]
@@ -308,7 +314,7 @@ pub(crate) enum AdminApiError {
     #[error("give a reason of 1 to 200 bytes; it is recorded in the audit log")]
     Reason,
     #[error(
-        "no such approval request: it has expired, or its call has already been made; see \
+        "no such approval request: the ID is wrong, it has expired, or its call was made; see \
          `tollbook approval list`"
     )]
     RequestUnknown,
@@ -368,6 +374,25 @@ pub(crate) enum AdminApiError {
     ServerConfigShape,
     #[error("only the role `approver` can be limited to servers; remove the servers")]
     RoleServers,
+    #[error("{0}")]
+    Team(String),
+    #[error(transparent)]
+    TeamRule(TeamFault),
+    #[error("no team is named `{0}`; see `tollbook team list`")]
+    TeamUnknown(String),
+    #[error(
+        "this covers the whole cluster, and your roles are for teams; ask a central administrator"
+    )]
+    CentralOnly,
+    #[error(
+        "this covers the whole cluster, so it cannot act for a team; leave out `--team`, and see \
+         `--help` for how the command names one"
+    )]
+    NotForTeam,
+    #[error("this needs the role `{needed}` {place}, and you have {has}; ask an administrator")]
+    TeamRole { needed: &'static str, place: String, has: String },
+    #[error("{0}")]
+    Guardrail(String),
     #[error(
         "the role of `{name}` comes from the identity provider; change their groups or the SSO \
          rules"
@@ -513,6 +538,7 @@ pub(crate) fn put(
         }
         CommandResult::NotDecided(why) => Err(AdminApiError::NotDecided(why)),
         CommandResult::NotFound => Err(unknown(name.to_owned())),
+        CommandResult::Rejected(Rejection::Team(fault)) => Err(AdminApiError::TeamRule(fault)),
         CommandResult::Rejected(rejection) => Err(AdminApiError::Rejected(rejection)),
         other @ (CommandResult::Admitted(_)
         | CommandResult::Denied(_)
@@ -568,3 +594,6 @@ fn summary(findings: &[Finding]) -> String {
     });
     format!("the policy has errors{}; see `tollbook policy check`", first.unwrap_or_default())
 }
+
+pub(crate) const TEAM_NAME_RULE: &str = "a team's name has up to 24 lower-case letters, digits and \
+                                         `-`, and begins with a letter";

@@ -165,12 +165,14 @@ pub(crate) async fn body(
 /// Waits until this node has applied everything committed so far, even across an election. A change
 /// must not be based on state older than what its author has already seen.
 pub(crate) async fn catch_up(context: &AdminContext) -> Result<(), AdminApiError> {
-    Ok(context.probe.catch_up().await?)
+    context.probe.catch_up().await?;
+    context.replica.refresh();
+    Ok(())
 }
 
 /// The time by this node's clock, or the replicated time if that is later.
 pub(crate) fn now(context: &AdminContext) -> Micros {
-    context.replica.read(State::now).max(context.replica.now())
+    context.replica.whole().read(State::now).max(context.replica.now())
 }
 
 /// The revisions that a change may replace, according to `If-Match`.

@@ -35,10 +35,21 @@ pub(crate) struct AdminRoute {
     path: &'static str,
     /// `None` if the route needs no token.
     pub(crate) needs: Option<Permission>,
+    pub(crate) teams: TeamUse,
     pub(crate) summary: &'static str,
     pub(crate) handler: MethodRouter<Arc<AdminContext>>,
     pub(crate) input: RouteInput,
     pub(crate) outputs: Vec<RouteOutput>,
+}
+
+/// What a role in a team may do with a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TeamUse {
+    Closed,
+    /// The handler runs on the team's view.
+    Scoped,
+    /// The route shows and changes no object, so a role in any team is enough.
+    Any,
 }
 
 #[derive(Default)]
@@ -75,6 +86,7 @@ impl AdminRoute {
             method,
             path,
             needs,
+            teams: TeamUse::Closed,
             summary,
             handler: on(filter, handler),
             input,
@@ -88,6 +100,16 @@ impl AdminRoute {
         } else {
             format!("/api/v1/{}", self.path)
         }
+    }
+
+    /// Opens the route to roles in a team. Its handler must not reach objects other than through
+    /// `context.replica`.
+    pub(crate) fn for_teams(self) -> Self {
+        Self { teams: TeamUse::Scoped, ..self }
+    }
+
+    pub(crate) fn for_any_team(self) -> Self {
+        Self { teams: TeamUse::Any, ..self }
     }
 
     /// Declares a response with a `T` and this status.

@@ -1,7 +1,7 @@
 //! Defences against prompt injection: known values, owner confirmation and waiting calls.
 
 mod client_dialog;
-mod confirmation;
+pub(crate) mod confirmation;
 pub(crate) mod recheck;
 mod rules;
 mod sets;

@@ -45,6 +45,7 @@ mod sandbox_options;
 mod secret_leaks;
 mod secrets;
 mod senders;
+mod teams;
 mod tools;
 mod versions;
 mod witness;

@@ -11,7 +11,7 @@ mod dpop;
 pub(crate) mod fixture;
 mod id_jag;
 mod issuers;
-mod login;
+pub(crate) mod login;
 mod providers;
 mod refusals;
 mod registration;

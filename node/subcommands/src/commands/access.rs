@@ -134,9 +134,12 @@ fn cells(row: &ReviewRow) -> [String; 12] {
     ]
 }
 
-/// A rule's cell also names the users whom the rule matches.
+/// A rule's cell also names the users whom the rule matches, and a grant's cell its request.
 fn owner_cell(row: &ReviewRow) -> String {
     let owner = row.owner.clone().unwrap_or_default();
+    if let Some(request) = &row.request {
+        return format!("{owner}, on request: {request}");
+    }
     let mut members = Vec::from_iter(row.members.iter().take(MEMBERS_SHOWN).cloned());
     if let more @ 1.. = row.members.len().saturating_sub(MEMBERS_SHOWN) {
         members.push(format!("and {more} more, listed with --format json"));

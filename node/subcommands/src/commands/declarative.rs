@@ -81,7 +81,7 @@ impl ConfigSourceArgs {
         let (files, configuration) = ConfigFiles::read(&self.path)?;
         let request =
             PlanRequest { configuration, prune: self.prune, allow_empty: self.allow_empty, ..rest };
-        let client = self.node.client()?;
+        let client = self.node.client()?.or_team(request.configuration.team.clone());
         match client.send(Method::POST, &["configuration", route], &request) {
             Err(ClientError::Problem(problem)) if !problem.findings.is_empty() => {
                 Err(files.locate(&problem.findings).into())

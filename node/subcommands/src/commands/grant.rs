@@ -209,6 +209,9 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
         GrantCommand::Revoke(GrantNameArgs { name, node }) => {
             let grant: api::Grant = node.client()?.delete(&["grants", &name])?;
             match output {
+                Output::Table if grant.revoked.is_none() => {
+                    out::line(&format!("removed the team's servers from {}", grant.name))?;
+                }
                 Output::Table => {
                     let when = out::or_dash(grant.revoked.as_deref());
                     out::line(&format!("revoked {} ({}) at {when}", grant.name, grant.id))?;
@@ -301,7 +304,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     };
     let made: GrantMade = client.send(Method::POST, &["grants"], &new)?;
     match output {
-        Output::Table if new.issuer.is_some() => {}
+        Output::Table if made.token.is_empty() && made.link.is_none() => {}
         // Print only the secret, so that it can be redirected to a file or a variable.
         Output::Table => out::line(made.link.as_ref().unwrap_or(&made.token))?,
         Output::Json | Output::Jsonl => out::json(&made)?,
@@ -328,7 +331,9 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
     }
     note(&format!("expires  {}", made.expires.as_deref().unwrap_or("never")));
     made.warnings.iter().for_each(|text| warn(text));
-    explain_next_step(&made, new.issuer.as_deref());
+    if new.issuer.is_some() || made.link.is_some() || !made.token.is_empty() {
+        explain_next_step(&made, new.issuer.as_deref());
+    }
     Ok(())
 }
 
@@ -369,6 +374,7 @@ fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
     let path = ["grants", &rotate.name, "rotate"];
     let rotated: GrantRotated = client.send(Method::POST, &path, &turn)?;
     match output {
+        Output::Table if rotated.token.is_empty() => {}
         // Print only the token, so that it can be redirected to a file or a variable.
         Output::Table => out::line(&rotated.token)?,
         Output::Json | Output::Jsonl => out::json(&rotated)?,
@@ -378,7 +384,10 @@ fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
         Some(until) => format!("former   valid until {until}"),
         None => "former   invalidated".to_owned(),
     });
-    note("the token is shown only once; the node stores only its hash");
+    note(match rotated.token.is_empty() {
+        true => "a team never sees the token; its owner gets a new one on the My access page",
+        false => "the token is shown only once; the node stores only its hash",
+    });
     Ok(())
 }
 

@@ -89,7 +89,7 @@ pub(super) fn login(asked: &LoginArgs, output: Output) -> Result<Exit, Failure> 
     stored.map_err(|source| Failure::Write { path, source })?;
     let rows = [
         ("user", holder.user.clone()),
-        ("role", holder.role.name().to_owned()),
+        ("role", super::role::roles_text(&holder)),
         ("expires", holder.expires.clone()),
     ];
     out::object(output, &holder, &rows)?;

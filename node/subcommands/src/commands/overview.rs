@@ -19,9 +19,12 @@ const TOP_LEVEL: Overview = Overview {
         ("Try Tollbook", "demo dev"),
         ("Run a node", "init join serve config status doctor"),
         ("Administer a gateway", "console login logout export plan apply"),
-        ("Control access to tools", "server credential policy set grant issuer approval lock"),
+        (
+            "Control access to tools",
+            "server credential policy guardrail set grant issuer approval lock",
+        ),
         ("Connect clients", "client connect hook"),
-        ("Manage users", "user role sso scim two-person"),
+        ("Manage users", "user team role sso scim two-person"),
         ("Audit calls and changes", "audit access destination"),
         (
             "Maintain a cluster",

@@ -304,6 +304,7 @@ fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
         author_label,
         text: _,
         shadow: _,
+        team: _,
         mut past,
     } = policy;
     past.push(PolicyRevision { revision, digest, applied, author, author_label });

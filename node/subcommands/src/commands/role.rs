@@ -6,9 +6,10 @@ use http::Method;
 use tollbook_api::{RoleChange, RoleHolder, RoleNew, RoleRotation, StaffRole};
 use tollbook_audit::hex;
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::command::FurtherRole;
 
 use super::run::failure;
-use super::{Exit, Failure, NodeArgs, Output, note, one_of, out};
+use super::{Exit, Failure, NodeArgs, Output, note, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RoleCommand {
@@ -33,7 +34,7 @@ pub(super) enum RoleCommand {
         #[command(flatten)]
         node: NodeArgs,
     },
-    /// Change a user's role, without changing their token
+    /// Replace a user's roles, without changing their token
     #[command(after_help = "Example:\n  \
         tollbook role set ben@example.com --role approver --server payments")]
     Set {
@@ -90,12 +91,22 @@ pub(super) struct RoleArgs {
     /// `monitor` reads metrics and status; `backup` only takes backups; `reader` reads the audit
     /// log and settings; `responder` is a reader who also places locks; `auditor` is a reader who
     /// also reads arguments and results; `approver` is a reader who also approves requests;
-    /// `administrator` can do everything but read arguments and results
-    #[arg(long, value_parser = one_of(StaffRole::ALL, StaffRole::name))]
-    role: StaffRole,
+    /// `administrator` can do everything but read arguments and results. ROLE@TEAM gives the role in
+    /// one team only. May be repeated
+    #[arg(long = "role", value_name = "ROLE", required = true, value_parser = tollbook_api::read_role)]
+    roles: Vec<FurtherRole>,
     /// Limit an approver to the calls of this server; may be repeated
     #[arg(long = "server", value_name = "SERVER")]
     servers: Vec<String>,
+}
+
+impl RoleArgs {
+    /// The first role for the whole cluster, the other roles, and the servers.
+    fn parts(mut self) -> (StaffRole, Vec<String>, Vec<String>) {
+        let first = self.roles.iter().position(|it| it.team.is_none());
+        let role = first.map_or(StaffRole::Member, |at| self.roles.remove(at).role);
+        (role, self.roles.iter().map(ToString::to_string).collect(), self.servers)
+    }
 }
 
 const HEADS: [&str; 5] = ["user", "role", "expires", "source", "servers"];
@@ -104,12 +115,14 @@ const KEYS: [&str; 3] = ["user", "role", "expires"];
 
 pub(super) fn run(command: RoleCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        RoleCommand::Add { user, role: RoleArgs { role, servers }, expires, token_hash, node } => {
-            let new = RoleNew { user, role, expires, servers, token_hash };
+        RoleCommand::Add { user, role, expires, token_hash, node } => {
+            let (role, further_roles, servers) = role.parts();
+            let new = RoleNew { user, role, expires, servers, token_hash, further_roles };
             issued(&node.client()?.send(Method::POST, &["admins"], &new)?, output)?;
         }
-        RoleCommand::Set { user, role: RoleArgs { role, servers }, node } => {
-            let (path, change) = (["admins", &user], RoleChange { role, servers });
+        RoleCommand::Set { user, role, node } => {
+            let (role, further_roles, servers) = role.parts();
+            let (path, change) = (["admins", &user], RoleChange { role, servers, further_roles });
             let changed: RoleHolder = node.client()?.send(Method::PUT, &path, &change)?;
             out::object(output, &changed, &Vec::from_iter(HEADS.into_iter().zip(cells(&changed))))?;
         }
@@ -133,10 +146,17 @@ pub(super) fn run(command: RoleCommand, output: Output) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
+/// All of a user's roles, as `--role` takes them.
+pub(super) fn roles_text(holder: &RoleHolder) -> String {
+    let first = (holder.role != StaffRole::Member).then(|| holder.role.name());
+    let roles = first.into_iter().chain(holder.further_roles.iter().map(String::as_str));
+    Vec::from_iter(roles).join(",")
+}
+
 fn cells(holder: &RoleHolder) -> Vec<String> {
     vec![
         holder.user.clone(),
-        holder.role.name().to_owned(),
+        roles_text(holder),
         holder.expires.clone(),
         if holder.from_sso { "sso" } else { "assigned" }.to_owned(),
         if holder.servers.is_empty() { "-".to_owned() } else { holder.servers.join(",") },

@@ -309,6 +309,8 @@ fn show_with(server: &api::Server, version: Option<String>, output: Output) -> R
         ("revision", server.revision.to_string()),
         ("created", server.created.clone()),
     ];
+    rows.extend(server.team.clone().map(|team| ("team", team)));
+    rows.extend(server.guardrails.iter().map(|name| ("guardrail", name.clone())));
     rows.extend(server.on_change.map(|mode| ("on change", mode.name().to_owned())));
     rows.extend(version.map(|version| ("version", version)));
     rows.extend(options::rows(server));

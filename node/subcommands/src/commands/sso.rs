@@ -11,7 +11,7 @@ use http::Method;
 use serde::Serialize;
 
 use tollbook_api::{ActiveSsoRules, SignIn};
-use tollbook_identity::oauth::rules::Rules;
+use tollbook_identity::oauth::rules::{Rules, team_grants};
 use tollbook_state::limits::OAUTH_TEXT_BYTES;
 use tollbook_upstream::text_files;
 
@@ -79,12 +79,18 @@ struct Entitlement<'a> {
 pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> {
     match command {
         SsoCommand::Apply { file, node } => {
-            let applied: ActiveSsoRules =
-                node.client()?.put_text(&["sign-in"], None, read(&file)?)?;
-            let rows = [
-                ("revision", applied.revision.to_string()),
-                ("the provider redirects to", applied.redirect.clone()),
-            ];
+            let text = read(&file)?;
+            let is_of_team = team_grants(&text).is_some();
+            let applied: ActiveSsoRules = node.client()?.put_text(&["sign-in"], None, text)?;
+            // A team's rules have no provider, and no revision of their own.
+            let rows = if is_of_team {
+                vec![("rules", "applied".to_owned())]
+            } else {
+                vec![
+                    ("revision", applied.revision.to_string()),
+                    ("the provider redirects to", applied.redirect.clone()),
+                ]
+            };
             out::object(output, &applied, &rows)?;
         }
         SsoCommand::Show(node) => {
@@ -127,8 +133,9 @@ pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> 
 }
 
 fn test(text: &str, owner: &str, groups: &[String], output: Output) -> Result<Exit, Failure> {
-    let rules =
-        Rules::parse(text).map_err(|error| failure("TB-SIGN-IN-RULES", Exit::Negative, error))?;
+    let of_team = team_grants(text).map(|grants| Rules::of_grants(&grants, &"groups".into()));
+    let rules = of_team.unwrap_or_else(|| Rules::parse(text));
+    let rules = rules.map_err(|error| failure("TB-SIGN-IN-RULES", Exit::Negative, error))?;
     let servers: BTreeSet<&str> = rules.grants.iter().map(|rule| &*rule.server).collect();
     let all = servers.into_iter().map(|server| {
         let is_user = |named: &str| tollbook_state::UserKey::matches(named, owner);

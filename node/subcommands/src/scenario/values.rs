@@ -1,9 +1,7 @@
 //! Known values in a scenario. Nothing is stored, so every holder has the same fixed key.
 
-use std::sync::Arc;
-
+use tollbook_policy::Delivery;
 use tollbook_policy::json::Value;
-use tollbook_policy::{Delivery, Policy};
 use tollbook_state::command::{CallId, GrantId, KnownCommand, SetHolder, ValueSource, ValueUse};
 
 use super::{ACTOR, Effect, ScenarioGateway, id_of};
@@ -13,6 +11,7 @@ use tollbook_gate::known::ValueKey;
 use tollbook_gate::known::learn::TrustedResponse;
 use tollbook_gate::known::lookup::SetLookup;
 use tollbook_gate::payload::PayloadSecret;
+use tollbook_policy::PolicyStack;
 
 impl ScenarioGateway {
     fn key(&mut self, holder: SetHolder) -> ValueKey {
@@ -74,7 +73,7 @@ impl ScenarioGateway {
         &mut self,
         grant: GrantId,
         call: CallId,
-        policy: &Arc<Policy>,
+        policy: &PolicyStack,
         tool: &str,
         response: String,
         delivery: &Delivery,

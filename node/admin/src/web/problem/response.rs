@@ -91,7 +91,7 @@ impl AdminApiError {
             }
             Self::OAuth(_) => ("TB-OAUTH", S::BAD_REQUEST),
             Self::OAuthServer | Self::OAuthUnknown => ("TB-OAUTH-SERVER", S::CONFLICT),
-            Self::SsoOff => ("TB-SIGN-IN-OFF", S::CONFLICT),
+            Self::SsoOff | Self::TeamNeedsSso => ("TB-SIGN-IN-OFF", S::CONFLICT),
             Self::SignInRules(_) => ("TB-SIGN-IN-RULES", S::UNPROCESSABLE_ENTITY),
             Self::PathUnknown => ("TB-ADMIN-PATH", S::NOT_FOUND),
             Self::PolicyUnknown { .. } => ("TB-ADMIN-POLICY-UNKNOWN", S::NOT_FOUND),
@@ -123,7 +123,15 @@ impl AdminApiError {
             Self::Reason => ("TB-ADMIN-REASON", S::BAD_REQUEST),
             Self::NoReviewer => ("TB-ADMIN-REVIEWER", S::FORBIDDEN),
             Self::RequestUnknown => ("TB-ADMIN-REQUEST-UNKNOWN", S::NOT_FOUND),
-            Self::NoAuditor { .. } | Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
+            Self::Team(_) => ("TB-ADMIN-TEAM", S::BAD_REQUEST),
+            Self::TeamRule(_) => ("TB-ADMIN-TEAM", S::FORBIDDEN),
+            Self::TeamUnknown(_) => ("TB-ADMIN-TEAM-UNKNOWN", S::NOT_FOUND),
+            Self::Guardrail(_) => ("TB-ADMIN-GUARDRAIL", S::BAD_REQUEST),
+            Self::CentralOnly
+            | Self::NoAuditor { .. }
+            | Self::NotForTeam
+            | Self::TeamRole { .. }
+            | Self::Role { .. } => ("TB-ADMIN-ROLE", S::FORBIDDEN),
             Self::RoleTaken { .. } => ("TB-ADMIN-ROLE-TAKEN", S::CONFLICT),
             Self::RoleUnknown { .. } => ("TB-ADMIN-ROLE-UNKNOWN", S::NOT_FOUND),
             Self::LinkUsed | Self::LinkLate | Self::LinkUnknown => {
@@ -146,6 +154,7 @@ impl AdminApiError {
                 | ApprovalFailure::Owner
                 | ApprovalFailure::NotFresh
                 | ApprovalFailure::NotNamed
+                | ApprovalFailure::NotCentral
                 | ApprovalFailure::Locked
                 | ApprovalFailure::Suspended
                 | ApprovalFailure::Twice

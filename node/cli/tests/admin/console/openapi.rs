@@ -58,6 +58,8 @@ PUT issuers/i {"issuer":"i","audience":"a","jwks_url":"URL"}; GET issuers; GET i
 DELETE issuers/i
 GET destinations; POST destinations/d/test
 DELETE destinations/d; DELETE credentials/k
+PUT teams/red {"description":"d"}; POST team-moves {"to":"red","servers":["s"]}; GET teams
+DELETE teams/red; PUT guardrails/s {"all":true}; GET guardrails; DELETE guardrails/s
 GET scim; PUT scim {"enabled":false,"groups":{"A":"a"}}
 DELETE grants/h/servers/s; POST grants/h/servers {"server":"s","prefix":"other"}
 POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2

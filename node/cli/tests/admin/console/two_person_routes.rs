@@ -34,7 +34,9 @@ PUT policies/s/shadow {"version":"1"}; DELETE policies/s/shadow
 PUT grants/s/binding {"networks":["127.0.0.1"]}; POST signing-keys/rotate {}
 POST sets/ids/add {"values":["2"],"kind":"id"}; POST supplied-values/reset?user=ann
 PATCH locks/LOCK {"for":"1m"}; DELETE locks/LOCK
-POST log-key/rotate {}; POST admin-token/rotate"#;
+POST log-key/rotate {}; POST admin-token/rotate
+PUT teams/new {}; DELETE teams/red; POST team-moves {"to":"red","servers":["other"],"sure":true}
+PUT guardrails/open {"servers":["s"]}; DELETE guardrails/open"#;
 /// These need approval too, but also an identity provider, an old audit log or a changed tool.
 /// Their commands are covered by the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
@@ -53,7 +55,7 @@ POST backup/completed; POST approvals/x/give; POST approvals/x/refuse; POST sess
 POST session/links; POST me/token; POST config/reload; POST cluster/drain; POST cluster/transfer
 POST destinations/d/test; POST servers/s/test; POST policies/s/trace";
 
-fn requests(list: &str) -> impl Iterator<Item = [&str; 3]> {
+pub(crate) fn requests(list: &str) -> impl Iterator<Item = [&str; 3]> {
     list.lines().flat_map(|line| line.split("; ")).map(|one| {
         let mut words = one.splitn(3, ' ');
         [(); 3].map(|()| words.next().unwrap_or_default())
@@ -114,6 +116,8 @@ fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
     fixture.server("other", &[json!([])]);
     fixture.run("credential set c --from env:VALUE", 0);
     fixture.run("set add ids 1 --kind id --user ann", 0);
+    fixture.run("team add red", 0);
+    fixture.run("guardrail attach open --all", 0);
     fixture.user("gone", "reader");
     fixture.run("user remove gone", 0);
     let url = mock::serve(|_| mock::response(200, "", ""));

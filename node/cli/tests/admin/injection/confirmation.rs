@@ -14,7 +14,7 @@ use tollbook_kit::{assert_has, mock, text};
 use crate::oauth::fixture::{SsoFixture, VERIFIER};
 
 /// A browser with the My access page open.
-pub(super) struct MyAccess {
+pub(crate) struct MyAccess {
     browser: Browser,
     url: String,
     origin: String,
@@ -26,7 +26,7 @@ impl MyAccess {
         Self { browser: fixture.browser(user), url: format!("{origin}/me/"), origin }
     }
 
-    pub(super) fn sign_in(fixture: &SsoFixture, user: &str) -> Self {
+    pub(crate) fn sign_in(fixture: &SsoFixture, user: &str) -> Self {
         let mut page = Self::new(fixture, user);
         let client = json!({"client_id": "my-access", "redirect_uri": page.url});
         let back = page.visit(&fixture.address("", &client));
@@ -35,12 +35,12 @@ impl MyAccess {
         page
     }
 
-    fn send(&mut self, method: &str, path: &str, body: &Value) -> Message {
+    pub(crate) fn send(&mut self, method: &str, path: &str, body: &Value) -> Message {
         let headers = format!("Origin: {}\r\nContent-Type: application/json\r\n", self.origin);
         self.browser.send_with(method, &format!("{}{path}", self.url), &headers, &body.to_string())
     }
 
-    fn get(&mut self, path: &str) -> Message {
+    pub(crate) fn get(&mut self, path: &str) -> Message {
         self.browser.send("GET", &format!("{}{path}", self.url), "")
     }
 

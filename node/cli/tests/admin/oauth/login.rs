@@ -18,13 +18,13 @@ fn as_user(fixture: &SsoFixture, user: &str, line: &str) -> Command {
     command
 }
 
-fn run(fixture: &SsoFixture, user: &str, line: &str) -> (i32, String) {
+pub(crate) fn run(fixture: &SsoFixture, user: &str, line: &str) -> (i32, String) {
     let output = as_user(fixture, user, line).output().unwrap();
     (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
 }
 
 /// Signs in at the last node. Returns the exit code and what was printed.
-pub(super) fn login(fixture: &SsoFixture, user: &str, flags: &str) -> (i32, String) {
+pub(crate) fn login(fixture: &SsoFixture, user: &str, flags: &str) -> (i32, String) {
     let address = fixture.nodes.last().unwrap().address("admin");
     let mut command = as_user(fixture, user, &format!("login{flags} --addr {address}"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -214,6 +214,16 @@ impl ConfigFiles {
             if let Some(sets) = part.sets {
                 self.merge("sets", whole.sets.get_or_insert_default(), sets);
             }
+            if let Some(teams) = part.teams {
+                self.merge("teams", whole.teams.get_or_insert_default(), teams);
+            }
+            if let Some(guardrails) = part.guardrails {
+                self.merge("guardrails", whole.guardrails.get_or_insert_default(), guardrails);
+            }
+            // Each of a team's files may name the team.
+            if part.team != whole.team {
+                self.set("team", &mut whole.team, part.team);
+            }
             self.merge("grants", &mut whole.grants, part.grants);
             self.merge("issuers", &mut whole.issuers, part.issuers);
             self.merge("roles", &mut whole.roles, part.roles);

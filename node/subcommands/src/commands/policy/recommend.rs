@@ -197,6 +197,17 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
     let Some(name) = &asked.name else {
         return list(output);
     };
+    if let Some(entry) =
+        AgentPolicy::guardrails().iter().find(|it| it.name.eq_ignore_ascii_case(name))
+    {
+        if asked.tests {
+            return print_tests(&entry.name, &entry.cases);
+        }
+        print_entry(entry.policy(false).map_err(unwritable)?, asked, output)?;
+        note("It is a guardrail: apply it, and then see `tollbook guardrail attach`.");
+        entry.notes.iter().for_each(|text| note(text));
+        return Ok(Exit::Done);
+    }
     let mut for_agents = AgentPolicy::all().iter();
     if let Some(entry) = for_agents.find(|it| it.name.eq_ignore_ascii_case(name)) {
         if asked.tests {
@@ -247,14 +258,15 @@ fn library_rows() -> Vec<LibraryRow> {
         tools: entry.tools().len(),
         hosts: entry.hosts.as_deref(),
     });
-    let agents = AgentPolicy::all().iter().map(|entry| LibraryRow {
-        name: &entry.name,
-        title: &entry.title,
-        package: "tollbook",
-        version: AgentPolicy::VERSION,
-        tools: entry.tool_count(),
-        hosts: None,
-    });
+    let agents =
+        AgentPolicy::all().iter().chain(AgentPolicy::guardrails()).map(|entry| LibraryRow {
+            name: &entry.name,
+            title: &entry.title,
+            package: "tollbook",
+            version: AgentPolicy::VERSION,
+            tools: entry.tool_count(),
+            hosts: None,
+        });
     servers.chain(agents).collect()
 }
 

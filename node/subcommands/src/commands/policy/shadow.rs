@@ -140,7 +140,10 @@ fn report(
         }
     }
     if report.changes.is_empty() && report.unchanged == 0 {
-        warn("no call has been evaluated under the shadow yet, so nothing was compared");
+        warn(
+            "no call has been evaluated under the shadow yet, so nothing was compared; while a \
+             guardrail has a shadow, its calls evaluate no other",
+        );
     }
     if report.is_complete {
         return Ok(Exit::Done);

@@ -105,6 +105,7 @@ impl Export {
             addr: self.addr.clone(),
             token_file: self.token_file.clone().or(of_variable),
             ca_file: self.ca_file.clone(),
+            team: None,
         };
         node.client()
     }

@@ -1,0 +1,24 @@
+//! Guardrails: policies that apply to the calls of servers in addition to each grant's own.
+
+mod handlers;
+pub(crate) mod operations;
+pub(crate) mod plan;
+
+use tollbook_api::AttachedGuardrail;
+use tollbook_state::command::Permission::{Administer, Read};
+
+use crate::web::route::{AdminRoute, delete, get, put};
+
+pub(crate) fn routes() -> Vec<AdminRoute> {
+    vec![
+        get("guardrails", Read, handlers::list, "List guardrails")
+            .returns::<Vec<AttachedGuardrail>>()
+            .for_teams(),
+        put("guardrails/{name}", Administer, handlers::put, "Set where a policy is a guardrail")
+            .returns::<AttachedGuardrail>()
+            .may_wait(),
+        delete("guardrails/{name}", Administer, handlers::remove, "Detach a guardrail everywhere")
+            .returns::<AttachedGuardrail>()
+            .may_wait(),
+    ]
+}

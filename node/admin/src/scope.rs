@@ -1,0 +1,95 @@
+//! The replicated state as one request may use it: all of it, or only one team's part.
+//!
+//! Handlers read and commit through [`ScopedReplica`], and need not know for whom they run. For a
+//! team, every read is answered from its view, and the state machine checks every command.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tollbook_raft::{CommitError, Replica};
+use tollbook_state::command::{Command, TeamCommand};
+use tollbook_state::{CommandResult, Micros, State, codec};
+
+#[derive(Clone, Debug)]
+pub(crate) struct ScopedReplica {
+    whole: Replica,
+    team: Option<Arc<TeamScope>>,
+}
+
+#[derive(Debug)]
+struct TeamScope {
+    name: String,
+    /// The caller is a central administrator too.
+    is_central: bool,
+    /// Built at the first read, and again after the request has changed or awaited the state.
+    view: Mutex<Option<Arc<State>>>,
+}
+
+impl ScopedReplica {
+    pub(crate) const fn new(whole: Replica) -> Self {
+        Self { whole, team: None }
+    }
+
+    pub(crate) fn for_team(&self, name: String, is_central: bool) -> Self {
+        let team = TeamScope { name, is_central, view: Mutex::default() };
+        Self { whole: self.whole.clone(), team: Some(Arc::new(team)) }
+    }
+
+    /// The team for which the request acts.
+    pub(crate) fn team(&self) -> Option<&str> {
+        self.team.as_ref().map(|team| &*team.name)
+    }
+
+    /// The whole state, whoever asks. Find the object with [`Self::read`] first.
+    pub(crate) const fn whole(&self) -> &Replica {
+        &self.whole
+    }
+
+    pub(crate) fn now(&self) -> Micros {
+        self.whole.now()
+    }
+
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+        let Some(team) = &self.team else {
+            return self.whole.read(look);
+        };
+        let build = || Arc::new(self.whole.read(|state| state.team_view(&team.name)));
+        let view = Arc::clone(team.view.lock().get_or_insert_with(build));
+        look(&view)
+    }
+
+    /// Makes the next read see what has been applied since the last one.
+    pub(crate) fn refresh(&self) {
+        if let Some(team) = &self.team {
+            team.view.lock().take();
+        }
+    }
+
+    pub(crate) async fn commit(&self, command: &Command) -> Result<CommandResult, CommitError> {
+        let Some(team) = &self.team else {
+            return self.whole.commit(command).await;
+        };
+        let on_behalf = TeamCommand::OnBehalf {
+            team: team.name.clone(),
+            is_central: team.is_central,
+            command: codec::encode(command),
+        };
+        let result = self.whole.commit_owned(on_behalf.into()).await;
+        self.refresh();
+        result
+    }
+
+    /// Whether these commands of a team must wait for a central administrator.
+    pub(crate) fn needs_central(&self, commands: &[Command]) -> bool {
+        self.team.as_ref().is_some_and(|team| {
+            let checked = self.whole.read(|state| state.check_team_commands(&team.name, commands));
+            checked == Ok(true) && !team.is_central
+        })
+    }
+
+    /// Whether these commands must wait for an approver.
+    pub(crate) fn needs_approval(&self, commands: &[Command]) -> bool {
+        self.needs_central(commands)
+            || self.whole.read(|state| commands.iter().any(|one| state.needs_approval(one)))
+    }
+}

@@ -1,0 +1,76 @@
+//! `/api/v1/teams` and `/api/v1/team-moves`.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use http::StatusCode;
+use tollbook_api::{Team, TeamConfig, TeamMove, TeamMoved};
+use tollbook_state::command::TeamCommand;
+
+use super::{describe, operations};
+use crate::AdminContext;
+use crate::change::submit;
+use crate::web::guard::Actor;
+use crate::web::problem::{self, AdminApiError};
+use crate::web::respond::{self, JsonBody};
+
+pub(super) async fn list(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let names = context.replica.read(|it| Vec::from_iter(it.teams().map(|(name, _)| name.clone())));
+    let teams = names.iter().filter_map(|name| shown(&context, name).ok());
+    respond::object(StatusCode::OK, &Vec::from_iter(teams), None)
+}
+
+pub(super) async fn put(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+    JsonBody(config): JsonBody<TeamConfig>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let command = context.replica.read(|state| operations::put(state, &admin.0, &name, &config))?;
+    problem::done(submit::commit(&context, &admin, format!("set team {name}"), &command).await?)?;
+    respond::object(StatusCode::OK, &shown(&context, &name)?, None)
+}
+
+pub(super) async fn remove(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(name): Path<String>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let team = shown(&context, &name)?;
+    context.replica.read(|state| operations::check_empty(state, &name))?;
+    let title = format!("remove team {name}");
+    let command = TeamCommand::Remove { actor: admin.0.clone(), name };
+    problem::done(submit::commit(&context, &admin, title, &command.into()).await?)?;
+    respond::object(StatusCode::OK, &team, None)
+}
+
+pub(super) async fn move_objects(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    JsonBody(asked): JsonBody<TeamMove>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(&context).await?;
+    let (objects, effects) = context.replica.read(|state| {
+        let objects = operations::objects_to_move(state, &asked)?;
+        let effects = describe::effects(state, &objects, asked.to.as_deref());
+        Ok::<_, AdminApiError>((objects, effects))
+    })?;
+    if asked.sure {
+        let title = format!("move objects to {}", describe::holder(asked.to.as_deref()));
+        let command = TeamCommand::Move { actor: admin.0.clone(), objects, to: asked.to };
+        let result = submit::commit(&context, &admin, title, &command.into()).await?;
+        problem::put(result, "", |_| AdminApiError::Conflict { revision: 0 }, None)?;
+        context.probe.wait_until_applied().await;
+    }
+    respond::object(StatusCode::OK, &TeamMoved { effects, moved: asked.sure }, None)
+}
+
+fn shown(context: &AdminContext, name: &str) -> Result<Team, AdminApiError> {
+    context.replica.whole().read(|state| operations::shown(state, name))
+}

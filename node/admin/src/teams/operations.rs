@@ -1,0 +1,154 @@
+//! Operations on teams.
+
+use tollbook_api::{Team, TeamConfig, TeamMove};
+use tollbook_state::command::{Command, GuardrailScope, RELEASE_1_1, TeamCommand, TeamObject};
+use tollbook_state::errors::TeamFault;
+use tollbook_state::{State, is_name_of_team, is_team_name};
+
+use crate::change::checks;
+use crate::web::problem::{AdminApiError, TEAM_NAME_RULE};
+use crate::{policies, servers};
+
+/// An error names at most this many objects of one kind.
+const NAMED_MAX: usize = 10;
+
+pub(crate) fn unknown(name: &str) -> AdminApiError {
+    AdminApiError::TeamUnknown(checks::shortened(name))
+}
+
+pub(crate) fn check_exists(state: &State, name: &str) -> Result<(), AdminApiError> {
+    state.has_team(name).then_some(()).ok_or_else(|| unknown(name))
+}
+
+/// Rejects the name of a team's new object, unless it is in the team's namespace.
+pub(crate) fn check_new_name(team: Option<&str>, name: &str) -> Result<(), AdminApiError> {
+    match team.filter(|team| !is_name_of_team(team, name)) {
+        None => Ok(()),
+        Some(team) => Err(AdminApiError::Team(format!(
+            "team `{team}` has nothing named `{0}`, and its new names must begin with `{team}.`; \
+             use `{team}.{0}`",
+            checks::shortened(name)
+        ))),
+    }
+}
+
+pub(crate) fn put(
+    state: &State,
+    actor: &str,
+    name: &str,
+    config: &TeamConfig,
+) -> Result<Command, AdminApiError> {
+    checks::version(state, RELEASE_1_1)?;
+    if !is_team_name(name) {
+        return Err(AdminApiError::Team(TEAM_NAME_RULE.to_owned()));
+    }
+    let description = config.description.clone();
+    if !description.is_empty() && checks::reason(&description).is_err() {
+        return Err(AdminApiError::Team("a team's description has at most 200 bytes".to_owned()));
+    }
+    Ok(TeamCommand::Put { actor: actor.to_owned(), name: name.to_owned(), description }.into())
+}
+
+pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
+    let (_, description) =
+        state.teams().find(|(it, _)| *it == name).ok_or_else(|| unknown(name))?;
+    let mut team =
+        Team { name: name.to_owned(), description: description.clone(), ..Team::default() };
+    for object in state.objects_of(name) {
+        let list = match object {
+            TeamObject::Server(_) => &mut team.servers,
+            TeamObject::Policy(_) => &mut team.policies,
+            TeamObject::Credential(_) => &mut team.credentials,
+            TeamObject::Lock(_) => continue,
+        };
+        list.extend(state.object_name(object));
+    }
+    team.servers.sort();
+    for staff in state.staff().filter(|staff| state.now() < staff.expires) {
+        let roles = Vec::from_iter(state.roles_in(staff, Some(name)).map(|role| role.name()));
+        if !roles.is_empty() {
+            team.members.push(format!("{} ({})", staff.user, roles.join(", ")));
+        }
+    }
+    Ok(team)
+}
+
+/// The first few names, and the number of the others.
+pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut names = names.into_iter();
+    let first = Vec::from_iter(names.by_ref().take(NAMED_MAX)).join(", ");
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
+
+/// Rejects the removal of a team that anything refers to, and names all of that.
+pub(crate) fn check_empty(state: &State, name: &str) -> Result<(), AdminApiError> {
+    let team = shown(state, name)?;
+    let locks = state.objects_of(name).filter_map(|object| {
+        if let TeamObject::Lock(id) = object { Some(id.to_string()) } else { None }
+    });
+    let members = state.team_members(name).filter(|user| !state.is_sso_role(user)).cloned();
+    let scope = GuardrailScope::Team(name.to_owned());
+    let guardrails = state.guardrails().into_iter().filter(|(_, scopes)| scopes.contains(&scope));
+    let kinds = [
+        ("servers", team.servers),
+        ("policies", team.policies),
+        ("credentials", team.credentials),
+        ("locks", locks.collect()),
+        ("roles of", members.collect()),
+        ("guardrails", guardrails.map(|(policy, _)| policy.to_owned()).collect()),
+    ];
+    let kinds = kinds.iter().filter(|(_, names)| !names.is_empty());
+    let mut left = Vec::from_iter(
+        kinds.map(|(kind, names)| format!("{kind} {}", listed(names.iter().map(String::as_str)))),
+    );
+    left.extend(state.sso_rules_name_team(name).then(|| "SSO rules".to_owned()));
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(AdminApiError::Team(format!(
+        "team `{name}` still has: {}; move its objects with `tollbook team move`, and remove the rest",
+        left.join("; ")
+    )))
+}
+
+/// Finds the objects of a move, and checks that it can be applied.
+pub(crate) fn objects_to_move(
+    state: &State,
+    asked: &TeamMove,
+) -> Result<Vec<TeamObject>, AdminApiError> {
+    checks::version(state, RELEASE_1_1)?;
+    let to = asked.to.as_deref();
+    to.map_or(Ok(()), |team| check_exists(state, team))?;
+    let mut objects = Vec::new();
+    for name in &asked.servers {
+        objects.push(TeamObject::Server(servers::operations::find(state, name)?.id));
+    }
+    for name in &asked.policies {
+        policies::operations::check_exists(state, name)?;
+        if to.is_some() && state.is_guardrail(name) {
+            return Err(AdminApiError::TeamRule(TeamFault::TeamGuardrail));
+        }
+        objects.push(TeamObject::Policy(name.clone()));
+    }
+    for name in &asked.credentials {
+        let object = TeamObject::Credential(name.clone());
+        let unknown = || AdminApiError::CredentialUnknown { name: checks::shortened(name) };
+        state.object_name(&object).ok_or_else(unknown)?;
+        objects.push(object);
+    }
+    if objects.is_empty() {
+        let why = "name at least one server, policy or credential to move";
+        return Err(AdminApiError::Team(why.to_owned()));
+    }
+    let grants = listed(state.grants_against_move(&objects, to).map(|grant| &*grant.label));
+    if !grants.is_empty() {
+        return Err(AdminApiError::Team(format!(
+            "a team's policy can be used only on that team's servers, and the move would separate \
+             them in these grants: {grants}; move their servers and policies together"
+        )));
+    }
+    Ok(objects)
+}

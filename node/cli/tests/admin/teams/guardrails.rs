@@ -1,0 +1,132 @@
+//! Guardrails on the calls of a running cluster.
+
+use serde_json::{Value, json};
+
+use tollbook_kit::assert_has;
+
+use super::{furnish, ran};
+use crate::console::two_person_routes::submit;
+use crate::tools::fixture::{ClusterFixture, content, request_in, result, tool, whole};
+
+fn attach(fixture: &ClusterFixture, name: &str, mut policy: Value, scope: &str) -> String {
+    (policy["version"], policy["default"]) = (json!("1"), json!("allow"));
+    fixture.run(&format!("policy apply {name} {}", fixture.file("guardrail.json", &policy)), 0);
+    fixture.run(&format!("guardrail attach {name} {scope}"), 0)
+}
+
+fn above(amount: u64) -> Value {
+    json!([{"path": "args.amount", "op": "gt", "value": amount}])
+}
+
+#[test]
+fn a_guardrail_denies_hides_and_filters_where_it_is_attached() {
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("pay", ""), tool("wipe", "")])]);
+    let (agent, other) = (fixture.agent("s", &json!({})), furnish(&fixture, None, "t", "bob"));
+    let rules = json!({
+        "deny_if": [{"conditions": above(10), "on_deny": "Too much."}],
+        "results": [{"find": "regex", "value": "pin [0-9]+", "do": "redact"}],
+    });
+    attach(&fixture, "cap", json!({"hide": ["wipe"], "tools": {"pay": rules}}), "--servers s");
+    assert_has(&agent.call("pay", &json!({"amount": 11})), "Too much.");
+    let denied = fixture.last("intent");
+    assert_has(denied["rule"].as_str().unwrap(), "/guardrails/cap/tools/pay/deny_if");
+    assert_has(
+        &denied["guardrails"].to_string(),
+        fixture.json("policy show cap")["digest"].as_str().unwrap(),
+    );
+    assert_has(&other.call("pay", &json!({"amount": 11})), "ran");
+    assert!(!agent.list().contains("wipe") && !agent.call("wipe", &json!({})).contains("ran"));
+    server.lock().answer = whole(&result(&content("ran with pin 1234")));
+    let filtered = agent.call("pay", &json!({"amount": 1}));
+    assert!(filtered.contains("ran with") && !filtered.contains("1234"), "{filtered}");
+    assert_has(&fixture.run("guardrail detach cap", 0), "widens access");
+    assert_has(&agent.call("wipe", &json!({})), "1234");
+}
+
+#[test]
+fn the_approval_rule_of_each_policy_must_be_met_by_its_own_approvers() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("pay", "")])]);
+    let [bob, cat, dan] = ["bob", "cat", "dan"].map(|name| fixture.user(name, "approver").1);
+    let by = |user: &str| {
+        json!({"pay": {"deny_if": [
+            {"conditions": above(10), "ask": "1h", "approved_by": {"users": [user]}},
+        ]}})
+    };
+    let agent = fixture.agent("s", &by("bob"));
+    attach(&fixture, "treasury", json!({"tools": by("cat")}), "--all");
+    let pay = || agent.call("pay", &json!({"amount": 11}));
+    let id = request_in(&pay());
+    fixture.run(&format!("approval approve {id} {dan}"), 5);
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
+    assert_eq!(request_in(&pay()), id);
+    fixture.run(&format!("approval approve {id} {cat}"), 0);
+    assert_has(&pay(), "ran");
+}
+
+#[test]
+fn a_guardrails_limit_counts_a_users_calls_across_teams() {
+    let fixture = ClusterFixture::of(1, "");
+    let [red, blue] = [("red", "red.s"), ("blue", "blue.s")]
+        .map(|(team, name)| furnish(&fixture, Some(team), name, "ann"));
+    // The teams' policies have a counter of the same name.
+    let limit = json!({"counter": "c", "scope": "owner", "window": "month", "max": 3});
+    attach(&fixture, "rate", json!({"tools": {"*": {"limits": [limit]}}}), "--all");
+    assert_eq!([&red, &blue, &red, &blue].map(ran), [true, true, true, false]);
+}
+
+#[test]
+fn traces_replays_and_shadows_cover_guardrails() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("pay", "")])]);
+    let agent = fixture.agent("s", &json!({}));
+    let cap = |amount| json!({"pay": {"deny_if": [{"conditions": above(amount)}]}});
+    attach(&fixture, "cap", json!({"tools": cap(100)}), "--all");
+    let lower = json!({"version": "1", "default": "allow", "tools": cap(10)});
+    let lower = fixture.file("lower.json", &lower);
+    fixture.run(&format!("policy apply cap {lower} --shadow"), 0);
+    assert_has(&agent.call("pay", &json!({"amount": 50})), "ran");
+    let intent = fixture.last("intent");
+    assert_eq!(intent["shadow_of"], "cap");
+    assert_has(&intent["shadow"].to_string(), "deny");
+    let (token, approver) = fixture.user("ida", "approver");
+    let replayed = fixture.json(&format!("policy replay cap {lower} {approver}")).to_string();
+    assert_has(&replayed, "deny_if");
+    let own = json!({"version": "1", "default": "allow"}).to_string();
+    let trace =
+        json!({"policy": own, "tool": "pay", "server": "s", "arguments": r#"{"amount":500}"#});
+    let traced = fixture.api(0, &token, "POST policies/s/trace", &trace.to_string());
+    assert_has(&traced.body, r#""guardrail":"cap""#);
+}
+
+#[test]
+fn a_policy_that_cannot_be_a_guardrail_is_refused_and_stays_out() {
+    let fixture = ClusterFixture::of(1, "");
+    let apply = |policy: &Value, code| {
+        fixture.run(&format!("policy apply g {}", fixture.file("g.json", policy)), code)
+    };
+    apply(&json!({"version": "1"}), 0);
+    assert_has(&fixture.run("guardrail attach g --all", 2), "must state `default`");
+    let filter = json!({"*": {"results": [{"find": "emails", "do": "redact"}]}});
+    let attached = attach(&fixture, "g", json!({"tools": filter}), "--all");
+    assert_has(&attached, "on a hooks server, `results` has no effect");
+    assert_has(&apply(&json!({"version": "1"}), 2), "must state `default`");
+    assert_has(&fixture.run("policy remove g", 5), "detach it first");
+}
+
+#[test]
+fn detaching_needs_a_second_user_and_attaching_does_not() {
+    let fixture = ClusterFixture::of(1, "");
+    let agent = furnish(&fixture, None, "s", "ann");
+    let (_, root) = fixture.user("root", "administrator");
+    let (_, bob) = fixture.user("bob", "approver");
+    fixture.apply("stop", &json!({"pay": {"deny": "No."}}));
+    fixture.run("two-person loosens", 0);
+    fixture.run(&format!("guardrail attach stop --all {root}"), 0);
+    let (_, id) = submit(&fixture, &format!("guardrail detach stop {root}"));
+    assert!(!ran(&agent));
+    assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), "widens access");
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
+    assert!(ran(&agent));
+}
