@@ -54,6 +54,9 @@ pub(crate) const SET: &str = "TB-POL-087";
 pub(crate) const EACH: &str = "TB-POL-088";
 pub(crate) const DECIMALS: &str = "TB-POL-089";
 pub(crate) const INPUT: &str = "TB-POL-090";
+pub(crate) const AMOUNT: &str = "TB-POL-091";
+pub(crate) const MARK: &str = "TB-POL-092";
+pub(crate) const CHECK: &str = "TB-POL-093";
 pub(crate) const FINDINGS_LIMIT: &str = "TB-POL-099";
 pub(crate) const WARN_UNREACHED: &str = "TB-POL-101";
 pub(crate) const WARN_METHOD: &str = "TB-POL-102";
@@ -82,6 +85,8 @@ pub(crate) const WARN_NO_MATCH: &str = "TB-POL-124";
 pub(crate) const WARN_PARSED_DENYLIST: &str = "TB-POL-125";
 /// Only a node can report it, because it depends on the cluster's roles and groups.
 pub const WARN_NO_APPROVER: &str = "TB-POL-126";
+/// Only a node can report it.
+pub const WARN_NO_CHECK: &str = "TB-POL-127";
 pub(crate) const WARN_WARNINGS_LIMIT: &str = "TB-POL-199";
 
 /// Every code with its description, in order. `docs/reference/errors.md` has the same rows.
@@ -150,6 +155,9 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     (EACH, "`each` does not name the array that its rule tests"),
     (DECIMALS, "a limit's `decimals` is out of range, or does not fit its counter"),
     (INPUT, "invalid `time_zone`, `value_from`, or condition on `user` or `time`"),
+    (AMOUNT, "`as` or `sum` does not fit its condition or limit"),
+    (MARK, "a mark is undeclared, invalid or misused"),
+    (CHECK, "a rule that names an external check is invalid"),
     (FINDINGS_LIMIT, "further errors are not shown"),
     (WARN_UNREACHED, "the rules of a hidden tool are unreachable"),
     (WARN_METHOD, "`methods` names an unknown MCP method, which is denied anyway"),
@@ -189,5 +197,6 @@ pub(crate) const ALL: &[(&str, &str)] = &[
         "`sql` or `shell` under `deny_if` denies what it lists, and nothing else",
     ),
     (WARN_NO_APPROVER, "`approved_by` names a user, group or destination that is of no use yet"),
+    (WARN_NO_CHECK, "a rule names an external check that is not registered"),
     (WARN_WARNINGS_LIMIT, "further warnings are not shown"),
 ];

@@ -17,7 +17,9 @@ use crate::cost::PlanCost;
 use crate::finding::{Finding, push_token};
 use crate::json::Value;
 use crate::known::{SetDefinition, ValueKind};
+use crate::marks::MarkPlan;
 use crate::methods::MethodDecision;
+use crate::model::RuleSubject;
 use crate::model::{
     Amount, ApproverList, Ask, Condition, DefaultAction, Document, LanguageVersion, Limit, Methods,
     ResultRule, Rule, SchemaMode, Scope, ToolRules, TrustedField, Window,
@@ -108,6 +110,8 @@ pub(crate) struct Plan {
     pub(crate) labels: Vec<String>,
     pub(crate) wrap: Option<bool>,
     pub(crate) remember: Vec<TrustedField>,
+    /// The tool's `mark`, each entry with its row.
+    pub(crate) marks: Vec<(u32, MarkPlan)>,
     pub(crate) cost: PlanCost,
 }
 
@@ -140,8 +144,18 @@ pub(crate) struct RulePlan {
     pub(crate) each: Option<Box<Path>>,
     /// The index of the `not_known` condition.
     pub(crate) value_test: Option<usize>,
+    pub(crate) subject: Option<Box<RuleSubject>>,
     /// See [`crate::Deferred::limit`].
     pub(crate) limit: Option<u32>,
+}
+
+impl RulePlan {
+    fn is_deferred(&self) -> bool {
+        self.ask.is_some()
+            || !self.seen.is_empty()
+            || self.value_test.is_some()
+            || self.subject.is_some()
+    }
 }
 
 #[derive(Debug)]
@@ -306,6 +320,17 @@ impl Policy {
         self.controls_tools() && self.schema_of(self.plan(tool)).is_some()
     }
 
+    /// The external checks that its rules name.
+    pub fn checks(&self) -> BTreeSet<&str> {
+        let subjects =
+            self.plans().flat_map(|plan| &plan.deferred).filter_map(|it| it.subject.as_deref());
+        let of_calls = subjects.filter_map(|it| {
+            if let RuleSubject::Check(plan) = it { Some(&*plan.name) } else { None }
+        });
+        let rules = self.plans().flat_map(|plan| &plan.results);
+        of_calls.chain(rules.filter_map(ResultRule::check)).collect()
+    }
+
     /// Whether any rule requires approval.
     pub fn asks(&self) -> bool {
         self.plans().flat_map(|plan| &plan.deferred).any(|rule| rule.ask.is_some())
@@ -432,6 +457,7 @@ impl RowTables {
             labels,
             wrap,
             remember,
+            marks,
         } = tool;
         // The human-readable name uses the tool's name as is; RFC 6901 requires escaped slashes.
         let shown = format!("/tools/{name}");
@@ -448,9 +474,8 @@ impl RowTables {
         let [require, deny_if] = [("require", require), ("deny_if", deny_if)].map(|(step, all)| {
             self.rules(all, &format!("{shown}/{step}"), &format!("{pointer}/{step}"))
         });
-        let (mut deferred, deny_if): (Vec<_>, Vec<_>) = deny_if.into_iter().partition(|rule| {
-            rule.ask.is_some() || !rule.seen.is_empty() || rule.value_test.is_some()
-        });
+        let (mut deferred, deny_if): (Vec<_>, Vec<_>) =
+            deny_if.into_iter().partition(|rule| rule.is_deferred());
         let limits = (0_usize..)
             .zip(limits)
             .map(|(index, limit)| {
@@ -480,16 +505,30 @@ impl RowTables {
             labels,
             wrap,
             remember,
+            marks: self.marks(marks, &shown, &pointer),
         }
+    }
+
+    fn marks(&mut self, marks: Vec<MarkPlan>, shown: &str, pointer: &str) -> Vec<(u32, MarkPlan)> {
+        let with_row = |(index, mark): (usize, MarkPlan)| {
+            let place = (
+                format!("{shown}/mark/{}", mark.definition.name),
+                format!("{pointer}/mark/{index}"),
+            );
+            (self.rule(place, None), mark)
+        };
+        marks.into_iter().enumerate().map(with_row).collect()
     }
 
     fn rules(&mut self, rules: Vec<Rule>, shown: &str, pointer: &str) -> Box<[RulePlan]> {
         let mut plans = Vec::with_capacity(rules.len());
-        for (index, Rule { conditions, each, on_deny, ask }) in rules.into_iter().enumerate() {
+        for (index, rule) in rules.into_iter().enumerate() {
+            let Rule { conditions, each, on_deny, ask, subject } = rule;
             let row = self.next_rule();
             if conditions.is_empty() {
+                let name = subject.as_ref().map_or_else(|| "always".into(), |it| it.name());
                 self.rule(
-                    (format!("{shown}/always"), format!("{pointer}/{index}")),
+                    (format!("{shown}/{name}"), format!("{pointer}/{index}")),
                     on_deny.clone(),
                 );
             }
@@ -506,6 +545,7 @@ impl RowTables {
                 conditions,
                 ask,
                 each,
+                subject,
                 limit: None,
             });
         }

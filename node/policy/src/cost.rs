@@ -57,7 +57,8 @@ fn of_test(test: &Predicate) -> u64 {
         },
         Predicate::Has(_) => DETECTOR,
         Predicate::NotKnown(_) | Predicate::PathIn(_) | Predicate::UrlIn(_) => PLACE,
-        Predicate::Contains(_)
+        Predicate::Amount(_)
+        | Predicate::Contains(_)
         | Predicate::Equals(_)
         | Predicate::Exists(_)
         | Predicate::Greater(_)
@@ -74,7 +75,7 @@ const fn of_search(find: &Find) -> u64 {
     match find {
         Find::Regex(_) => SLOW_PATTERN,
         Find::Secrets(_) => REDACTED_SECRETS,
-        Find::Emails(_) | Find::Hidden | Find::Urls(_) => DETECTOR,
-        Find::Size(_) => 0,
+        Find::Payment(_) | Find::Emails(_) | Find::Hidden | Find::Urls(_) => DETECTOR,
+        Find::Check(_) | Find::Size(_) => 0,
     }
 }

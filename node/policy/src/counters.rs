@@ -10,6 +10,7 @@ use crate::explain::{Explanation, LimitCause};
 use crate::inputs::CallInputs;
 use crate::json::Value;
 use crate::known::{SetDefinition, TestedValue, ValueTest};
+use crate::marks::CallMarks;
 use crate::model::{Scope, Window};
 use crate::verdict::{Cause, Deferred, Permit, Pin, Verdict};
 
@@ -22,6 +23,8 @@ pub struct Counters {
     seen: BTreeMap<String, u64>,
     /// The values of each set, in their normal form.
     known: BTreeMap<String, BTreeSet<String>>,
+    /// The texts of the marks that earlier calls have left.
+    marks: BTreeSet<String>,
     denials: DenialWindows,
     /// The rule of `auto_lock` that has locked the grant.
     locked_by: Option<String>,
@@ -71,13 +74,28 @@ impl Counters {
                 self.with(row, charge.amount) == Err(LimitCause::Spent)
             })
         };
-        let matches = |rule: &&Deferred| {
-            rule.seen.iter().all(|(label, least)| self.seen(label) >= *least)
-                && rule.values.as_ref().is_none_or(|test| self.first_unknown(test).is_some())
-                && rule.limit.is_none_or(exceeds)
-        };
+        let matches =
+            |rule: &&Deferred| self.matches(rule, permit.marks()) && rule.limit.is_none_or(exceeds);
         let matching = permit.deferred().iter().filter(matches);
-        matching.min_by_key(|rule| rule.ask.is_some() && !rule.indeterminate)
+        matching.min_by_key(|rule| {
+            rule.ask.is_some() && !rule.indeterminate && !self.lacks_verdict(rule)
+        })
+    }
+
+    /// Whether a rule matches, apart from its limit. `left` has the call's own marks.
+    pub(crate) fn matches(&self, rule: &Deferred, left: &[CallMarks]) -> bool {
+        let is_marked = |text: String| {
+            let own = left.iter().flat_map(CallMarks::hashed_texts);
+            self.marks.contains(&text) || own.filter(|it| *it == text).count() > 1
+        };
+        rule.seen.iter().all(|(label, least)| self.seen(label) >= *least)
+            && rule.values.as_ref().is_none_or(|test| self.first_unknown(test).is_some())
+            && rule.marked.as_ref().is_none_or(|test| test.marks.hashed_texts().any(is_marked))
+            && rule.check.as_ref().is_none_or(|it| self.inputs.verdict_of(&it.check) != Some(true))
+    }
+
+    fn lacks_verdict(&self, rule: &Deferred) -> bool {
+        rule.check.as_ref().is_some_and(|it| self.inputs.verdict_of(&it.check).is_none())
     }
 
     /// Decides a call, and counts it if it passes.
@@ -108,6 +126,12 @@ impl Counters {
             }
         };
         if let Some(rule) = self.stopped_by(policy, &permit) {
+            if self.lacks_verdict(rule) {
+                return Err(Explanation {
+                    reason: Some("check_failed"),
+                    ..policy.explain(rule.cause(), tool)
+                });
+            }
             if rule.ask.is_none() || rule.indeterminate {
                 self.count_denial(policy);
             }
@@ -119,6 +143,7 @@ impl Counters {
         }
         self.charge(policy, &permit)
             .map_err(|(limit, cause)| policy.explain_limit(limit, cause))?;
+        self.marks.extend(permit.marks().iter().flat_map(CallMarks::hashed_texts));
         for label in policy.inspection(Some(tool)).labels() {
             self.add_seen(label.into(), 1);
         }

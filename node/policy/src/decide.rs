@@ -14,9 +14,12 @@ use crate::constant::has_only_exact_numbers;
 use crate::inputs::{CallInputs, ConditionEdition};
 use crate::json::{Json, Kind, ProfileLimits, Value, parse};
 use crate::known::ValueTest;
+use crate::marks::MarkTest;
 use crate::methods::MethodDecision;
+use crate::model::RuleSubject;
 use crate::model::{Amount, Condition, DefaultAction, Predicate, SchemaMode};
-use crate::path::{Found, Path, PathStep, read, read_step, root};
+use crate::path::{Found, Path, PathStep, read, root};
+use crate::path::{PathEnd, for_each};
 use crate::schema::Schema;
 use crate::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};
 use crate::{constant, limits};
@@ -98,6 +101,12 @@ impl Policy {
             // `for_each` compiles the iterator chain to plain loops; `extend` does not.
             deferred(plans)
                 .for_each(|rule| permit.deferred.extend(left_open(rule, arguments, inputs)));
+            for (rule, mark) in plans.into_iter().flatten().flat_map(|plan| &plan.marks) {
+                match mark.read(*rule, arguments).filter(|marks| permit.has_room_for(marks)) {
+                    Some(marks) => permit.marks.push(marks),
+                    None => return Verdict::Deny(Cause::Rule { rule: *rule, indeterminate: true }),
+                }
+            }
         }
         Verdict::Allow(permit)
     }
@@ -164,7 +173,7 @@ pub(crate) fn deferred(plans: [Option<&Plan>; 2]) -> impl Iterator<Item = &RuleP
     all.clone().filter(|rule| rule.ask.is_none()).chain(all.filter(|rule| rule.ask.is_some()))
 }
 
-fn left_open(
+pub(crate) fn left_open(
     plan: &RulePlan,
     arguments: Option<Value<'_>>,
     inputs: &CallInputs,
@@ -178,14 +187,33 @@ fn left_open(
     if values.as_ref().is_some_and(|test| test.values.is_empty()) {
         return None;
     }
-    Some(Deferred {
-        rule,
-        indeterminate,
-        seen: Arc::clone(&plan.seen),
-        ask: plan.ask,
-        values,
-        limit: plan.limit,
-    })
+    let (seen, ask, limit) = (Arc::clone(&plan.seen), plan.ask, plan.limit);
+    let open =
+        Deferred { rule, indeterminate, seen, ask, values, limit, marked: None, check: None };
+    match plan.subject.as_deref().filter(|_| !indeterminate) {
+        Some(subject) => with_subject(open, subject, arguments),
+        None => Some(open),
+    }
+}
+
+/// `None` if the call has no value for the rule's mark.
+fn with_subject(
+    mut open: Deferred,
+    subject: &RuleSubject,
+    arguments: Option<Value<'_>>,
+) -> Option<Deferred> {
+    match subject {
+        RuleSubject::Mark(plan, is_own) => {
+            let marks = plan.read(open.rule, arguments);
+            if marks.as_ref().is_some_and(|it| it.values.is_empty()) {
+                return None;
+            }
+            open.marked = marks.map(|marks| Box::new(MarkTest { marks, is_own: *is_own }));
+        }
+        RuleSubject::Check(plan) => open.check = plan.question(arguments).map(Box::new),
+    }
+    open.indeterminate = open.marked.is_none() && open.check.is_none();
+    Some(open)
 }
 
 /// The values that a rule's `not_known` tests. With `each`, only those of matching elements.
@@ -321,6 +349,10 @@ pub(crate) fn charge(limit: &LimitPlan, arguments: Option<Value<'_>>) -> Charge 
             }
             Found::Absent | Found::Indeterminate => None,
         },
+        Amount::Read(path, reading) => match read(arguments, &path.steps) {
+            Found::Value(value) => reading.read(value).and_then(|it| it.in_units(limit.decimals)),
+            Found::Absent | Found::Indeterminate => None,
+        },
         Amount::Bytes(path) => match read(arguments, &path.steps) {
             // Records do not tell empty arguments from absent ones, so both cost nothing.
             Found::Value(all) if path.steps.is_empty() && all.is_empty() => Some(0),
@@ -417,35 +449,6 @@ fn holds_below(
     if all_not_true.is_break() { Truth::True } else { truth }
 }
 
-/// The end of one expansion of a path.
-pub(crate) enum PathEnd<'d> {
-    At(Found<'d>),
-    /// At a `[*]` of an empty array.
-    NoElements,
-}
-
-/// Calls `show` with the end of each expansion of a path, in document order, until it breaks.
-pub(crate) fn for_each<'d>(
-    mut found: Found<'d>,
-    mut steps: &[PathStep],
-    show: &mut dyn FnMut(PathEnd<'d>) -> ControlFlow<()>,
-) -> ControlFlow<()> {
-    while let (Found::Value(value), Some((step, rest))) = (found, steps.split_first()) {
-        if matches!(step, PathStep::Every) && value.kind() == Kind::Array {
-            if value.is_empty() {
-                return show(PathEnd::NoElements);
-            }
-            // Recurses once per `[*]`, so the path's length bounds the depth.
-            return value
-                .elements()
-                .try_for_each(|element| for_each(root(Some(element)), rest, show));
-        }
-        found = read_step(value, step);
-        steps = rest;
-    }
-    show(PathEnd::At(found))
-}
-
 /// Evaluates a test on the result of a path lookup.
 pub(crate) fn evaluate(test: &Predicate, found: Found<'_>, inputs: &CallInputs) -> Truth {
     match (test, found) {
@@ -480,6 +483,7 @@ pub(crate) fn evaluate_value(test: &Predicate, value: Value<'_>) -> Option<bool>
         Predicate::Integer(wanted) => {
             constant::number(value).map(|number| number.is_integer() == *wanted)
         }
+        Predicate::Amount(test) => test.holds(value),
         Predicate::MemberOf(members) => members.has(value),
         Predicate::Contains(constant) => contains(constant, value),
         Predicate::Matches(regex) => {

@@ -1,14 +1,16 @@
-//! Finds secrets, hidden characters, URLs and e-mail addresses in a text.
+//! Finds secrets, hidden characters, URLs, e-mail addresses, card numbers and IBANs in a text.
 //!
 //! `docs/reference/detectors.md` says what each detector finds. Repeating a regex search after each
 //! match takes quadratic time on some texts, so each detector is hand-written and starts from bytes
 //! that a match must contain.
 
+mod cards;
 mod emails;
 pub(crate) mod embedded;
 pub(crate) mod escapes;
 mod formats;
 mod hidden;
+mod ibans;
 mod named;
 mod private_keys;
 mod secrets;
@@ -32,9 +34,12 @@ pub(crate) type Show<'s> = &'s mut dyn FnMut(Range<usize>);
 /// A kind of text that policies can name without a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detector {
+    /// Payment card numbers.
+    Cards,
     Emails,
     /// Invisible characters.
     Hidden,
+    Ibans,
     /// Private keys, and a short, frozen list of token formats.
     Secrets,
     /// `Secrets`, plus the keys of many more services, and values whose name marks them as secret.
@@ -44,12 +49,14 @@ pub enum Detector {
 
 impl Detector {
     /// Each detector with its name in policies.
-    pub const NAMED: [(&'static str, Self); 5] = [
+    pub const NAMED: [(&'static str, Self); 7] = [
         ("secrets", Self::Secrets),
         ("secrets_v2", Self::SecretsV2),
         ("hidden", Self::Hidden),
         ("urls", Self::Urls),
         ("emails", Self::Emails),
+        ("cards", Self::Cards),
+        ("ibans", Self::Ibans),
     ];
 
     /// Calls `show` for each match, from left to right. Matches never overlap or split an escape
@@ -57,6 +64,8 @@ impl Detector {
     pub fn each(self, text: &str, show: &mut dyn FnMut(Range<usize>)) {
         match self {
             Self::Emails => Decoded::of(text, Encodings::All).search(emails::each, show),
+            Self::Cards => Decoded::of(text, Encodings::All).search(cards::each, show),
+            Self::Ibans => Decoded::of(text, Encodings::All).search(ibans::each, show),
             Self::Hidden => hidden::each(text, show),
             Self::Secrets => secrets::each(text, false, show),
             Self::SecretsV2 => secrets::each(text, true, show),
@@ -64,9 +73,10 @@ impl Detector {
         }
     }
 
-    /// Whether any string or key of a value has a match.
+    /// Whether any string or key of a value has a match. A card number can also be a number.
     pub(crate) fn is_in(self, value: Value<'_>) -> bool {
-        value.strings().any(|text| {
+        let numbers = (self == Self::Cards).then(|| value.numbers()).into_iter().flatten();
+        value.strings().chain(numbers.map(Into::into)).any(|text| {
             let mut found = false;
             self.each(&text, &mut |_| found = true);
             found
@@ -125,6 +135,12 @@ fn run_start(text: &[u8], within: Range<usize>, class: impl Fn(u8) -> bool) -> u
 
 fn contains(text: &[u8], piece: &[u8]) -> bool {
     text.windows(piece.len()).any(|window| window == piece)
+}
+
+/// The length of the separator between two groups of a printed number, if the text begins with one.
+fn group_separator(text: &[u8]) -> Option<usize> {
+    let mut all = [" ", "-", "\u{a0}", "\u{2009}", "\u{202f}"].into_iter();
+    all.find(|it| text.starts_with(it.as_bytes())).map(str::len)
 }
 
 fn is_base64(byte: u8) -> bool {

@@ -16,6 +16,7 @@ use crate::json::Value;
 mod capture;
 mod control;
 mod known;
+mod marks;
 mod recorded;
 mod rules;
 
@@ -89,6 +90,7 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
     changes.capture(old, new);
     changes.auto_locks(old, new);
     changes.sets(old, new);
+    changes.declared_marks(old, new);
     changes.time_zone(old, new);
     for (tool, what) in newly_recorded(old, new) {
         let text = format!("the audit log now records {what} in plain text");
@@ -396,6 +398,7 @@ impl Changes {
         self.entries(name, "results", old, new);
         self.wrap(name, old, new);
         self.trusted_fields(name, old, new);
+        self.left_marks(name, old, new);
         for step in [RuleStep::Require, RuleStep::DenyIf] {
             let at = pointer(name, &format!("/{}", step.name()));
             let (one, two) = both(step.name());

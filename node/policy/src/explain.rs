@@ -7,9 +7,7 @@ use alloc::vec::Vec;
 use core::ops::ControlFlow;
 
 use crate::compile::{Policy, RulePlan};
-use crate::decide::{
-    PathEnd, for_each, is_oversized, matching_elements, or_empty, steps_in_element,
-};
+use crate::decide::{is_oversized, matching_elements, or_empty, steps_in_element};
 use crate::finding::escaped;
 use crate::inputs::CallInputs;
 use crate::json::Value;
@@ -17,6 +15,7 @@ use crate::limits::{PARSED_BYTES, PARSED_VALUES};
 use crate::model::{Condition, LanguageVersion};
 use crate::parsed::ParsedTest;
 use crate::path::{Found, Path, PathStep, read};
+use crate::path::{PathEnd, for_each};
 use crate::verdict::{Cause, Pin, Verdict};
 
 /// The most arguments that a hint names, and the most characters of each.

@@ -9,12 +9,13 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use crate::constant::Constant;
-use crate::decide::{PathEnd, Truth, evaluate_value, for_each};
+use crate::decide::{Truth, evaluate_value};
 use crate::fold::{folded, folds_to};
 use crate::inputs::CallInputs;
 use crate::json::{Kind, ProfileLimits, Value, parse_syntax, push_quoted};
 use crate::model::{Input, InputCheck, InputTest, Predicate};
 use crate::path::{Found, Path, read, root};
+use crate::path::{PathEnd, for_each};
 
 impl InputTest {
     /// Whether this compares an argument with the input.

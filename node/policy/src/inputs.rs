@@ -26,6 +26,8 @@ pub struct CallInputs {
     pub time: Option<LocalTime>,
     /// Depends on the cluster's version at the time of the call.
     pub edition: ConditionEdition,
+    /// Only for offline tests: whether each external check allows the call.
+    pub verdicts: Vec<(String, bool)>,
 }
 
 /// The meaning of `sql` and `shell` conditions. A correction makes a new edition, because audits
@@ -97,13 +99,25 @@ impl CallerClaims {
 }
 
 impl CallInputs {
+    /// The verdict that a test gives for an external check.
+    pub fn verdict_of(&self, check: &str) -> Option<bool> {
+        self.verdicts.iter().find_map(|(name, allows)| (name == check).then_some(*allows))
+    }
+
     /// No input is known.
     pub const UNKNOWN: &'static Self = Self::unknown(ConditionEdition::Second);
 
     /// Nothing is known about the caller or the time.
     pub const fn unknown(edition: ConditionEdition) -> &'static Self {
         const fn only(edition: ConditionEdition) -> CallInputs {
-            CallInputs { name: None, groups: None, claims: None, time: None, edition }
+            CallInputs {
+                name: None,
+                groups: None,
+                claims: None,
+                time: None,
+                edition,
+                verdicts: Vec::new(),
+            }
         }
         static FIRST: CallInputs = only(ConditionEdition::First);
         static SECOND: CallInputs = only(ConditionEdition::Second);

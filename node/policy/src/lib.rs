@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+mod amount;
 mod audit;
 mod auto_lock;
 mod check;
@@ -21,8 +22,10 @@ mod detect;
 mod diff;
 mod digest;
 mod explain;
+mod external;
 mod finding;
 mod fold;
+mod guardrail;
 mod input_conditions;
 mod input_selection;
 mod inputs;
@@ -30,10 +33,12 @@ pub mod json;
 mod known;
 mod layout;
 pub mod limits;
+mod marks;
 mod methods;
 mod model;
 mod number;
 mod parsed;
+mod partial_value;
 mod path;
 mod place;
 mod placeholder;
@@ -62,13 +67,16 @@ pub use self::detect::Detector;
 pub use self::diff::{Change, Direction, diff, is_stricter, only_restricts};
 pub use self::digest::call_digest;
 pub use self::explain::{Explanation, LimitCause, without_policy};
-pub use self::finding::code::WARN_NO_APPROVER;
+pub use self::external::CheckQuestion;
+pub use self::finding::code::{WARN_NO_APPROVER, WARN_NO_CHECK};
 pub use self::finding::{Finding, Severity, codes, pointer_of};
 pub use self::fold::{folded, folds_to};
+pub use self::guardrail::Guardrail;
 pub use self::input_selection::NeededInputs;
 pub use self::inputs::{CallInputs, CallerClaims, ConditionEdition, LocalTime};
 pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest, team_of_set, team_set};
 pub use self::layout::layout;
+pub use self::marks::{CallMarks, MarkTest};
 pub use self::methods::{MethodDecision, method_without_policy};
 pub use self::model::{
     ApproverKind, ApproverList, Ask, DefaultAction, LanguageVersion, Scope, Window,
@@ -78,11 +86,11 @@ pub use self::path::{PathPart, path_parts};
 pub use self::placeholder::placeholders;
 pub use self::replay::is_omitted;
 pub use self::results::{
-    Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, ResultReader,
-    write_labels,
+    Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, ResultCheck,
+    ResultReader, result_texts, write_labels,
 };
 pub use self::schema::{Schema, SchemaViolation, UnusableSchemaPart};
-pub use self::stack::{Guardrail, PolicyStack, StackLayer};
+pub use self::stack::{PolicyStack, StackLayer};
 pub use self::trace::{
     IndeterminateReason, PathExpansions, Trace, TraceStep, TracedCondition, TracedLimit,
     TracedRule, TracedStep, TracedValue,

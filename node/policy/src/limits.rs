@@ -93,3 +93,16 @@ pub const USED_CLAIMS_BYTES: usize = 750;
 pub const APPROVER_NAMES: usize = 32;
 /// Different values of `approved_by` in one policy.
 pub const APPROVER_LISTS: usize = 64;
+
+/// Entries of `marks`.
+pub const MARKS: usize = 64;
+/// Values of one mark, and entries of one tool's `mark`.
+pub const MARK_VALUES: usize = 8;
+/// Bytes of one such value.
+pub const MARK_VALUE_BYTES: usize = 4 << 10;
+/// The longest `expires` of a mark.
+pub const MARK_SECONDS: u32 = 400 * 86_400;
+/// Marks that one call leaves, or that one rule tests: as many as an audit record can list.
+pub const MARKS_PER_CALL: usize = 100;
+/// External checks of one call, or of one result: as many as an audit record can list.
+pub const CHECKS_PER_CALL: usize = 8;

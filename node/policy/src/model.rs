@@ -7,12 +7,15 @@ use alloc::vec::Vec;
 
 use jiff::tz::TimeZone;
 
+use crate::amount::{AmountReading, AmountTest};
 use crate::audit::AuditSection;
 use crate::auto_lock::AutoLock;
 use crate::constant::{Constant, ScalarSet};
 use crate::detect::Detector;
+use crate::external::CheckPlan;
 use crate::goregex::{Finder, GoRegex};
 use crate::known::SetDefinition;
+use crate::marks::MarkPlan;
 use crate::number::Decimal;
 use crate::parsed::ParsedTest;
 use crate::path::{Path, PathStep};
@@ -46,7 +49,8 @@ pub enum LanguageVersion {
     /// `time_zone`, `value_from`, and paths that begin with `user` or `time`.
     Inputs,
     /// The language of release 1.1.0: `<modifies-cwd>` in a `shell` condition, `approved_by`,
-    /// confirmation in the client, `omit`, and `generated`.
+    /// confirmation in the client, `omit`, `generated`, `as`, `sum`, marks, external checks, and
+    /// the detectors `cards` and `ibans`.
     Release1_1,
 }
 
@@ -82,6 +86,7 @@ pub(crate) struct ToolRules {
     pub(crate) labels: Vec<String>,
     pub(crate) wrap: Option<bool>,
     pub(crate) remember: Vec<TrustedField>,
+    pub(crate) marks: Vec<MarkPlan>,
 }
 
 /// How arguments must fit the tool's schema.
@@ -98,12 +103,24 @@ pub(crate) struct ResultRule {
     pub(crate) name: String,
     pub(crate) find: Find,
     pub(crate) withholds: bool,
+    /// The letters and digits at the end of a match that a redaction leaves.
+    pub(crate) keep_last: u8,
     pub(crate) on_deny: Option<Box<str>>,
+}
+
+impl ResultRule {
+    pub(crate) fn check(&self) -> Option<&str> {
+        if let Find::Check(name) = &self.find { Some(name) } else { None }
+    }
 }
 
 /// What a `results` rule searches for.
 #[derive(Debug)]
 pub(crate) enum Find {
+    /// The external check of this name does not allow the message.
+    Check(String),
+    /// Card numbers or IBANs.
+    Payment(Detector),
     /// E-mail addresses, except those at these lower-case hosts.
     Emails(Vec<Box<str>>),
     Hidden,
@@ -186,12 +203,39 @@ pub(crate) enum Pattern {
 /// One rule of `require` or `deny_if`.
 #[derive(Debug)]
 pub(crate) struct Rule {
-    /// Empty in a rule that always asks.
+    /// Empty in a rule that always asks, or that has only a `subject`.
     pub(crate) conditions: Vec<Condition>,
     /// The conditions at or below this path test the same element.
     pub(crate) each: Option<Box<Path>>,
     pub(crate) on_deny: Option<Box<str>>,
     pub(crate) ask: Option<Ask>,
+    pub(crate) subject: Option<Box<RuleSubject>>,
+}
+
+/// What a `deny_if` rule tests besides its conditions.
+#[derive(Debug)]
+pub(crate) enum RuleSubject {
+    /// `marked`, and whether only the marks of the caller's user count.
+    Mark(MarkPlan, bool),
+    /// `refused_by`
+    Check(CheckPlan),
+}
+
+impl RuleSubject {
+    pub(crate) fn paths(&self) -> &[Path] {
+        match self {
+            Self::Mark(plan, _) => &plan.paths,
+            Self::Check(plan) => &plan.send,
+        }
+    }
+
+    /// The end of the name of a rule without conditions.
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Self::Mark(plan, _) => ["marked-", &plan.definition.name].concat(),
+            Self::Check(plan) => ["refused_by-", &plan.name].concat(),
+        }
+    }
 }
 
 impl Rule {
@@ -203,6 +247,7 @@ impl Rule {
     pub(crate) fn is_deferred(&self) -> bool {
         self.ask.is_some()
             || self.reads_seen()
+            || self.subject.is_some()
             || self.conditions.iter().any(|one| one.sets().is_some())
     }
 }
@@ -347,6 +392,8 @@ impl Operator {
 /// The test that a condition applies to a value.
 #[derive(Debug)]
 pub(crate) enum Predicate {
+    /// A comparison with `as` or `sum`.
+    Amount(Box<AmountTest>),
     /// Substring or element.
     Contains(Constant),
     Equals(Constant),
@@ -443,6 +490,8 @@ pub(crate) enum Amount {
     Fixed(u64),
     /// The number at this path, which has no `[*]`.
     From(Path),
+    /// The amount that `as` and `sum` read at this path.
+    Read(Path, AmountReading),
     /// The size of the JSON text at this path, which has no `[*]`.
     Bytes(Path),
 }

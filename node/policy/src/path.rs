@@ -4,6 +4,7 @@ use alloc::borrow::ToOwned as _;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::ControlFlow;
 
 use thiserror::Error;
 
@@ -215,4 +216,33 @@ fn read_key<'d>(object: Value<'d>, exact: &str, folded: &str) -> Found<'d> {
         }
     }
     found
+}
+
+/// The end of one expansion of a path.
+pub(crate) enum PathEnd<'d> {
+    At(Found<'d>),
+    /// At a `[*]` of an empty array.
+    NoElements,
+}
+
+/// Calls `show` with the end of each expansion of a path, in document order, until it breaks.
+pub(crate) fn for_each<'d>(
+    mut found: Found<'d>,
+    mut steps: &[PathStep],
+    show: &mut dyn FnMut(PathEnd<'d>) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    while let (Found::Value(value), Some((step, rest))) = (found, steps.split_first()) {
+        if matches!(step, PathStep::Every) && value.kind() == Kind::Array {
+            if value.is_empty() {
+                return show(PathEnd::NoElements);
+            }
+            // Recurses once per `[*]`, so the path's length bounds the depth.
+            return value
+                .elements()
+                .try_for_each(|element| for_each(root(Some(element)), rest, show));
+        }
+        found = read_step(value, step);
+        steps = rest;
+    }
+    show(PathEnd::At(found))
 }

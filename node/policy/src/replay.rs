@@ -1,6 +1,5 @@
 //! Evaluates a recorded call again when some or all of its argument values were not stored.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,8 +7,10 @@ use alloc::vec::Vec;
 use crate::compile::{Plan, Policy};
 
 use crate::fold::folded;
-use crate::json::{Value, push_quoted};
+use crate::json::Value;
 use crate::model::Amount;
+use crate::model::RuleSubject;
+use crate::partial_value::PartialValue;
 use crate::path::{Path, PathStep};
 use crate::verdict::Charge;
 
@@ -21,42 +22,19 @@ pub fn is_omitted(argument: Value<'_>) -> bool {
     argument.get(OMITTED).is_some()
 }
 
-/// A partly known value: either its full JSON, or some of its fields.
-#[derive(Default)]
-struct PartialValue<'a> {
-    json: Option<&'a str>,
-    members: BTreeMap<String, Self>,
-}
-
-impl PartialValue<'_> {
-    fn answers(&self, steps: &[PathStep]) -> bool {
-        self.json.is_some()
-            || matches!(steps, [PathStep::Key { exact, .. }, rest @ ..]
-if self.members.get(&**exact).is_some_and(|member| member.answers(rest)))
-    }
-
-    fn write(&self, out: &mut String) {
-        if let Some(json) = self.json {
-            return out.push_str(json);
-        }
-        out.push('{');
-        for (at, (key, member)) in self.members.iter().enumerate() {
-            out.extend((at > 0).then_some(','));
-            push_quoted(out, key);
-            out.push(':');
-            member.write(out);
-        }
-        out.push('}');
-    }
-}
-
 fn paths_of(plan: &Plan) -> impl Iterator<Item = &Path> {
     let conditions = plan.conditions().filter(|one| one.seen().is_none() && !one.is_on_input());
     let amounts = plan.limits.iter().filter_map(|limit| match &limit.amount {
-        Amount::From(path) | Amount::Bytes(path) => Some(path),
+        Amount::From(path) | Amount::Bytes(path) | Amount::Read(path, _) => Some(path),
         Amount::Fixed(_) => None,
     });
-    conditions.map(|one| &one.path).chain(amounts)
+    let subjects = plan.deferred.iter().filter_map(|rule| rule.subject.as_deref());
+    let marks = plan.marks.iter().flat_map(|(_, mark)| &mark.paths);
+    conditions
+        .map(|one| &one.path)
+        .chain(amounts)
+        .chain(subjects.flat_map(RuleSubject::paths))
+        .chain(marks)
 }
 
 impl Policy {
@@ -78,16 +56,7 @@ impl Policy {
             .members
             .extend(keys.into_iter().flatten().map(|key| (key.clone(), PartialValue::default())));
         for (path, json) in clear {
-            let place =
-                Path::parse(path).ok()?.steps.iter().try_fold(&mut known, |at, step| match step {
-                    PathStep::Key { exact, .. } => {
-                        Some(at.members.entry(String::from(&**exact)).or_default())
-                    }
-                    PathStep::Index(_) | PathStep::Every => None,
-                });
-            if let Some(place) = place {
-                place.json = Some(json);
-            }
+            known.set(&Path::parse(path).ok()?.steps, json);
         }
         let is_absent = |path: &Path| match (keys, path.steps.first()) {
             (Some(keys), Some(PathStep::Key { folded: wanted, .. })) => {
@@ -144,7 +113,7 @@ impl Policy {
                 limit: limit.row,
                 amount: match limit.amount {
                     Amount::Fixed(amount) => Some(amount),
-                    Amount::From(_) | Amount::Bytes(_) => None,
+                    Amount::From(_) | Amount::Bytes(_) | Amount::Read(..) => None,
                 },
             })
             .collect()

@@ -16,10 +16,10 @@ pub use self::reader::ResultReader;
 use self::search::RuleSearch;
 use self::texts::{FieldFormat, Texts};
 use crate::compile::{Plan, Policy};
+use crate::guardrail::Guardrail;
 use crate::json::{Json, push_quoted};
 use crate::limits::REDACTION_GROWTH_BYTES;
 use crate::model::{Find, ResultRule};
-use crate::stack::Guardrail;
 
 /// The replacement for a `uri` field in which a rule found a match.
 const REDACTED_URI: &str = "about:redacted";
@@ -44,6 +44,28 @@ pub struct FilterOutcome {
     pub text_bytes: u64,
     /// Where labels can be added to an unchanged message without reading it again.
     pub labels_place: Option<LabelsInsertionPoint>,
+}
+
+/// A rule of `results` that blocks a message unless an external check allows it.
+#[derive(Debug)]
+pub struct ResultCheck<'p> {
+    pub check: &'p str,
+    pub rule: String,
+    /// The rule's `on_deny`.
+    pub message: Option<&'p str>,
+}
+
+/// The decoded texts of a message that `results` rules search, as a JSON array. `None` if the
+/// message cannot be read.
+pub fn result_texts(message: &[u8]) -> Option<String> {
+    let mut reader = ResultReader::default();
+    let texts = Texts::of(reader.inspected(message)?.root());
+    let mut list = String::from("[");
+    for text in texts.values.iter().map(|it| &*it.text).chain(texts.keys(false)) {
+        list.extend((list.len() > 1).then_some(','));
+        push_quoted(&mut list, text);
+    }
+    Some(list + "]")
 }
 
 /// What the client receives in place of a server's message.
@@ -119,6 +141,22 @@ impl<'p> Inspection<'p> {
     /// Whether the tool's results have trusted fields.
     pub fn remembers(self) -> bool {
         self.own_plans().any(|plan| !plan.remember.is_empty())
+    }
+
+    /// The rules that name an external check. The gateway applies them to what [`Self::examine`]
+    /// would deliver.
+    pub fn checks(self) -> impl Iterator<Item = ResultCheck<'p>> {
+        self.plans().flat_map(|plan| &plan.results).filter_map(move |rule| {
+            let (check, message) = (rule.check()?, rule.on_deny.as_deref());
+            Some(ResultCheck { check, rule: self.name_of(rule), message })
+        })
+    }
+
+    pub fn has_checks(self) -> bool {
+        let has_own = |it: Self| {
+            it.own_plans().flat_map(|plan| &plan.results).any(|rule| rule.check().is_some())
+        };
+        has_own(self) || self.of_guardrails().any(has_own)
     }
 
     /// The smallest limit of the `size` rules.

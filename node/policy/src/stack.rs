@@ -10,30 +10,21 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::guardrail::Guardrail;
+
 use crate::auto_lock::AutoLock;
 use crate::compile::{LimitRow, Policy, RuleRow};
 use crate::input_selection::NeededInputs;
 use crate::inputs::{CallInputs, LocalTime};
 use crate::json::Value;
 use crate::known::SetDefinition;
+use crate::known::team_set;
 use crate::limits::LIMITS_PER_CALL;
+use crate::marks::CallMarks;
 use crate::methods::MethodDecision;
 use crate::model::ApproverList;
 use crate::results::Inspection;
 use crate::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};
-
-/// A policy that applies to the calls of a server in addition to each grant's own.
-#[derive(Clone, Debug)]
-pub struct Guardrail {
-    pub name: String,
-    pub policy: Arc<Policy>,
-}
-
-impl Guardrail {
-    pub(crate) fn rule_name(&self, rule: &str) -> String {
-        ["/guardrails/", &self.name, rule].concat()
-    }
-}
 
 /// A policy's position in a [`PolicyStack`]: 0 for the grant's own, then the guardrails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -157,12 +148,30 @@ impl PolicyStack {
             for test in permit.deferred.iter_mut().filter_map(|rule| rule.values.as_mut()) {
                 test.move_to_team(team);
             }
+            let tested = permit.deferred.iter_mut().filter_map(|rule| rule.marked.as_mut());
+            for marks in tested.map(|test| &mut test.marks).chain(&mut permit.marks) {
+                marks.name = team_set(team, &marks.name);
+            }
         }
         // Whether a tool must be listed is for the grant's own policy to say.
         let pin = Pin::Free(pin.schema());
         for (layer, policy) in self.guardrail_layers() {
             match policy.decide_with(tool, arguments, pin, &inputs_for(policy, self, inputs)) {
-                Verdict::Allow(more) => permit.add(layer, more),
+                Verdict::Allow(mut more) => {
+                    for marks in core::mem::take(&mut more.marks) {
+                        if !permit.has_room_for(&marks) {
+                            return (
+                                Verdict::Deny(Cause::Rule {
+                                    rule: marks.rule,
+                                    indeterminate: true,
+                                }),
+                                layer,
+                            );
+                        }
+                        permit.marks.push(CallMarks { rule: layer.row(marks.rule), ..marks });
+                    }
+                    permit.add(layer, more);
+                }
                 denied @ Verdict::Deny(_) => return (denied, layer),
             }
         }

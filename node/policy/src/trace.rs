@@ -10,15 +10,16 @@ use core::ops::ControlFlow;
 
 use crate::compile::{LimitRow, Plan, Policy, RulePlan, RuleRow};
 use crate::counters::Counters;
+use crate::decide::left_open;
 use crate::decide::{
-    PathEnd, Truth, charge, deferred, evaluate, for_each, is_oversized, matching_elements,
-    stranger, unfit, value_test,
+    Truth, charge, deferred, evaluate, is_oversized, matching_elements, stranger, unfit, value_test,
 };
 use crate::explain::{Explanation, LimitCause, first_objection};
 use crate::inputs::CallInputs;
 use crate::json::{Kind, Value};
 use crate::model::{Condition, DefaultAction, Predicate};
 use crate::path::{self, Found, read, read_step, root};
+use crate::path::{PathEnd, for_each};
 use crate::schema::Schema;
 use crate::verdict::{Cause, Pin, Verdict};
 
@@ -166,6 +167,8 @@ pub enum IndeterminateReason {
     UnknownInput,
     /// An argument differs from its `value_from` only in case or form, or one is not a string.
     NotComparable,
+    /// A value that `as` or `sum` cannot read exactly.
+    NotAmount,
 }
 
 impl IndeterminateReason {
@@ -182,6 +185,7 @@ impl IndeterminateReason {
             Self::WrongType => "wrong_type",
             Self::UnknownInput => "unknown_input",
             Self::NotComparable => "not_comparable",
+            Self::NotAmount => "not_amount",
         }
     }
 
@@ -192,6 +196,7 @@ impl IndeterminateReason {
             Self::KeyFolds => "another key differs from this one only in case or form",
             Self::NotArray => "an index into a value that is not an array",
             Self::NotObject => "a key of a value that is not an object",
+            Self::NotAmount => "not an amount in its strict spelling, or a negative part of a sum",
             Self::TextBytes => "a string that is too long for the operator",
             Self::Unparsed => "a text whose meaning is not certain",
             Self::TooManyTexts => "more values or text than the operator parses in one call",
@@ -377,6 +382,9 @@ impl Policy {
         let each = rule.each.as_ref().map(|each| (&*each.text, matching));
         let denies = match over {
             Over::Any if each.is_some() && matching == 0 => false,
+            Over::Any if rule.subject.is_some() => {
+                left_open(rule, arguments, inputs).is_some_and(|open| counters.matches(&open, &[]))
+            }
             Over::All => conditions.iter().any(|one| one.truth != Truth::True),
             Over::Any => conditions.iter().all(|one| one.truth != Truth::False),
         };
@@ -657,6 +665,7 @@ fn why_not_evaluated(test: &Predicate, value: Value<'_>) -> IndeterminateReason 
             IndeterminateReason::TextBytes
         }
         Predicate::Input(_) => IndeterminateReason::NotComparable,
+        Predicate::Amount(_) => IndeterminateReason::NotAmount,
         Predicate::Parsed(test) if test.has_one_text(value) => IndeterminateReason::Unparsed,
         Predicate::Contains(_)
         | Predicate::Equals(_)

@@ -5,7 +5,10 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::external::CheckQuestion;
 use crate::known::ValueTest;
+use crate::limits::MARKS_PER_CALL;
+use crate::marks::{CallMarks, MarkTest};
 use crate::model::Ask;
 use crate::schema::{Schema, SchemaViolation};
 
@@ -26,16 +29,26 @@ pub enum Verdict {
 pub struct Permit {
     pub(crate) charges: Vec<Charge>,
     pub(crate) deferred: Vec<Deferred>,
+    pub(crate) marks: Vec<CallMarks>,
 }
 
 impl Permit {
     pub(crate) const fn new(charges: Vec<Charge>) -> Self {
-        Self { charges, deferred: Vec::new() }
+        Self { charges, deferred: Vec::new(), marks: Vec::new() }
     }
 
     /// The rules that may still deny the call, in order. They are evaluated before the charges.
     pub fn deferred(&self) -> &[Deferred] {
         &self.deferred
+    }
+
+    pub(crate) fn has_room_for(&self, more: &CallMarks) -> bool {
+        self.marks.iter().chain([more]).map(|it| it.values.len()).sum::<usize>() <= MARKS_PER_CALL
+    }
+
+    /// The marks that the call leaves if it is admitted.
+    pub fn marks(&self) -> &[CallMarks] {
+        &self.marks
     }
 
     /// The amounts to reserve, in order. The first exhausted limit denies the call.
@@ -104,6 +117,10 @@ pub struct Deferred {
     pub values: Option<Box<ValueTest>>,
     /// The rule matches only if the call would exceed this row of [`crate::Policy::limits`].
     pub limit: Option<u32>,
+    /// The rule matches only if one of these marks exists.
+    pub marked: Option<Box<MarkTest>>,
+    /// The rule matches unless this check allows the call. Without a verdict, it denies.
+    pub check: Option<Box<CheckQuestion>>,
 }
 
 impl Deferred {

@@ -21,6 +21,10 @@ pub const REPLY: &str = "reply";
 pub const DELIVERED: &str = "delivered";
 /// The path of the caller's claims that a decision used.
 pub const CLAIMS: &str = "claims";
+/// The path of the reasons that external checks gave.
+pub const CHECK_REASON: &str = "check_reason";
+/// The kind of a mark in [`value_hash`].
+pub const MARK: &str = "mark";
 
 /// Derives the keys of one call's commitments.
 #[derive(Clone)]

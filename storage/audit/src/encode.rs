@@ -15,7 +15,9 @@ use crate::limits::{
     POINTER_BYTES_MAX, RECORD_BYTES_MAX, RESERVATIONS_MAX, TEXT_BYTES_MAX, UNUSED_BYTES_MAX,
     UNUSED_MAX, WINDOW_BYTES_MAX,
 };
+use crate::limits::{CHECK_REASON_BYTES_MAX, CHECKS_MAX, MARKS_MAX, SHORT_BYTES_MAX};
 use crate::limits::{GUARDRAIL_BYTES_MAX, GUARDRAILS_MAX};
+use crate::record::RecordedChecks;
 use crate::record::{
     Access, AdminRecord, Approval, BaselineRecord, CensusRecord, ClockRecord, Common, ConfigRecord,
     ConnectionRecord, DenyAuth, EraseRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord,
@@ -401,6 +403,23 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
         w.out.push(b']');
     });
     w.optional("shadow_of", record.context.shadow_of, GUARDRAIL_BYTES_MAX);
+    w.optional("mark_key", record.context.mark_key, SHORT_BYTES_MAX);
+    w.array("marks", record.context.marks, MARKS_MAX, counted::<SHORT_BYTES_MAX>);
+    checks(w, record.context.checks);
+}
+
+fn checks(w: &mut RecordWriter<'_>, checks: RecordedChecks<'_>) {
+    w.array("checks", checks.verdicts, CHECKS_MAX, |w, (name, verdict)| {
+        w.out.push(b'[');
+        w.value_text(name, SHORT_BYTES_MAX);
+        w.out.push(b',');
+        w.value_text(verdict, WINDOW_BYTES_MAX);
+        w.out.push(b']');
+    });
+    if let Some((commitment, ciphertext)) = checks.reason {
+        w.text("check_reason_commitment", &hex(commitment), ID_BYTES_MAX);
+        w.text("check_reason", &hex(ciphertext), CHECK_REASON_BYTES_MAX);
+    }
 }
 
 /// If nearly all of an intent's fields are at their limits, they exceed a record that begins at
@@ -496,6 +515,7 @@ fn outcome(w: &mut RecordWriter<'_>, record: &OutcomeRecord<'_>) {
     w.optional("delivered_commitment", of.delivered_commitment, ID_BYTES_MAX);
     w.array("seen", of.seen, FINDS_MAX, counted::<ID_BYTES_MAX>);
     payload(w, record.payload);
+    checks(w, of.checks);
 }
 
 fn prune(w: &mut RecordWriter<'_>, record: PruneRecord<'_>) {

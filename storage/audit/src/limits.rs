@@ -93,3 +93,12 @@ pub const KEY_CHANGES_MAX: usize = 256;
 pub const GUARDRAILS_MAX: usize = 12;
 /// The name or the digest of a guardrail, or the name of a team.
 pub const GUARDRAIL_BYTES_MAX: usize = 64;
+
+/// The marks that one call can leave.
+pub const MARKS_MAX: usize = 100;
+/// The verdicts of external checks in one record.
+pub const CHECKS_MAX: usize = 16;
+/// A mark's hash, the ID of its key, or the name of a check.
+pub const SHORT_BYTES_MAX: usize = 32;
+/// The ciphertext of the checks' reasons, in hex.
+pub const CHECK_REASON_BYTES_MAX: usize = 1600;

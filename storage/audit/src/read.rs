@@ -22,7 +22,7 @@ use crate::record::{Micros, PayloadRef};
 
 use self::cursor::{RecordCursor, unescape};
 use self::newer::UnknownFieldState;
-use crate::limits::GUARDRAILS_MAX;
+use crate::limits::{CHECKS_MAX, GUARDRAILS_MAX, MARKS_MAX};
 
 pub use kind::RecordKind;
 
@@ -97,6 +97,10 @@ pub struct RecordView<'a> {
     pub claims_commitment: Option<RecordText<'a>>,
     /// `claims` of an intent: a ciphertext in hex.
     pub claims: Option<RecordText<'a>>,
+    /// `mark_key` of an intent.
+    pub mark_key: Option<RecordText<'a>>,
+    /// `check_reason_commitment` and `check_reason` of an intent or an outcome.
+    pub check_reason: Option<(RecordText<'a>, RecordText<'a>)>,
     /// The raw `commitments` of an intent, or the raw `grants` of a census.
     pairs: &'a str,
     /// The configuration under which an intent or a list was decided.
@@ -307,6 +311,8 @@ impl<'a> RecordView<'a> {
             payload_missing: None,
             claims_commitment: None,
             claims: None,
+            mark_key: None,
+            check_reason: None,
             pairs: "",
             under: None,
             change: None,
@@ -574,7 +580,16 @@ fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(),
         c.optional("policy_team")?;
         pairs(c, "guardrails", GUARDRAILS_MAX)?;
         c.optional("shadow_of")?;
+        view.mark_key = c.optional("mark_key")?;
+        c.array("marks", MARKS_MAX, |c| counted(c).map(|_| ()))?;
+        checks(c, view)?;
     }
+    Ok(())
+}
+
+fn checks<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
+    pairs(c, "checks", CHECKS_MAX)?;
+    view.check_reason = c.optional("check_reason_commitment")?.zip(c.optional("check_reason")?);
     Ok(())
 }
 
@@ -671,6 +686,7 @@ fn outcome<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<()
         view.delivered_commitment = c.optional("delivered_commitment")?;
         c.array("seen", FINDS_MAX, |c| counted(c).map(|_| ()))?;
         payload::read(c, view)?;
+        checks(c, view)?;
     }
     Ok(())
 }

@@ -176,6 +176,20 @@ pub struct RecordedContext<'a> {
     pub inputs: Option<RecordedInputs<'a>>,
     /// The caller, if a trusted issuer vouches for it.
     pub workload: Option<RecordedWorkload<'a>>,
+    /// The ID of the marks' key, if the call left or tested any.
+    pub mark_key: Option<&'a str>,
+    /// The hash and the expiry of each mark that the call left.
+    pub marks: &'a [(&'a str, u64)],
+    pub checks: RecordedChecks<'a>,
+}
+
+/// What external checks said about a call or its response.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RecordedChecks<'a> {
+    /// Each check's name and verdict.
+    pub verdicts: &'a [(&'a str, &'a str)],
+    /// The commitment to their reasons, and the ciphertext of those.
+    pub reason: Option<(&'a [u8; 32], &'a [u8])>,
 }
 
 /// A caller that a trusted issuer vouches for.
@@ -348,6 +362,7 @@ pub struct ReplyInspection<'a> {
     pub delivered_commitment: Option<&'a str>,
     /// Each label, and the bytes added to its counter.
     pub seen: &'a [(&'a str, u64)],
+    pub checks: RecordedChecks<'a>,
 }
 
 /// An approver's decision on one call. The record's `call` is its first attempt.

@@ -25,7 +25,7 @@ pub(super) const ONE_REQUEST_US: u64 = 5_000_000;
 /// The categories of changes, each with its action prefixes.
 const CHANGED: [(&str, &[&str]); 8] = [
     ("grants", &["grant_"]),
-    ("policies", &["policy_", "guardrails_"]),
+    ("policies", &["policy_", "guardrails_", "check_"]),
     ("servers and tools", &["server_", "tools_", "oauth_"]),
     ("users and roles", &["role_", "owner_", "sign_in_rules", "team_"]),
     ("credentials", &["credential_", "vault_"]),

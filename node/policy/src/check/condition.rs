@@ -29,19 +29,25 @@ impl<'d> Checker<'d> {
             self.findings.error(code::CONDITIONS_LIMIT, value, message);
         }
         let what = "a condition";
-        let known = ["path", "op", "value", "value_from"];
-        let [path, operator, operand, from] = self.fields(value, what, known)?;
+        let known = ["path", "op", "value", "value_from", "as", "sum"];
+        let [path, operator, operand, from, amount @ ..] = self.fields(value, what, known)?;
         for name in ["path", "op"] {
             if value.get(name).is_none() {
                 self.missing(value, what, name);
             }
         }
-        if let Some(path) = path.filter(|path| in_deny_if && reads_seen(*path) && from.is_none()) {
+        let is_amount = amount.iter().any(Option::is_some);
+        if let Some(path) =
+            path.filter(|path| in_deny_if && reads_seen(*path) && from.is_none() && !is_amount)
+        {
             return self.seen(value, path);
         }
         let input = path.filter(|path| self.is_input_path(*path));
         let path = path.filter(|_| input.is_none()).and_then(|path| self.path(path));
         let operator = operator.and_then(|operator| self.operator(operator))?;
+        if is_amount {
+            return self.amount_condition(value, (path, operator), amount);
+        }
         if let Some(from) = from {
             let test = self.value_from((value, from), operator)?;
             return Some(Condition { path: path?, operator, test });

@@ -70,10 +70,14 @@ impl<'d> Checker<'d> {
             ("secrets", Detector::Secrets),
             ("secrets_v2", Detector::SecretsV2),
             ("hidden", Detector::Hidden),
+            ("cards", Detector::Cards),
+            ("ibans", Detector::Ibans),
         ];
         let detector = self.word(value, "the `value` of `has`", code::WORD, &words)?;
         if detector == Detector::SecretsV2 {
             self.needs(LanguageVersion::SecretsV2);
+        } else if matches!(detector, Detector::Cards | Detector::Ibans) {
+            self.needs(LanguageVersion::Release1_1);
         }
         Some(Predicate::Has(detector))
     }
@@ -124,8 +128,8 @@ impl<'d> Checker<'d> {
 
     fn result_rule(&mut self, rule: Value<'d>) -> Option<ResultRule> {
         let what = "a rule of `results`";
-        let [find, value, except, action, on_deny] =
-            self.fields(rule, what, ["find", "value", "except", "do", "on_deny"])?;
+        let [find, value, except, action, on_deny, keep_last] =
+            self.fields(rule, what, ["find", "value", "except", "do", "on_deny", "keep_last"])?;
         for name in ["find", "do"] {
             if rule.get(name).is_none() {
                 self.missing(rule, what, name);
@@ -135,11 +139,18 @@ impl<'d> Checker<'d> {
         let actions = [("redact", false), ("withhold", true)];
         let withholds = action.and_then(|action| self.word(action, "`do`", code::WORD, &actions));
         let find = self.find(find?, value, except)?;
-        if matches!(find, Find::Size(_)) && !withholds? {
-            let message = "a `size` rule cannot redact; use `withhold`".into();
+        if matches!(find, Find::Size(_) | Find::Check(_)) && !withholds? {
+            let word = if matches!(find, Find::Size(_)) { "size" } else { "check" };
+            let message = format!("a `{word}` rule cannot redact; use `withhold`");
             self.findings.error(code::FIND, action?, message);
         }
-        Some(ResultRule { name: String::new(), find, withholds: withholds?, on_deny })
+        let keep_last = keep_last.map_or(Some(0), |count| {
+            let fits = matches!(find, Find::Payment(_)) && withholds == Some(false);
+            let kept = number(count).and_then(|it| u8::try_from(it.as_whole()?).ok());
+            let fault = "`keep_last` is from 1 to 4, in a rule that redacts `cards` or `ibans`";
+            self.or_error(kept.filter(|it| fits && (1..=4).contains(it)), code::FIND, count, fault)
+        })?;
+        Some(ResultRule { name: String::new(), find, withholds: withholds?, keep_last, on_deny })
     }
 
     fn find(
@@ -148,8 +159,19 @@ impl<'d> Checker<'d> {
         value: Option<Value<'d>>,
         except: Option<Value<'d>>,
     ) -> Option<Find> {
-        let words = ["size", "regex", "secrets", "secrets_v2", "hidden", "urls", "emails"]
-            .map(|word| (word, word));
+        let words = [
+            "size",
+            "regex",
+            "secrets",
+            "secrets_v2",
+            "hidden",
+            "urls",
+            "emails",
+            "cards",
+            "ibans",
+            "check",
+        ]
+        .map(|word| (word, word));
         let word = self.word(find, "`find`", code::WORD, &words)?;
         let (place, fault) = match (word, value, except) {
             ("size", Some(value), None) => {
@@ -162,6 +184,15 @@ impl<'d> Checker<'d> {
                 return Some(Find::Secrets(Detector::SecretsV2));
             }
             ("hidden", None, None) => return Some(Find::Hidden),
+            ("cards" | "ibans", None, None) => {
+                self.needs(LanguageVersion::Release1_1);
+                return Some(Find::Payment(if word == "cards" {
+                    Detector::Cards
+                } else {
+                    Detector::Ibans
+                }));
+            }
+            ("check", Some(value), None) => return self.check_name(value).map(Find::Check),
             ("urls", None, except) => {
                 return Some(Find::Urls(except.and_then(|list| self.addresses(list))));
             }
@@ -169,7 +200,7 @@ impl<'d> Checker<'d> {
                 return Some(Find::Emails(except.map(|list| self.hosts(list)).unwrap_or_default()));
             }
             (_, None, None) => (find, "needs a `value`"),
-            ("size" | "regex", _, Some(except)) | (_, None, Some(except)) => {
+            ("size" | "regex" | "check", _, Some(except)) | (_, None, Some(except)) => {
                 (except, "takes no `except`")
             }
             (_, Some(value), _) => (value, "takes no `value`"),

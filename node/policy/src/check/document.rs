@@ -11,7 +11,7 @@ use crate::limits;
 use crate::methods::{self, PatternFault};
 use crate::model::{DefaultAction, Document, LanguageVersion, Methods, Pattern, ToolRules};
 
-const FIELDS: [&str; 12] = [
+const FIELDS: [&str; 13] = [
     "version",
     "default",
     "description",
@@ -24,6 +24,7 @@ const FIELDS: [&str; 12] = [
     "sets",
     "time_zone",
     "generated",
+    "marks",
 ];
 
 impl<'d> Checker<'d> {
@@ -43,6 +44,7 @@ impl<'d> Checker<'d> {
                 sets,
                 time_zone,
                 generated,
+                marks,
             ],
         ) = self.fields(root, "a policy", FIELDS)
         else {
@@ -51,6 +53,9 @@ impl<'d> Checker<'d> {
         self.version(root, version);
         if let Some(sets) = sets {
             self.declare_sets(sets);
+        }
+        if let Some(marks) = marks {
+            self.declare_marks(marks);
         }
         for (text, name) in [(description, "`description`"), (schema, "`$schema`")] {
             text.and_then(|text| self.text(text, name));
@@ -128,6 +133,7 @@ impl<'d> Checker<'d> {
         self.check_units(&charged, &tools);
         self.check_response_rule_counts(value, &tools);
         self.check_parsed_counts(value, &tools);
+        self.check_verdict_counts(value, &tools);
         tools
     }
 

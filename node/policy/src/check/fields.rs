@@ -15,6 +15,7 @@ use crate::goregex::{self, GoRegex};
 use crate::json::{Json, Kind, Value};
 use crate::known::SetDefinition;
 use crate::limits;
+use crate::marks::MarkDefinition;
 use crate::model::{ApproverList, LanguageVersion};
 use crate::path::ARGUMENTS_ROOT;
 
@@ -33,6 +34,7 @@ pub(super) struct Checker<'d> {
     pub(super) language: LanguageVersion,
     /// The declared sets. An invalid one has been reported, and is `None`.
     pub(super) sets: BTreeMap<String, Option<SetDefinition>>,
+    pub(super) marks: BTreeMap<String, Option<MarkDefinition>>,
     pub(super) approver_lists: Vec<ApproverList>,
     /// The word that paths must begin with at this place in the document.
     pub(super) path_root: &'static str,
@@ -54,6 +56,7 @@ impl<'d> Checker<'d> {
             controls_tools: false,
             language: LanguageVersion::default(),
             sets: BTreeMap::new(),
+            marks: BTreeMap::new(),
             path_root: ARGUMENTS_ROOT,
             approver_lists: Vec::new(),
             has_time_zone: false,
@@ -63,6 +66,13 @@ impl<'d> Checker<'d> {
 
     pub(super) fn needs(&mut self, language: LanguageVersion) {
         self.language = self.language.max(language);
+    }
+
+    /// Reports each of these fields that an object lacks.
+    pub(super) fn require_fields(&mut self, object: Value<'d>, what: &str, names: &[&str]) {
+        for name in names.iter().filter(|name| object.get(name).is_none()) {
+            self.missing(object, what, name);
+        }
     }
 
     pub(super) fn needs_known_values(&mut self) {

@@ -1,5 +1,6 @@
 //! Policy validation: turns a policy's text into a valid document, or into a list of all errors.
 
+mod amount;
 mod approvals;
 mod audit;
 mod auto_lock;
@@ -7,10 +8,12 @@ mod condition;
 mod control;
 mod document;
 mod error_span;
+mod external;
 mod fields;
 mod inputs;
 mod known;
 mod lint;
+mod marks;
 mod rule;
 mod shell;
 mod sql;

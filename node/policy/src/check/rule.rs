@@ -11,6 +11,7 @@ use crate::constant::number;
 use crate::finding::code;
 use crate::json::Value;
 use crate::limits;
+use crate::model::RuleSubject;
 use crate::model::{Amount, Condition, Limit, Predicate, Rule, Scope, ToolRules, Window};
 use crate::number::{INTEGER_MAX, NumberReading};
 use crate::path::{Path, PathStep};
@@ -24,13 +25,12 @@ impl<'d> Checker<'d> {
     pub(super) fn tool(&mut self, value: Value<'d>, is_star: bool) -> (ToolRules, Vec<Value<'d>>) {
         let known = [
             "require", "deny_if", "limits", "deny", "only", "schema", "results", "labels", "wrap",
-            "remember",
+            "remember", "mark",
         ];
-        let Some([require, deny_if, limits, deny, only, schema, results, labels, wrap, remember]) =
-            self.fields(value, "a tool", known)
-        else {
+        let Some([basic @ .., wrap, remember, mark]) = self.fields(value, "a tool", known) else {
             return (ToolRules::default(), Vec::new());
         };
+        let [require, deny_if, limits, deny, only, schema, results, labels] = basic;
         for (member, name) in [(deny, "deny"), (only, "only"), (remember, "remember")] {
             if let Some(member) = member.filter(|_| is_star) {
                 let message = format!("`{name}` cannot be used under `*`");
@@ -49,6 +49,7 @@ impl<'d> Checker<'d> {
             labels: labels.map(|list| self.labels(list)).unwrap_or_default(),
             wrap: self.flag(wrap, "`wrap`"),
             remember: remember.map(|list| self.remember(list)).unwrap_or_default(),
+            marks: mark.map(|list| self.left_marks(list)).unwrap_or_default(),
             deny: deny.and_then(|deny| self.message(deny, "`deny`")),
             only: only
                 .map(|only| self.names(only, "`only`").into_iter().map(|(_, name)| name).collect()),
@@ -85,10 +86,12 @@ impl<'d> Checker<'d> {
             "reauthenticate",
             "wait",
             "approved_by",
+            "marked",
+            "refused_by",
         ];
-        let [listed, on_deny, ask, approvers, count, each, fresh, wait, named] =
+        let [listed, on_deny, ask, approvers, count, each, fresh, wait, named, subjects @ ..] =
             self.fields(value, "a rule", known)?;
-        match (value.get("conditions"), ask) {
+        match (value.get("conditions").or(subjects[0]).or(subjects[1]), ask) {
             (None, None) => self.missing(value, "a rule", "conditions"),
             (None, Some(_)) => self.needs_known_values(),
             (Some(_), _) => {}
@@ -109,12 +112,34 @@ impl<'d> Checker<'d> {
             self.findings.error_with_help(code::SET, value, message, help);
         }
         let each = each.filter(|_| conditions.len() == listed.len());
+        let is_alone =
+            in_deny_if && each.is_none() && conditions.iter().all(|it| it.sets().is_none());
         Some(Rule {
+            subject: self.subject(subjects, is_alone).map(Box::new),
             each: each.and_then(|each| self.each(each, &conditions, in_deny_if)),
             ask,
             conditions,
             on_deny: on_deny.and_then(|message| self.message(message, "`on_deny`")),
         })
+    }
+
+    /// A rule's `marked` or `refused_by`. `fits` says whether the rest of the rule allows one.
+    fn subject(
+        &mut self,
+        [marked, check]: [Option<Value<'d>>; 2],
+        fits: bool,
+    ) -> Option<RuleSubject> {
+        let place = marked.or(check)?;
+        let fault = "`marked` and `refused_by` belong in a `deny_if` rule, without each other, \
+                     `each` or `not_known`";
+        let code = if marked.is_some() { code::MARK } else { code::CHECK };
+        self.or_error((fits && marked.and(check).is_none()).then_some(()), code, place, fault)?;
+        match marked {
+            Some(marked) => {
+                self.marked(marked).map(|(plan, is_own)| RuleSubject::Mark(plan, is_own))
+            }
+            None => self.refused_by(place).map(RuleSubject::Check),
+        }
     }
 
     fn each(
@@ -165,8 +190,10 @@ impl<'d> Checker<'d> {
             "reauthenticate",
             "wait",
             "approved_by",
+            "as",
+            "sum",
         ];
-        let [basic @ .., bytes, decimals, ask, approvers, fresh, wait, named] =
+        let [basic @ .., bytes, decimals, ask, approvers, fresh, wait, named, spelling, sum] =
             self.fields(value, what, known)?;
         let [counter, window, scope, max, increment, from, on_deny] = basic;
         if bytes.or(decimals).or(ask).is_some() {
@@ -187,7 +214,7 @@ impl<'d> Checker<'d> {
         let scopes = Scope::ALL.map(|scope| (scope.name(), scope));
         let scope = scope.and_then(|s| self.word(s, "`scope`", code::SCOPE, &scopes));
         let max = max.and_then(|max| self.units(max, "`max`", 0, decimals));
-        let amount = self.amount([increment, from, bytes], decimals);
+        let amount = self.amount([increment, from, bytes], [spelling, sum], decimals);
         let on_deny = on_deny.and_then(|message| self.message(message, "`on_deny`"));
         Some(Limit {
             counter: counter?.into(),
@@ -204,6 +231,7 @@ impl<'d> Checker<'d> {
     fn amount(
         &mut self,
         [increment, from, bytes]: [Option<Value<'d>>; 3],
+        options: [Option<Value<'d>>; 2],
         decimals: u8,
     ) -> Option<Amount> {
         if let (Some(_), Some(from)) = (increment, from) {
@@ -213,6 +241,16 @@ impl<'d> Checker<'d> {
         if let (Some(_), Some(bytes)) = (increment.or(from), bytes) {
             let message = "a limit with `increment_bytes` can have no other increment".into();
             self.findings.error(code::TWO_INCREMENTS, bytes, message);
+        }
+        if let Some(option) = options[0].or(options[1]) {
+            let from =
+                self.or_error(from, code::AMOUNT, option, "`as` and `sum` need `increment_from`")?;
+            let path = self.path(from)?;
+            let read =
+                Some(self.amount_reading(path, options)?).filter(|(path, _)| !path.has_every());
+            let fault = "`increment_from` with `[*]` needs `\"sum\": true`";
+            let (path, reading) = self.or_error(read, code::EVERY_IN_INCREMENT, from, fault)?;
+            return Some(Amount::Read(path, reading));
         }
         match (increment, from, bytes) {
             (Some(fixed), ..) => self.units(fixed, "`increment`", 1, decimals).map(Amount::Fixed),

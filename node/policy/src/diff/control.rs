@@ -83,7 +83,10 @@ impl Changes {
             // A redaction can remove part of the text that a later rule would have matched.
             let is_before =
                 redacts(one) && (all_follow || redactions.iter().any(|other| index < *other));
-            let direction = if is_before { Direction::Changes } else { Direction::Tightens };
+            // A check receives the result.
+            let sends = one.get("find").is_some_and(|find| find.is_str("check"));
+            let direction =
+                if is_before || sends { Direction::Changes } else { Direction::Tightens };
             add(direction, [None, Some(index)], &format!("added: {}", entry_text(one)));
         }
         if !redactions.is_sorted() {
@@ -98,8 +101,9 @@ fn redacts(entry: Value<'_>) -> bool {
 
 /// A label, or the fields of a rule except its message.
 fn parts(entry: Value<'_>) -> impl Iterator<Item = Value<'_>> {
-    let members =
-        ["do", "find", "value", "except"].into_iter().filter_map(move |key| entry.get(key));
+    let members = ["do", "find", "value", "except", "keep_last"]
+        .into_iter()
+        .filter_map(move |key| entry.get(key));
     members.chain(entry.chars().map(|_| entry))
 }
 

@@ -28,8 +28,10 @@ fn amounts(root: Value<'_>, tool: &str) -> BTreeSet<String> {
     let amount = |limit: Value<'_>| {
         let path = |name| Some(escaped(&limit.get(name)?.as_str()?));
         let decimals = limit.get("decimals").map(|count| format!(" to {} decimals", count.raw()));
-        let value = path("increment_from")
-            .map(|path| format!("the value of `{path}`{}", decimals.unwrap_or_default()));
+        let value = path("increment_from").map(|path| {
+            let spelling = limit.get("as").map_or("", |_| " as a string");
+            format!("the value of `{path}`{spelling}{}", decimals.unwrap_or_default())
+        });
         value.or_else(|| Some(format!("the size of `{}`", path("increment_bytes")?)))
     };
     limits.filter_map(amount).collect()

@@ -17,6 +17,9 @@ use crate::finding::escaped;
 use crate::json::{Kind, Value};
 use crate::number::NumberReading;
 
+/// The fields of a rule that test more than its conditions.
+const SUBJECTS: [&str; 2] = ["marked", "refused_by"];
+
 /// A step whose rules have conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RuleStep {
@@ -132,13 +135,24 @@ pub(super) fn compare_rules(
     }
     for (index, rule) in &paired.new {
         let text = format!("`{name}` added: {}", rule_text(*rule));
-        add(with_remembering(Direction::Tightens, *rule), (None, Some(*index)), text);
+        add(
+            with_sending(with_remembering(Direction::Tightens, *rule), *rule),
+            (None, Some(*index)),
+            text,
+        );
     }
     if !in_order {
         let text = format!("the order of `{name}` changes: a denial may name a different rule");
         add(Direction::Neutral, (None, None), text);
     }
     changes
+}
+
+/// A rule with `refused_by` sends arguments out of the gateway, so matching more calls is not only
+/// stricter.
+fn with_sending(direction: Direction, rule: Value<'_>) -> Direction {
+    let sends_more = direction == Direction::Tightens && rule.get("refused_by").is_some();
+    if sends_more { Direction::Changes } else { direction }
 }
 
 pub(super) fn conditions_of(rule: Value<'_>) -> impl Iterator<Item = Value<'_>> {
@@ -152,7 +166,7 @@ fn asked(rule: Value<'_>) -> Vec<Vec<u8>> {
 }
 
 fn asks(condition: Value<'_>) -> Vec<Vec<u8>> {
-    vec![parts(condition, &["path", "op"])]
+    vec![parts(condition, &["path", "op", "as", "sum"])]
 }
 
 fn counted(limit: Value<'_>) -> Vec<Vec<u8>> {
@@ -203,7 +217,13 @@ fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, S
         direction = Direction::Changes;
         told.push(format!("`each` becomes {}", value_or_none(two.get("each"))));
     }
-    direction = with_remembering(direction, two);
+    for field in
+        SUBJECTS.into_iter().filter(|it| one.get(it).map(digest) != two.get(it).map(digest))
+    {
+        direction = Direction::Changes;
+        told.push(format!("`{field}` becomes {}", value_or_none(two.get(field))));
+    }
+    direction = with_sending(with_remembering(direction, two), two);
     if let Some((towards, text)) = compare_ask(one, two) {
         direction = direction.and(towards);
         told.push(text);
@@ -333,7 +353,10 @@ fn compare_limit(one: Value<'_>, two: Value<'_>) -> (Direction, String) {
         told.push(text);
     }
     let ((from, to), bytes) = (both("increment_from"), both("increment_bytes"));
-    if from.map(digest) != to.map(digest) || bytes.0.map(digest) != bytes.1.map(digest) {
+    if parts(one, &["as", "sum"]) != parts(two, &["as", "sum"])
+        || from.map(digest) != to.map(digest)
+        || bytes.0.map(digest) != bytes.1.map(digest)
+    {
         direction = direction.and(Direction::Changes);
         let what = |limit| increment_text(limit).unwrap_or_else(|| "1".into());
         told.push(format!("charged by {}, not by {}", what(two), what(one)));
@@ -383,19 +406,31 @@ fn increment_text(limit: Value<'_>) -> Option<String> {
         return Some(format!("the bytes of `{}`", escaped(&path)));
     }
     match limit.get("increment_from").and_then(Value::as_str) {
-        Some(path) => Some(format!("`{}`", escaped(&path))),
+        Some(path) => Some(format!("`{}`{}", escaped(&path), reading_text(limit))),
         None => limit.get("increment").map(in_full),
     }
 }
 
 fn rule_text(rule: Value<'_>) -> String {
-    let conditions: Vec<String> = conditions_of(rule).map(condition_text).collect();
+    let subjects =
+        SUBJECTS.iter().filter_map(|it| Some(format!("`{it}` `{}`", in_full(rule.get(it)?))));
+    let conditions: Vec<String> = conditions_of(rule).map(condition_text).chain(subjects).collect();
     let calls = match rule.get("each") {
         Some(each) => format!("{} in one element of {}", conditions.join(" and "), in_full(each)),
         None if conditions.is_empty() => "every call".into(),
         None => conditions.join(" and "),
     };
     calls + &approval_text(rule)
+}
+
+/// How a condition or a limit reads its amount, unless as one number.
+fn reading_text(object: Value<'_>) -> &'static str {
+    match (object.get("as").is_some(), object.get("sum").and_then(Value::as_bool) == Some(true)) {
+        (true, true) => " as a sum of decimal strings",
+        (true, false) => " as a decimal string",
+        (false, true) => " as a sum",
+        (false, false) => "",
+    }
 }
 
 fn approval_text(rule: Value<'_>) -> String {
@@ -455,7 +490,7 @@ fn condition_with(condition: Value<'_>, value_text: fn(Value<'_>) -> String) -> 
     let text = |name| condition.get(name).and_then(Value::as_str).unwrap_or_default();
     let asked = escaped(&format!("{} {}", text("path"), text("op")));
     match condition.get("value") {
-        Some(value) => format!("`{asked} {}`", value_text(value)),
+        Some(value) => format!("`{asked} {}`{}", value_text(value), reading_text(condition)),
         None if condition.get("value_from").is_some() => {
             format!("`{asked} {}`", escaped(&text("value_from")))
         }

@@ -44,16 +44,17 @@ impl<'p> RuleSearch<'p> {
         }
     }
 
-    /// Only a pattern can match a number.
+    /// Only a pattern and the detector of cards can match a number.
     pub(super) fn reads_numbers(&self) -> bool {
-        matches!(self.rule.find, Find::Regex(_))
+        matches!(self.rule.find, Find::Regex(_) | Find::Payment(Detector::Cards))
     }
 
     /// The text with its matches redacted, or `None` if there are none.
     pub(super) fn redact(&mut self, text: &str) -> Option<String> {
         let mark = if matches!(self.rule.find, Find::Hidden) { "" } else { "[redacted]" };
         let mut matches = Vec::new();
-        self.each(text, &mut |found| matches.push(found));
+        let kept = usize::from(self.rule.keep_last);
+        self.each(text, &mut |found| matches.push(without_last(text, found, kept)));
         (!matches.is_empty()).then(|| embedded::replace(text, &matches, mark))
     }
 
@@ -74,8 +75,8 @@ impl<'p> RuleSearch<'p> {
                 Some(found) => found.into_iter().for_each(show),
                 None => show(0..text.len()),
             },
-            Find::Secrets(detector) => detector.each(text, &mut show),
-            Find::Size(_) => {}
+            Find::Payment(detector) | Find::Secrets(detector) => detector.each(text, &mut show),
+            Find::Check(_) | Find::Size(_) => {}
             Find::Urls(except) => Detector::Urls.each(text, &mut |found| {
                 let is_listed = |places| is_listed(places, text, found.clone());
                 if !except.as_ref().is_some_and(is_listed) {
@@ -84,6 +85,12 @@ impl<'p> RuleSearch<'p> {
             }),
         }
     }
+}
+
+/// A match without its last `count` letters and digits.
+fn without_last(text: &str, found: Range<usize>, count: usize) -> Range<usize> {
+    let is_kept = |at: &usize| text.as_bytes().get(*at).is_some_and(u8::is_ascii_alphanumeric);
+    found.start..found.clone().rev().filter(is_kept).take(count).last().unwrap_or(found.end)
 }
 
 /// Returns `None` if the text cannot be searched, in which case all of it counts as a match.

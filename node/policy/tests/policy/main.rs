@@ -40,6 +40,7 @@ mod oracle;
 #[cfg(test)]
 mod parsed;
 #[cfg(test)]
+mod payments;
 mod places;
 #[cfg(test)]
 mod published;

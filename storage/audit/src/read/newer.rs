@@ -77,7 +77,7 @@ const MEMBERS: [&str; 24] = [
      traceparent rpc_id from resumes sign_in request payload payload_missing shadow shadow_rule \
      sender certificate dpop_key receipt_key conversation tool_call_id task_of reported \
      stage unreported prompt groups local_time claims_commitment claims issuer subject \
-     policy_team guardrails shadow_of",
+     policy_team guardrails shadow_of mark_key marks checks check_reason_commitment check_reason",
     "epoch actor former log_key signatures",
     "gs grant server offered shown offered_hash shown_hash policy issuer subject",
     "server server_name tools before after tool state findings",
@@ -85,7 +85,7 @@ const MEMBERS: [&str; 24] = [
     "event",
     "gs grant status cause bytes duration_us refunds refunds_more late result_commitment \
      credentials credentials_more inspected finds delivered_commitment seen payload \
-     payload_missing",
+     payload_missing checks check_reason_commitment check_reason",
     "actor before objects",
     "gs grant reason count",
     "chain index frame term log_index config_epoch previous beacon",

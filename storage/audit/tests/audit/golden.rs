@@ -88,6 +88,13 @@ fn a_log_with_hook_calls_has_its_golden_bytes() {
 }
 
 #[test]
+fn a_log_with_marks_and_checks_has_its_golden_bytes() {
+    let mut audit_log = AuditLog::of_all_kinds(1);
+    audit_log.checked_call();
+    assert_golden("marks-and-checks", &audit_log, &single_signer_text(&key().verifier()));
+}
+
+#[test]
 fn a_log_with_guardrails_has_its_golden_bytes() {
     let mut audit_log = AuditLog::of_all_kinds(1);
     audit_log.guarded_call();

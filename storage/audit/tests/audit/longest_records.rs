@@ -2,6 +2,7 @@
 
 use tollbook_audit::limits::RECORD_BYTES_MAX;
 use tollbook_audit::read::RecordView;
+use tollbook_audit::record::RecordedChecks;
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ConfigRecord, DenyAuth, GenesisRecord, IntentRecord,
     KeyRecord, ListRecord, Manifest, Member, NodeRecord, OutcomeRecord, PayloadRef, PolicyRef,
@@ -67,6 +68,12 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
             policy_team: some,
             guardrails: Vec::leak(vec![(long, long); 1_000]),
             shadow_of: some,
+            mark_key: some,
+            marks: Vec::leak(vec![(long, u64::MAX); 1_000]),
+            checks: RecordedChecks {
+                verdicts: Vec::leak(vec![(long, long); 1_000]),
+                reason: Some((&[0; 32], long.as_bytes())),
+            },
             inputs: Some(RecordedInputs {
                 groups: some,
                 local_time: some,

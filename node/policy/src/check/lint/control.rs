@@ -57,6 +57,7 @@ fn useless_asks<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>, other: 
         let covers = |plain: &&Placed<'d, Rule>| {
             plain.read.ask.is_none()
                 && plain.read.each.is_none()
+                && plain.read.subject.is_none()
                 && conditions(**plain)
                     .all(|wide| conditions(*asking).any(|narrow| implies(narrow, wide)))
         };
@@ -74,7 +75,9 @@ fn useless_asks<'d>(findings: &mut Findings<'d>, entry: &LintedTool<'d>, other: 
 /// Whether `wide` is certainly true whenever `narrow` is.
 fn implies(narrow: Placed<'_, Condition>, wide: Placed<'_, Condition>) -> bool {
     use Operator::{Gt, Gte, In, Lt, Lte};
-    if narrow.read.path.text != wide.read.path.text {
+    let is_sum =
+        |one: Placed<'_, Condition>| one.value.get("sum").and_then(Value::as_bool) == Some(true);
+    if narrow.read.path.text != wide.read.path.text || is_sum(narrow) != is_sum(wide) {
         return false;
     }
     if narrow.read.input_test().is_some() || wide.read.input_test().is_some() {

@@ -97,12 +97,12 @@ impl<'d> Domain<'d> {
 }
 
 /// Whether lints may evaluate the test repeatedly. Parsers, and patterns without a DFA, are too
-/// slow for that. The caller and the time are not known here.
+/// slow for that. The caller and the time are not known here, and a sum is not a single value.
 pub(super) fn is_cheap(test: &Predicate) -> bool {
     match test {
         Predicate::Matches(regex) => regex.has_dfa(),
         Predicate::Not(test) => is_cheap(test),
-        Predicate::Parsed(_) | Predicate::Input(_) => false,
+        Predicate::Amount(_) | Predicate::Parsed(_) | Predicate::Input(_) => false,
         Predicate::Contains(_)
         | Predicate::Equals(_)
         | Predicate::Exists(_)
@@ -161,6 +161,7 @@ fn named<'d>(condition: Placed<'d, Condition>) -> Option<Vec<Value<'d>>> {
         Predicate::Equals(_) => Some([operand].into()),
         Predicate::MemberOf(_) => Some(operand.elements().collect()),
         Predicate::Contains(_)
+        | Predicate::Amount(_)
         | Predicate::Exists(_)
         | Predicate::Greater(_)
         | Predicate::Less(_)
@@ -201,6 +202,7 @@ fn evaluated_kinds(condition: Placed<'_, Condition>) -> KindSet {
         | Predicate::NotKnown(_)
         | Predicate::Parsed(_)
         | Predicate::Input(_)
+        | Predicate::Amount(_)
         | Predicate::Not(_) => KindSet::ALL,
         Predicate::Greater(_) | Predicate::Less(_) | Predicate::Integer(_) => {
             KindSet::one(Kind::Number)
@@ -229,6 +231,7 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
                 Predicate::Less(bound) => ((*bound, true), true),
                 Predicate::Greater(bound) => ((*bound, true), false),
                 Predicate::Contains(_)
+                | Predicate::Amount(_)
                 | Predicate::Equals(_)
                 | Predicate::Exists(_)
                 | Predicate::Matches(_)
@@ -244,6 +247,7 @@ fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
                 | Predicate::UrlIn(_) => continue,
             },
             Predicate::Contains(_)
+            | Predicate::Amount(_)
             | Predicate::Equals(_)
             | Predicate::Exists(_)
             | Predicate::Matches(_)

@@ -51,7 +51,7 @@ fn closed<'d>(findings: &mut Findings<'d>, limit: Placed<'d, Limit>) -> bool {
     let max = read.max;
     let message = match read.amount {
         Amount::Fixed(_) if max == 0 => "a `max` of 0 denies every call".to_owned(),
-        Amount::From(_) if max == 0 => {
+        Amount::From(_) | Amount::Read(..) if max == 0 => {
             "a `max` of 0 allows only calls whose amount is 0".to_owned()
         }
         Amount::Fixed(amount) if amount > max => {
@@ -60,7 +60,7 @@ fn closed<'d>(findings: &mut Findings<'d>, limit: Placed<'d, Limit>) -> bool {
                  denied"
             )
         }
-        Amount::Fixed(_) | Amount::From(_) | Amount::Bytes(_) => return false,
+        Amount::Fixed(_) | Amount::From(_) | Amount::Bytes(_) | Amount::Read(..) => return false,
     };
     let place = value.get(if max == 0 { "max" } else { "increment" });
     let help = "to deny every call, hide the tool or give it a `deny`";
@@ -115,6 +115,6 @@ fn is_same(one: &Amount, other: &Amount) -> bool {
     match (one, other) {
         (Amount::Fixed(one), Amount::Fixed(other)) => one == other,
         (Amount::From(one), Amount::From(other)) => one.steps == other.steps,
-        (Amount::Fixed(_) | Amount::From(_) | Amount::Bytes(_), _) => false,
+        (Amount::Fixed(_) | Amount::From(_) | Amount::Bytes(_) | Amount::Read(..), _) => false,
     }
 }

@@ -126,6 +126,7 @@ fn listed<'d>(part: GuardCondition<'d>) -> Option<PatternCondition<'d>> {
     let (test, matches) = match &part.condition.read.test {
         Predicate::Not(test) => (&**test, false),
         test @ (Predicate::Contains(_)
+        | Predicate::Amount(_)
         | Predicate::Equals(_)
         | Predicate::Exists(_)
         | Predicate::Greater(_)

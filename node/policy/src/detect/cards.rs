@@ -1,0 +1,100 @@
+//! Detects payment card numbers by their layout, their network's prefix and length, and the Luhn
+//! checksum.
+
+use core::ops::RangeInclusive;
+
+use alloc::vec::Vec;
+
+use super::{Show, after, before, group_separator, part, run_end};
+
+/// The first four digits of each network's numbers, and their lengths.
+const NETWORKS: [(RangeInclusive<u16>, &[usize]); 18] = [
+    (2200..=2204, &[16]),             // Mir
+    (2221..=2720, &[16]),             // Mastercard
+    (3000..=3059, &[14, 16]),         // Diners Club
+    (3400..=3499, &[15]),             // American Express
+    (3528..=3589, &[16, 19]),         // JCB
+    (3600..=3699, &[14, 16]),         // Diners Club
+    (3700..=3799, &[15]),             // American Express
+    (3800..=3999, &[14, 16]),         // Diners Club
+    (4000..=4999, &[16, 19]),         // Visa
+    (5018..=5089, &[16, 19]),         // Maestro, Dankort, Elo, RuPay
+    (5100..=5599, &[16]),             // Mastercard
+    (5893..=5893, &[16, 19]),         // Maestro
+    (6000..=6099, &[16, 19]),         // Discover, RuPay
+    (6200..=6299, &[16, 17, 18, 19]), // UnionPay
+    (6304..=6304, &[16, 19]),         // Maestro
+    (6440..=6599, &[16, 19]),         // Discover
+    (6759..=6763, &[16, 19]),         // Maestro
+    (8100..=8299, &[16]),             // RuPay, UnionPay
+];
+const GROUPS_MAX: usize = 5;
+
+pub(super) fn each(text: &str, show: Show<'_>) {
+    let (text, mut at, mut last_end) = (text.as_bytes(), 0, None);
+    while let Some(skipped) = after(text, at).iter().position(u8::is_ascii_digit) {
+        let start = at + skipped;
+        at = run_end(text, start, |byte| byte.is_ascii_digit());
+        let follows_card = last_end.is_some_and(|end| end + 1 == start);
+        if (at - start == 4 || (14..=19).contains(&(at - start)))
+            && (follows_card || begins_word(before(text, start), at - start == 4))
+            && let Some(end) = card_end(text, start)
+        {
+            show(start..end);
+            (at, last_end) = (end, Some(end));
+        }
+    }
+}
+
+/// Whether the digits after this text are not the rest of an identifier, a fraction or a table row.
+fn begins_word(before: &[u8], is_grouped: bool) -> bool {
+    match before {
+        // A card's magnetic stripe, or a date.
+        [.., b'%', b'B'] | [.., b'0'..=b'9', b'.' | b'/', _, _, _, _, b' '] => true,
+
+        [.., last] if last.is_ascii_alphanumeric() || *last == b'_' => false,
+        [.., digit, b'.'] => !digit.is_ascii_digit(),
+        [.., letter, b'-'] => !letter.is_ascii_alphanumeric(),
+        [.., a, b, c, d, b' '] if is_grouped => ![a, b, c, d].iter().all(|it| it.is_ascii_digit()),
+        _ => true,
+    }
+}
+
+fn ends_word(after: &[u8]) -> bool {
+    match after {
+        [next, ..] if next.is_ascii_alphanumeric() || *next == b'_' => false,
+        [b'.', next, ..] => !next.is_ascii_digit(),
+        [b'-', next, ..] => !next.is_ascii_alphanumeric(),
+        _ => true,
+    }
+}
+
+/// The end of the longest card number that begins here. A security code or a date may follow it.
+fn card_end(text: &[u8], start: usize) -> Option<usize> {
+    let (mut digits, mut lengths, mut found) = (Vec::new(), Vec::new(), None);
+    let mut at = start;
+    while lengths.len() < GROUPS_MAX {
+        let end = run_end(part(text, 0..at + 20), at, |byte| byte.is_ascii_digit());
+        digits.extend(part(text, at..end).iter().map(|digit| digit - b'0'));
+        lengths.push(end - at);
+        let is_layout =
+            matches!(lengths[..], [_] | [4, 6, 4 | 5] | [4, 4, 4, 2..=4] | [4, 4, 4, 4, 1..=3]);
+        if is_layout && ends_word(after(text, end)) && is_card(&digits) {
+            found = Some(end);
+        }
+        let Some(separator) = group_separator(after(text, end)) else { break };
+        at = end + separator;
+    }
+    found
+}
+
+fn is_card(digits: &[u8]) -> bool {
+    let prefix = digits.iter().take(4).fold(0, |sum, digit| sum * 10 + u16::from(*digit));
+    let weighted = digits.iter().rev().enumerate().map(|(place, digit)| {
+        u32::from(if place % 2 == 0 { *digit } else { digit * 2 % 10 + digit / 5 })
+    });
+    NETWORKS
+        .iter()
+        .any(|(range, lengths)| range.contains(&prefix) && lengths.contains(&digits.len()))
+        && weighted.sum::<u32>().is_multiple_of(10)
+}

@@ -1,0 +1,150 @@
+//! Marks: chosen arguments that a call leaves behind, and that later calls test. The marks are in
+//! the replicated state, so a test is completed at admission.
+
+use core::ops::ControlFlow;
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::amount::decimal_string;
+use crate::constant::number;
+use crate::detect::is_invisible;
+use crate::fold::folded;
+use crate::json::{Value, push_quoted};
+use crate::limits::{MARK_VALUE_BYTES, MARKS_PER_CALL};
+use crate::path::{Found, Path, PathEnd, PathStep, for_each, read, root};
+
+/// How one value of a mark is compared. An agent that wants to evade a mark varies the spelling, so
+/// each kind ignores what servers ignore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MarkKind {
+    Account,
+    Amount,
+    Text,
+}
+
+impl MarkKind {
+    pub(crate) const NAMED: [(&'static str, Self); 3] =
+        [("account", Self::Account), ("amount", Self::Amount), ("text", Self::Text)];
+
+    /// `None` if the value is not of this kind.
+    fn normal_form(self, value: Value<'_>) -> Option<String> {
+        let text = value.as_str().filter(|text| text.len() <= MARK_VALUE_BYTES);
+        let digits = || Some(format!("{}", number(value)?.as_whole()?));
+        match (self, text) {
+            (Self::Amount, text) => {
+                let amount = text.map_or_else(|| number(value), |text| decimal_string(&text))?;
+                let (is_negative, coefficient, exponent) = amount.parts();
+                Some(format!("{}{coefficient}e{exponent}", if is_negative { "-" } else { "" }))
+            }
+            (Self::Account | Self::Text, None) => digits(),
+            (Self::Account, Some(text)) => {
+                let letters = text.chars().filter(|c| !c.is_whitespace() && *c != '-');
+                let normal = String::from_iter(letters).to_ascii_uppercase();
+                normal.bytes().all(|byte| byte.is_ascii_alphanumeric()).then_some(normal)
+            }
+            (Self::Text, Some(text)) => {
+                let visible = text.chars().filter(|c| c.is_whitespace() || !is_invisible(*c));
+                let text = folded(&String::from_iter(visible));
+                Some(Vec::from_iter(text.split_whitespace()).join(" "))
+            }
+        }
+    }
+}
+
+/// One entry of a policy's `marks`.
+#[derive(Clone, Debug)]
+pub(crate) struct MarkDefinition {
+    pub(crate) name: String,
+    pub(crate) kinds: Vec<MarkKind>,
+    pub(crate) expires_seconds: u32,
+}
+
+/// A mark, and the arguments that make its values.
+#[derive(Debug)]
+pub(crate) struct MarkPlan {
+    pub(crate) definition: MarkDefinition,
+    /// One for each kind. Those with `[*]` agree up to their last `[*]`.
+    pub(crate) paths: Box<[Path]>,
+}
+
+/// The marks of one name that a call leaves or tests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallMarks {
+    /// The row of [`crate::Policy::rules`] that a denial names.
+    pub rule: u32,
+    /// With its team, if the policy has one.
+    pub name: String,
+    pub expires_seconds: u32,
+    /// Each in its normal form. Paths with `[*]` give one for each element.
+    pub values: Vec<String>,
+}
+
+/// The `marked` of a rule. It is true if any of the marks exists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MarkTest {
+    pub marks: CallMarks,
+    /// Only the marks of the caller's own user count.
+    pub is_own: bool,
+}
+
+impl CallMarks {
+    /// The texts whose keyed hashes are stored.
+    pub fn hashed_texts(&self) -> impl Iterator<Item = String> {
+        self.values.iter().map(|value| format!("{}:{value}", self.name))
+    }
+}
+
+/// A path's steps up to its last `[*]`, and the rest.
+pub(crate) fn split_at_array(path: &Path) -> (&[PathStep], &[PathStep]) {
+    let last = path.steps.iter().rposition(|step| *step == PathStep::Every);
+    path.steps.split_at(last.map_or(0, |at| at + 1))
+}
+
+impl MarkPlan {
+    /// `None` if a value cannot be read, or there are too many marks.
+    pub(crate) fn read(&self, rule: u32, arguments: Option<Value<'_>>) -> Option<CallMarks> {
+        let arrays = self.paths.iter().map(|path| split_at_array(path).0);
+        let array = arrays.max_by_key(|steps| steps.len()).unwrap_or_default();
+        let mut values = Vec::new();
+        let mut add = |end| {
+            let element = match end {
+                PathEnd::At(Found::Value(element)) => Some(element),
+                PathEnd::NoElements => return Some(()),
+                PathEnd::At(Found::Absent) => None,
+                PathEnd::At(Found::Indeterminate) => return None,
+            };
+            values.extend(Some(self.value(arguments, element)?).filter(|value| !value.is_empty()));
+            (values.len() <= MARKS_PER_CALL).then_some(())
+        };
+        let all = for_each(root(arguments), array, &mut |end| {
+            add(end).map_or(ControlFlow::Break(()), ControlFlow::Continue)
+        });
+        let MarkDefinition { name, expires_seconds, .. } = &self.definition;
+        all.is_continue().then(|| CallMarks {
+            rule,
+            name: name.clone(),
+            expires_seconds: *expires_seconds,
+            values,
+        })
+    }
+
+    /// The normal form of one mark; empty if all of its arguments are absent. An absent argument
+    /// equals an empty one, because optional fields come in both forms.
+    fn value(&self, arguments: Option<Value<'_>>, element: Option<Value<'_>>) -> Option<String> {
+        let (mut text, mut has_value) = (String::new(), false);
+        for (path, kind) in self.paths.iter().zip(&self.definition.kinds) {
+            let (array, rest) = split_at_array(path);
+            let normal = match read(if array.is_empty() { arguments } else { element }, rest) {
+                Found::Value(value) => kind.normal_form(value)?,
+                Found::Absent => String::new(),
+                Found::Indeterminate => return None,
+            };
+            has_value |= !normal.is_empty();
+            push_quoted(&mut text, &normal);
+        }
+        Some(if has_value { text } else { String::new() })
+    }
+}
