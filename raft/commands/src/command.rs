@@ -7,6 +7,7 @@
 mod admin;
 mod calls;
 mod capture;
+mod checks;
 mod connections;
 mod console;
 mod evidence;
@@ -19,6 +20,7 @@ mod inputs;
 mod issuers;
 mod known;
 mod locks;
+mod marks;
 mod members;
 mod oauth;
 mod parts;
@@ -54,6 +56,7 @@ pub use capture::generation_of;
 pub use capture::{
     CaptureLevel, CaptureSetting, Captured, Ciphertext, NotCaptured, payload_secret,
 };
+pub use checks::{CheckAnswer, CheckCommand, CheckReport, CheckSettings, CheckVerdict, RuleFacts};
 pub use connections::{ConnectionReport, ConnectionResult};
 pub use console::{
     ChangeKind, ConsoleCommand, ProposedChange, Ticket, TicketHolder, TwoPersonMode,
@@ -82,6 +85,7 @@ pub use known::{
 pub use locks::{
     AutoLockRule, DenialThreshold, LockCommand, LockId, LockSource, LockTarget, LockTerms,
 };
+pub use marks::{LeftMarks, Mark, MarkUse, TestedMarks};
 pub use members::{AdminTokenRotation, Genesis, Join, JoinTokenPut, LogKeyRotation};
 pub use oauth::{
     AssertedGroups, AssertedSignIn, AuthorizationCode, Connector, CredentialVersion, OAuthCommand,
@@ -148,7 +152,7 @@ pub const MAX_CLUSTER_VERSION: u16 = 28;
 /// second edition, an erasure fills the filter of supplied values, sessions keep their cookies, and
 /// refused SCIM writes and the subjects of rejected JWTs are recorded. Rules can name approvers or
 /// let the client confirm, and an approval request can be large and displace older ones.
-/// There are teams, guardrails, access requests and options of grants.
+/// There are teams, guardrails, access requests, options of grants, marks and external checks.
 pub const RELEASE_1_1: u16 = 28;
 
 /// From this cluster version on, more calls can be in flight.
@@ -520,8 +524,19 @@ pub enum Command {
     RefusedWorkloads(Vec<RefusedWorkload>),
     /// See [`TeamCommand`].
     Team(Box<TeamCommand>),
-    /// Like `GrantPut`, for a new grant with options. `GrantPut` leaves a grant's options as they are.
+    /// Like `GrantPut`, for a new grant with options. `GrantPut` leaves a grant's options as they
+    /// are.
     GrantPutWith(Box<GrantPut>, Vec<GrantOption>),
+    /// See [`CheckCommand`].
+    Check(Box<CheckCommand>),
+    /// Restores marks from a backup or an archive; at most `limits::MARKS_PUT`.
+    MarksRestore { actor: String, marks: Vec<Mark> },
+}
+
+impl From<CheckCommand> for Command {
+    fn from(command: CheckCommand) -> Self {
+        Self::Check(Box::new(command))
+    }
 }
 
 impl From<TeamCommand> for Command {
@@ -618,6 +633,7 @@ impl Command {
     /// The lowest cluster version in which this command is applied. Older members can decode
     /// neither the command nor a batch that contains it.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "an arm for each command")]
     pub fn version(&self) -> u16 {
         match self {
             Self::ServerPut(put) => put.upstream.version(),
@@ -669,7 +685,11 @@ impl Command {
             Self::HookPut(..) => HOOKS,
             Self::Connections(_) | Self::SoftwareSeen(_) | Self::SoftwareRestore(_) => SANDBOX,
             Self::Scim(command) => command.version(),
-            Self::RefusedWorkloads(_) | Self::Team(_) | Self::GrantPutWith(..) => RELEASE_1_1,
+            Self::RefusedWorkloads(_)
+            | Self::Team(_)
+            | Self::GrantPutWith(..)
+            | Self::Check(_)
+            | Self::MarksRestore { .. } => RELEASE_1_1,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -88,6 +88,10 @@ pub enum Bound {
     SetValues,
     /// `limits::ISSUERS`.
     Issuers,
+    /// `limits::MARKS`.
+    Marks,
+    /// `limits::CHECKS`.
+    Checks,
 }
 
 /// Formats the limit with its unit: `262144 grants`.
@@ -109,6 +113,8 @@ impl Bound {
             Self::Destinations => (limits::DESTINATIONS, "destinations"),
             Self::LegalHolds => (limits::LEGAL_HOLDS, "legal holds"),
             Self::Issuers => (limits::ISSUERS, "trusted issuers"),
+            Self::Marks => (limits::MARKS, "marks"),
+            Self::Checks => (limits::CHECKS, "external checks"),
             Self::Locks => (limits::LOCKS, "locks"),
             Self::KnownValues => (limits::KNOWN_VALUES, "known values"),
             Self::SetValues => (limits::SET_VALUES, "values of one set"),

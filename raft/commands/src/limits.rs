@@ -399,3 +399,14 @@ pub const USER_ACCESS_REQUESTS: usize = 16;
 
 /// The longest access that can be requested: 30 days.
 pub const ACCESS_SECONDS: u32 = 30 * 86_400;
+
+/// Marks of all users.
+pub const MARKS: usize = 1 << 20;
+/// Marks of one user, or of one grant without an owner.
+pub const MARKS_PER_USER: usize = 100_000;
+/// Marks in one `MarksRestore`.
+pub const MARKS_PUT: usize = 1000;
+/// External checks.
+pub const CHECKS: usize = 32;
+/// Bytes of one check's settings, with its CAs.
+pub const CHECK_BYTES: usize = 64 << 10;

@@ -3,6 +3,7 @@
 
 mod controlled;
 mod locks;
+mod marks;
 mod parts;
 
 use std::sync::Arc;
@@ -48,14 +49,16 @@ pub(crate) struct IdCounters {
     parts: Option<Arc<AtomicU64>>,
     /// Whether the run has locks.
     has_locks: bool,
+    /// Whether the run has calls that leave marks.
+    has_marks: bool,
 }
 
 impl IdCounters {
-    /// One run in seven uses grant parts, and one in thirteen has locks. No seed in `seeds/` does,
-    /// so those still reproduce their faults.
+    /// One run in seven uses grant parts, one in thirteen has locks, and one in eleven has marks.
+    /// No seed in `seeds/` does, so those still reproduce their faults.
     pub(crate) fn of(seed: u64) -> Self {
         let parts = (seed % 7 == 1).then(Arc::default);
-        Self { parts, has_locks: seed % 13 == 3, ..Self::default() }
+        Self { parts, has_locks: seed % 13 == 3, has_marks: seed % 11 == 5, ..Self::default() }
     }
 
     pub(crate) fn call(&self) -> CallId {
@@ -109,6 +112,9 @@ impl Gateway {
         drop(on.spawn(self.clone().controlled_client(rng.fork())));
         if self.numbers.has_locks && clients > 0 {
             drop(on.spawn(self.clone().change_locks(rng.fork())));
+        }
+        if self.numbers.has_marks && clients > 0 {
+            drop(on.spawn(self.clone().pay(rng.fork())));
         }
         if let Some(numbers) = self.numbers.parts.clone().filter(|_| clients > 0) {
             drop(on.spawn(self.clone().change_parts(numbers, rng.fork())));
@@ -435,6 +441,8 @@ const fn name_of(command: &Command) -> &'static str {
         Command::PolicyPut(_) => "policy_put",
         Command::GrantPut(_) | Command::GrantPutWith(..) => "grant_put",
         Command::Team(_) => "team",
+        Command::Check(_) => "check",
+        Command::MarksRestore { .. } => "marks_restore",
         Command::GrantRevoke { .. } => "grant_revoke",
         Command::Intent(_) => "intent",
         Command::Outcome(_) | Command::OutcomeCause { .. } => "outcome",

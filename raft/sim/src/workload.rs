@@ -1,6 +1,7 @@
 //! Generates client commands for servers, policies, grants and calls. A policy's tables are a
 //! function of its digest, so the oracle can derive them without seeing the command.
 
+use tollbook_state::command::ValueHash;
 use tollbook_state::command::{
     AdmissionControls, CallId, Cause, Charge, Command, CredentialId, CredentialPut, Decision,
     Element, Genesis, GrantId, GrantPut, GrantRotate, Intent, LimitRow, Micros, Outcome,
@@ -27,6 +28,9 @@ pub(crate) const LAST_QUOTA: u64 = 50;
 pub(crate) const LABEL: &str = "public";
 /// The label counter value at which its tool `send` is denied.
 pub(crate) const SEEN_LIMIT: u64 = 1_000;
+/// The tool and the mark of each payment.
+pub(crate) const PAYMENTS: [(&str, ValueHash); 2] =
+    [("pay-rent", ValueHash([1; 16])), ("pay-tax", ValueHash([2; 16]))];
 /// The number of approvals that a call of its tool `refund` needs.
 pub(crate) const APPROVER_COUNT: u8 = 2;
 

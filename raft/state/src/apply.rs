@@ -181,6 +181,10 @@ impl State {
             Command::Issuer(command) => {
                 self.issuer_command(entry, *command).unwrap_or_else(identity)
             }
+            Command::Check(command) => self.check_command(entry, *command).unwrap_or_else(identity),
+            Command::MarksRestore { actor, marks } => {
+                self.marks_restore(entry, &actor, &marks).unwrap_or_else(identity)
+            }
             Command::Team(command) => {
                 self.team_command(entry, by, *command).unwrap_or_else(identity)
             }
@@ -280,8 +284,7 @@ impl State {
                     asks,
                     credentials,
                     inspected: Some(inspected),
-                    payload: None,
-                    task: None,
+                    ..OutcomeParts::default()
                 };
                 self.end_call(entry, &outcome, &parts)
             }

@@ -195,9 +195,12 @@ pub enum ApprovalFailure {
     /// The approver is limited to other servers.
     #[error("your role is limited to the calls of other servers; ask another approver")]
     Limited,
-    /// The request's rules name other approvers.
     #[error("only a central administrator can approve this change")]
     NotCentral,
+    /// The approver has left a mark with which a rule would deny them the call.
+    #[error("an earlier call of your own agent concerns this one; ask another approver")]
+    Marked,
+    /// The request's rules name other approvers.
     #[error("the rule names other approvers; `tollbook approval show` says who can approve")]
     NotNamed,
     /// The approver owns the grant.

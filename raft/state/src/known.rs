@@ -115,6 +115,7 @@ impl State {
     fn is_present(&self, holder: SetHolder) -> bool {
         match holder {
             SetHolder::Shared => true,
+            SetHolder::Marks => false,
             SetHolder::User(id) => self.user(&id).is_some_and(|user| !user.names.is_empty()),
             SetHolder::Grant(id) => self.grant(&id).is_some(),
         }

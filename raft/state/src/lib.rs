@@ -15,6 +15,7 @@ mod apply_helpers;
 mod approvals;
 mod audit;
 mod calls;
+mod checks;
 mod cluster;
 mod dispatch;
 mod effects;
@@ -23,6 +24,7 @@ mod grants;
 mod known;
 mod load;
 mod locks;
+mod marks;
 pub mod planted;
 mod policies;
 mod rows;
@@ -47,6 +49,7 @@ pub use self::audit::entry::EntryMeta;
 pub use self::audit::payloads::PayloadFile;
 
 pub use self::calls::tasks::TASK_CAUSE;
+pub use self::checks::ExternalCheck;
 pub use self::cluster::keys::LogKeyChange;
 pub use self::dispatch::console::{TOKEN_ACTOR, link_actor};
 pub use self::dispatch::oauth::GATEWAY_ACTOR;
@@ -180,6 +183,8 @@ pub struct State {
     denials: BTreeMap<GrantId, locks::denials::DenialCounts>,
     log_key_changes: Vec<LogKeyChange>,
     teams: teams::table::TeamTables,
+    marks: marks::MarkTable,
+    checks: BTreeMap<String, ExternalCheck>,
     /// An index of `grants` by the end of their requested access.
     access_ends: BTreeSet<(Micros, GrantId)>,
     /// A running digest of all writes, from [`command::DIGESTS`] on.
@@ -221,6 +226,7 @@ impl State {
             known: self.known.configuration(),
             scim: self.scim.clone(),
             teams: self.teams.clone(),
+            checks: self.checks.clone(),
             ..Self::default()
         }
     }

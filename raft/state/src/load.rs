@@ -190,6 +190,8 @@ impl State {
                 .map(|key| codec::encode(&DayKeyRow { grant: *grant, day: *day, key: *key })),
             Row::Grant(id) => self.grants.get(id).map(Grant::to_row),
             Row::Team(row) => encoded(self.teams.get(row).as_ref()),
+            Row::Mark(id) => encoded(self.marks.get(id)),
+            Row::Check(name) => encoded(self.checks.get(name)),
             Row::Gs(id) => self.gs.get(id).map(|gs| gs_row(*id, *gs)),
             Row::Handle(grant, handle) => {
                 let order = self.handles.get(&(*grant, *handle));
@@ -339,6 +341,8 @@ impl State {
             .chain(self.stored_key_changes().map(|_| Row::LogKeyChanges))
             .chain(self.evicted.as_ref().map(|_| Row::Evicted))
             .chain(self.teams.rows())
+            .chain(self.marks.rows())
+            .chain(self.checks.keys().cloned().map(Row::Check))
     }
 
     /// Loads one row and returns its identity.
@@ -483,6 +487,13 @@ impl State {
             Some(rows::EVICTED) => {
                 self.evicted = Some(row.decode()?);
                 Row::Evicted
+            }
+            Some(rows::MARK) => self.marks.insert(row.decode()?),
+            Some(rows::CHECK) => {
+                let check: crate::ExternalCheck = row.decode()?;
+                let name = check.name.clone();
+                self.checks.insert(name.clone(), check);
+                Row::Check(name)
             }
             Some(rows::HOOK) => self.hooks.insert(row.decode()?),
             Some(rows::ISSUER) => {

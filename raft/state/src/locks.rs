@@ -134,8 +134,8 @@ impl State {
             Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
             None => {}
         }
-        // Each source and team has its own limit, so none can crowd out another. Automatic locks are
-        // limited by the number of grants.
+        // Each source and team has its own limit, so none can crowd out another. Automatic locks
+        // are limited by the number of grants.
         let team = terms.target.server.and_then(|server| self.team_of_server(server));
         let competes = |lock: &&StoredLock| {
             let of = self.team_of(&TeamObject::Lock(lock.terms.id));

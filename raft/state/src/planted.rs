@@ -7,6 +7,8 @@
 pub enum Bug {
     /// The replicated time follows the leader's clock even when that goes back.
     ClockBack,
+    /// An admitted call leaves no marks.
+    DropMarks,
     /// Calls under a revoked grant are still admitted.
     DropRevocation,
     /// An intent is admitted even if it was evaluated under outdated revisions.
@@ -40,8 +42,9 @@ pub enum Bug {
 }
 
 impl Bug {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::ClockBack,
+        Self::DropMarks,
         Self::DropRevocation,
         Self::DropRevisionCheck,
         Self::DropSeenBytes,

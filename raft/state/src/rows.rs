@@ -74,8 +74,11 @@
 //! | `<` | [`Evicted`](crate::command::Evicted) | |
 //! | `~` | [`DiskDayKey`](crate::DiskDayKey), not loaded | grant id, day (4 bytes, big endian) |
 //! | `#` | a team, its object, guardrails or further roles | an encoded `TeamRow` |
+//! | `*` | [`Mark`](crate::command::Mark) | call id, hash |
+//! | `?` | [`ExternalCheck`](crate::ExternalCheck) | name |
 
 pub(crate) mod console;
+mod groups;
 pub(crate) mod oauth;
 pub(crate) mod tools;
 
@@ -86,17 +89,18 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize, Serializer};
 
+pub(crate) use self::groups::{KnownRow, ScimRow, TeamRow};
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::codec::{CodecError, decode, encode};
+use crate::command::GrantOption;
 use crate::command::{
-    CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId, Label,
-    LimitRow, LockId, Micros, PolicyDigest, RuleRow, ScimId, ServerId, SetHolder, SignInId,
-    TokenHash, Upstream, UsedProof, UserId, ValueHash, VaultId, WrappedDataKey,
+    CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId, LimitRow,
+    LockId, Micros, PolicyDigest, RuleRow, ServerId, SignInId, TokenHash, Upstream, UsedProof,
+    UserId, ValueHash, VaultId, WrappedDataKey,
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
-use crate::command::{GrantOption, GuardrailScope, TeamObject};
 use crate::times::{micros, micros_option};
 
 /// The right of one agent to call one server under one policy.
@@ -606,52 +610,8 @@ pub(crate) enum Row {
     LogKeyChanges,
     Evicted,
     Team(Box<TeamRow>),
-}
-
-/// A row about teams. Its encoding is its key: append variants, never reorder.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum TeamRow {
-    Team(String),
-    Object(TeamObject),
-    Guardrails(GuardrailScope),
-    /// A user's further roles.
-    Roles(String),
-}
-
-impl TeamRow {
-    pub(crate) const FIRST: Self = Self::Team(String::new());
-}
-
-/// A row about SCIM. Its encoding is its key: append variants, never reorder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(crate) enum ScimRow {
-    Setting,
-    User(ScimId),
-    Group(ScimId),
-    /// A group, and one of its members.
-    Member(ScimId, ScimId),
-    Refusals,
-}
-
-impl From<ScimRow> for Row {
-    fn from(row: ScimRow) -> Self {
-        Self::Scim(Box::new(row))
-    }
-}
-
-/// A row about known values. Its encoding is its key: append variants, never reorder.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(crate) enum KnownRow {
-    Key(SetHolder),
-    Value((SetHolder, Label, ValueHash)),
-    /// One block of the filter of supplied values.
-    Supplied(SetHolder, u16),
-}
-
-impl From<KnownRow> for Row {
-    fn from(row: KnownRow) -> Self {
-        Self::Known(Box::new(row))
-    }
+    Mark(Box<(CallId, ValueHash)>),
+    Check(String),
 }
 
 /// A row about the senders of tokens.
@@ -725,6 +685,8 @@ pub(crate) const ISSUER: u8 = b'%';
 pub(crate) const LOG_KEY_CHANGES: u8 = b'!';
 pub(crate) const EVICTED: u8 = b'<';
 pub(crate) const TEAM: u8 = b'#';
+pub(crate) const MARK: u8 = b'*';
+pub(crate) const CHECK: u8 = b'?';
 
 impl Row {
     /// The row's key in the store's column family for the state.
@@ -803,6 +765,8 @@ impl Row {
             Self::LogKeyChanges => joined(LOG_KEY_CHANGES, &[]),
             Self::Evicted => joined(EVICTED, &[]),
             Self::Team(row) => joined(TEAM, &encode(row)),
+            Self::Mark(id) => [&[MARK][..], &id.0.0, &id.1.0].concat(),
+            Self::Check(name) => joined(CHECK, name.as_bytes()),
         }
     }
 }

@@ -256,8 +256,8 @@ impl State {
         if self.grants_against_move(&objects, to).next().is_some() {
             return Err(TeamFault::ForeignPolicy.into());
         }
-        // The replay of an archive applies the records one by one. So a policy leaves its team before
-        // the servers do, and joins the next one after them.
+        // The replay of an archive applies the records one by one. So a policy leaves its team
+        // before the servers do, and joins the next one after them.
         let (policies, others): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|it| matches!(it, TeamObject::Policy(_)));
         for policy in &policies {

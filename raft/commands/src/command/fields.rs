@@ -16,6 +16,7 @@ use super::{
     RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status, TOOL_CONTROL,
     VAULT, ValueUse,
 };
+use super::{CheckReport, RuleFacts};
 
 /// An optional field of [`Command::IntentWith`]. Append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -49,6 +50,8 @@ pub enum IntentField {
     Hook(HookDetails),
     /// Needed if guardrails apply, or the grant's policy belongs to a team.
     Stack(Box<AppliedStack>),
+    /// The marks and the verdicts of one call. At most one for each.
+    Facts(CallId, Box<RuleFacts>),
 }
 
 /// The conversation and the task that a call belongs to. The IDs are the client's own statement.
@@ -78,6 +81,8 @@ pub enum OutcomeField {
     TaskStarted(Handle, Option<String>),
     /// The response shows that this task has ended with this status.
     TaskEnded(Handle, Status),
+    /// What external checks said about the server's messages.
+    Checks(Box<CheckReport>),
 }
 
 impl IntentField {
@@ -99,7 +104,7 @@ impl IntentField {
             Self::Context(..) => CLIENT_VIEWS,
             Self::Rule(..) | Self::Values(_) => KNOWN_VALUES,
             Self::Inputs(..) | Self::Issuer(_) => IDENTITY,
-            Self::Approvers(..) | Self::Hook(_) | Self::Stack(_) => RELEASE_1_1,
+            Self::Approvers(..) | Self::Hook(_) | Self::Stack(_) | Self::Facts(..) => RELEASE_1_1,
         }
     }
 }
@@ -114,6 +119,7 @@ impl OutcomeField {
             Self::Inspected(_) => TOOL_CONTROL,
             Self::Payload(_) => PAYLOADS,
             Self::TaskStarted(..) | Self::TaskEnded(..) => CLIENT_VIEWS,
+            Self::Checks(_) => RELEASE_1_1,
         }
     }
 }
@@ -137,9 +143,14 @@ pub struct IntentParts {
     pub issuer: Option<Box<IssuerProof>>,
     pub hook: HookDetails,
     pub stack: Option<Box<AppliedStack>>,
+    pub facts: Vec<(CallId, Box<RuleFacts>)>,
 }
 
 impl IntentParts {
+    pub fn facts_of(&self, call: CallId) -> Option<&RuleFacts> {
+        self.facts.iter().find_map(|(of, facts)| (*of == call).then_some(&**facts))
+    }
+
     pub fn context(&self, call: CallId) -> Option<&CallContext> {
         self.contexts.iter().find_map(|(of, context)| (*of == call).then_some(context))
     }
@@ -162,6 +173,7 @@ impl IntentParts {
             issuer: None,
             hook: HookDetails::default(),
             stack: None,
+            facts: Vec::new(),
         };
         for field in fields {
             match field {
@@ -184,6 +196,7 @@ impl IntentParts {
                 IntentField::Issuer(proof) => parts.issuer = Some(proof),
                 IntentField::Hook(details) => parts.hook = details,
                 IntentField::Stack(stack) => parts.stack = Some(stack),
+                IntentField::Facts(call, facts) => parts.facts.push((call, facts)),
             }
         }
         parts
@@ -199,6 +212,7 @@ pub struct OutcomeParts {
     pub inspected: Option<InspectionSummary>,
     pub payload: Option<Captured>,
     pub task: Option<(Handle, TaskReport)>,
+    pub checks: Option<Box<CheckReport>>,
 }
 
 /// What a response says about a task.
@@ -219,6 +233,7 @@ impl OutcomeParts {
                 OutcomeField::Credentials(credentials) => parts.credentials = credentials,
                 OutcomeField::Inspected(inspected) => parts.inspected = Some(inspected),
                 OutcomeField::Payload(captured) => parts.payload = Some(captured),
+                OutcomeField::Checks(report) => parts.checks = Some(report),
                 OutcomeField::TaskStarted(task, tool) => {
                     parts.task = Some((task, TaskReport::Started(tool)));
                 }

@@ -50,6 +50,8 @@ pub enum SetHolder {
     User(UserId),
     /// A grant without an owner, with all its parts.
     Grant(GrantId),
+    /// Has no sets. Its key hashes all marks.
+    Marks,
 }
 
 impl GrantHistory {
@@ -218,6 +220,7 @@ impl SetHolder {
     pub fn target(self) -> String {
         match self {
             Self::Shared => "shared".into(),
+            Self::Marks => "marks".into(),
             Self::User(id) => id.to_string(),
             Self::Grant(id) => id_text(&id.0),
         }

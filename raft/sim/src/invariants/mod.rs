@@ -7,6 +7,7 @@ mod cosigned;
 mod heal;
 mod identical;
 mod locks;
+mod marks;
 mod payloads;
 mod policy;
 mod purged;
@@ -120,13 +121,14 @@ pub(crate) struct Evidence<'a> {
 type Check = (&'static str, fn(&Evidence<'_>, &InvariantMonitor) -> Result<(), String>);
 
 /// The end-of-run checks. Other invariants are checked continuously, or by [`Healing`].
-const CHECKS: [Check; 12] = [
+const CHECKS: [Check; 13] = [
     ("revoke", revoke::check),
     ("locks", locks::check),
     ("acknowledged", acknowledged::check),
     ("calls", calls::check),
     ("cosigned", cosigned::check),
     ("identical", identical::check),
+    ("marks", marks::check),
     ("payloads", payloads::check),
     ("policy", policy::check),
     ("quota", quota::check),

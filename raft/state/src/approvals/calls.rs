@@ -50,7 +50,11 @@ impl ApprovalRequest {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.parts.iter().map(Vec::len).chain([size_of_val(&*self.rules)]).sum()
+        self.parts
+            .iter()
+            .map(Vec::len)
+            .chain([size_of_val(&*self.rules), size_of_val(&*self.barred)])
+            .sum()
     }
 }
 
@@ -273,6 +277,8 @@ impl State {
             ApprovalFailure::Void
         } else if uses_role && owner.is_some_and(is_user) {
             ApprovalFailure::Owner
+        } else if approves && self.has_marked(user, &request.barred) {
+            ApprovalFailure::Marked
         } else if uses_role && approves && is_unnamed {
             ApprovalFailure::NotNamed
         } else if request.status == ApprovalStatus::Refused {

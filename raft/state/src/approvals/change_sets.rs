@@ -86,6 +86,7 @@ impl State {
             .chain(parts)
             .chain(bindings)
             .chain(issuers)
+            .chain(self.external_checks().map(|one| encode(&("check", one.revision))))
             .chain(teams);
         let hash = all.chain([settings]).fold(Sha256::new(), Sha256::chain_update);
         hash.finalize().into()

@@ -99,6 +99,9 @@ impl State {
             // A server can leave its team's guardrails behind.
             return self.two_person() != TwoPersonMode::Never;
         }
+        if let Command::Check(inner) = command {
+            return self.two_person() != TwoPersonMode::Never && !self.narrows_check(inner);
+        }
         if let Command::Lock(inner) = command {
             return self.two_person() != TwoPersonMode::Never && self.weakens_lock(inner);
         }
@@ -216,6 +219,7 @@ impl State {
 /// Whether this is a routine command and not an administrator's change: a call, a sign-in, a
 /// decision on a request, or a node's own work.
 #[expect(clippy::wildcard_enum_match_arm, reason = "a new command must wait")]
+#[expect(clippy::too_many_lines, reason = "an arm for each command")]
 pub(crate) fn is_routine(command: &Command) -> bool {
     match command {
             Command::Intent(_)
@@ -271,7 +275,9 @@ Command::Team(inner) => matches!(**inner, TeamCommand::OnBehalf { .. }),
             Command::Console(inner) => is_routine_in_console(inner),
             Command::Admin(inner) => matches!(
                 **inner,
-                AdminCommand::SsoRole { .. } | AdminCommand::SsoRoles { .. } | AdminCommand::Approve { .. }
+                AdminCommand::SsoRole { .. }
+                | AdminCommand::SsoRoles { .. }
+                | AdminCommand::Approve { .. }
             ),
             Command::Parts(inner) => matches!(**inner, PartCommand::SsoServers { .. }),
             Command::Sender(inner) => matches!(

@@ -162,6 +162,9 @@ impl State {
             let fields = self.destination_fields(name);
             self.describe(entry, ("destination", name, name), 0, &fields);
         }
+        for name in self.checks.keys() {
+            self.describe(entry, ("check", name, name), 0, &self.check_fields(name));
+        }
         for name in self.legal_holds.keys() {
             self.describe(entry, ("hold", name, name), 0, &self.hold_fields(name));
         }

@@ -4,6 +4,7 @@
 //! system limits.
 
 mod controls;
+mod facts;
 mod rulings;
 
 use alloc::boxed::Box;
@@ -14,6 +15,7 @@ use alloc::vec::Vec;
 use tollbook_audit::record::{IntentRecord, Reservation, ShadowDecision, Verdict};
 use tollbook_audit::{self as audit, Record, hex};
 
+use self::facts::{FactLists, FactTexts};
 use super::inputs::{check_inputs, recorded_inputs};
 use super::quota::{CallReservations, PendingCharges};
 use crate::StoredStack;
@@ -376,6 +378,9 @@ impl State {
             entry.touch(Row::Open(call));
             calls.push(AdmittedCall { call, t, index, frame: [0; 32] });
         }
+        if !recorded.parts.facts.is_empty() {
+            self.leave_marks(entry, recorded.parts);
+        }
         self.consume_round(entry, &recorded.parts.asked);
         CommandResult::Admitted(calls)
     }
@@ -464,14 +469,15 @@ impl State {
         let (keys, unnamed) = argument_keys(element);
         let mut digits = String::new();
         let commitments = commitment_texts(element, &mut digits);
-        let clear = asked.clear.iter().filter(|of| of.call == element.call);
-        let clear: Vec<(&str, &str)> = clear.map(|clear| (&*clear.path, &*clear.value)).collect();
+
         let session = text::hex_option(intent.session.as_ref());
         let tool_definition = text::hex_option(element.tool_definition.as_ref());
         let rpc_id = text::hex_option(element.rpc_id.as_ref());
         let sign_in = parts.under.map(|under| text::sign_in(&under.id));
         let checks = parts.sender.as_ref().and_then(|sender| sender.checks());
         let task_of = self.task_of(parts, element.call).map(|task| text::call(&task.call));
+        let facts = parts.facts_of(element.call).map(|it| FactTexts::new(it, &verdict, entry.t));
+        let facts = facts.as_ref().map(FactTexts::lists);
         let record = Record::Intent(IntentRecord {
             gs,
             grant: &text::grant(&intent.grant),
@@ -492,7 +498,7 @@ impl State {
             argument_keys: &keys,
             argument_keys_more: element.argument_keys_more.saturating_add(unnamed),
             commitments: &commitments,
-            clear: &clear,
+            clear: &clear_values(&asked.clear, element.call),
             traceparent: element.traceparent.as_deref(),
             rpc_id: rpc_id.as_deref(),
             from: asked.from.as_deref(),
@@ -506,7 +512,12 @@ impl State {
                 policy_team: stack.team,
                 guardrails: &guardrails,
                 shadow_of: shadowed.filter(|(layer, _)| *layer > 0).map(|(_, it)| &*it.name),
-                ..self.recorded_context(parts, element.call, server, task_of.as_deref())
+                ..self.recorded_context(
+                    (parts, facts.as_ref()),
+                    element.call,
+                    server,
+                    task_of.as_deref(),
+                )
             },
         });
         self.write(entry, Some(&element.call), &record)
@@ -514,7 +525,7 @@ impl State {
 
     fn recorded_context<'a>(
         &'a self,
-        parts: &'a IntentParts,
+        (parts, facts): (&'a IntentParts, Option<&'a FactLists<'a>>),
         call: CallId,
         server: &Server,
         task_of: Option<&'a str>,
@@ -537,7 +548,7 @@ impl State {
                 .find(|(of, _)| *of == call)
                 .map(|(_, used)| recorded_inputs(used)),
             workload: parts.issuer.as_deref().map(IssuerProof::recorded),
-            ..audit::record::RecordedContext::default()
+            ..facts.map(FactLists::context).unwrap_or_default()
         }
     }
 
@@ -597,6 +608,11 @@ fn commitment_texts<'a>(element: &'a Element, digits: &'a mut String) -> Vec<(&'
         (path.as_str(), own)
     };
     element.commitments.iter().map(text_of).collect()
+}
+
+/// The path and the value of each argument of a call that is recorded as plaintext.
+fn clear_values(all: &[PlaintextArgument], call: CallId) -> Vec<(&str, &str)> {
+    all.iter().filter(|it| it.call == call).map(|it| (&*it.path, &*it.value)).collect()
 }
 
 /// Returns the argument keys to record, and the number of keys that are left out.

@@ -24,9 +24,10 @@ impl State {
         }
     }
 
-    /// Stores the call's reservations for its next round. A call without reservations needs no row.
+    /// Stores the call's reservations for its next round. A call without reservations or marks
+    /// needs no row.
     pub(crate) fn keep_round(&mut self, entry: &mut Entry, open: OpenCall, asks: Handle) {
-        if open.held.is_empty() {
+        if open.held.is_empty() && self.marks.of_call(open.call).next().is_none() {
             return;
         }
         let key = (open.grant, asks);

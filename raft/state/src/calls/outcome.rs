@@ -12,6 +12,7 @@ use super::admit::reservations;
 use crate::audit::entry::{BatchProposer, Entry};
 use crate::audit::payloads::check_payload;
 use crate::audit::text;
+use crate::command::CheckReport;
 use crate::command::{
     CallId, Captured, FilteringExtent, GrantId, InspectionSummary, Micros, Outcome, OutcomeParts,
     STDIO_SERVERS, Status,
@@ -46,6 +47,7 @@ struct OutcomeToRecord<'a> {
     inspected: Option<&'a InspectionSummary>,
     credentials: &'a [(String, u64)],
     payload: Option<&'a Captured>,
+    checks: Option<&'a CheckReport>,
 }
 
 impl State {
@@ -59,9 +61,13 @@ impl State {
             return self.late_outcome(entry, outcome, said);
         };
         // A request that the server rejects without processing it costs quota, but does not use up
-        // its approval.
+        // its approval, and leaves no marks.
         let is_turned_away = outcome.status == Status::RpcError && outcome.never_reached;
-        self.request_settle(entry, &open, !is_refunded(outcome) && !is_turned_away);
+        let may_have_run = !is_refunded(outcome) && !is_turned_away;
+        self.request_settle(entry, &open, may_have_run);
+        if !may_have_run {
+            self.marks.remove_of_call(entry, open.call);
+        }
         let refunds = if is_refunded(outcome) {
             let inspected = said.inspected.as_ref();
             self.refund_seen(entry, &open, inspected.map_or(&[], |of| &of.labels));
@@ -190,6 +196,7 @@ impl State {
                 credentials: &[],
                 inspected: None,
                 payload: None,
+                checks: None,
             };
             self.ending(entry, &ending);
         }
@@ -209,6 +216,7 @@ impl State {
         let removal = ending.inspected.and_then(|of| of.removal);
         let credentials = ending.credentials.iter();
         let credentials: Vec<_> = credentials.map(|(name, at)| (&**name, *at)).collect();
+        let verdicts = ending.checks.map(CheckReport::words).unwrap_or_default();
         let result_commitment = text::hex_option(ending.result_commitment.as_ref());
         let payload = ending.payload.map(|of| self.place_payload(entry, of));
         let record = Record::Outcome(audit::record::OutcomeRecord {
@@ -230,6 +238,10 @@ impl State {
                 finds: &finds,
                 delivered_commitment: delivered.as_deref(),
                 seen: &seen,
+                checks: audit::record::RecordedChecks {
+                    verdicts: &verdicts,
+                    reason: ending.checks.and_then(CheckReport::recorded_reason),
+                },
             },
             payload,
         });
@@ -300,6 +312,7 @@ fn ending<'a>(
         credentials: &said.credentials,
         inspected: said.inspected.as_ref(),
         payload: said.payload.as_ref(),
+        checks: said.checks.as_deref(),
     }
 }
 

@@ -131,7 +131,8 @@ const fn place(kind: RowKind) -> ArchivePlace {
         | RowKind::Request
         | RowKind::Session => ArchivePlace::Elsewhere,
         // These have URLs or command lines, or describe users.
-        RowKind::Connector
+        RowKind::Check
+        | RowKind::Connector
         | RowKind::Destination
         | RowKind::Issuer
         | RowKind::Scim
@@ -149,13 +150,16 @@ const fn place(kind: RowKind) -> ArchivePlace {
         | RowKind::LegalHold
         | RowKind::Lock
         | RowKind::LogProgress
+        | RowKind::Mark
         | RowKind::Policy
         | RowKind::Role
         | RowKind::Setting
         | RowKind::Shadow
         | RowKind::SignInRules
         | RowKind::Software
-        | RowKind::Team | RowKind::TeamObject | RowKind::Sums => ArchivePlace::WriteOnce,
+        | RowKind::Sums
+        | RowKind::Team
+        | RowKind::TeamObject => ArchivePlace::WriteOnce,
     }
 }
 

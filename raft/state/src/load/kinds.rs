@@ -55,6 +55,10 @@ pub enum RowKind {
     Lock,
     /// A known value, the key of its holder, or the values that agents have supplied.
     KnownValue,
+    /// A mark that a call has left.
+    Mark,
+    /// An external check.
+    Check,
     /// The recent denials of a grant, and the bytes of their payloads.
     Denials,
     /// The SCIM setting, or a provisioned user, group or membership.
@@ -81,6 +85,7 @@ impl State {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "an arm for each row")]
 pub(super) fn kind(row: &Row) -> RowKind {
     match row {
         Row::Cluster
@@ -136,6 +141,8 @@ pub(super) fn kind(row: &Row) -> RowKind {
         Row::LegalHold(_) => RowKind::LegalHold,
         Row::Scim(_) => RowKind::Scim,
         Row::Lock(_) => RowKind::Lock,
+        Row::Mark(_) => RowKind::Mark,
+        Row::Check(_) => RowKind::Check,
         Row::Known(_) => RowKind::KnownValue,
         Row::Denials(_) => RowKind::Denials,
         Row::Credential(_) | Row::Vault => RowKind::Credential,

@@ -35,8 +35,8 @@ pub struct ShadowPolicy {
 }
 
 impl State {
-    /// The one shadow that a call is evaluated under, with its layer. A guardrail's comes before that
-    /// of the grant's policy.
+    /// The one shadow that a call is evaluated under, with its layer. A guardrail's comes before
+    /// that of the grant's policy.
     #[must_use]
     pub fn evaluated_shadow(&self, stack: &StoredStack<'_>) -> Option<(u8, &ShadowPolicy)> {
         self.shadows.first_key_value()?;

@@ -1,5 +1,6 @@
 //! Pins the order of rows, which is part of the stored format.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 
 use super::console::ConsoleRow as Console;
@@ -7,6 +8,7 @@ use super::oauth::OAuthRow as OAuth;
 use super::tools::ToolRow as Tools;
 use super::{CounterKey, KnownRow, Row, SenderRow};
 use crate::Account;
+use crate::command::ValueHash;
 use crate::command::{
     CallId, CredentialId, GrantId, Handle, HookFactKind, HookKey, JoinTokenId, LockId, Micros,
     PolicyDigest, ServerId, SetHolder, SignInId, UsedProof, UserId, Window,
@@ -58,6 +60,7 @@ fn rows_keep_the_order_in_which_writes_are_hashed() {
         hook(HookFactKind::Workspace), hook(HookFactKind::Call), hook(HookFactKind::Conversation),
         Row::Software(server),
         Row::Issuer(name()), Row::LogKeyChanges, Row::Evicted,
+        Row::Mark(Box::new((CallId([0; 16]), ValueHash([0; 16])))), Row::Check(name()),
     ];
     for (row, next) in rows.iter().zip(rows.iter().skip(1)) {
         assert!(row < next, "{row:?} must come before {next:?}");

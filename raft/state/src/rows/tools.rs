@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::joined;
 use crate::codec::{CodecError, decode, encode};
+use crate::command::ValueHash;
 use crate::command::{
     Account, CallId, GrantId, Handle, Micros, NamedApprovers, OwnerProof, PolicyDigest, ServerId,
     ToolHashes,
@@ -52,6 +53,10 @@ pub struct ApprovalRequest {
     /// One for each rule that names its approvers. In the row they follow `options`, if any exist.
     #[serde(skip)]
     pub named: Vec<NamedVotes>,
+    /// Whoever has left one of these marks cannot approve. In the row they follow `named`, if any
+    /// exist.
+    #[serde(skip)]
+    pub barred: Vec<ValueHash>,
 }
 
 /// The fields of an approval request from [`crate::command::KNOWN_VALUES`] on.
@@ -86,6 +91,9 @@ pub struct ApprovalTerms {
 impl ApprovalRequest {
     pub(crate) fn to_row(&self) -> Vec<u8> {
         match &self.terms {
+            Some(terms) if !self.barred.is_empty() => {
+                encode(&(self, terms, self.options, &self.named, &self.barred))
+            }
             Some(terms) if !self.named.is_empty() => {
                 encode(&(self, terms, self.options, &self.named))
             }
@@ -101,10 +109,12 @@ impl ApprovalRequest {
         let with_terms = |(request, terms)| Self { terms: Some(terms), ..request };
         let with_options = |(rest, options)| Self { options, ..with_terms(rest) };
         let with_named = |(rest, named)| Self { named, ..with_options(rest) };
+        let with_barred = |(rest, barred)| Self { barred, ..with_named(rest) };
         decode(row)
             .or_else(|_trailing| decode(row).map(with_terms))
             .or_else(|_trailing| decode(row).map(with_options))
             .or_else(|_trailing| decode(row).map(with_named))
+            .or_else(|_trailing| decode(row).map(with_barred))
     }
 }
 

@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
+
 use tollbook_audit::namespaces::Namespace;
 
 use super::table::StoredTeamRow;

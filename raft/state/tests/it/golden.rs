@@ -353,6 +353,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::log_keys::commands())
         .chain(crate::eviction::commands())
         .chain(crate::teams::commands())
+        .chain(crate::marks::commands())
         .chain([("refused_workloads", Command::RefusedWorkloads(vec![refused_workload()]))])
 }
 
@@ -379,6 +380,8 @@ fn every_command_is_read_as_it_was_written() {
             | Command::GrantPut(_)
             | Command::GrantPutWith(..)
             | Command::Team(_)
+            | Command::Check(_)
+            | Command::MarksRestore { .. }
             | Command::GrantRevoke { .. }
             | Command::Intent(_)
             | Command::Outcome(_)
@@ -589,6 +592,7 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::scim::rows())
         .chain(crate::issuers::rows())
         .chain(crate::teams::rows())
+        .chain(crate::marks::rows())
         .chain(crate::change_sets::annotation_rows())
     {
         let length = u8::try_from(key.len()).unwrap();

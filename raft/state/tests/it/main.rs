@@ -49,6 +49,8 @@ mod log_keys;
 #[cfg(test)]
 mod malformed_input;
 #[cfg(test)]
+mod marks;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod nodes;
@@ -82,7 +84,6 @@ mod shadows;
 mod software;
 #[cfg(test)]
 mod tasks;
-#[cfg(test)]
 mod teams;
 #[cfg(test)]
 mod tools;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
+use tollbook_state::command::CheckCommand;
 use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand, KnownCommand,
@@ -21,7 +22,7 @@ use crate::world::{HOUR, World};
 const RESTRICT: &str = "GrantRevoke PolicyRemove ServerRemove Tools.RoleRemove
     OAuth.ConnectorRemove Vault.CredentialRemove Vault.OwnerRemove Parts.Remove Lock.Add
     Known.Remove
-    Issuer.Remove";
+    Issuer.Remove Check.Remove";
 /// Calls, sign-ins, decisions and the nodes' own work. A proposal waits once it is stored.
 const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentControlled IntentWith
     Outcome OutcomeCause OutcomeAsks OutcomeSent OutcomeInspected OutcomeWith List Refused
@@ -48,10 +49,10 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Admin.ToolReject User.Erase Lock.SetEnd Lock.Remove Known.Add Known.SuppliedReset
     Scim.Configure Scim.TokenPut Scim.Forget Scim.Restore
     Known.SuppliedRestore SoftwareRestore Issuer.Put GrantPutWith Admin.RolesAssign
-    Team.Put Team.Remove Team.Move Team.GuardrailPut Team.SsoRulesPut";
-const GROUPS: [&str; 15] = [
-    "Admin", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Scim", "Sender",
-    "Shadow", "Team", "Tools", "User", "Vault",
+    Team.Put Team.Remove Team.Move Team.GuardrailPut Team.SsoRulesPut Check.Put MarksRestore";
+const GROUPS: [&str; 16] = [
+    "Admin", "Check", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Scim",
+    "Sender", "Shadow", "Team", "Tools", "User", "Vault",
 ];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
@@ -115,6 +116,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
             variants::<UserCommand>("User."),
             variants::<ShadowCommand>("Shadow."),
             variants::<TeamCommand>("Team."),
+            variants::<CheckCommand>("Check."),
             variants::<ToolCommand>("Tools."),
             variants::<VaultCommand>("Vault."),
         ]

@@ -5,10 +5,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp;
 
+use super::facts::barring_marks;
 use super::rulings::{cause_ruling, evaluate};
 use super::{DenialDetails, EvaluatedElement, GrantAndPolicy};
 use crate::apply_helpers::within;
 use crate::calls::quota::PendingCharges;
+use crate::command::ValueHash;
 use crate::command::{
     AdmissionControls, CallId, Cause, Decision, DeferredRule, Element, ExactCall, GrantId,
     IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, RELEASE_1_1, RuleOptions, ServerId,
@@ -37,6 +39,8 @@ struct MatchingRules<'a> {
     options: ApprovalOptions,
     /// The approvers that any rule of the intent names.
     named: &'a [(CallId, u32, Box<NamedApprovers>)],
+    /// See [`ApprovalRequest::barred`].
+    barred: Vec<ValueHash>,
 }
 
 impl MatchingRules<'_> {
@@ -86,6 +90,7 @@ impl State {
         if !controls.is_empty() && controls.len() != elements.len() {
             return Err(Rejection::Decision.into());
         }
+        self.check_facts(parts)?;
         let mut all = Vec::with_capacity(elements.len());
         for (at, element) in elements.iter().enumerate() {
             let (grant, tool) = (parties.grant, self.locked_tool(parts, element));
@@ -108,8 +113,10 @@ impl State {
             let mut matching = self.matching_rules(&parties.grant.id, &own.open, earlier);
             let options = |rule: &&DeferredRule| parts.rule_options.get(&(element.call, rule.rule));
             let limit = |rule: &&DeferredRule| options(rule)?.limit;
-            matching
-                .retain(|rule| limit(rule).is_none_or(|row| tally.exceeds(&element.decision, row)));
+            matching.retain(|rule| {
+                limit(rule).is_none_or(|row| tally.exceeds(&element.decision, row))
+                    && self.facts_match_in(parts, element.call, rule.rule)
+            });
             // One approval must not serve two elements.
             let exact =
                 if elements.len() > 1 { Some(&ExactCall::InBatch) } else { own.exact.as_ref() };
@@ -117,6 +124,7 @@ impl State {
                 rules: &matching,
                 options: combined(matching.iter().map(options)),
                 named: &parts.named_approvers,
+                barred: barring_marks(parts.facts_of(element.call), &own.open),
             };
             let clearance = self.clear(parties, element, &asking, exact)?;
             if matches!(clearance, Clearance::Cleared(Some(_))) {
@@ -132,6 +140,9 @@ impl State {
                     }),
                 },
             });
+        }
+        if !parts.facts.is_empty() {
+            self.apply_facts(parties.grant, parts, &mut all)?;
         }
         Ok(all)
     }
@@ -256,6 +267,7 @@ impl State {
             terms: self.new_terms(grant),
             options: asking.options,
             named: asking.named_for(element.call),
+            barred: asking.barred.clone(),
         }
     }
 

@@ -1,0 +1,173 @@
+//! The marks that calls have left. Only expiry removes one, or the outcome of a call that provably
+//! did not run.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::vec::Vec;
+
+use tollbook_audit::hex;
+
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::entry::Entry;
+use crate::command::{CallId, Command, Mark, Micros, SetHolder, ValueHash};
+use crate::effects::{Bound, CommandResult};
+use crate::rows::Row;
+use crate::{State, limits};
+
+/// As many marks as fit in one field of a record.
+const MARKS_PER_RECORD: usize = 10;
+const FIRST_CALL: CallId = CallId([0; 16]);
+
+type MarkId = (CallId, ValueHash);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct MarkTable {
+    all: BTreeMap<MarkId, Mark>,
+    /// The value is the expiry.
+    by_hash: BTreeMap<(ValueHash, SetHolder, CallId), Micros>,
+    by_end: BTreeSet<(Micros, MarkId)>,
+    /// No value is zero.
+    counts: BTreeMap<SetHolder, usize>,
+}
+
+fn row(id: MarkId) -> Row {
+    Row::Mark(Box::new(id))
+}
+
+impl MarkTable {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
+        self.all.keys().copied().map(row)
+    }
+
+    pub(crate) fn get(&self, id: &MarkId) -> Option<&Mark> {
+        self.all.get(id)
+    }
+
+    pub(crate) fn insert(&mut self, mark: Mark) -> Row {
+        let id = (mark.call, mark.hash);
+        self.take(id);
+        self.by_hash.insert((mark.hash, mark.holder, mark.call), mark.until);
+        self.by_end.insert((mark.until, id));
+        let count = self.counts.entry(mark.holder).or_default();
+        *count = count.saturating_add(1);
+        self.all.insert(id, mark);
+        row(id)
+    }
+
+    fn take(&mut self, id: MarkId) -> Option<Mark> {
+        let mark = self.all.remove(&id)?;
+        self.by_hash.remove(&(mark.hash, mark.holder, mark.call));
+        self.by_end.remove(&(mark.until, id));
+        if let Some(count) = self.counts.remove(&mark.holder).filter(|count| *count > 1) {
+            self.counts.insert(mark.holder, count.saturating_sub(1));
+        }
+        Some(mark)
+    }
+
+    pub(crate) fn remove(&mut self, entry: &mut Entry, id: MarkId) {
+        if self.take(id).is_some() {
+            entry.touch(row(id));
+        }
+    }
+
+    pub(crate) fn of_call(&self, call: CallId) -> impl Iterator<Item = MarkId> {
+        let all = (call, ValueHash([0; 16]))..=(call, ValueHash([u8::MAX; 16]));
+        self.all.range(all).map(|(id, _)| *id)
+    }
+
+    pub(crate) fn remove_of_call(&mut self, entry: &mut Entry, call: CallId) {
+        for id in Vec::from_iter(self.of_call(call)) {
+            self.remove(entry, id);
+        }
+    }
+
+    pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
+        for _ in 0..limits::FORGET_ROWS {
+            let Some((_, id)) = self.by_end.first().filter(|(until, _)| *until <= entry.t) else {
+                return;
+            };
+            self.remove(entry, *id);
+        }
+    }
+}
+
+impl State {
+    /// All marks. Some may have just expired.
+    pub fn marks(&self) -> impl ExactSizeIterator<Item = &Mark> {
+        self.marks.all.values()
+    }
+
+    /// The number of marks of a user, or of a grant without an owner.
+    #[must_use]
+    pub fn mark_count(&self, holder: SetHolder) -> usize {
+        self.marks.counts.get(&holder).copied().unwrap_or(0)
+    }
+
+    /// The highest number of marks that one holder has.
+    #[must_use]
+    pub fn highest_mark_count(&self) -> usize {
+        self.marks.counts.values().copied().max().unwrap_or(0)
+    }
+
+    /// The calls whose mark with this hash is active: those of one holder, or of all.
+    pub(crate) fn calls_marking(
+        &self,
+        hash: ValueHash,
+        holder: Option<SetHolder>,
+    ) -> impl Iterator<Item = CallId> {
+        let first = (hash, holder.unwrap_or(SetHolder::Shared), FIRST_CALL);
+        let found = self.marks.by_hash.range(first..).take_while(move |((other, of, _), _)| {
+            *other == hash && holder.is_none_or(|holder| *of == holder)
+        });
+        found.filter(|(_, until)| self.now() < **until).map(|((.., call), _)| *call)
+    }
+
+    /// Whether anyone who has had this name has left one of these marks.
+    pub(crate) fn has_marked(&self, user: &str, hashes: &[ValueHash]) -> bool {
+        hashes.iter().any(|hash| {
+            let mut holders =
+                self.users_ever_named(user).into_iter().map(|it| SetHolder::User(it.id));
+            holders.any(|holder| self.calls_marking(*hash, Some(holder)).next().is_some())
+        })
+    }
+
+    /// The commands that restore the marks that are active at `now`.
+    #[must_use]
+    pub fn mark_commands(&self, actor: &str, now: Micros) -> Vec<Command> {
+        let mut marks = Vec::from_iter(self.marks().copied().filter(|mark| now < mark.until));
+        marks.sort_by_key(|mark| mark.holder);
+        let restore =
+            |marks: &[Mark]| Command::MarksRestore { actor: actor.into(), marks: marks.to_vec() };
+        marks.chunks(limits::MARKS_PUT).map(restore).collect()
+    }
+
+    pub(crate) fn marks_restore(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        marks: &[Mark],
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        within("marks", marks.len(), limits::MARKS_PUT)?;
+        if self.marks.all.len().saturating_add(marks.len()) > limits::MARKS {
+            return Err(CommandResult::Full(Bound::Marks));
+        }
+        let key = self.holder_key(SetHolder::Marks).map(|key| hex(&key.id)).unwrap_or_default();
+        let of_holders = marks.chunk_by(|one, two| one.holder == two.holder);
+        for some in of_holders.flat_map(|marks| marks.chunks(MARKS_PER_RECORD)) {
+            let (mut target, mut texts) = (None, Vec::new());
+            for mark in some {
+                let until = Micros(mark.until.0.min(limits::TIME_US_MAX));
+                entry.touch(self.marks.insert(Mark { until, ..*mark }));
+                target = Some(mark.holder.target());
+                texts.push(format!("{}:{}", hex(&mark.hash.0), until.0));
+            }
+            let fields =
+                (Vec::new(), Vec::from([("key", key.clone()), ("marks", texts.join(" "))]));
+            let target = target.unwrap_or_default();
+            self.described_record(entry, (actor, "mark_restore"), (&target, ""), &fields);
+        }
+        Ok(DONE)
+    }
+}
