@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use tollbook_audit::commitment::CHECK_REASON;
 use tollbook_audit::commitment::{ARGUMENTS, CLAIMS};
 use tollbook_audit::dir::{LogFolder, Records};
 use tollbook_audit::payload::{PayloadFiles, PayloadRef};
@@ -46,7 +47,11 @@ impl ExportedKeys {
         let grant = intent.grant.and_then(|id| grant_id(id.raw()));
         let later = grant.and_then(|grant| self.later_holders.get(&grant).copied());
         let own = keys.read(|state| state.holder_of(&grant?));
-        let holders = own.into_iter().chain(later).chain([SetHolder::Shared]);
+        let holders = own
+            .into_iter()
+            .chain(later)
+            .chain([SetHolder::Shared])
+            .chain(intent.mark_key.map(|_| SetHolder::Marks));
         holders
             .filter(|holder| self.given.insert(*holder))
             .filter_map(|holder| Some(hex(keys.value_key(holder)?.hashing_key())))
@@ -193,6 +198,19 @@ impl PayloadSource for DecryptingReader {
         line.path = record.payload_commitment().map_or(usual, |of| of.0).into();
         line.call = record.call.map(|call| call.decode().into()).unwrap_or_default();
         Some(line)
+    }
+
+    fn check_reason(&mut self, record: &[u8]) -> Option<String> {
+        let record = RecordView::parse(record).ok()?;
+        let (commitment, ciphertext) = record.check_reason?;
+        let of = PayloadOf {
+            grant: record.grant?.raw(),
+            call: record.call?.raw(),
+            path: CHECK_REASON,
+            commitment: unhex(commitment.raw())?,
+        };
+        String::from_utf8(self.decryptor.decrypt(&of, unhex_all(ciphertext.raw())?).ok()?.value)
+            .ok()
     }
 
     fn read_with_claims(&mut self, index: u64, record: &[u8]) -> Option<PayloadLine> {

@@ -71,6 +71,7 @@ pub enum HistoryError {
 /// The kinds of object whose states a history follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ObjectKind {
+    Check,
     Grant,
     Guardrails,
     Lock,
@@ -300,6 +301,7 @@ impl History {
         }
         let kind = match change.object {
             "grant" => ObjectKind::Grant,
+            "check" => ObjectKind::Check,
             "lock" => ObjectKind::Lock,
             "pinning" => ObjectKind::Pinning,
             "policy" => ObjectKind::Policy,
@@ -346,6 +348,7 @@ impl History {
         }
         let (kind, key) = match &*record.object {
             "grant" => (ObjectKind::Grant, record.target),
+            "check" => (ObjectKind::Check, record.target),
             "lock" => (ObjectKind::Lock, record.target),
             "pinning" => (ObjectKind::Pinning, record.target),
             "policy" => (ObjectKind::Policy, record.target),

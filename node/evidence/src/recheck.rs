@@ -1,5 +1,5 @@
 //! Checks offline that the gateway enforced its policies: evaluates each allowed call again, and
-//! recomputes quotas, label counters, known values and approvals from the records.
+//! recomputes quotas, label counters, known values, marks and approvals from the records.
 //!
 //! It shares the policy evaluator with the gateway, but none of the code that admits calls. Where
 //! records are missing, every counter is a lower bound. So a violation is always real, and a call
@@ -10,6 +10,7 @@ mod checker;
 mod evaluate;
 mod inputs;
 mod labels;
+mod marks;
 mod quotas;
 mod read_ahead;
 mod records;
@@ -17,6 +18,7 @@ mod report;
 mod sets;
 mod sources;
 mod stack;
+mod verdicts;
 
 use std::io;
 use std::path::Path;

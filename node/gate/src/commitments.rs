@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use tollbook_audit::commitment::{ARGUMENTS, CLAIMS, DELIVERED, Openings, PARAMS, REPLY, commit};
+use tollbook_audit::commitment::{ARGUMENTS, DELIVERED, Openings, PARAMS, REPLY, commit};
 use tollbook_audit::fits;
 use tollbook_audit::limits::{ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CLEAR_BYTES_MAX, CLEAR_MAX};
 use tollbook_mcp::{Message, ToolCall};
@@ -175,21 +175,21 @@ impl Committers {
         Ok(Some(committer))
     }
 
-    /// The commitment to the claims that a decision used, and their ciphertext, whatever the
-    /// capture setting is. An erased day has no key, so its claims are not recorded.
-    pub(crate) async fn encrypt_claims(
+    /// The commitment to a text that a record has itself, such as the caller's claims, and its
+    /// ciphertext, whatever the capture setting is. An erased day has no key, and so no such text.
+    pub(crate) async fn encrypt_text(
         &self,
         (grant, call): (GrantId, CallId),
-        claims: &str,
+        (path, text): (&str, &str),
         within: Duration,
     ) -> Result<Option<([u8; 32], Ciphertext)>, Refusal> {
         let mut wanted = WantedEvidence::by(None, None);
         wanted.rule.capture = Some(Capture::Arguments);
         let committer = self.of_call(grant, call, &wanted, within).await?;
         Ok(committer.and_then(|committer| {
-            let commitment = committer.commit(CLAIMS, claims.as_bytes())?;
+            let commitment = committer.commit(path, text.as_bytes())?;
             let cipher = committer.cipher?;
-            Some((commitment, cipher.encrypt(CLAIMS, &commitment, claims.as_bytes())?))
+            Some((commitment, cipher.encrypt(path, &commitment, text.as_bytes())?))
         }))
     }
 

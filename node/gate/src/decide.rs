@@ -1,6 +1,7 @@
 //! Authorization: evaluates the policy.
 
 pub mod approvals;
+mod facts;
 pub(crate) mod inputs;
 pub(crate) mod pages;
 pub mod policies;

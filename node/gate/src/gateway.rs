@@ -22,6 +22,7 @@ use tollbook_upstream::routes::Servers;
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::call::{Call, CallKind};
+use crate::checks::CheckClient;
 use crate::commitments::Committers;
 use crate::decide::approvals::{Approvals, Sealer};
 use crate::decide::policies::Policies;
@@ -122,6 +123,7 @@ pub struct GatewayParts {
     pub committers: Committers,
     /// Signs assertions and receipts.
     pub signer: RequestSigner,
+    pub checks: CheckClient,
 }
 
 /// The admission steps. See `request.rs`.
@@ -206,13 +208,14 @@ impl Gateway {
             sealer,
             committers,
             signer,
+            checks,
         } = parts;
         let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
         let deadlines = SharedDeadlines::new(deadlines);
         let of_ledger = (deadlines.clone(), told, tasks.clone());
         Self {
             policies: Policies::new(
-                committers.value_keys(),
+                (committers.value_keys(), Arc::new(checks)),
                 Arc::clone(&health),
                 approvals,
                 Arc::clone(&servers.broker),
@@ -384,6 +387,15 @@ impl Gateway {
         self.policies.labels_of_other_policies(policy).await
     }
 
+    pub fn checks(&self) -> &CheckClient {
+        &self.policies.checks
+    }
+
+    /// The active policies that name an external check.
+    pub async fn policies_naming(&self, check: &str) -> Vec<String> {
+        self.policies.naming_check(check).await
+    }
+
     /// Whether any active policy captures calls, regardless of the cluster's setting.
     pub fn any_policy_captures(&self) -> bool {
         self.policies.any_captures()
@@ -415,6 +427,7 @@ impl Gateway {
         }
         self.replica.read(|state| {
             self.metrics.scrape(state, scrape);
+            self.policies.checks.scrape(state, scrape);
             self.sessions.catalog.scrape(state, self.clock.moment(), scrape);
         });
         scrape.count(&table::AGGREGATE_SESSIONS, &[], self.sessions.merged.len() as u64);

@@ -18,6 +18,7 @@ use tollbook_policy::{
 use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels};
 
 use crate::answer::refusal::RequesterInfo;
+use crate::checks::results::{CheckScope, ResultChecker};
 use crate::known::learn::TrustedResponse;
 use crate::limits::INLINE_COST_MAX;
 
@@ -64,6 +65,8 @@ pub(crate) struct Inspector {
     found: Mutex<InspectionSummary>,
     /// If the tool has `remember`: its response, until the outcome is recorded.
     trusted: Option<Mutex<Option<Box<TrustedResponse>>>>,
+    /// If a rule names an external check.
+    pub(crate) checker: Option<Box<ResultChecker>>,
 }
 
 impl Inspector {
@@ -72,6 +75,7 @@ impl Inspector {
         policy: &PolicyStack,
         tool: Option<&str>,
         asker: RequesterInfo,
+        checks: CheckScope<'_>,
     ) -> Option<Self> {
         let inspection = policy.inspection(tool);
         let mut labels = Labels::new();
@@ -87,6 +91,7 @@ impl Inspector {
             marker_id: inspection.wraps().then(OnceLock::new),
             found: Mutex::default(),
             trusted: inspection.remembers().then(Mutex::default),
+            checker: inspection.has_checks().then(|| Box::new(ResultChecker::new(checks))),
         })
     }
 
@@ -116,10 +121,14 @@ impl Inspector {
             })
             .await
         };
-        let Ok(FilterOutcome { delivery, finds, text_bytes, labels_place }) = examined else {
+        let Ok(mut examined) = examined else {
             let reason = "The answer could not be inspected.".to_owned();
             return (Delivery::Withheld(reason), None);
         };
+        if let Some(checker) = &self.checker {
+            Box::pin(self.ask_checks(checker, message, &mut examined)).await;
+        }
+        let FilterOutcome { delivery, finds, text_bytes, labels_place } = examined;
         let mut found = self.found.lock();
         if let Some(limit) = limit.filter(|_| text_bytes > 0)
             && self.event_bytes.fetch_add(text_bytes, Ordering::Relaxed) + text_bytes > limit
@@ -138,6 +147,22 @@ impl Inspector {
             found.removal = Some(FilteringExtent::Redacted);
         }
         (delivery, labels_place)
+    }
+
+    /// Blocks a message unless all checks let it pass. They see it after redaction.
+    async fn ask_checks(&self, checker: &ResultChecker, came: &[u8], examined: &mut FilterOutcome) {
+        let message = match &examined.delivery {
+            Delivery::Unchanged => came,
+            Delivery::Redacted(rest) => rest.as_bytes(),
+            Delivery::Withheld(_) => return,
+        };
+        let tool = self.tool.as_deref();
+        if let Some(blocking) =
+            checker.blocking((self.policy.inspection(tool), tool), message).await
+        {
+            examined.finds.push((blocking.rule, 1));
+            (examined.delivery, examined.text_bytes) = (Delivery::Withheld(blocking.message), 0);
+        }
     }
 
     /// Inspects the call's response. Returns the message to send instead, or `None` to send the

@@ -7,6 +7,7 @@ pub mod aggregate;
 mod answer;
 mod boxed;
 mod call;
+pub mod checks;
 mod client_dialog;
 mod client_tokens;
 pub mod commitments;

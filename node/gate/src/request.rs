@@ -207,6 +207,14 @@ async fn admit(
             let left = admit_by.left(gateway.clock.moment());
             Box::pin(policies.note_supplied(&grant, calls, &mut decided, left)).await?;
         }
+        if decided.has_facts() {
+            Box::pin(policies.hash_marks(&mut decided, admit_by.left(gateway.clock.moment())))
+                .await?;
+            // Each check has a timeout of its own, which does not count against the deadline.
+            let left = admit_by.left(gateway.clock.moment());
+            Box::pin(policies.ask_checks(&grant, calls, &mut decided)).await;
+            admit_by = gateway.clock.moment().after(left);
+        }
         policies.prepare_approvals(&grant, calls, &mut decided)?;
         let timing = calls.first().and_then(|call| call.timing.as_deref());
         CallTiming::end(timing, CallStep::Decision);

@@ -56,6 +56,7 @@ pub(super) struct RecordedCall {
     shadow_rule: Option<String>,
     shadow_of: Option<String>,
     guardrails: Vec<(String, String)>,
+    checks: Vec<(String, String)>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -240,8 +241,18 @@ impl<'p> Replayer<'p> {
         None
     }
 
-    /// Why a deferred rule may match. Values are looked up in the sets as they are now.
+    /// Why a deferred rule may match. Values are looked up in the sets as they are now, and a
+    /// check's recorded verdict stands.
     fn doubt(&self, call: &RecordedCall, rule: &Deferred) -> Option<&'static str> {
+        if let Some(question) = &rule.check {
+            let mut verdicts =
+                call.checks.iter().filter(|(name, _)| *name == question.check).peekable();
+            let has_allowed =
+                verdicts.peek().is_some() && verdicts.all(|(_, verdict)| verdict == "allow");
+            return (!has_allowed).then_some("it depends on an external check");
+        } else if rule.marked.is_some() {
+            return Some("it depends on marks");
+        }
         let Some(test) = &rule.values else {
             return rule.limit.is_none().then_some("it depends on `seen` or `ask`");
         };

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use uuid::Uuid;
+
 use tollbook_audit::namespaces::{Namespace, guardrail_in};
 use tollbook_state::State;
-use uuid::Uuid;
 
 #[derive(Clone, Debug)]
 pub struct ReplaySubject {

@@ -22,6 +22,7 @@ use tollbook_control::secret_files::NamedSecretFiles;
 use tollbook_control::vault::{Vault, VaultSecrets, VaultSigningKeys};
 use tollbook_export::delivery::ReceiverClient;
 use tollbook_export::traces::TraceQueue;
+use tollbook_gate::checks::CheckClient;
 use tollbook_gate::commitments::Committers;
 use tollbook_gate::gateway::{Gateway, GatewayParts};
 use tollbook_gate::health::Health;
@@ -222,6 +223,12 @@ pub(super) fn gateway(
     let broker = TokenBroker::new(store, fetchers, sso, secrets.clone(), tasks.clone());
     let secrets = secrets.with_credential_store(Arc::clone(&broker) as Arc<dyn CredentialStore>);
     let receivers = (receiver_client(&limits.ways, &trust, *clock), secrets.clone());
+    let checks = CheckClient::new(
+        replica.clone(),
+        receiver_client(&limits.ways, &trust, *clock).pool,
+        secrets.clone(),
+        *clock,
+    );
     let means = UpstreamResources {
         secrets,
         secret_files: secret_files(cluster, identity),
@@ -233,6 +240,7 @@ pub(super) fn gateway(
     let gateway = request::gateway(GatewayParts {
         sso_url: broker.sso.url.clone(),
         issuers,
+        checks,
         traces: trace_queue(config),
         sealer: Arc::clone(vault) as _,
         committers: committers(cluster, vault, config),

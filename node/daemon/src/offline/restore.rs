@@ -105,6 +105,8 @@ pub struct Restored {
     pub known_values: usize,
     /// Known values that were lost because no key was given.
     pub lost_known_values: usize,
+    /// Marks that were lost because their key is missing.
+    pub lost_marks: usize,
 }
 
 /// Creates the data directory of a cluster's first node. On return it is either complete or absent.
@@ -202,6 +204,7 @@ async fn take_over(
         lost_day_keys: source.lost_day_keys(),
         known_values: if has_key { values } else { 0 },
         lost_known_values: if has_key { 0 } else { values },
+        lost_marks: state.marks().filter(|it| now < it.until && !source.keeps_marks()).count(),
         ..Restored::default()
     })
 }
@@ -222,7 +225,7 @@ struct RestoreSource<'a> {
 impl RestoreSource<'_> {
     fn keeps_sets_of(&self, holder: SetHolder) -> bool {
         match holder {
-            SetHolder::Shared => true,
+            SetHolder::Shared | SetHolder::Marks => true,
             SetHolder::Grant(id) => self.live.contains(&id),
             // An archive's known values can be newer than its users.
             SetHolder::User(id) => self.state.user(&id).is_some_and(|it| !it.names.is_empty()),
@@ -235,6 +238,10 @@ impl RestoreSource<'_> {
             return Vec::new();
         }
         self.state.set_commands(ACTOR, |it| self.keeps_sets_of(it))
+    }
+
+    fn keeps_marks(&self) -> bool {
+        self.has_key && self.state.holder_key(SetHolder::Marks).is_some()
     }
 
     fn team_objects(&self) -> Vec<Command> {
@@ -286,9 +293,13 @@ RowKind::User => ("a user's ID", users(state)),
             RowKind::Scim => ("a SCIM user", state.scim_commands(self.grants == Grants::Keep)),
             RowKind::Lock => ("a lock", locks(state, self.now)),
             RowKind::KnownValue => ("a known value", self.known_values()),
+            RowKind::Mark if self.keeps_marks() => ("a mark", state.mark_commands(ACTOR, self.now)),
+            RowKind::Check => ("an external check", state.check_commands(ACTOR)),
             RowKind::Credential => ("a credential", self.credentials.to_vec()),
             // With `--grants drop` no token of the lost cluster works.
             RowKind::Role
+            // Without their key, marks match nothing.
+            | RowKind::Mark
             // The new log has its own members, records and revisions.
             | RowKind::Cluster
             | RowKind::LogProgress

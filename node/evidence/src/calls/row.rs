@@ -135,6 +135,15 @@ pub struct CallRow {
     /// The name and the digest of each guardrail that applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guardrails: Vec<(String, String)>,
+    /// The name and the verdict of each external check on the call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<(String, String)>,
+    /// The same for the server's messages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub result_checks: Vec<(String, String)>,
+    /// The checks' reasons, if arguments or results are asked for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub check_reasons: Vec<String>,
     /// What the sender proved beyond its token: `certificate`, `dpop` and `network`, joined by `+`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sender: Option<String>,
@@ -230,8 +239,8 @@ pub struct PayloadLine {
     /// As `arguments_status` of `CallRow`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing: Option<String>,
-    /// The keys, in hex, that hash the known values of the call's user and of the shared sets. Only
-    /// the first call that can use a key has it, on the line with its arguments.
+    /// The keys, in hex, that hash the known values of the call's user and of the shared sets, and
+    /// its marks. Only the first call that can use a key has it, on the line with its arguments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub value_keys: Vec<String>,
     /// The caller's claims that the decision used, if the intent has any.
@@ -274,6 +283,11 @@ impl std::fmt::Debug for PayloadLine {
 pub trait PayloadSource {
     /// The payload of an intent or an outcome, or `None` if the record says that capture was off.
     fn read(&mut self, index: u64, record: &[u8]) -> Option<PayloadLine>;
+
+    /// The reasons that external checks gave, if the record has any that can be decrypted.
+    fn check_reason(&mut self, _record: &[u8]) -> Option<String> {
+        None
+    }
 
     /// Like [`Self::read`], with the claims of an intent. Such an intent always has a line.
     fn read_with_claims(&mut self, index: u64, record: &[u8]) -> Option<PayloadLine> {
@@ -335,6 +349,8 @@ struct RowIntent {
     shadow_rule: Option<String>,
     #[serde(default)]
     guardrails: Vec<(String, String)>,
+    #[serde(default)]
+    checks: Vec<(String, String)>,
     sender: Option<String>,
     certificate: Option<String>,
     issuer: Option<String>,
@@ -360,6 +376,8 @@ struct RecordedRowOutcome {
     inspected: Option<String>,
     #[serde(default)]
     seen: Vec<(String, IgnoredAny)>,
+    #[serde(default)]
+    checks: Vec<(String, String)>,
     payload: Option<IgnoredAny>,
     payload_missing: Option<String>,
 }
@@ -444,6 +462,9 @@ impl CallRow {
             shadow: intent.shadow,
             shadow_rule: intent.shadow_rule,
             guardrails: intent.guardrails,
+            checks: intent.checks,
+            result_checks: Vec::new(),
+            check_reasons: Vec::new(),
             sender: intent.sender,
             certificate: intent.certificate,
             issuer: intent.issuer,
@@ -477,6 +498,7 @@ impl CallRow {
         self.duration_us = outcome.duration_us.value();
         self.bytes = outcome.bytes.value();
         self.inspected = outcome.inspected;
+        self.result_checks = outcome.checks;
         self.labels = outcome.seen.into_iter().map(|(label, _)| label).collect();
         let is_empty = self.bytes == Some(0);
         self.result_status = status(outcome.payload, outcome.payload_missing, is_empty);

@@ -155,6 +155,12 @@ impl FoundCall {
             }
             row.arguments.take_if(|_| !query.arguments);
         }
+        if (query.arguments || query.results)
+            && !(row.checks.is_empty() && row.result_checks.is_empty())
+        {
+            row.check_reasons
+                .extend(self.records.iter().filter_map(|(_, it)| source.check_reason(it)));
+        }
         if query.results {
             row.result = read(source, self.records.last(), &mut row.result_status);
         }

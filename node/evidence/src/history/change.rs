@@ -56,8 +56,9 @@ struct AdminFields {
 
 impl RecordedChange {
     /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 32] = [
+    pub const OBJECTS: [&'static str; 34] = [
         "capture",
+        "check",
         "cluster",
         "configuration",
         "confirmation",
@@ -70,6 +71,7 @@ impl RecordedChange {
         "issuer",
         "label",
         "lock",
+        "mark",
         "oauth",
         "pinning",
         "policy",
@@ -134,7 +136,7 @@ impl RecordedChange {
 
     /// Whether users' daily work causes the change, rather than administration.
     fn is_routine(&self) -> bool {
-        matches!(self.object, "confirmation" | "sign_in")
+        matches!(self.object, "confirmation" | "mark" | "sign_in")
             || self.action == "labels_add"
             || (self.object == "scim" && self.actor == tollbook_state::SCIM_ACTOR)
             || self.action == "review_decide"
@@ -210,6 +212,8 @@ fn object_of(action: &str) -> &'static str {
         (_, "guardrails") => "guardrails",
         (_, "capture") => "capture",
         (_, "change") => "proposal",
+        (_, "check") => "check",
+        (_, "mark") => "mark",
         (_, "credential" | "vault" | "recovery") => "credential",
         (_, "destination") => "destination",
         (_, "endpoint") => "endpoint",

@@ -26,8 +26,8 @@ impl History {
         self.setting(ObjectKind::TeamObject, &[kind, key], index).filter(|_| !self.is_partial)
     }
 
-    /// The guardrails that the records show on a server. A partial export shows none, because it may
-    /// lack the record that detached one.
+    /// The guardrails that the records show on a server. A partial export shows none, because it
+    /// may lack the record that detached one.
     pub(crate) fn guardrails_on(&self, server: &str, index: u64) -> BTreeSet<&str> {
         if self.is_partial || !self.objects.contains_key(&ObjectKind::Guardrails) {
             return BTreeSet::new();

@@ -90,11 +90,20 @@ pub(super) struct ApprovalNeed<'a> {
     pub(super) arguments: Option<[u8; 32]>,
     /// Whether the request may be older than the records.
     pub(super) may_be_earlier: bool,
+    /// The IDs of the users whose marks keep them from approving.
+    pub(super) barred: Vec<String>,
 }
 
 impl<'a> ApprovalNeed<'a> {
     pub(super) const fn of(rule: String, ask: Ask) -> Self {
-        Self { rule, ask, named: Vec::new(), arguments: None, may_be_earlier: false }
+        Self {
+            rule,
+            ask,
+            named: Vec::new(),
+            arguments: None,
+            may_be_earlier: false,
+            barred: Vec::new(),
+        }
     }
 
     /// Adds the requirement of a rule that matches.
@@ -222,6 +231,13 @@ impl ApprovalLedger {
         let mut approvers = request.approvers(grant, need.ask, history, (index, intent.t));
         let lacks_named = need.named.iter().any(|it| !approvers.satisfy(*it, history));
         let arguments = request.arguments.zip(need.arguments);
+        let barred = approvers.given.iter().map(|(given, _)| given).find(|given| {
+            let user = need
+                .barred
+                .first()
+                .and_then(|_| history.users().holder_at(&given.user, given.index));
+            user.is_some_and(|user| need.barred.contains(&user.id))
+        });
         if let Some(call) = &request.used_by {
             fault(format!("was already used by call {call}"));
         } else if let Some(user) = &request.rejected_by {
@@ -235,6 +251,8 @@ impl ApprovalLedger {
             fault(format!(
                 "had {count} of the {needed} valid approvals that the rule `{rule}` requires"
             ));
+        } else if let Some(GivenApproval { user, .. }) = barred {
+            fault(format!("was approved by `{user}`, who had left one of the call's marks"));
         } else if lacks_named {
             fault("was not approved by the users or groups that its rules name".to_owned());
         } else if intent.t >= approvers.until {

@@ -1,5 +1,7 @@
 //! Takes the records in order, and runs every check on each allowed call.
 
+mod deferred;
+
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
@@ -7,17 +9,19 @@ use tollbook_audit::Micros;
 use tollbook_audit::partial::PartialFacts;
 use tollbook_audit::read::RecordKind;
 use tollbook_policy::PolicyStack;
-use tollbook_policy::{ApproverKind, Ask, Deferred};
 
-use super::approvals::{ApprovalKey, ApprovalLedger, ApprovalNeed, REQUEST_LIFE_US, request_key};
+use super::approvals::{ApprovalKey, ApprovalLedger, REQUEST_LIFE_US, request_key};
 use super::evaluate::{self, CallArguments, CallEvaluator};
 use super::labels::{LABEL_SPAN_US, LabelLedger};
+use super::marks::{self, MarkLedger};
 use super::quotas::{CallCharges, QuotaCoverage, QuotaHold, QuotaLedger, ResumedCalls};
 use super::records::{CUT, CheckedIntent, CheckedOutcome, parse};
 use super::report::{CallFindings, RecheckTotals, UncheckedReason, Violation, ViolationKind};
+use super::sets::ShortHash;
 use super::sets::{AddedValues, SetLedger, SetSurvey, ValueStatus};
 use super::sources::{SourceCall, SourceCalls};
 use super::stack;
+use super::verdicts;
 use crate::calls::PayloadLine;
 use crate::history::{
     History, HistoryError, LockSubject, ObjectFields, ObjectKind, ObjectState, PlacedLocks,
@@ -51,6 +55,9 @@ struct UnsettledCall {
     holds: Vec<QuotaHold>,
     labels: Vec<String>,
     request: Option<ApprovalKey>,
+    marks: Vec<ShortHash>,
+    /// Set for a confirmed call whose result needs verdicts: their checks, and what to report.
+    result_checks: Option<Box<(Vec<String>, Violation)>>,
 }
 
 #[derive(Debug)]
@@ -64,12 +71,23 @@ pub(super) struct CallChecker<'h> {
     labels_unknown_until: u64,
     approvals: ApprovalLedger,
     sets: SetLedger,
+    marks: MarkLedger,
     sources: SourceCalls,
     locks: PlacedLocks<'h>,
     grants: HashMap<String, Rc<GrantAtIndex<'h>>>,
     ended_sign_ins: HashSet<Box<str>>,
     open: HashMap<Box<str>, UnsettledCall>,
     totals: RecheckTotals,
+}
+
+impl UnsettledCall {
+    const fn is_empty(&self) -> bool {
+        self.holds.is_empty()
+            && self.labels.is_empty()
+            && self.request.is_none()
+            && self.marks.is_empty()
+            && self.result_checks.is_none()
+    }
 }
 
 /// Users and grants share one table of label counters, and a user can be named like a grant.
@@ -92,6 +110,9 @@ impl<'h> CallChecker<'h> {
             labels: LabelLedger::default(),
             labels_unknown_until: 0,
             approvals: ApprovalLedger::default(),
+            marks: MarkLedger::new(partial.is_none().then(|| {
+                if sets.ledger.is_from_the_start() { 0 } else { history.calls_known_from() }
+            })),
             sets: sets.ledger,
             sources: SourceCalls::new(sets.source_calls),
             locks: PlacedLocks::before(history, 0),
@@ -123,12 +144,13 @@ impl<'h> CallChecker<'h> {
                 self.sets.add_keys(&line.value_keys);
                 intent.exported_claims.clone_from(&line.claims);
             }
+            self.marks.note_key(intent.mark_key.as_deref());
             if self.sources.has(&intent.call) {
                 self.describe_source((index, &intent), payload.as_ref());
             }
             return Ok(self.intent(index, &intent, payload));
         } else if RecordKind::Outcome.is_of(record) {
-            self.outcome(index, &parse(index, record)?);
+            return Ok(self.outcome(index, &parse(index, record)?));
         } else if RecordKind::Approval.is_of(record) {
             self.approvals.decided(index, parse(index, record)?);
         } else if RecordKind::Admin.is_of(record) {
@@ -170,11 +192,17 @@ impl<'h> CallChecker<'h> {
             holds: Vec::new(),
             labels: Vec::new(),
             request: request_key(intent),
+            marks: Vec::from_iter(marks::left_by(intent).into_iter().map(|(hash, _)| hash)),
+            result_checks: None,
         };
+        let mut result_checks = Vec::new();
         if let Some(policy) = self.policy_of((index, intent), &grant, &mut found) {
             let arguments = evaluate::arguments(intent, payload);
             call.holds = self.evaluate((index, intent), &policy, &grant, arguments, &mut found);
             call.labels = self.count_labels(intent, &policy);
+            result_checks.extend(
+                policy.inspection(intent.tool.as_deref()).checks().map(|it| it.check.to_owned()),
+            );
         } else {
             call.holds = self.quotas.charge_as_recorded(intent);
             self.labels_unknown_until = intent.t.saturating_add(LABEL_SPAN_US);
@@ -182,7 +210,19 @@ impl<'h> CallChecker<'h> {
         if let Some(key) = &call.request {
             self.approvals.used(key, &intent.call);
         }
-        if !call.holds.is_empty() || !call.labels.is_empty() || call.request.is_some() {
+        self.marks.add(intent, grant.holder.as_deref());
+        self.totals.with_verdicts +=
+            u64::from(is_in_period && !(intent.checks.is_empty() && result_checks.is_empty()));
+        if is_in_period
+            && !result_checks.is_empty()
+            && found.violations.is_empty()
+            && found.unchecked.is_empty()
+            && !intent.is_left_to_prompt()
+        {
+            let violation = violation((index, intent), (ViolationKind::Check, String::new()));
+            call.result_checks = Some(Box::new((result_checks, violation)));
+        }
+        if !call.is_empty() {
             self.open.insert(Box::from(&*intent.call), call);
         }
         if !is_in_period {
@@ -302,6 +342,9 @@ impl<'h> CallChecker<'h> {
     ) -> Vec<QuotaHold> {
         let digest = intent.request.as_ref().and_then(|_| evaluate::digest_of(&arguments));
         let permit = self.evaluator.permit((index, intent), policy, arguments, found);
+        if let Some(permit) = &permit {
+            marks::check_left(self.marking(intent, grant), permit, found);
+        }
         let is_unstored = intent.payload_missing.is_some()
             || (intent.has_arguments() && intent.payload.is_none());
         if is_unstored && policy.capture(intent.tool.as_deref()).required {
@@ -330,64 +373,6 @@ impl<'h> CallChecker<'h> {
         holds
     }
 
-    /// Reports rules that deny by label counters or known values. Returns the approval that the
-    /// others require. `exceeded` has the rows of the limits that the call exceeded.
-    fn deferred<'p>(
-        &self,
-        (index, intent): (u64, &CheckedIntent<'_>),
-        policy: &'p PolicyStack,
-        grant: &GrantAtIndex<'_>,
-        (rules, exceeded): (&[Deferred], &[u32]),
-        found: &mut CallFindings,
-    ) -> Option<ApprovalNeed<'p>> {
-        rules.first()?;
-        let account = account_of(intent.owner.as_deref(), intent.token_holder());
-        let from = if intent.is_own_owner() {
-            Some(grant.coverage.own_from)
-        } else {
-            grant.coverage.all_from
-        };
-        let is_exact = self.labels_unknown_until <= intent.t
-            && from.is_some_and(|from| from == 0 || from.saturating_add(LABEL_SPAN_US) <= intent.t);
-        let mut needed = None;
-        for rule in rules {
-            let name = policy.name_of_rule(rule.rule);
-            let status = |test| self.sets.status(test, grant.holder.as_deref(), (index, intent.t));
-            let values = rule.values.as_deref().map(status);
-            let is_of_client = rule.ask.is_some_and(|ask| ask.approver == ApproverKind::Client);
-            let may_prompt = is_of_client && !rule.indeterminate && rule.limit.is_none();
-            if values == Some(ValueStatus::Known)
-                || (may_prompt && intent.is_left_to_prompt())
-                || rule.limit.is_some_and(|row| !exceeded.contains(&row))
-            {
-                continue;
-            }
-            let ask = rule.ask.filter(|_| !rule.indeterminate);
-            let mut seen = rule.seen.iter();
-            if !seen.all(|(label, least)| self.labels.total(&account, label, intent.t) >= *least) {
-                if !is_exact {
-                    found.cannot_check(UncheckedReason::Labels);
-                }
-            } else if let Some(ValueStatus::Uncertain(reason)) = values {
-                found.cannot_check(reason);
-            } else if let Some(status) =
-                values.filter(|_| ask.is_none() || intent.request.is_none())
-            {
-                found.violates(ViolationKind::UnknownValue, unknown_value(&name, ask, status));
-            } else if let Some(ask) = ask {
-                needed.get_or_insert_with(|| ApprovalNeed::of(name, ask)).add(policy, rule, ask);
-            } else if rule.seen.is_empty() {
-                found.violates(ViolationKind::Rule, format!("the rule `{name}` denies it"));
-            } else {
-                let reason = format!(
-                    "the rule `{name}` denies it after the labelled data that its user had received"
-                );
-                found.violates(ViolationKind::Label, reason);
-            }
-        }
-        needed
-    }
-
     /// A call that can return labelled data counts one byte under each label when it is admitted.
     fn count_labels(&mut self, intent: &CheckedIntent<'_>, policy: &PolicyStack) -> Vec<String> {
         let tool = intent.tool.as_deref();
@@ -402,8 +387,21 @@ impl<'h> CallChecker<'h> {
         labels
     }
 
-    fn outcome(&mut self, index: u64, outcome: &CheckedOutcome<'_>) {
+    fn outcome(&mut self, index: u64, outcome: &CheckedOutcome<'_>) -> Vec<Violation> {
+        let mut violations = Vec::new();
         if let Some(call) = self.open.remove(&*outcome.call) {
+            if outcome.frees_approval() {
+                self.marks.remove(&outcome.call, &call.marks);
+            }
+            if let Some((checks, violation)) = call.result_checks.as_deref()
+                && let Some(check) = verdicts::skipped_on_result(outcome, checks)
+            {
+                self.totals.confirmed -= 1;
+                self.totals.violating += 1;
+                let reason =
+                    format!("its result was delivered, and the check `{check}` had not allowed it");
+                violations.push(Violation { reason, ..violation.clone() });
+            }
             if let Some(key) = call.request.filter(|_| outcome.frees_approval()) {
                 self.approvals.freed(&key, &outcome.call);
             }
@@ -419,12 +417,15 @@ impl<'h> CallChecker<'h> {
         for (label, bytes) in &outcome.seen {
             self.add_seen(&outcome.grant, label, (index, outcome.t), *bytes);
         }
+        violations
     }
 
     fn change(&mut self, change: &RecordedChange) {
         let (target, index) = (&*change.target, change.index);
         if change.object == "lock" {
             self.locks.update(self.history, target, index);
+        } else if change.object == "mark" {
+            self.marks.restore(change);
         } else if change.object == "set" {
             self.change_set(change);
         } else if change.object == "confirmation" {
@@ -557,30 +558,24 @@ impl<'h> CallChecker<'h> {
                 calls.first_call.get_or_insert_with(|| (*intent.call).to_owned());
             }
         }
-        let violation = |(kind, reason)| Violation {
-            call: (*intent.call).to_owned(),
-            index,
-            time: rfc_3339(intent.t),
-            grant: (*intent.label).to_owned(),
-            user: intent.owner.as_deref().map(String::from),
-            server: (*intent.server_name).to_owned(),
-            tool: intent.tool.as_deref().unwrap_or(&intent.method).to_owned(),
-            kind,
-            reason,
-        };
-        found.violations.into_iter().map(violation).collect()
+        found.violations.into_iter().map(|found| violation((index, intent), found)).collect()
     }
 }
 
-fn unknown_value(rule: &str, ask: Option<Ask>, status: ValueStatus) -> String {
-    let effect = ask.map_or("denies it", |_| "requires approval, and it had none");
-    if let ValueStatus::InvalidSource(index) = status {
-        format!(
-            "record {index} added one of its values to a set without a valid source, so the rule \
-             `{rule}` {effect}"
-        )
-    } else {
-        format!("one of its values was not known, so the rule `{rule}` {effect}")
+fn violation(
+    (index, intent): (u64, &CheckedIntent<'_>),
+    (kind, reason): (ViolationKind, String),
+) -> Violation {
+    Violation {
+        call: (*intent.call).to_owned(),
+        index,
+        time: rfc_3339(intent.t),
+        grant: (*intent.label).to_owned(),
+        user: intent.owner.as_deref().map(String::from),
+        server: (*intent.server_name).to_owned(),
+        tool: intent.tool.as_deref().unwrap_or(&intent.method).to_owned(),
+        kind,
+        reason,
     }
 }
 

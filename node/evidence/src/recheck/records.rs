@@ -62,6 +62,13 @@ pub(super) struct CheckedIntent<'a> {
     pub(super) groups: Option<BorrowedText<'a>>,
     pub(super) local_time: Option<BorrowedText<'a>>,
     pub(super) claims_commitment: Option<BorrowedText<'a>>,
+    pub(super) mark_key: Option<BorrowedText<'a>>,
+    /// Hashes and expiry times.
+    #[serde(default)]
+    pub(super) marks: Vec<(BorrowedText<'a>, u64)>,
+    /// Names and verdicts.
+    #[serde(default)]
+    pub(super) checks: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
     /// From the export's payloads, and not yet compared with the commitment.
     #[serde(skip)]
     pub(super) exported_claims: Option<ExportedClaims>,
@@ -133,6 +140,9 @@ pub(super) struct CheckedOutcome<'a> {
     pub(super) refunds: Vec<RecordedAmount<'a>>,
     #[serde(default)]
     pub(super) seen: Vec<(BorrowedText<'a>, u64)>,
+    inspected: Option<BorrowedText<'a>>,
+    #[serde(default)]
+    pub(super) checks: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
 }
 
 impl CheckedOutcome<'_> {
@@ -140,6 +150,13 @@ impl CheckedOutcome<'_> {
     pub(super) fn may_be_unsent(&self) -> bool {
         let was_sent = matches!(self.cause.as_deref(), Some("reply_cut" | "no_reply"));
         &*self.status == "not_sent" || (&*self.status == "upstream_down" && !was_sent)
+    }
+
+    /// Whether the gateway has passed a server's result on to the client.
+    pub(super) fn has_delivered_result(&self) -> bool {
+        matches!(&*self.status, "ok" | "tool_error")
+            && self.cause.is_none()
+            && self.inspected.as_deref() != Some("withheld")
     }
 
     /// Whether the call's approval may serve another attempt.

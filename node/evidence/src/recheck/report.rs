@@ -32,6 +32,10 @@ pub enum ViolationKind {
     Lock,
     /// It had a value that was not known, and no approval.
     UnknownValue,
+    /// It did not leave a mark that its policy requires.
+    Mark,
+    /// It, or its result, passed without the verdict of an external check.
+    Check,
 }
 
 /// One reason why one call should not have passed. It never holds an argument's value, except for
@@ -97,11 +101,15 @@ pub enum UncheckedReason {
     ClaimsNotExported,
     ClaimsErased,
     ClaimsLost,
+    MarkKey,
+    MarkRecords,
+    CheckMode,
 }
 
 impl UncheckedReason {
     /// Explains the reason, and how to resolve it.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "a table of texts")]
     pub const fn explanation(self) -> &'static str {
         match self {
             Self::Unsigned => "no checkpoint signs their records yet; export again later",
@@ -164,6 +172,13 @@ impl UncheckedReason {
             Self::ClaimsNotExported => {
                 "a rule reads claims; export their period with `--payloads`, and pass `--identity`"
             }
+            Self::MarkKey => {
+                "their marks' key is not here; export with `--payloads`, and pass `--identity`"
+            }
+            Self::MarkRecords => "a rule tests marks, which calls that are not here may have left",
+            Self::CheckMode => {
+                "no record shows that their check was record-only; recheck a whole export"
+            }
             Self::ClaimsErased => "a rule reads claims, which were erased or not recorded",
             Self::ClaimsLost => "their claims were not decryptable or do not match; export again",
         }
@@ -195,6 +210,8 @@ pub struct RecheckTotals {
     pub violating: u64,
     /// Other calls, for which at least one check was impossible.
     pub unchecked: u64,
+    /// Allowed calls with the verdict of an external check, which is taken from the record.
+    pub with_verdicts: u64,
     /// The unchecked calls by reason. One call can have several reasons.
     #[serde(skip)]
     pub reasons: BTreeMap<UncheckedReason, UncheckedCalls>,
@@ -289,6 +306,11 @@ impl RecheckReport {
             "calls that bypassed the gateway, response filtering, and whether denials were \
              justified",
         ];
+        if self.totals.as_ref().is_some_and(|totals| totals.with_verdicts > 0) {
+            lines.push(
+                "the verdicts of external checks, which were recorded, and not evaluated again",
+            );
+        }
         if self.verification.partial.is_some() {
             lines.push(
                 "other grants, locks, and whether this partial export has every change to its own \

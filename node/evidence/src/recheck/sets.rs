@@ -101,7 +101,16 @@ impl SetLedger {
     }
 
     pub(super) fn key_of(&self, added: &AddedValues<'_>) -> Option<&[u8; 32]> {
-        self.keys.get(&added.key?)
+        self.key(added.key)
+    }
+
+    pub(super) fn key(&self, id: Option<ShortHash>) -> Option<&[u8; 32]> {
+        self.keys.get(&id?)
+    }
+
+    /// Whether the records begin with the log's first one.
+    pub(super) fn is_from_the_start(&self) -> bool {
+        self.complete_from == Some(0)
     }
 
     pub(super) fn add(&mut self, added: &AddedValues<'_>, status: ValueStatus) {

@@ -4,6 +4,7 @@ mod guardrails;
 mod history;
 mod inputs;
 mod known_values;
+mod payments;
 mod renames;
 mod signed_log;
 

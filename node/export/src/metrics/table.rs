@@ -64,6 +64,14 @@ metrics! {
             "Sessions at `/mcp/` and the search endpoint";
         TOOLS_HELD: Gauge "tollbook_tools_held" []
             "Quarantined tools";
+        CHECK_VERDICTS: Counter "tollbook_check_verdicts" [check, verdict]
+            "Questions to external checks: `allow`, `deny` or `failed`";
+        CHECK_SECONDS: Histogram "tollbook_check_seconds" [check]
+            "Time until an external check has answered or failed, with the wait for a slot";
+        MARKS: Gauge "tollbook_marks" []
+            "Stored marks";
+        MARKS_OF_USER: Gauge "tollbook_marks_of_one_user" []
+            "The highest number of marks that one user has";
         APPROVALS_WAITING: Gauge "tollbook_approvals_waiting" []
             "Calls and changes pending approval";
         LOCKS: Gauge "tollbook_locks" [source]

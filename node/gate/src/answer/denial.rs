@@ -57,6 +57,8 @@ pub(crate) fn told(denial: &Denial) -> String {
         (Some("too_large"), _) => " The arguments are too large to be approved.",
         (Some("batch"), _) => " Make the call outside a batch, so that it can be approved.",
         (Some("too_many"), _) => " Too many calls are pending approval.",
+        (Some("check_failed"), _) => " A required check gave no answer.",
+        (Some("marks_full"), _) => " The gateway cannot remember more of this user's calls.",
         _ => "",
     };
     format!("[POLICY DENIED] {message}{more}")
@@ -90,6 +92,10 @@ pub(crate) fn advice(
              for a new grant."
         }
         (Some("batch"), ..) => "Send the call by itself.",
+        (Some("check_failed"), ..) => {
+            "Try again later. If it fails again, tell the user to contact an administrator."
+        }
+        (Some("marks_full"), ..) => "Do not retry. Tell the user to contact an administrator.",
         (Some("too_many"), ..) => "Wait until the pending requests are decided, then call again.",
         (Some("amount"), ..) => {
             "Give the amount that a quota counts, as a positive number. It must be whole, or have \

@@ -101,6 +101,7 @@ impl InputSources<'_> {
                 claims,
                 time,
                 edition,
+                verdicts: Vec::new(),
             },
             recorded: DecisionInputs {
                 owner,

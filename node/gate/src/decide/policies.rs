@@ -23,6 +23,8 @@ use tollbook_upstream::broker::Broker;
 
 use crate::answer::refusal::Refusal;
 use crate::call::{Call, CallKind};
+use crate::checks::CheckClient;
+use crate::checks::results::CheckScope;
 use crate::commitments::WantedEvidence;
 use crate::decide::approvals::Approvals;
 use crate::decide::inputs::{InputSources, ResolvedInputs};
@@ -70,6 +72,7 @@ pub(crate) struct Policies {
     /// Prepares calls that require approval.
     pub(super) approvals: Approvals,
     pub(crate) keys: ValueKeys,
+    pub(crate) checks: Arc<CheckClient>,
     /// Set once a policy with `remember` has been compiled.
     any_learns: AtomicBool,
     /// Set once this node has compiled the policies that were active when it started.
@@ -138,6 +141,11 @@ impl BatchDecision {
         rulings.map(|it| *it.unrecorded.take().unwrap_or_default()).collect()
     }
 
+    /// Whether any call has marks or external checks.
+    pub(crate) fn has_facts(&self) -> bool {
+        self.rulings.iter().any(|ruled| ruled.facts.is_some())
+    }
+
     /// Whether no call is denied.
     pub(crate) fn allows_all(&self) -> bool {
         self.rulings.iter().all(CallDecision::allows)
@@ -181,7 +189,7 @@ impl Policies {
     }
 
     pub(crate) fn new(
-        keys: ValueKeys,
+        (keys, checks): (ValueKeys, Arc<CheckClient>),
         health: Arc<Health>,
         approvals: Approvals,
         broker: Arc<dyn Broker>,
@@ -191,6 +199,7 @@ impl Policies {
             approvals,
             replica: keys.replica.clone(),
             keys,
+            checks,
             any_learns: AtomicBool::new(false),
             is_warm: AtomicBool::new(false),
             health,
@@ -269,7 +278,10 @@ impl Policies {
             decided.rulings.push(ruled);
             if let Some(policy) = policy.filter(|policy| policy.controls_tools()) {
                 let tool = tool.as_ref().map(|tool| &*tool.name);
-                decided.inspect(at, inspector(policy, call, tool));
+                decided.inspect(
+                    at,
+                    inspector(policy, call, tool, self.check_scope(grant, Some(call))),
+                );
             }
         }
         Ok(decided)
@@ -299,7 +311,15 @@ impl Policies {
                     .as_ref()
                     .map(|it| it.replacing(StackLayer::OWN, Arc::clone(&policy)));
                 let policy = active.unwrap_or_else(|| policy.into());
-                decided.inspect(at, Inspector::new(&policy, origin.tool.as_deref(), call.asker()));
+                decided.inspect(
+                    at,
+                    Inspector::new(
+                        &policy,
+                        origin.tool.as_deref(),
+                        call.asker(),
+                        self.check_scope(grant, Some(call)),
+                    ),
+                );
             }
         }
         Ok(())
@@ -315,6 +335,21 @@ impl Policies {
                 others.filter_map(|policy| self.compiled(&policy.digest)).collect();
             others.iter().flat_map(|policy| policy.labels()).map(str::to_owned).collect()
         })
+    }
+
+    /// The active policies that name an external check.
+    pub(crate) async fn naming_check(&self, check: &str) -> Vec<String> {
+        // A compilation failure has already been logged.
+        drop(self.compile_all().await);
+        self.replica.read(|state| {
+            let names =
+                |digest| self.compiled(digest).is_some_and(|it| it.checks().contains(check));
+            state.policies().filter(|it| names(&it.digest)).map(|it| it.name.clone()).collect()
+        })
+    }
+
+    pub(crate) fn check_scope(&self, grant: &Grant, call: Option<&Call>) -> CheckScope<'_> {
+        CheckScope { client: &self.checks, grant: grant.id, call: call.map(Call::id) }
     }
 
     /// Whether any active policy captures calls, regardless of the cluster's setting.
@@ -470,11 +505,16 @@ fn evaluate_tool(
 
 /// The rules and labels of `*` apply to every method. A notification stream has no response, and
 /// its events are inspected one by one.
-fn inspector(policy: &PolicyStack, call: &Call, tool: Option<&str>) -> Option<Inspector> {
+fn inspector(
+    policy: &PolicyStack,
+    call: &Call,
+    tool: Option<&str>,
+    checks: CheckScope<'_>,
+) -> Option<Inspector> {
     if call.kind() == CallKind::Listen {
         return None;
     }
-    let mut inspector = Inspector::new(policy, tool, call.asker())?;
+    let mut inspector = Inspector::new(policy, tool, call.asker(), checks)?;
     inspector.answers_tool = tool.is_some();
     // Clients request lists automatically, and an empty list must not give their user a label.
     inspector.is_prepaid =

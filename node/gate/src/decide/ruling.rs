@@ -1,6 +1,8 @@
 //! Converts a policy decision into the form used by the replicated state, which makes the final
 //! decision.
 
+mod facts;
+
 use std::cell::LazyCell;
 
 use smallvec::SmallVec;
@@ -11,6 +13,7 @@ use tollbook_policy::{
     self as policy, ApproverKind, ApproverList, CallInputs, Deferred, LockTrigger, Permit,
     PolicyStack, ValueTest, Verdict,
 };
+use tollbook_state::ApprovalRequest;
 use tollbook_state::command::{
     AdmissionControls, AutoLockRule, CallId, Cause, Charge, Decision, DeferredRule,
     DenialThreshold, GrantId, IntentField, Micros, NamedApprovers, NotCaptured, OwnerProof,
@@ -18,6 +21,7 @@ use tollbook_state::command::{
 };
 use tollbook_state::{ApprovalStatus, State};
 
+use self::facts::PendingFacts;
 use super::tools::PinnedTool;
 use crate::known::NewValue;
 use crate::known::lookup::SetLookup;
@@ -33,6 +37,8 @@ pub struct CallDecision {
     pub(crate) controls: Option<Box<AdmissionControls>>,
     pub unrecorded: Option<Box<UnrecordedTexts>>,
     details: Option<Box<RuleDetails>>,
+    /// `None` unless the call has marks or checks.
+    pub(crate) facts: Option<Box<PendingFacts>>,
     /// The policy that denies the call, if one does.
     pub(crate) denied_by: StackLayer,
 }
@@ -69,6 +75,21 @@ fn approvers_of(policy: &PolicyStack, rule: &Deferred) -> Option<(u32, NamedAppr
     let ask = rule.ask?;
     let ApproverList { users, groups, notify } = policy.approvers_of(rule)?.clone();
     Some((rule.rule, NamedApprovers { users, groups, count: ask.approver_count, notify }))
+}
+
+/// The request for this very call on which approvers have decided.
+fn decided_request(
+    (state, now): (&State, Micros),
+    grant: GrantId,
+    digest: impl FnOnce() -> Option<[u8; 32]>,
+) -> Option<&ApprovalRequest> {
+    let digest = LazyCell::new(digest);
+    state.requests_of(grant).find(|request| {
+        matches!(request.status, ApprovalStatus::Approved | ApprovalStatus::Refused)
+            && now < request.until
+            && !request.is_in_use()
+            && Some(request.digest) == *digest
+    })
 }
 
 /// What only the agent is told of a denial, because it can have data from the call.
@@ -130,14 +151,19 @@ impl CallDecision {
             .iter()
             .map(|charge| Charge { limit: charge.limit, amount: charge.amount });
         let mut ruled = Self::new(Decision::Allow { charges: charges.collect() });
+        ruled.facts = PendingFacts::of(permit);
+        if ruled.facts.is_some() {
+            ruled.controls();
+        }
         for rule in permit.deferred() {
+            let cannot_ask = ruled.facts.as_ref().is_some_and(|facts| facts.cannot_ask(rule));
             let mut seen = SmallVec::new();
             for (label, least) in &*rule.seen {
                 seen.push((label.into(), *least));
             }
             ruled.controls().open.push(DeferredRule {
                 rule: rule.rule,
-                indeterminate: rule.indeterminate,
+                indeterminate: rule.indeterminate || cannot_ask,
                 seen,
                 ask: rule.ask.map(|ask| (ask.seconds, ask.approver_count)),
             });
@@ -167,13 +193,7 @@ impl CallDecision {
         let Some((details, controls)) = self.details.as_mut().zip(self.controls.as_mut()) else {
             return;
         };
-        let digest = LazyCell::new(digest);
-        let decided = state.requests_of(grant).find(|request| {
-            matches!(request.status, ApprovalStatus::Approved | ApprovalStatus::Refused)
-                && now < request.until
-                && !request.is_in_use()
-                && Some(request.digest) == *digest
-        });
+        let decided = decided_request((state, now), grant, digest);
         for (rule, test) in &mut details.tests {
             lookup.remove_known(state, test, now, used);
             if test.values.is_empty() && decided.is_none_or(|request| !request.rules.contains(rule))
@@ -198,6 +218,9 @@ impl CallDecision {
     fn matching(&self, state: &State, grant: &GrantId) -> Vec<&DeferredRule> {
         let open = self.controls.as_ref().map_or(&[][..], |controls| &controls.open);
         let mut matching = state.matching_rules(grant, open, &[]);
+        let facts = self.facts.as_deref().map(|facts| &facts.found);
+        matching
+            .retain(|rule| facts.is_none_or(|facts| state.facts_match(grant, facts, rule.rule)));
         matching.retain(|rule| {
             let limit = self.options().find(|it| it.rule == rule.rule).and_then(|it| it.limit);
             limit
@@ -229,12 +252,17 @@ impl CallDecision {
         self.details.as_ref().map_or(&[][..], |details| &details.options).iter()
     }
 
-    /// The intent's fields for the options of this call's rules.
+    /// The intent's fields for the options and the facts of this call's rules.
     pub fn option_fields(&self, call: CallId) -> impl Iterator<Item = IntentField> {
         let named = self.details.iter().flat_map(|details| &details.named);
         let named =
             named.map(move |(row, it)| IntentField::Approvers(call, *row, it.clone().into()));
-        self.options().map(move |options| IntentField::Rule(call, *options)).chain(named)
+        let facts =
+            self.facts.iter().map(move |it| IntentField::Facts(call, it.found.clone().into()));
+        self.options()
+            .map(move |options| IntentField::Rule(call, *options))
+            .chain(named)
+            .chain(facts)
     }
 
     pub(crate) fn deny(cause: policy::Cause) -> Self {
@@ -305,6 +333,7 @@ impl CallDecision {
             controls: None,
             unrecorded: None,
             details: None,
+            facts: None,
             denied_by: StackLayer::OWN,
         }
     }

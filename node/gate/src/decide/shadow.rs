@@ -66,6 +66,11 @@ fn open_rules(
             has_uncounted_label: labels.any(|it| assigns(shadow, it) && !assigns(active, it)),
         }
     };
+    // A shadow asks no check and leaves no mark, so such a rule is like one on an uncounted label.
+    let open = |rule: &Deferred| match (&rule.marked, &rule.check) {
+        (None, None) => open(rule),
+        _ => ShadowRule { seen: vec![("".into(), 1)], has_uncounted_label: true, ..open(rule) },
+    };
     let unreadable = permit.charges().iter().find(|it| it.amount.is_none());
     let unreadable = unreadable.map(|it| shadow.name_of_limit(it.limit));
     // A shadow's limits are counted from the audit log.

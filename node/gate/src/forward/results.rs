@@ -132,7 +132,9 @@ impl Exchange<'_> {
 
     async fn inspect_all(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
         let of_all = self.policy().filter(|_| self.inspector.is_none());
-        let of_all = of_all.and_then(|policy| Inspector::new(policy, None, RequesterInfo::UNREAD));
+        let checks = self.gateway.policies.check_scope(self.grant, None);
+        let of_all =
+            of_all.and_then(|policy| Inspector::new(policy, None, RequesterInfo::UNREAD, checks));
         let inspector = self.inspector.as_deref().or(of_all.as_ref());
         let mut evaluated = Vec::with_capacity(events.len());
         for mut event in events {

@@ -16,10 +16,12 @@ use std::sync::Arc;
 use smol_str::SmolStr;
 use tokio_util::task::TaskTracker;
 
+use tollbook_audit::commitment::{CHECK_REASON, CLAIMS};
 use tollbook_base::clock::{Clock, Moment};
 use tollbook_base::timeout::timeout;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, TaskState};
 use tollbook_raft::Replica;
+use tollbook_state::command::Ciphertext;
 use tollbook_state::command::{
     CallId, Command, EVIDENCE, GrantId, HANDLES, Handle, IssuerCommand, List, NotCaptured,
     PolicyDigest, RELEASE_1_1, SenderCommand, Status, UsedProof,
@@ -304,6 +306,12 @@ impl Ledger {
         if !decided.inputs.is_empty() {
             Box::pin(self.encrypt_claims(grant, &mut decided, admit_by)).await?;
         }
+        for (call, ruled) in calls.iter().zip(&mut decided.rulings) {
+            if let Some(facts) = &mut ruled.facts {
+                let reason = self.encrypt_reasons((grant.id, call.id()), &facts.reasons, admit_by);
+                facts.found.checks.reason = Box::pin(reason).await;
+            }
+        }
         let known = self.replica.read(|state| (state.version(), grant.evidence(state)));
         let (command, missing) =
             intents::command(known, grant, (calls, &committers, kept), decided);
@@ -363,11 +371,22 @@ impl Ledger {
         for used in &mut decided.inputs {
             if let Some(claims) = &used.values.claims {
                 let (ids, left) = ((grant.id, used.call), admit_by.left(self.clock.moment()));
-                let encrypted = self.committers.encrypt_claims(ids, claims.text(), left);
+                let encrypted = self.committers.encrypt_text(ids, (CLAIMS, claims.text()), left);
                 used.recorded.claims = encrypted.await?;
             }
         }
         Ok(())
+    }
+
+    /// The reasons of external checks for a record. The verdicts stand without them.
+    async fn encrypt_reasons(
+        &self,
+        ids: (GrantId, CallId),
+        reasons: &str,
+        by: Moment,
+    ) -> Option<([u8; 32], Ciphertext)> {
+        let text = (CHECK_REASON, Some(reasons).filter(|it| !it.is_empty())?);
+        self.committers.encrypt_text(ids, text, by.left(self.clock.moment())).await.ok()?
     }
 
     /// Counts the missing payloads of an intent, if it was recorded.

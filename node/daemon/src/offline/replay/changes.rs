@@ -3,6 +3,7 @@
 
 use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::decide::policies::policy_put;
+use tollbook_state::command::CheckCommand;
 use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     CaptureLevel, CaptureSetting, Command, ExportCommand, IssuerCommand, LegalHold, LockTarget,
@@ -25,8 +26,11 @@ impl StateReplay<'_> {
             "cluster" | "configuration" | "confirmation" | "proposal" | "review" | "sign_in" => {
                 ChangeResult::Done
             }
+            // Only a restore records marks in this way, and the archive's first state is later.
+            "mark" => ChangeResult::Done,
             "credential" | "set" if change.index < self.secrets => ChangeResult::Done,
             "credential" => self.credential_change(change),
+            "check" => self.check_change(change),
             "set" => set_change(change),
             "grant" => self.grant_change(change)?,
             "endpoint" if change.actor == GATEWAY_ACTOR => ChangeResult::Done,
@@ -114,6 +118,15 @@ impl StateReplay<'_> {
             ("credential_remove", _) => ChangeResult::Done,
             (_, true) => ChangeResult::Disabled("the credential's former value"),
             (_, false) => ChangeResult::Missing,
+        }
+    }
+
+    /// A record hides what may be secret in a check's URL. Without the check, its calls are denied.
+    fn check_change(&mut self, change: &RecordedChange) -> ChangeResult {
+        self.run(CheckCommand::Remove { actor: ACTOR.to_owned(), name: change.target.clone() });
+        match &*change.action {
+            "check_remove" => ChangeResult::Done,
+            _ => ChangeResult::Disabled("the calls that need the check"),
         }
     }
 
@@ -212,6 +225,7 @@ pub(super) fn repeating_command(change: &RecordedChange) -> String {
         (_, "pinning" | "server") => "server set",
         (_, "credential") => "credential set",
         (_, "role") => "role add",
+        (_, "check") => "check add",
         (_, "guardrails") => "guardrail attach",
         (_, "team") => "team add",
         (_, "team_object") => "team move",

@@ -1,13 +1,16 @@
-//! Replays what calls have used: quotas and label counters. Amounts are summed first, so that a
-//! million calls need only a few commands.
+//! Replays what calls have used: quotas, label counters and marks. Amounts are summed first, so
+//! that a million calls need only a few commands.
 
 use std::collections::{BTreeMap, HashMap};
 
 use serde::Deserialize;
+use uuid::Uuid;
 
 use tollbook_audit::namespaces::guardrail_in;
+use tollbook_audit::unhex_all;
 use tollbook_evidence::history::RecordedChange;
 use tollbook_policy::Policy;
+use tollbook_state::command::{CallId, Mark, SetHolder, ValueHash};
 use tollbook_state::command::{Command, GrantId, Micros, ToolCommand, Window};
 use tollbook_state::{Account, Counter, CounterKey, UserKey, limits, windows};
 
@@ -30,6 +33,8 @@ pub(super) struct ReplayedIntent {
     guardrails: Vec<(String, String)>,
     #[serde(default)]
     reservations: Vec<ReplayedAmount>,
+    #[serde(default)]
+    marks: Vec<(String, u64)>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -51,6 +56,7 @@ pub(super) struct ReplayedOutcome {
     call: String,
     t: u64,
     grant: String,
+    status: String,
     #[serde(default)]
     refunds: Vec<ReplayedAmount>,
     #[serde(default)]
@@ -65,6 +71,8 @@ pub(super) struct PendingUsage {
     labels: BTreeMap<(GrantId, String), u64>,
     /// The reservations of each call without an outcome.
     open: HashMap<String, Vec<(CounterKey, u64)>>,
+    /// By the call that left them.
+    marks: BTreeMap<String, Vec<Mark>>,
     /// The users of the grants that the state does not have.
     owners: HashMap<GrantId, String>,
     /// By digest.
@@ -92,6 +100,10 @@ impl StateReplay<'_> {
         for label in self.labels_of(&intent) {
             self.add_seen(grant, label, 1);
         }
+        if !intent.marks.is_empty() {
+            let marks = self.marks_of(&intent, grant)?;
+            self.usage.marks.insert(intent.call.clone(), marks);
+        }
         let mut held = Vec::new();
         for reserved in &intent.reservations {
             let key = self.counter_key(&intent, grant, reserved);
@@ -109,6 +121,9 @@ impl StateReplay<'_> {
     /// A refund of what the state has already counted is left out, which errs on the safe side.
     pub(super) fn outcome(&mut self, outcome: ReplayedOutcome) -> Result<(), ReplayError> {
         self.advance_to(outcome.t)?;
+        if outcome.status == "not_sent" {
+            self.usage.marks.remove(&outcome.call);
+        }
         let held = self.usage.open.remove(&outcome.call).filter(|_| !outcome.refunds.is_empty());
         for (key, amount) in held.into_iter().flatten() {
             if let Some(used) = self.usage.quotas.get_mut(&key) {
@@ -161,6 +176,11 @@ impl StateReplay<'_> {
             let put = Command::CountersPut { actor: ACTOR.to_owned(), counters: some.to_vec() };
             self.run(put).then_some(()).ok_or(ReplayError::Refused("a quota"))?;
         }
+        let marks = Vec::from_iter(std::mem::take(&mut self.usage.marks).into_values().flatten());
+        for some in marks.chunks(limits::MARKS_PUT) {
+            let restore = Command::MarksRestore { actor: ACTOR.to_owned(), marks: some.to_vec() };
+            self.run(restore).then_some(()).ok_or(ReplayError::Refused("a mark"))?;
+        }
         for ((mut grant, label), bytes) in std::mem::take(&mut self.usage.labels) {
             if let Some(owner) = self.usage.owners.get(&grant).cloned() {
                 grant = self.stand_in(&owner)?;
@@ -187,6 +207,23 @@ impl StateReplay<'_> {
     fn add_seen(&mut self, grant: GrantId, label: String, bytes: u64) {
         let seen = self.usage.labels.entry((grant, label)).or_default();
         *seen = seen.saturating_add(bytes);
+    }
+
+    fn marks_of(
+        &mut self,
+        intent: &ReplayedIntent,
+        mut grant: GrantId,
+    ) -> Result<Vec<Mark>, ReplayError> {
+        if let Some(owner) = self.usage.owners.get(&grant).cloned() {
+            grant = self.stand_in(&owner)?;
+        }
+        let holder = self.state.holder_of(&grant).unwrap_or(SetHolder::Grant(grant));
+        let marks = intent.marks.iter().map(|(hash, until)| {
+            let call = CallId(Uuid::try_parse(&intent.call).ok()?.into_bytes());
+            let hash = ValueHash(unhex_all(hash)?.try_into().ok()?);
+            Some(Mark { call, hash, holder, until: Micros(*until) })
+        });
+        marks.collect::<Option<_>>().ok_or(ReplayError::Refused("a mark"))
     }
 
     fn labels_of(&mut self, intent: &ReplayedIntent) -> Vec<String> {

@@ -51,6 +51,8 @@ pub(crate) struct TestCall<'a> {
     pub(crate) exported_claims: Option<&'a str>,
     /// The name and the digest of each guardrail.
     pub(crate) guardrails: &'a [(&'a str, &'a str)],
+    /// The marks that the call leaves, and the verdicts of its checks.
+    pub(crate) context: Option<&'a RecordedContext<'a>>,
 }
 
 pub(crate) struct SignedLog {
@@ -276,7 +278,7 @@ impl SignedLog {
                     claims: claims.as_ref().map(|claims| (claims, &b"ciphertext"[..])),
                 }),
                 guardrails: call.guardrails,
-                ..RecordedContext::default()
+                ..call.context.copied().unwrap_or_default()
             },
             sender: None,
         };

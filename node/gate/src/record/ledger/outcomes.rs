@@ -3,6 +3,7 @@
 
 use tollbook_base::timeout::timeout;
 use tollbook_raft::Replica;
+use tollbook_state::command::CheckReport;
 use tollbook_state::command::{
     CLIENT_VIEWS, CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, Status,
     TaskOrigin, ToolCommand,
@@ -63,9 +64,15 @@ impl Ledger {
         grant: &Grant,
         call: CallId,
         ended: &mut CallOutcome,
-        notes: Vec<OutcomeField>,
+        mut notes: Vec<OutcomeField>,
         inspector: Option<&Inspector>,
     ) -> Result<u64, Refusal> {
+        if let Some(checker) = inspector.and_then(|inspector| inspector.checker.as_deref()) {
+            let (verdicts, reasons) = checker.take_found();
+            let by = self.clock.moment().after(self.deadlines.get().outcome);
+            let reason = Box::pin(self.encrypt_reasons((grant.id, call), &reasons, by)).await;
+            notes.push(OutcomeField::Checks(Box::new(CheckReport { verdicts, reason })));
+        }
         if let Some((inspector, handle)) = inspector.zip(ended.handed.handles.first()) {
             Box::pin(self.remember_task(grant, *handle, inspector)).await?;
         }
@@ -137,7 +144,8 @@ impl Ledger {
         if is_known && has_text {
             return Ok(());
         }
-        // A policy without tool control keeps no text. Only its guardrails then filter the task's result.
+        // A policy without tool control keeps no text. Only its guardrails then filter the task's
+        // result.
         let stored = || {
             self.replica.read(|state| {
                 Some(state.policies().find(|it| it.digest == origin.policy)?.text.clone())

@@ -1,0 +1,51 @@
+//! Checks that records have the verdicts that their rules require. No check is asked again.
+
+use tollbook_audit::limits::CHECKS_MAX;
+
+use super::records::CheckedOutcome;
+use super::report::{CallFindings, UncheckedReason, ViolationKind};
+use crate::history::{History, ObjectKind, ObjectState};
+
+/// Whether a check's recorded verdict let the call or the response pass. `None` if there is no
+/// verdict that it can rest on, which is reported.
+pub(super) fn passed(
+    (history, index): (&History, u64),
+    check: &str,
+    verdict: Option<&str>,
+    found: &mut CallFindings,
+) -> Option<bool> {
+    let fault = match verdict {
+        Some("allow") => return Some(true),
+        Some("deny") => return Some(false),
+        Some("would_deny" | "would_fail") => match history.state(ObjectKind::Check, check, index).0
+        {
+            ObjectState::Exists(it) if it.get("mode") == Some("record_only") => return Some(true),
+            // A partial export may lack a change of the mode.
+            ObjectState::Absent | ObjectState::Exists(_) if !history.is_partial() => {
+                "was enforced, and did not allow it"
+            }
+            ObjectState::Absent | ObjectState::Exists(_) | ObjectState::Unknown => {
+                found.cannot_check(UncheckedReason::CheckMode);
+                return None;
+            }
+        },
+        Some(_) => "had failed",
+        None => "has no verdict in its record",
+    };
+    found.violates(ViolationKind::Check, format!("the check `{check}` {fault}"));
+    None
+}
+
+/// The first of these checks without which a response was delivered. A check's mode can change
+/// while a call runs, so it is not compared.
+pub(super) fn skipped_on_result<'c>(
+    outcome: &CheckedOutcome<'_>,
+    checks: &'c [String],
+) -> Option<&'c String> {
+    let has_passed = |check: &String| {
+        let mut own = outcome.checks.iter().filter(|(name, _)| **name == **check);
+        own.any(|(_, verdict)| matches!(&**verdict, "allow" | "would_deny" | "would_fail"))
+    };
+    let needs_verdicts = outcome.has_delivered_result() && outcome.checks.len() < CHECKS_MAX;
+    checks.iter().find(|check| needs_verdicts && !has_passed(check))
+}

@@ -1,0 +1,61 @@
+//! The admission steps for marks and external checks: hashes the marks of allowed calls, and asks
+//! the checks that their rules name.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use tollbook_state::command::SetHolder;
+
+use super::policies::{BatchDecision, Policies};
+use crate::answer::refusal::Refusal;
+use crate::call::Call;
+use crate::checks::{CheckCaller, CheckedData};
+use crate::grants::Grant;
+
+impl Policies {
+    pub(crate) async fn hash_marks(
+        &self,
+        decided: &mut BatchDecision,
+        within: Duration,
+    ) -> Result<(), Refusal> {
+        if decided.rulings.iter().any(|ruled| ruled.has_marks()) {
+            let key = tokio::time::timeout(within, self.keys.obtain(SetHolder::Marks));
+            let key = key.await.map_err(|_late| Refusal::PastAdmit)??;
+            decided.rulings.iter_mut().for_each(|ruled| ruled.hash_marks(&key));
+        }
+        Ok(())
+    }
+
+    /// Asks all checks at once, unless the calls will be denied anyway. If that proves wrong,
+    /// admission has them evaluated again.
+    pub(crate) async fn ask_checks(
+        &self,
+        grant: &Grant,
+        calls: &[&Call],
+        decided: &mut BatchDecision,
+    ) {
+        let replica = &self.keys.replica;
+        let rulings = &decided.rulings;
+        if rulings.iter().all(|ruled| ruled.questions().is_empty())
+            || grant.has_locked_call(replica, calls)
+            || replica.read(|state| rulings.iter().any(|it| it.is_denied_in(state, &grant.id)))
+        {
+            return;
+        }
+        let caller = &replica.read(|state| CheckCaller::of(state, &grant.id));
+        let of_calls = calls.iter().zip(rulings).map(|(call, ruled)| {
+            let tool = call.tool();
+            let tool = tool.as_ref().map_or("", |tool| &*tool.name);
+            join_all(ruled.questions().iter().map(|question| {
+                let body = caller.request(tool, CheckedData::Arguments(&question.arguments));
+                self.checks.ask(&question.check, Some(call.id()), body)
+            }))
+        });
+        let responses = join_all(Vec::from_iter(of_calls)).await;
+        for ((call, ruled), responses) in calls.iter().zip(&mut decided.rulings).zip(responses) {
+            let digest = || self.approvals.digest(grant, call);
+            replica.read(|state| ruled.take_verdicts((state, grant.id), digest, responses));
+        }
+    }
+}

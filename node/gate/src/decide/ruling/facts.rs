@@ -1,0 +1,122 @@
+//! The marks and the verdicts that complete a call's deferred rules.
+
+use tollbook_audit::commitment::{MARK, value_hash};
+use tollbook_audit::limits::CHECKS_MAX;
+use tollbook_policy::{CallMarks, CheckQuestion, Deferred, MarkTest, Permit};
+use tollbook_state::State;
+use tollbook_state::command::{
+    CheckAnswer, CheckVerdict, GrantId, LeftMarks, MarkUse, RuleFacts, TestedMarks, ValueHash,
+};
+
+use super::{CallDecision, decided_request};
+use crate::checks::CheckResponse;
+use crate::known::ValueKey;
+
+/// The facts of a call, and what is needed to find them.
+#[derive(Debug, Default)]
+pub(crate) struct PendingFacts {
+    left: Vec<CallMarks>,
+    /// By their rules' rows.
+    tested: Vec<(u32, MarkTest)>,
+    /// One for each verdict.
+    questions: Vec<CheckQuestion>,
+    /// The checks' reasons. The ledger encrypts them.
+    pub(crate) reasons: String,
+    pub(crate) found: RuleFacts,
+}
+
+impl PendingFacts {
+    /// `None` if the permit has no marks or checks.
+    pub(super) fn of(permit: &Permit) -> Option<Box<Self>> {
+        let has_subject = |rule: &Deferred| rule.marked.is_some() || rule.check.is_some();
+        if permit.marks().is_empty() && !permit.deferred().iter().any(has_subject) {
+            return None;
+        }
+        let mut facts = Self { left: permit.marks().to_vec(), ..Self::default() };
+        for rule in permit.deferred() {
+            facts.tested.extend(rule.marked.as_deref().map(|test| (rule.rule, test.clone())));
+            if let Some(question) =
+                rule.check.as_deref().filter(|_| facts.questions.len() < CHECKS_MAX)
+            {
+                let check = question.check.clone();
+                let verdict = CheckVerdict { rule: rule.rule, check, ..CheckVerdict::default() };
+                facts.found.checks.verdicts.push(verdict);
+                facts.questions.push(question.clone());
+            }
+        }
+        Some(Box::new(facts))
+    }
+
+    /// Whether the rule names a check whose verdict the audit record would have no room for.
+    pub(super) fn cannot_ask(&self, rule: &Deferred) -> bool {
+        rule.check.is_some() && self.found.checks.verdict_of(rule.rule).is_none()
+    }
+}
+
+impl CallDecision {
+    pub(crate) fn has_marks(&self) -> bool {
+        self.facts.as_ref().is_some_and(|it| !it.left.is_empty() || !it.tested.is_empty())
+    }
+
+    /// Replaces the values of the marks with their hashes under the marks' key.
+    pub fn hash_marks(&mut self, key: &ValueKey) {
+        let has_marks = self.has_marks();
+        let Some(facts) = self.facts.as_mut().filter(|_| has_marks) else { return };
+        let hashes = |marks: &CallMarks| {
+            marks
+                .hashed_texts()
+                .map(|text| ValueHash(value_hash(key.hashing_key(), MARK, &text)))
+                .collect()
+        };
+        let left = facts.left.iter().map(|marks| LeftMarks {
+            rule: marks.rule,
+            seconds: marks.expires_seconds,
+            hashes: hashes(marks),
+        });
+        let tested = facts.tested.iter().map(|(rule, test)| TestedMarks {
+            rule: *rule,
+            is_own: test.is_own,
+            hashes: hashes(&test.marks),
+        });
+        facts.found.marks =
+            Some(MarkUse { key: key.stored.id, left: left.collect(), tested: tested.collect() });
+    }
+
+    /// What the call's rules ask external checks.
+    pub fn questions(&self) -> &[CheckQuestion] {
+        self.facts.as_ref().map_or(&[], |facts| &facts.questions)
+    }
+
+    /// Whether the call is denied in this state, whatever checks and approvers say.
+    pub(crate) fn is_denied_in(&self, state: &State, grant: &GrantId) -> bool {
+        !self.allows()
+            || self
+                .matching(state, grant)
+                .iter()
+                .any(|rule| rule.ask.is_none() || rule.indeterminate)
+    }
+
+    /// Takes one response for each question. A call whose request was decided keeps that request's
+    /// rules, so that it uses its approval up, or stays rejected.
+    pub fn take_verdicts(
+        &mut self,
+        (state, grant): (&State, GrantId),
+        digest: impl FnOnce() -> Option<[u8; 32]>,
+        responses: Vec<CheckResponse>,
+    ) {
+        let Some((facts, controls)) = self.facts.as_mut().zip(self.controls.as_mut()) else {
+            return;
+        };
+        let decided = decided_request((state, state.now()), grant, digest);
+        for (verdict, response) in facts.found.checks.verdicts.iter_mut().zip(responses) {
+            response.add_reason_to(&mut facts.reasons);
+            let rule = verdict.rule;
+            let is_decided = decided.is_some_and(|request| request.rules.contains(&rule));
+            *verdict = CheckVerdict { rule, is_decided, ..response.verdict };
+            // A failure denies, and never asks.
+            for open in controls.open.iter_mut().filter(|open| open.rule == rule) {
+                open.indeterminate = verdict.answer == CheckAnswer::Failed && !verdict.passes();
+            }
+        }
+    }
+}
