@@ -34,8 +34,9 @@ const OTHER_OPERATORS = {
   not_shell: "is not a command within",
 };
 
-/** @typedef {{conditions?: {path: string, op: string, value?: unknown, value_from?: string}[],
- *   each?: string, on_deny?: string} & Approval} Rule */
+/** @typedef {{conditions?: {path: string, op: string, value?: unknown, value_from?: string,
+ *   sum?: boolean}[], marked?: {name: string, values: string[], by: string},
+ *   refused_by?: {check: string}, each?: string, on_deny?: string} & Approval} Rule */
 /** @typedef {{users?: string[], groups?: string[]}} Approvers */
 /** @typedef {{ask?: unknown, approvers?: unknown, people?: unknown, approved_by?: Approvers,
  *   reauthenticate?: boolean, wait?: string}} Approval */
@@ -56,10 +57,7 @@ function briefly(value) {
 }
 
 /** @type {(rule: Rule, spell?: (value: unknown) => string) => string} */
-const inWords = ({ conditions = [] }, spell = JSON.stringify) =>
-  conditions
-    .map(({ path, op, value, value_from }) => {
-      const subject = path
+const inWords = ({ conditions = [], marked, refused_by }, spell = JSON.stringify) => conditions .map(({ path, op, value, value_from, sum }) => { const subject = (sum ? "the sum of " : "") + path
         .replace(/^args$/, "the call")
         .replace(/^args\./, "")
         .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
@@ -68,7 +66,9 @@ const inWords = ({ conditions = [] }, spell = JSON.stringify) =>
         ? `${subject} is ${value === false ? "missing" : "given"}`
         : `${subject} ${OPERATORS[op] ?? OTHER_OPERATORS[op] ?? op} ${value_from ?? spell(value)}`;
     })
-    .join(" and ");
+    .concat(marked ? `${marked.by === "user" ? "the same user's" : "an"} earlier call left the mark ${marked.name}` : [])
+.concat(refused_by ? `the check ${refused_by.check} refuses` : [])
+.join(" and ");
 
 /** @type {(list: Approvers) => string} */
 export const approverNames = ({ users = [], groups = [] }) =>
@@ -91,9 +91,9 @@ function termsOf(rule, owner = "the owner") {
 
 /** @type {(rule: Rule) => string} */
 function denyIfInWords(rule) {
-  const { conditions, each, ask } = rule;
+  const { each, ask } = rule;
   const element = each ? `, for one element of ${each.replace(/^args\.|\[\*\]$/g, "")},` : "";
-  const when = conditions?.length
+  const when = inWords(rule)
     ? `${ask ? "with approval" : "not"} if${element} ${inWords(rule)}`
     : "always with approval";
   return when + termsOf(rule);
@@ -108,7 +108,7 @@ export function plainRules({ deny, require = [], deny_if = [] }) {
   );
   const stopped = deny_if.map((rule) => {
     const effect = rule.ask ? `need approval${termsOf(rule, "you")}` : "are denied";
-    if (!rule.conditions?.length) return `All calls ${effect}`;
+    if (!inWords(rule)) return `All calls ${effect}`;
     return rule.on_deny
       ? `Some calls ${effect}: ${rule.on_deny}`
       : `Calls ${effect} if ${inWords(rule, briefly)}`;

@@ -3,6 +3,7 @@
 
 import { command, dialogButton, flags, pending, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
+import { checks } from "./checks.js";
 import { destinations } from "./destinations.js";
 import {
   box,
@@ -35,7 +36,7 @@ const CAPTURE = { none: "Nothing", arguments: "Arguments", all: "Arguments and r
 export async function page({ me }) {
   const mayChange = may(me, "administrator");
   const [first, second, third, ...rest] = await Promise.all(
-    [twoPerson, capture, retention, destinations, issuers, logKey].map((part) => part(mayChange)),
+    [twoPerson, capture, retention, destinations, issuers, checks, logKey].map((part) => part(mayChange)),
   );
   return [
     title("Settings", "These settings apply to the whole cluster."),

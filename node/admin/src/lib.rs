@@ -43,6 +43,7 @@ use crate::scope::ScopedReplica;
 mod approvals;
 mod audit;
 mod change;
+mod checks;
 mod cluster;
 pub mod console;
 mod credentials;

@@ -12,8 +12,8 @@ use http::StatusCode;
 use tollbook_state::command::Permission::{Administer, Monitor};
 
 use crate::web::guard::RouteGuard;
-use crate::web::route::TeamUse;
 use crate::web::route::{AdminRoute, AnyObject, get};
+use crate::web::team_choice::TeamUse;
 use crate::web::{guard, openapi, problem, respond};
 use crate::{
     AdminContext, approvals, audit, cluster, console, credentials, declarative, destinations,
@@ -37,6 +37,7 @@ fn all() -> Vec<AdminRoute> {
         destinations::routes(),
         grants::routes(),
         issuers::routes(),
+        crate::checks::routes(),
         policies::routes(),
         legal_holds::routes(),
         locks::routes(),

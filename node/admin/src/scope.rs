@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+
 use tollbook_raft::{CommitError, Replica};
 use tollbook_state::command::{Command, TeamCommand};
 use tollbook_state::{CommandResult, Micros, State, codec};

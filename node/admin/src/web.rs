@@ -6,4 +6,4 @@ pub(crate) mod openapi;
 pub(crate) mod problem;
 pub(crate) mod respond;
 pub(crate) mod route;
-mod team_choice;
+pub(crate) mod team_choice;

@@ -103,8 +103,8 @@ pub struct RoleChange {
     /// Limits an approver to the calls of these servers.
     #[serde(default)]
     pub servers: Vec<String>,
-    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
-    /// is `member`.
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams,
+    /// `role` is `member`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further_roles: Vec<String>,
 }

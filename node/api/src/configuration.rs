@@ -18,15 +18,15 @@ pub struct Configuration {
     /// The location of this schema, for editors. It is ignored.
     #[serde(rename = "$schema", skip_serializing_if = "Option::is_none")]
     pub schema: Option<String>,
-    /// The team that these files describe. They then have only its servers, policies, shadows, sets,
-    /// grants and SSO grant rules.
+    /// The team that these files describe. They then have only its servers, policies, shadows,
+    /// sets, grants and SSO grant rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
     /// Teams. Without this field, they are left as they are, even with `prune`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub teams: Option<BTreeMap<String, crate::TeamConfig>>,
-    /// Where policies apply as guardrails, by their names. Without this field, guardrails are left as
-    /// they are, even with `prune`.
+    /// Where policies apply as guardrails, by their names. Without this field, guardrails are left
+    /// as they are, even with `prune`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guardrails: Option<BTreeMap<String, crate::GuardrailConfig>>,
     /// Upstream MCP servers.
@@ -49,6 +49,9 @@ pub struct Configuration {
     /// Trusted issuers, whose JWTs are accepted in place of tokens.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub issuers: BTreeMap<String, crate::IssuerConfig>,
+    /// External checks, which policies can ask.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
+    pub checks: BTreeMap<String, crate::CheckConfig>,
     /// Assigned admin roles, by user name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "or_empty")]
     pub roles: BTreeMap<String, RoleConfig>,
@@ -136,8 +139,8 @@ pub struct RoleConfig {
     /// As for a grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
-    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
-    /// is `member`.
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams,
+    /// `role` is `member`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further_roles: Vec<String>,
 }

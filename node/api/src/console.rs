@@ -65,8 +65,8 @@ pub struct Me {
     /// calls.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_dev: bool,
-    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
-    /// is `member`.
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams,
+    /// `role` is `member`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further_roles: Vec<String>,
 }

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
 use tollbook_commands::command::{FurtherRole, StaffRole};
 
 /// The request header that names the team for which a request acts.

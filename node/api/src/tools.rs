@@ -108,8 +108,8 @@ pub struct RoleNew {
     /// The hash of a token that the user has generated with `tollbook role token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_hash: Option<String>,
-    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
-    /// is `member`.
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams,
+    /// `role` is `member`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further_roles: Vec<String>,
 }
@@ -145,8 +145,8 @@ pub struct RoleHolder {
     /// The token; only in the response that creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams, `role`
-    /// is `member`.
+    /// More roles, each `ROLE` for the whole cluster or `ROLE@TEAM`. With only roles in teams,
+    /// `role` is `member`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further_roles: Vec<String>,
 }

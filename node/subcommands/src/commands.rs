@@ -20,6 +20,7 @@ mod approval;
 mod archive;
 mod audit;
 mod backup;
+mod check;
 mod client;
 mod cluster;
 mod config;
@@ -164,6 +165,9 @@ enum TopLevelCommand {
     /// Relaxing the setting needs approval itself. Exits with 75 if the change is pending.
     #[command(after_help = "Examples:\n  tollbook two-person\n  tollbook two-person everything")]
     TwoPerson(policy::two_person::SetTwoPerson),
+    /// Register external decision points, which policies can ask about calls and results
+    #[command(subcommand)]
+    Check(check::CheckSubcommand),
     /// Trust issuers of JWTs, so that workloads need no stored token
     #[command(subcommand)]
     Issuer(issuer::IssuerSubcommand),
@@ -339,6 +343,7 @@ fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Fail
         TopLevelCommand::Recover(recover) => recover::run(&recover),
         TopLevelCommand::Policy(policy) => policy::run(policy, form, asked),
         TopLevelCommand::Audit(audit) => audit::run(audit, form.plain()?),
+        TopLevelCommand::Check(command) => check::run(command, form.plain()?),
         TopLevelCommand::Issuer(command) => issuer::run(command, form.plain()?),
         TopLevelCommand::Destination(command) => destination::run(command, form.plain()?),
         TopLevelCommand::Connect(asked) => Ok(connect::run(&asked)?),

@@ -23,13 +23,16 @@ use tollbook_state::{
     Membership, Payload, State, codec,
 };
 
+use tollbook_gate::checks::CheckResponse;
 use tollbook_gate::decide::approvals::shown_parts;
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_gate::decide::ruling::CallDecision;
 use tollbook_gate::decide::tools::{CompiledTool, PinnedTool};
 use tollbook_gate::inventory::{Difference, ListedTool, PageExtent};
 use tollbook_gate::known::NewValue;
+use tollbook_policy::CallInputs;
 use tollbook_policy::PolicyStack;
+use tollbook_state::command::{CheckAnswer, CheckVerdict, SetHolder};
 
 /// 2026-01-01, 00:00 UTC.
 const START: Micros = Micros(1_767_225_600_000_000);
@@ -271,7 +274,7 @@ impl ScenarioGateway {
     }
 
     /// Like [`Self::call`]. `given` can have the fields `user` and `time`, which replace the
-    /// grant's owner and the scenario's clock in the policy's rules.
+    /// grant's owner and the scenario's clock in the policy's rules, and the verdicts in `checks`.
     pub fn call_with(
         &mut self,
         grant: &str,
@@ -298,8 +301,10 @@ impl ScenarioGateway {
         if let Some(message) = ruled.unrecorded.take().and_then(|it| it.message) {
             ruled.controls().message = Some(message);
         }
+        ruled.hash_marks(&self.key(SetHolder::Marks));
         let call = CallId(u128::from(self.entries).to_be_bytes());
-        let fields = self.intent_fields(grant.id, call, &policy, tool, arguments, &mut ruled)?;
+        let fields =
+            self.intent_fields((grant.id, call), &policy, (tool, arguments), &inputs, &mut ruled)?;
         let element = Element {
             call,
             method: "tools/call".into(),
@@ -325,7 +330,7 @@ impl ScenarioGateway {
         match self.commit(Command::IntentWith(intent.into(), fields)) {
             Some(CommandResult::Admitted(_)) => {
                 let response = format!(r#"{{"result":{result}}}"#);
-                let delivery = self.answer(call, policy.inspection(Some(tool)), &response);
+                let delivery = self.answer(call, policy.inspection(Some(tool)), &response, &inputs);
                 self.learn(grant.id, call, &policy, tool, response, &delivery);
                 Some(ScenarioCallResult::Allowed(delivery))
             }
@@ -340,11 +345,10 @@ impl ScenarioGateway {
 
     fn intent_fields(
         &mut self,
-        grant: GrantId,
-        call: CallId,
+        (grant, call): (GrantId, CallId),
         policy: &PolicyStack,
-        tool: &str,
-        arguments: Option<Value<'_>>,
+        (tool, arguments): (&str, Option<Value<'_>>),
+        inputs: &CallInputs,
         ruled: &mut CallDecision,
     ) -> Option<Vec<IntentField>> {
         let member = arguments.map(|all| format!(r#""arguments":{}"#, all.raw()));
@@ -355,6 +359,9 @@ impl ScenarioGateway {
             .finalize()
             .into();
         let used = self.value_use(grant, ruled, arguments, digest);
+        let responses =
+            ruled.questions().iter().map(|it| given_response(&it.check, inputs)).collect();
+        ruled.take_verdicts((&self.state, grant), || Some(digest), responses);
         let new = ruled.asks(&self.state, &grant).unwrap_or_default();
         let mut controls = ruled.controls().clone();
         controls.labels = policy.inspection(Some(tool)).labels().map(Label::new).collect();
@@ -368,8 +375,19 @@ impl ScenarioGateway {
         Some(locks.chain(ruled.option_fields(call)).chain(own).collect())
     }
 
-    fn answer(&mut self, call: CallId, inspection: Inspection<'_>, response: &str) -> Delivery {
-        let examined = inspection.examine(response.as_bytes());
+    fn answer(
+        &mut self,
+        call: CallId,
+        inspection: Inspection<'_>,
+        response: &str,
+        inputs: &CallInputs,
+    ) -> Delivery {
+        let mut examined = inspection.examine(response.as_bytes());
+        if let Some(rule) = inspection.checks().find(|it| inputs.verdict_of(it.check) != Some(true))
+        {
+            let reason = rule.message.map_or(rule.rule, str::to_owned);
+            (examined.delivery, examined.text_bytes) = (Delivery::Withheld(reason), 0);
+        }
         let outcome = Outcome {
             call,
             status: Status::Ok,
@@ -391,5 +409,18 @@ impl ScenarioGateway {
             inspected,
         });
         examined.delivery
+    }
+}
+
+/// The verdict that a test gives for a check. Without one, the check fails.
+fn given_response(check: &str, inputs: &CallInputs) -> CheckResponse {
+    let answer = match inputs.verdict_of(check) {
+        Some(true) => CheckAnswer::Allow,
+        Some(false) => CheckAnswer::Deny,
+        None => CheckAnswer::Failed,
+    };
+    CheckResponse {
+        verdict: CheckVerdict { check: check.to_owned(), answer, ..CheckVerdict::default() },
+        reason: None,
     }
 }

@@ -23,7 +23,8 @@ intent     gs:int grant label owner? client session? server server_name method t
            payload:payload?2 payload_missing?2 shadow?2 shadow_rule?2 sender?2 certificate?2
            dpop_key?2 receipt_key?2 conversation?2 tool_call_id?2 task_of?2 reported?2
            stage?2 unreported:more?2 prompt?2 groups?2 local_time?2 claims_commitment?2 claims?2
-           issuer?2 subject?2 policy_team?2 guardrails:text+text*12?2 shadow_of?2
+           issuer?2 subject?2 policy_team?2 guardrails:text+text*12?2 shadow_of?2 mark_key?2
+           marks:text+int*100?2 checks:text+text*16?2 check_reason_commitment?2 check_reason?2
 key        epoch:u32 actor former log_key signatures?2
 list       gs:int grant server offered:u32 shown:u32 offered_hash shown_hash policy:policy?
            issuer?2 subject?2
@@ -32,7 +33,8 @@ node       event:event
 outcome    gs:int grant status cause? bytes:int duration_us:int refunds:counter*24?
            refunds_more:more? late:true? result_commitment? credentials:text+int*16?2
            credentials_more:more?2 inspected?2 finds:text+int*16?2 delivered_commitment?2
-           seen:text+int*16?2 payload:payload?2 payload_missing?2
+           seen:text+int*16?2 payload:payload?2 payload_missing?2 checks:text+text*16?2
+           check_reason_commitment?2 check_reason?2
 prune      actor before:int objects
 refused    gs:int grant reason count:int
 seal       chain index:int frame:int term:int log_index:int config_epoch:u32 previous? beacon?

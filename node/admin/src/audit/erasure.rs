@@ -59,6 +59,7 @@ pub(crate) fn plan(
         return Err(AdminApiError::Held(hold.name.clone()));
     }
     let mut warnings = Vec::from_iter(capture_warning(state, &keys, now));
+    warnings.extend(marks_warning(state, user, &keys));
     let commands = if let Some(user) = user {
         warnings.extend(values);
         warnings.extend(related_users_warning(state, user, &period));
@@ -205,6 +206,23 @@ fn unknown_users_warning(state: &State, period: &RangeInclusive<u32>) -> Option<
              it with `--grant`",
             grants.len(),
             named.join(", ")
+        )
+    })
+}
+
+/// Rules such as those against duplicate payments depend on marks, so an erasure keeps them.
+fn marks_warning(
+    state: &State,
+    user: Option<UserId>,
+    keys: &BTreeSet<(GrantId, u32)>,
+) -> Option<String> {
+    let holders = keys.iter().filter_map(|(grant, _)| state.holder_of(grant));
+    let holders = BTreeSet::from_iter(holders.chain(user.map(SetHolder::User)));
+    let count: usize = holders.into_iter().map(|holder| state.mark_count(holder)).sum();
+    (count > 0).then(|| {
+        format!(
+            "marks are kept until they expire ({count}), and their keyed hashes stay in the audit \
+             log; whoever has the marks' key can test a guess against them"
         )
     })
 }

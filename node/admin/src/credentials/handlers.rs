@@ -248,7 +248,12 @@ fn used_by(context: &AdminContext, reference: &Reference) -> Vec<String> {
     let (servers, destinations): (Vec<_>, Vec<_>) = context.replica.read(|state| {
         let destinations = state.destinations().filter(|one| is_credential_of(one, reference));
         let destinations = destinations.map(|one| format!("destination `{}`", one.name));
-        (state.servers().cloned().collect(), destinations.collect())
+        let is_used = |name: &String| matches!(reference, Reference::Stored(it) if it == name);
+        let checks = state
+            .external_checks()
+            .filter(|it| it.settings.credential.as_ref().is_some_and(is_used));
+        let checks = checks.map(|one| format!("check `{}`", one.name));
+        (state.servers().cloned().collect(), destinations.chain(checks).collect())
     });
     let uses = |route: Route| route.references().any(|used| used == reference);
     let servers = servers.iter().filter(|one| Route::new(&one.upstream).is_ok_and(uses));

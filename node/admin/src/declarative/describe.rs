@@ -96,6 +96,7 @@ impl Describer<'_> {
             Command::Scim(inner) => settings::scim::describe(self.state, &self.policies, inner),
             Command::Sender(inner) => self.sender(inner),
             Command::Issuer(inner) => self.issuer(inner),
+            Command::Check(inner) => self.external_check(inner),
             Command::GrantPut(put) => self.grant(put, &[]),
             Command::GrantPutWith(put, options) => self.grant(put, options),
             Command::Team(inner) => self.team(inner),

@@ -8,7 +8,7 @@ use tollbook_state::command::Micros;
 
 use crate::grants::export::{grant, is_active, managed_grants};
 use crate::roles::export::{assigned_roles, role};
-use crate::{destinations, issuers, servers, settings};
+use crate::{checks, destinations, issuers, servers, settings};
 
 /// Expired grants and roles are left out, because applying them would create nothing.
 /// With a team, `state` is its view. The central files leave out the objects of teams.
@@ -44,6 +44,10 @@ pub(crate) fn configuration(
         issuers: state
             .issuers()
             .map(|one| (one.name.clone(), issuers::operations::config(&one.settings)))
+            .collect(),
+        checks: state
+            .external_checks()
+            .map(|one| (one.name.clone(), checks::operations::config(&one.settings)))
             .collect(),
         roles: roles.collect(),
         destinations: state

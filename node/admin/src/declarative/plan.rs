@@ -92,6 +92,7 @@ pub(crate) fn plan(
     planner.sets();
     planner.grants();
     planner.issuers();
+    planner.checks();
     planner.roles();
     planner.sso();
     planner.unlisted_policies();

@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
+
 use tollbook_api::GuardrailConfig;
 use tollbook_state::command::{GuardrailScope, RELEASE_1_1, TeamCommand};
 use tollbook_state::errors::TeamFault;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+
 use tollbook_api::{AttachedGuardrail, GuardrailConfig};
 use tollbook_audit::hex;
 use tollbook_state::State;

@@ -1,6 +1,8 @@
-//! Warns of the names in a policy's `approved_by` that cannot approve in this cluster.
+//! Warns of the names in a policy's `approved_by` that cannot approve in this cluster, and of
+//! checks that it does not have.
 
 use tollbook_api::{Finding, Severity};
+use tollbook_policy::WARN_NO_CHECK;
 use tollbook_policy::{Policy, WARN_NO_APPROVER};
 use tollbook_state::{State, UserKey};
 
@@ -19,6 +21,11 @@ pub(crate) fn warnings_for(context: &AdminContext, policy: &Policy, text: &str) 
 /// The policy's own warnings, and those that depend on the cluster. `text` is its source.
 pub(crate) fn warnings(state: &State, policy: &Policy, text: &str) -> Vec<Finding> {
     let mut all = findings(policy.warnings());
+    for name in policy.checks().into_iter().filter(|name| state.external_check(name).is_none()) {
+        let message = format!("no check is named `{name}`, so the calls that need it are denied");
+        let found = finding(text, name, message, "see `tollbook check add`");
+        all.push(Finding { code: WARN_NO_CHECK.to_owned(), ..found });
+    }
     if policy.approver_lists().is_empty() {
         return all;
     }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use tollbook_api::PlanAction::Change;
 use tollbook_api::{PlanItem, ServerConfig, StdioSandbox};
 use tollbook_audit::hex;
+use tollbook_state::ExternalCheck;
 use tollbook_state::State;
 use tollbook_state::command::TeamObject;
 use tollbook_state::command::{Definition, OnChange, ServerId, ServerPut, ToolHashes, Upstream};
@@ -173,6 +174,15 @@ pub(crate) fn credential_uses(state: &State, name: &str, owner: Option<&str>) ->
             lines.push(format!("used by server {}", server.name));
         }
     }
+    let is_sent = |check: &&ExternalCheck| {
+        owner.is_none() && check.settings.credential.as_deref() == Some(name)
+    };
+    lines.extend(
+        state
+            .external_checks()
+            .filter(is_sent)
+            .map(|check| format!("used by check {}", check.name)),
+    );
     for destination in state.destinations() {
         let settings = &destination.settings;
         if owner.is_none() && settings.credential.as_deref() == Some(name) {

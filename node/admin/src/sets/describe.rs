@@ -21,6 +21,7 @@ pub(crate) struct ValueView {
 pub(super) fn holder_name(state: &State, holder: SetHolder) -> String {
     let name = match holder {
         SetHolder::Shared => Some("all users".to_owned()),
+        SetHolder::Marks => None,
         SetHolder::User(id) => state.user(&id).map(|it| format!("user {}", it.name())),
         SetHolder::Grant(id) => state.grant(&id).map(|it| format!("grant {}", it.label)),
     };

@@ -1,8 +1,8 @@
 //! The operation that replaces the SSO rules.
 
 use serde_json::Value;
-
 use serde_json::json;
+
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_identity::oauth::rules::team_grants;
 use tollbook_oauth::error::OAuthError;
@@ -66,7 +66,7 @@ pub(crate) fn document(state: &State, team: Option<&str>) -> Option<Value> {
     };
     // A team's view has only that team's rules, and no `version`.
     let own = central.get("grants").filter(|_| central.get("version").is_none()).cloned();
-    Some(
-        json!({ "grants": own.unwrap_or_else(|| of_teams.remove(team).unwrap_or_default().into()) }),
-    )
+    Some(json!({
+        "grants": own.unwrap_or_else(|| of_teams.remove(team).unwrap_or_default().into()),
+    }))
 }

@@ -6,6 +6,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
+
 use tollbook_api::{Team, TeamConfig, TeamMove, TeamMoved};
 use tollbook_state::command::TeamCommand;
 

@@ -6,7 +6,8 @@ use tollbook_state::errors::TeamFault;
 use tollbook_state::{State, is_name_of_team, is_team_name};
 
 use crate::change::checks;
-use crate::web::problem::{AdminApiError, TEAM_NAME_RULE};
+use crate::web::problem::AdminApiError;
+use crate::web::team_choice::TEAM_NAME_RULE;
 use crate::{policies, servers};
 
 /// An error names at most this many objects of one kind.
@@ -109,7 +110,8 @@ pub(crate) fn check_empty(state: &State, name: &str) -> Result<(), AdminApiError
         return Ok(());
     }
     Err(AdminApiError::Team(format!(
-        "team `{name}` still has: {}; move its objects with `tollbook team move`, and remove the rest",
+        "team `{name}` still has: {}; move its objects with `tollbook team move`, and remove the \
+         rest",
         left.join("; ")
     )))
 }

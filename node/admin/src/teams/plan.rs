@@ -98,6 +98,7 @@ impl Planner<'_> {
             ("teams", wanted.teams.is_some()),
             ("guardrails", wanted.guardrails.is_some()),
             ("issuers", !wanted.issuers.is_empty()),
+            ("checks", !wanted.checks.is_empty()),
             ("roles", !wanted.roles.is_empty()),
             ("destinations", !wanted.destinations.is_empty()),
             ("scim", wanted.scim.is_some()),

@@ -9,24 +9,24 @@ use axum::body::{Body, HttpBody as _};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use axum::routing::MethodRouter;
 use futures_util::{TryStreamExt as _, stream};
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::header::{
     AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderName, HeaderValue, ORIGIN,
 };
 use http::{HeaderMap, Method};
-
-use axum::routing::MethodRouter;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
+
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::State as ClusterState;
 use tollbook_state::command::{Permission, RoleAssignment, Ticket, TicketHolder, TokenHash};
 
 use super::problem::AdminApiError;
 use super::respond;
-use super::route::TeamUse;
 use super::team_choice;
+use super::team_choice::TeamUse;
 pub(crate) use super::team_choice::require;
 use crate::AdminContext;
 use crate::console::sessions::{self, AdminCredential};

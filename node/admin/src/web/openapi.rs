@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use tollbook_api::{LabelledSources, LiveCalls, OwnGrant, Problem};
 
-use super::route::TeamUse;
 use super::route::{AdminRoute, SchemaOf, schema_of};
+use super::team_choice::TeamUse;
 
 /// Requests and responses need separate generators, because a field that is optional in a request
 /// is always present in a response.
@@ -50,7 +50,8 @@ pub(crate) fn document(routes: &[AdminRoute]) -> Value {
         "info": {
             "title": "Tollbook's admin API",
             "version": "1",
-            "description": "`x-role` is the minimum role that a route requires. With `x-teams`, that \
+            "description": "`x-role` is the minimum role that a route requires. \
+                With `x-teams`, that \
                             role in a team is enough, and the header `Tollbook-Team` selects the \
                             team. Later releases may add fields to responses.",
         },

@@ -438,6 +438,10 @@ pub(crate) enum AdminApiError {
     Issuer(String),
     #[error("no trusted issuer is named `{0}`; see `tollbook issuer list`")]
     IssuerUnknown(String),
+    #[error("{0}")]
+    Check(String),
+    #[error("no check is named `{0}`; see `tollbook check list`")]
+    CheckUnknown(String),
     #[error("no destination is named `{0}`; see `tollbook destination list`")]
     DestinationUnknown(String),
     #[error("the test notification was not delivered")]
@@ -594,6 +598,3 @@ fn summary(findings: &[Finding]) -> String {
     });
     format!("the policy has errors{}; see `tollbook policy check`", first.unwrap_or_default())
 }
-
-pub(crate) const TEAM_NAME_RULE: &str = "a team's name has up to 24 lower-case letters, digits and \
-                                         `-`, and begins with a letter";

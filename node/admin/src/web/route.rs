@@ -12,6 +12,7 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use http::{HeaderMap, Method, StatusCode};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
+use super::team_choice::TeamUse;
 use tollbook_api::PendingChange;
 use tollbook_state::command::Permission;
 
@@ -40,16 +41,6 @@ pub(crate) struct AdminRoute {
     pub(crate) handler: MethodRouter<Arc<AdminContext>>,
     pub(crate) input: RouteInput,
     pub(crate) outputs: Vec<RouteOutput>,
-}
-
-/// What a role in a team may do with a route.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TeamUse {
-    Closed,
-    /// The handler runs on the team's view.
-    Scoped,
-    /// The route shows and changes no object, so a role in any team is enough.
-    Any,
 }
 
 #[derive(Default)]

@@ -1,13 +1,26 @@
 //! Checks a caller's permission, and chooses the team for which their request acts.
 
 use http::HeaderMap;
+
 use tollbook_api::TEAM_HEADER;
 use tollbook_state::command::{Permission, RoleAssignment, StaffRole};
 use tollbook_state::{ApprovalFailure, State, is_team_name};
 
 use super::problem::AdminApiError;
-use super::route::TeamUse;
 use crate::AdminContext;
+
+pub(crate) const TEAM_NAME_RULE: &str = "a team's name has up to 24 lower-case letters, digits and \
+                                         `-`, and begins with a letter";
+
+/// What a role in a team may do with a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TeamUse {
+    Closed,
+    /// The handler runs on the team's view.
+    Scoped,
+    /// The route shows and changes no object, so a role in any team is enough.
+    Any,
+}
 
 /// The team that a request names.
 pub(super) fn named(headers: &HeaderMap) -> Result<Option<String>, AdminApiError> {
@@ -16,7 +29,7 @@ pub(super) fn named(headers: &HeaderMap) -> Result<Option<String>, AdminApiError
         return Ok(None);
     };
     let name = value.to_str().ok().filter(|name| is_team_name(name) && values.next().is_none());
-    let invalid = || AdminApiError::Team(crate::web::problem::TEAM_NAME_RULE.to_owned());
+    let invalid = || AdminApiError::Team(TEAM_NAME_RULE.to_owned());
     name.map(|name| Some(name.to_owned())).ok_or_else(invalid)
 }
 

@@ -19,7 +19,8 @@ const STATEFUL: [(&str, &str); 3] = [
     ("schema", "JSON Schema validation"),
 ];
 /// Fields of a tool's entry that decide no call by themselves.
-const LEFT_OUT: [(&str, &str); 3] = [
+const LEFT_OUT: [(&str, &str); 4] = [
+    ("mark", "Cedar has no marks, so `mark` is left out"),
     ("labels", "Cedar has no data labels, so they are left out"),
     ("remember", "Cedar has no known values, so `remember` is left out"),
     ("wrap", "Cedar cannot mark results, so `wrap` is left out"),
@@ -198,6 +199,12 @@ fn unmatched(rule: Value<'_>, input: &mut CedarType, notes: &mut ExportNotes) ->
     if let Some(ask) = rule.get("ask") {
         notes.add(ask, "Cedar has no approvals, so the calls that need one are denied");
     }
+    if let Some(subject) = rule.get("marked").or_else(|| rule.get("refused_by")) {
+        notes.add(
+            subject,
+            "Cedar has no marks or external checks, so the calls that need one are denied",
+        );
+    }
     if let Some(each) = rule.get("each") {
         notes.add(each, "Cedar has no `each`, so the rule also denies if different elements match");
     }
@@ -216,7 +223,9 @@ fn test_of(
     input: &mut CedarType,
     notes: &mut ExportNotes,
 ) -> Option<String> {
-    let Some(test) = to_cedar::translate(condition, holds, input) else {
+    let is_plain = condition.get("as").or_else(|| condition.get("sum")).is_none();
+    let Some(test) = is_plain.then(|| to_cedar::translate(condition, holds, input)).flatten()
+    else {
         let [path, op] = ["path", "op"]
             .map(|name| condition.get(name).and_then(Value::as_str).unwrap_or_default());
         let message = format!(

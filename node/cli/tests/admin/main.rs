@@ -36,6 +36,7 @@ mod oauth;
 mod operations;
 mod outages;
 mod payload_files;
+mod payments;
 mod prune;
 mod report_keys;
 mod restored_history;

@@ -7,20 +7,20 @@ use std::time::Duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+use serde_json::json;
 use thiserror::Error;
 use url::Url;
 
 use tollbook_control::config::read_duration;
-use tollbook_state::command::{CHANGE_SETS, IDENTITY, OAUTH, OAUTH_OPTIONS, StaffRole};
-use tollbook_upstream::secret::Reference;
-
-use super::redirects;
-use serde_json::json;
 use tollbook_oauth::client::check_parameters;
 use tollbook_oauth::discovery::lists;
 use tollbook_oauth::fetch::is_network;
+use tollbook_state::command::{CHANGE_SETS, IDENTITY, OAUTH, OAUTH_OPTIONS, StaffRole};
 use tollbook_state::command::{FurtherRole, RELEASE_1_1};
 use tollbook_state::limits;
+use tollbook_upstream::secret::Reference;
+
+use super::redirects;
 
 /// A validated SSO rules document.
 #[derive(Debug, Deserialize)]
@@ -285,7 +285,8 @@ impl Rules {
         lists.flatten().map(String::as_str)
     }
 
-    /// The rule that gives a user their admin role, if any does, and the roles that other rules add.
+    /// The rule that gives a user their admin role, if any does, and the roles that other rules
+    /// add.
     pub fn roles_of(
         &self,
         is_user: impl Fn(&str) -> bool,

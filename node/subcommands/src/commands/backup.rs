@@ -179,6 +179,7 @@ struct RestoredNode {
     lost_day_keys: usize,
     known_values: usize,
     lost_known_values: usize,
+    lost_marks: usize,
     admin_token_file: String,
     trust_policy: String,
     state_signed: bool,
@@ -334,6 +335,7 @@ pub(super) fn create_cluster(
         lost_day_keys: restored.lost_day_keys,
         known_values: restored.known_values,
         lost_known_values: restored.lost_known_values,
+        lost_marks: restored.lost_marks,
         admin_token_file: dir.admin_token_file().display().to_string(),
         trust_policy: dir.trust_policy().display().to_string(),
         state_signed: backup.is_state_signed,
@@ -344,7 +346,7 @@ pub(super) fn create_cluster(
     let undefined = Vec::from_iter(backup.state.servers_without_definition().map(|it| &*it.name));
     if !undefined.is_empty() {
         warn(&format!(
-            "the archive lacks the state's private part, so no destination, trusted issuer or \
+            "the archive lacks the state's private part, so no destination, issuer, check or \
              OAuth connection was restored, and these servers have no definition: {}; apply your \
              configuration, or restore again if `archive.keys_url` was wrong",
             undefined.join(", ")
@@ -447,6 +449,14 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str, serve: &str) {
             "known values were not restored ({}), which needs `--seal-key` or `--recovery-key`; \
              policies treat them as unknown until they are added again",
             made.lost_known_values
+        ));
+    }
+    if made.lost_marks > 0 {
+        warn(&format!(
+            "marks were not restored ({}), which needs `--seal-key` or `--recovery-key`; \
+             rules with \
+             `marked` do not see the calls from before the restore",
+            made.lost_marks
         ));
     }
     if made.credentials > 0 || made.known_values > 0 {

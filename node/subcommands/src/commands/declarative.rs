@@ -59,8 +59,8 @@ pub(super) struct ApplyArgs {
 struct ConfigSourceArgs {
     /// YAML or JSON file, a directory of them, or `-` for stdin
     path: PathBuf,
-    /// Remove the servers, policies, grants, issuers, roles, destinations and SSO rules that are
-    /// not in the files
+    /// Remove the servers, policies, grants, issuers, checks, roles, destinations and SSO rules
+    /// that are not in the files
     #[arg(long)]
     prune: bool,
     /// Allow --prune although the files have no objects, which removes everything

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use http::Method;
+
 use tollbook_api::{AttachedGuardrail, GuardrailConfig};
 use tollbook_connect::client::AdminClient;
 

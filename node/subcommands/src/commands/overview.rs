@@ -21,7 +21,7 @@ const TOP_LEVEL: Overview = Overview {
         ("Administer a gateway", "console login logout export plan apply"),
         (
             "Control access to tools",
-            "server credential policy guardrail set grant issuer approval lock",
+            "server credential policy guardrail check set grant issuer approval lock",
         ),
         ("Connect clients", "client connect hook"),
         ("Manage users", "user team role sso scim two-person"),

@@ -12,6 +12,7 @@ use tollbook_api::{self as api, Finding, PolicyApplied, PolicyRevision, PolicyTe
 use tollbook_policy::limits::POLICY_BYTES;
 use tollbook_upstream::text_files::plain;
 
+pub(super) use self::call::text_of;
 use super::{Exit, Failure, NodeArgs, Output, OutputForm, findings, note, out};
 use crate::client::ClientError;
 

@@ -91,9 +91,10 @@ pub(super) struct RoleArgs {
     /// `monitor` reads metrics and status; `backup` only takes backups; `reader` reads the audit
     /// log and settings; `responder` is a reader who also places locks; `auditor` is a reader who
     /// also reads arguments and results; `approver` is a reader who also approves requests;
-    /// `administrator` can do everything but read arguments and results. ROLE@TEAM gives the role in
-    /// one team only. May be repeated
-    #[arg(long = "role", value_name = "ROLE", required = true, value_parser = tollbook_api::read_role)]
+    /// `administrator` can do everything but read arguments and results. ROLE@TEAM gives the role
+    /// in one team only. May be repeated
+    #[arg(long = "role", value_name = "ROLE", required = true)]
+    #[arg(value_parser = tollbook_api::read_role)]
     roles: Vec<FurtherRole>,
     /// Limit an approver to the calls of this server; may be repeated
     #[arg(long = "server", value_name = "SERVER")]

@@ -2,6 +2,7 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 use http::Method;
+
 use tollbook_api::{Team, TeamConfig, TeamMove, TeamMoved};
 
 use super::{Exit, Failure, NodeArgs, Output, note, out};

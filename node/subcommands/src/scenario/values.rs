@@ -14,7 +14,7 @@ use tollbook_gate::payload::PayloadSecret;
 use tollbook_policy::PolicyStack;
 
 impl ScenarioGateway {
-    fn key(&mut self, holder: SetHolder) -> ValueKey {
+    pub(super) fn key(&mut self, holder: SetHolder) -> ValueKey {
         let secret = PayloadSecret { generation: 1, key: [0; 32].into() };
         let key = ValueKey::new(holder, secret, [0; 32]);
         if self.state.holder_key(holder).is_none() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
+
 use tollbook_api::{AccessRequestNew, RequestableAccess};
 use tollbook_base::units::read_duration;
 use tollbook_gate::token::{Token, TokenClass};
@@ -44,7 +45,8 @@ fn shown(state: &ClusterState, user: &str, offer: AccessOffer<'_>) -> Requestabl
     let held = held.filter(|grant| grant.policy.as_deref() == Some(offer.policy));
     let own = state.change_requests().filter(|request| {
         matches!(&request.change, ProposedChange::Access(it)
-            if it.server == server && it.policy == offer.policy && state.is_same_user(&it.user, user))
+            if it.server == server && it.policy == offer.policy
+                && state.is_same_user(&it.user, user))
     });
     let status = own.max_by_key(|request| request.asked).map(|request| request.status);
     let status =

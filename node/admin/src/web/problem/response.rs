@@ -154,6 +154,7 @@ impl AdminApiError {
                 | ApprovalFailure::Owner
                 | ApprovalFailure::NotFresh
                 | ApprovalFailure::NotNamed
+                | ApprovalFailure::Marked
                 | ApprovalFailure::NotCentral
                 | ApprovalFailure::Locked
                 | ApprovalFailure::Suspended
@@ -185,6 +186,8 @@ impl AdminApiError {
             Self::NoSsoRole => ("TB-ADMIN-ROLE", S::FORBIDDEN),
             Self::UserNameTaken { .. } => ("TB-ADMIN-OWNER-TAKEN", S::CONFLICT),
             Self::Destination(_) => ("TB-ADMIN-DESTINATION", S::BAD_REQUEST),
+            Self::Check(_) => ("TB-ADMIN-CHECK", S::BAD_REQUEST),
+            Self::CheckUnknown(_) => ("TB-ADMIN-CHECK-UNKNOWN", S::NOT_FOUND),
             Self::Issuer(_) => ("TB-ADMIN-ISSUER", S::BAD_REQUEST),
             Self::IssuerUnknown(_) => ("TB-ADMIN-ISSUER-UNKNOWN", S::NOT_FOUND),
             Self::DestinationUnknown(_) => ("TB-ADMIN-DESTINATION-UNKNOWN", S::NOT_FOUND),

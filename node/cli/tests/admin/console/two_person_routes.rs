@@ -30,6 +30,7 @@ PUT destinations/d {"type":"http","url":"URL/other"}; DELETE destinations/d
 PUT audit/retention {"retention":"1d"}; POST audit/holds {"name":"n","reason":"r"}
 DELETE audit/holds/h; POST grants/s/servers {"server":"other"}
 PUT issuers/i {"issuer":"i","audience":"a","jwks_url":"URL"}
+PUT checks/c {"url":"URL"}
 PUT policies/s/shadow {"version":"1"}; DELETE policies/s/shadow
 PUT grants/s/binding {"networks":["127.0.0.1"]}; POST signing-keys/rotate {}
 POST sets/ids/add {"values":["2"],"kind":"id"}; POST supplied-values/reset?user=ann
@@ -44,7 +45,7 @@ PUT scim; POST scim/token; DELETE scim/users/ann
 POST audit/prunings; POST servers/s/reject";
 const TAKE_ACCESS_AWAY: &str = "DELETE servers/s; DELETE servers/s/oauth; DELETE policies/s
 DELETE grants/s; DELETE credentials/c; DELETE owners/ann; DELETE admins/cat; DELETE sign-ins/x
-DELETE issuers/i
+DELETE issuers/i; DELETE checks/c
 DELETE session; DELETE login; DELETE grants/s/servers/s; POST locks; POST sets/ids/remove
 POST access/decisions";
 /// These only read, decide another user's request, or concern the caller's session or one node.
@@ -53,7 +54,7 @@ POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/ce
 POST audit/exports
 POST backup/completed; POST approvals/x/give; POST approvals/x/refuse; POST session; POST login
 POST session/links; POST me/token; POST config/reload; POST cluster/drain; POST cluster/transfer
-POST destinations/d/test; POST servers/s/test; POST policies/s/trace";
+POST destinations/d/test; POST checks/c/test; POST servers/s/test; POST policies/s/trace";
 
 pub(crate) fn requests(list: &str) -> impl Iterator<Item = [&str; 3]> {
     list.lines().flat_map(|line| line.split("; ")).map(|one| {

@@ -32,6 +32,7 @@ DELETE cluster/nodes/n1; POST cluster/nodes/n1/promote; POST cluster/tokens
 POST cluster/transfer; GET config; POST config/reload; GET destinations
 DELETE destinations/NAME; PUT destinations/NAME; POST destinations/NAME/test; GET doctor
 PUT guardrails/NAME; DELETE guardrails/NAME; GET health; GET issuers; DELETE issuers/NAME
+GET checks; GET checks/NAME; PUT checks/NAME; DELETE checks/NAME; POST checks/NAME/test
 GET issuers/NAME; PUT issuers/NAME; GET log-key; POST log-key/rotate; GET owners
 DELETE owners/NAME; GET owners/NAME; POST owners/NAME/allow; POST owners/NAME/rename
 POST owners/NAME/review; GET process-log; GET scim; PUT scim; POST scim/token

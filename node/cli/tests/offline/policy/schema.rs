@@ -74,6 +74,7 @@ impl KeywordContext<'_> {
             "const" => wanted == value,
             "enum" => self.list().contains(value),
             "allOf" => self.list().iter().all(|one| self.sub(one, value)),
+            "anyOf" => self.list().iter().any(|one| self.sub(one, value)),
             "oneOf" => self.list().iter().filter(|one| self.sub(one, value)).count() == 1,
             "not" => !self.sub(wanted, value),
             "if" => !self.sub(wanted, value) || self.sub(&self.schema["then"], value),

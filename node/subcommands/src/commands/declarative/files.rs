@@ -226,6 +226,7 @@ impl ConfigFiles {
             }
             self.merge("grants", &mut whole.grants, part.grants);
             self.merge("issuers", &mut whole.issuers, part.issuers);
+            self.merge("checks", &mut whole.checks, part.checks);
             self.merge("roles", &mut whole.roles, part.roles);
             self.merge("destinations", &mut whole.destinations, part.destinations);
             self.set("sso", &mut whole.sso, part.sso);

@@ -39,7 +39,7 @@ pub(super) struct CallEvaluation {
 pub(super) enum MalformedCall {
     /// `arguments` is not an object.
     Arguments,
-    /// `user` or `time` is invalid, for this reason.
+    /// `user`, `time` or `checks` is invalid, for this reason.
     Inputs(&'static str),
     /// Not valid JSON, or JSON that servers could parse differently.
     Json(ParseError),
@@ -191,7 +191,7 @@ fn could_be_arguments((key, value): (Value<'_>, Value<'_>)) -> bool {
     let names = ["args", "argument", "arguments", "input", "parameters", "params"];
     names.iter().any(|one| name.trim().ends_with(one))
         || value.elements().any(|one| one.kind() == Kind::Object)
-        || (value.kind() == Kind::Object && !matches!(&*name, "_meta" | "task" | "user"))
+        || (value.kind() == Kind::Object && !matches!(&*name, "_meta" | "checks" | "task" | "user"))
 }
 
 fn tool(root: Value<'_>) -> Option<Cow<'_, str>> {
@@ -214,7 +214,7 @@ pub(super) fn one_call(path: &Path) -> Result<Vec<u8>, Failure> {
 
 /// Reads a file as text. An oversized file is truncated, but stays long enough for the parser to
 /// reject its size.
-pub(super) fn text_of(path: &Path) -> Result<String, Failure> {
+pub(in crate::commands) fn text_of(path: &Path) -> Result<String, Failure> {
     let bytes = whole(path)?;
     let is_cut = u64::try_from(bytes.len()) == Ok(FILE_BYTES_MAX);
     let bytes = plain(&bytes).into_owned();

@@ -317,7 +317,7 @@ impl<'d> CaseReader<'d> {
             return None;
         }
         let before = self.found.len();
-        self.fields(value, "a call", ["tool", "arguments", "user", "time"], 1)?;
+        self.fields(value, "a call", ["tool", "arguments", "user", "time", "checks"], 1)?;
         if self.found.len() > before {
             return None;
         }
