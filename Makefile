@@ -32,7 +32,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
-	scim sandbox stdio-start workloads custody archive desktop desktop-test
+	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -232,6 +232,10 @@ hook: toolchain desktop #bench The time that `tollbook-client hook` adds to a bu
 	$(call programs,tollbook)
 	bench/hook $(PROGRAMS)/tollbook --client $(CARGO_TARGET_DIR)/desktop/tollbook-client
 
+check-latency: toolchain #bench The time that an external check on loopback adds to a call
+	$(call programs,tollbook)
+	bench/check $(PROGRAMS)/tollbook
+
 stdio-start: toolchain #bench The time that the sandbox adds to a stdio server's start
 	$(call programs,tollbook)
 	bench/stdio-start $(PROGRAMS)/tollbook
@@ -285,6 +289,10 @@ workloads: toolchain #suite Service account tokens of a real Kubernetes API serv
 	$(call programs,tollbook)
 	bash tests/workloads/run
 
+checks: toolchain #suite Real OPA, Cerbos and Presidio as external checks, on every path
+	$(call programs,tollbook)
+	bash tests/checks/run
+
 custody: toolchain #suite The archive in MinIO under faults, and the log's key in SoftHSM, or the parts in ONLY
 	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
@@ -327,7 +335,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads checks custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 

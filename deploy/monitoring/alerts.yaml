@@ -124,6 +124,34 @@ groups:
         annotations:
           summary: "The gateway cannot call server {{ $labels.server }}: {{ $labels.reason }}."
           runbook: docs/how-to/alerts.md#tollbookserveroutage
+      - alert: TollbookCheckFailing
+        expr: |
+          sum by (job, check) (increase(tollbook_check_verdicts_total{verdict="failed"}[5m])) >= 5
+          and
+          sum by (job, check) (increase(tollbook_check_verdicts_total{verdict="failed"}[5m]))
+            > 0.05 * sum by (job, check) (increase(tollbook_check_verdicts_total[5m]))
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "External check {{ $labels.check }} gives no answer."
+          runbook: docs/how-to/alerts.md#tollbookcheckfailing
+      - alert: TollbookCheckSlow
+        expr: histogram_quantile(0.9, sum by (job, check, le) (rate(tollbook_check_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "External check {{ $labels.check }} is slow."
+          runbook: docs/how-to/alerts.md#tollbookcheckslow
+      - alert: TollbookMarksFilling
+        expr: max by (job) (tollbook_marks_of_one_user) > 80000 or max by (job) (tollbook_marks) > 838860
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A user or the cluster is close to the limit of marks."
+          runbook: docs/how-to/alerts.md#tollbookmarksfilling
       - alert: TollbookDenialSpike
         expr: |
           sum by (job) (increase(tollbook_decisions_total{decision="deny"}[1h])) > 100

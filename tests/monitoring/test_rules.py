@@ -33,6 +33,7 @@ OUTAGE = 'tollbook_server_outage{server="shop",reason="no_credential"}'
 UNCAPTURED = 'tollbook_uncaptured_timestamp_seconds{reason="no_key"}'
 # The buckets up to 131 ms.
 FAST_SYNCS = [f'{SYNCS}_bucket{{le="{2**power / 1e6}"}}' for power in range(7, 18)]
+SLOW_CHECKS = ["2.5", "10.0", "+Inf"]
 HEALTHY: Series = {
     **dict.fromkeys([WITNESS, SLACK, DRAINING, DISK_FULL, OUTAGE], 0),
     "up": 1,
@@ -77,6 +78,9 @@ CASES: list[tuple[str, int, Series]] = [
     ("TokensExpiring", 90, {'tollbook_tokens_expiring{kind="grant"}': 2}),
     ("ServerFailing", 15, {ERRORS: (0, 50)}),
     ("ServerOutage", 15, {OUTAGE: 1}),
+    ("CheckFailing", 15, {'tollbook_check_verdicts_total{check="pdp",verdict="failed"}': (0, 5)}),
+    ("CheckSlow", 30, {f'tollbook_check_seconds_bucket{{check="pdp",le="{le}"}}': (0, 60) for le in SLOW_CHECKS}),
+    ("MarksFilling", 30, {"tollbook_marks_of_one_user": 90000}),
     ("PayloadsNotCaptured", 90, {UNCAPTURED: 89 * 60}),
     ("", 90, {UNCAPTURED: 60}),
     ("DenialSpike", 10200, {DENIED: "0+1x10100 10100+50x100", "tollbook_disk_free_bytes": 50e9}),
@@ -119,6 +123,7 @@ def start_cluster(stack: ExitStack) -> Cluster:
     cluster.run("destination", "add", "d", "--type=http", "--url", url)
     cluster.run("destination", "add", "slack", "--type=slack", cluster.store("url", url))
     cluster.run("destination", "add", "witness", "--type=witness", "--url", url, "--key", witness)
+    cluster.run("check", "add", "pdp", "--url", url)
     cluster.run("server", "set", "shop", "--header=X-Key: stored:missing")
     cluster.nodes[1].run("cluster", "drain")
     cluster.nodes[2].kill()

@@ -20,6 +20,7 @@ const ROWS: &[(&str, &str)] = &[
     ("Stored policy revisions", "FORMER_TEXTS FORMER_TEXTS_BYTES"),
     ("Destinations", "limits/DESTINATIONS"),
     ("Trusted issuers", "limits/ISSUERS ISSUER_RULES ISSUER_BYTES"),
+    ("External checks", "commands/CHECKS - checks/BYTES_MAX"),
     ("Legal holds", "LEGAL_HOLDS HOLD_USERS"),
     ("Known values", "commands/SET_VALUES limits/KNOWN_VALUES"),
     ("Held calls", "waiting/WAITING_MAX waiting/WAITING_PER_GRANT"),
@@ -46,6 +47,8 @@ const ROWS: &[(&str, &str)] = &[
     ),
     ("A filtered response", "RESULT_NODES RESULT_DEPTH REDACTION_GROWTH_BYTES"),
     ("Data labels per user", "OWNER_LABELS"),
+    ("Marks", "MARKS_PER_USER commands/MARKS"),
+    ("Requests to one external", "checks/SLOTS checks/RESPONSE_BYTES_MAX checks/REASONS_BYTES_MAX"),
     ("Rows of the console's", "table/ROWS_MAX SPAN_ROWS 2*SPAN_ROWS"),
     ("Per server", "commands/TOOLS TOOL_BYTES TOOLS_BYTES FIRST_LIST_US"),
     (
