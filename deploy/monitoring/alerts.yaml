@@ -126,10 +126,10 @@ groups:
           runbook: docs/how-to/alerts.md#tollbookserveroutage
       - alert: TollbookCheckFailing
         expr: |
-          sum by (job, check) (increase(tollbook_check_verdicts_total{verdict="failed"}[5m])) >= 5
+          sum by (job, check) (increase(tollbook_check_decisions_total{decision="failed"}[5m])) >= 5
           and
-          sum by (job, check) (increase(tollbook_check_verdicts_total{verdict="failed"}[5m]))
-            > 0.05 * sum by (job, check) (increase(tollbook_check_verdicts_total[5m]))
+          sum by (job, check) (increase(tollbook_check_decisions_total{decision="failed"}[5m]))
+            > 0.05 * sum by (job, check) (increase(tollbook_check_decisions_total[5m]))
         for: 2m
         labels:
           severity: critical

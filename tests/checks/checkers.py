@@ -23,8 +23,11 @@ CERBOS_RULE = {
     "actions": ["tools/call"],
     "effect": "EFFECT_ALLOW",
     "roles": ["*"],
-    "condition": {"match": {"expr": "!R.attr.arguments.iban.startsWith('GB82') && P.id == 'anna'"}},
+    "condition": {"match": {"expr": "!R.attr.arguments.command.startsWith('GB82') && P.id == 'anna'"}},
 }
+# Servers get the tools and the argument that hooks have, so that one policy serves every path.
+CHECKED, OTHER = "shell", "unknown"
+HOOK_TOOLS = {CHECKED: "Bash", OTHER: "Other"}
 HOOK_CALLS = count()
 
 
@@ -59,7 +62,7 @@ class Upstream(BaseHTTPRequestHandler):
             server = {"name": "bank", "version": "1"}
             return reply | {"result": {"protocolVersion": VERSION, "capabilities": {"tools": {}}, "serverInfo": server}}
         if request["method"] == "tools/list":
-            tools = [{"name": name, "inputSchema": {"type": "object"}} for name in ("pay", "read", "other")]
+            tools = [{"name": name, "inputSchema": {"type": "object"}} for name in (CHECKED, "read", OTHER)]
             return reply | {"result": {"tools": tools}}
         if request["method"] != "tools/call":
             return reply | {"error": {"code": -32601, "message": "Method not found"}}
@@ -95,13 +98,14 @@ class Client:
 
 
 def call(tool: str, iban: str, number: int = 1) -> object:
-    params = {"name": tool, "arguments": {"iban": iban}}
+    params = {"name": tool, "arguments": {"command": iban}}
     return {"jsonrpc": "2.0", "id": number, "method": "tools/call", "params": params}
 
 
 def checkers(work: Path, cerbos: str) -> list[Checker]:
     ports = [free_port() for _ in range(3)]
-    files = [EXAMPLES / "screening.rego", EXAMPLES / "blocked.json"]
+    (work / "screening.rego").write_text((EXAMPLES / "screening.rego").read_text().replace(".iban", ".command"))
+    files = [work / "screening.rego", EXAMPLES / "blocked.json"]
     opa = ["opa", "run", "--server", "--skip-version-check", f"--addr=127.0.0.1:{ports[0]}", *map(str, files)]
     (work / "policies").mkdir()
     policy = {"version": "default", "resource": "tool", "rules": [CERBOS_RULE]}
@@ -126,8 +130,8 @@ def checkers(work: Path, cerbos: str) -> list[Checker]:
 
 def paths(node: Node, name: str) -> dict[str, Callable[[str, str], bool]]:
     """For each way into the gateway, a function that makes a call and says whether it passed."""
-    rules = {"deny_if": [{"refused_by": {"check": name, "send": ["args.iban"]}}]}
-    node.apply_policy(name, {"version": "1", "tools": {"pay": rules, "other": {}}})
+    rules = {"deny_if": [{"refused_by": {"check": name, "send": ["args.command"]}}]}
+    node.apply_policy(name, {"version": "1", "tools": {CHECKED: rules, OTHER: {}}})
     grant = node.create_grant(name, "bank", name, "--user=anna")
     parts = [f"--server=bank={name}", f"--server=spare={name}", "--user=anna"]
     merged_token = node.json("grant", "create", f"{name}-all", *parts)["token"]
@@ -139,16 +143,17 @@ def paths(node: Node, name: str) -> dict[str, Callable[[str, str], bool]]:
     def is_forwarded(client: Client, message: object, iban: str) -> bool:
         Upstream.calls.clear()
         client.post(message)
-        return {"iban": iban} in Upstream.calls
+        return {"command": iban} in Upstream.calls
 
     def is_released(tool: str, iban: str) -> bool:
-        event = {"hook_event_name": "PreToolUse", "session_id": "s", "cwd": "/", "tool_name": tool}
-        return hook.post(event | {"tool_input": {"iban": iban}, "tool_use_id": f"c{next(HOOK_CALLS)}"}).strip() == "{}"
+        event = {"hook_event_name": "PreToolUse", "session_id": "s", "cwd": "/", "tool_name": HOOK_TOOLS[tool]}
+        details = {"tool_input": {"command": iban}, "tool_use_id": f"c{next(HOOK_CALLS)}"}
+        return hook.post(event | details).strip() == "{}"
 
     return {
         "endpoint": lambda tool, iban: is_forwarded(own, call(tool, iban), iban),
         "/mcp/": lambda tool, iban: is_forwarded(merged, call(f"bank_{tool}", iban), iban),
-        "batch": lambda tool, iban: is_forwarded(own, [call("other", ""), call(tool, iban, 2)], iban),
+        "batch": lambda tool, iban: is_forwarded(own, [call(OTHER, ""), call(tool, iban, 2)], iban),
         "hook": is_released,
     }
 
@@ -169,20 +174,20 @@ def check_calls(node: Node, checker: Checker, stack: ExitStack) -> None:
     node.run("check", "add", checker.name, f"--url=http://127.0.0.1:{checker.port}{checker.path}")
     good, bad = (node.log.with_name(f"{word}.json") for word in ("good", "bad"))
     for file, iban in ((good, CLEAN), (bad, checker.bad)):
-        file.write_text(json.dumps({"tool": "pay", "user": "anna", "arguments": {"iban": iban}}))
+        file.write_text(json.dumps({"tool": CHECKED, "user": "anna", "arguments": {"command": iban}}))
     print(node.run("check", "test", checker.name, "--good", good, "--bad", bad), end="")
     ways = paths(node, checker.name)
     for path, passes in ways.items():
-        assert passes("pay", CLEAN), (checker.name, path)
-        assert not passes("pay", checker.bad), (checker.name, path)
+        assert passes(CHECKED, CLEAN), (checker.name, path)
+        assert not passes(CHECKED, checker.bad), (checker.name, path)
     if checker.name == "presidio":
         check_results(node)
     checker.process.kill()
     for path, passes in ways.items():
-        assert not passes("pay", CLEAN), (checker.name, path)
-        assert passes("other", CLEAN), (checker.name, path)
+        assert not passes(CHECKED, CLEAN), (checker.name, path)
+        assert passes(OTHER, CLEAN), (checker.name, path)
     checker.process.start(stack).wait_for_port(checker.port)
-    assert ways["endpoint"]("pay", CLEAN), checker.name
+    assert ways["endpoint"](CHECKED, CLEAN), checker.name
     print(f"ok: {checker.name} decides calls through {', '.join(ways)}, and its outage stops only those")
 
 

@@ -78,7 +78,7 @@ CASES: list[tuple[str, int, Series]] = [
     ("TokensExpiring", 90, {'tollbook_tokens_expiring{kind="grant"}': 2}),
     ("ServerFailing", 15, {ERRORS: (0, 50)}),
     ("ServerOutage", 15, {OUTAGE: 1}),
-    ("CheckFailing", 15, {'tollbook_check_verdicts_total{check="pdp",verdict="failed"}': (0, 5)}),
+    ("CheckFailing", 15, {'tollbook_check_decisions_total{check="pdp",decision="failed"}': (0, 5)}),
     ("CheckSlow", 30, {f'tollbook_check_seconds_bucket{{check="pdp",le="{le}"}}': (0, 60) for le in SLOW_CHECKS}),
     ("MarksFilling", 30, {"tollbook_marks_of_one_user": 90000}),
     ("PayloadsNotCaptured", 90, {UNCAPTURED: 89 * 60}),

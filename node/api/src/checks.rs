@@ -25,7 +25,7 @@ pub struct CheckConfig {
     /// The size limit of a request, at most `4MiB`. The default is `256KiB`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_size: Option<String>,
-    /// Whether its verdicts are only recorded, and stop nothing.
+    /// Whether its decisions are only recorded, and stop nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub record_only: bool,
 }
@@ -82,7 +82,7 @@ pub struct CheckTrial {
     /// The size of the request.
     pub bytes: usize,
     /// `allow`, `deny` or `failed`.
-    pub verdict: String,
+    pub decision: String,
     /// Whether that is as it should be.
     pub passed: bool,
     /// How long it took.

@@ -23,7 +23,7 @@ use tollbook_export::delivery::{DeliveryError, confidential_target};
 use tollbook_export::metrics::{Scrape, table};
 use tollbook_raft::Replica;
 use tollbook_state::State;
-use tollbook_state::command::{CallId, CheckAnswer, CheckSettings, CheckVerdict};
+use tollbook_state::command::{CallId, CheckAnswer, CheckDecision, CheckSettings};
 use tollbook_upstream::secret::{Reference, Secrets};
 use tollbook_upstream::stdio::GATEWAY_GRANT;
 use tollbook_upstream::{Outgoing, Pool, Target, with_causes};
@@ -72,10 +72,10 @@ struct CheckUsage {
     seconds: Histogram,
 }
 
-/// A check's verdict, and its reason or that of the failure.
+/// A check's decision, and its reason or that of the failure.
 #[derive(Debug)]
 pub struct CheckResponse {
-    pub verdict: CheckVerdict,
+    pub verdict: CheckDecision,
     pub reason: Option<String>,
 }
 
@@ -105,7 +105,7 @@ impl CheckClient {
         Self { replica, pool, secrets, clock, endpoints: Mutex::default() }
     }
 
-    /// Asks a check about a call or its response, and counts the verdict.
+    /// Asks a check about a call or its response, and counts the decision.
     pub(crate) async fn ask(
         &self,
         name: &str,
@@ -140,7 +140,7 @@ impl CheckClient {
         call: Option<CallId>,
         body: String,
     ) -> CheckResponse {
-        let mut verdict = CheckVerdict { check: name.to_owned(), ..CheckVerdict::default() };
+        let mut verdict = CheckDecision { check: name.to_owned(), ..CheckDecision::default() };
         let decision = match endpoint {
             Some(endpoint) => {
                 verdict.revision = endpoint.revision;
@@ -150,7 +150,7 @@ impl CheckClient {
             None => Err("it is not registered; see `tollbook check add`".to_owned()),
         };
         let (answer, reason) = decision.unwrap_or_else(|why| (CheckAnswer::Failed, Some(why)));
-        CheckResponse { verdict: CheckVerdict { answer, ..verdict }, reason }
+        CheckResponse { verdict: CheckDecision { answer, ..verdict }, reason }
     }
 
     /// The body of the check's response. Redirects are not followed.
@@ -229,7 +229,7 @@ impl CheckClient {
             let Some(endpoint) = self.endpoint(state, name) else { continue };
             let CheckUsage { allowed, denied, failed, seconds, .. } = &*endpoint.usage;
             for (verdict, count) in [("allow", allowed), ("deny", denied), ("failed", failed)] {
-                scrape.count(&table::CHECK_VERDICTS, &[name, verdict], count.get());
+                scrape.count(&table::CHECK_DECISIONS, &[name, verdict], count.get());
             }
             scrape.add(&table::CHECK_SECONDS, &[name], seconds.clone());
         }

@@ -68,16 +68,16 @@ impl Policy {
     /// Reads the fields `user`, `time` and `checks` of a call that is evaluated offline. A policy
     /// without rules on the caller or the time ignores the first two.
     pub fn given_inputs(&self, call: Value<'_>) -> Result<CallInputs, &'static str> {
-        let verdicts = call.get("checks").into_iter().flat_map(Value::entries);
-        let verdicts =
-            verdicts.map(|(name, allows)| Some((name.as_str()?.into_owned(), allows.as_bool()?)));
-        let verdicts = verdicts
+        let decisions = call.get("checks").into_iter().flat_map(Value::entries);
+        let decisions =
+            decisions.map(|(name, allows)| Some((name.as_str()?.into_owned(), allows.as_bool()?)));
+        let decisions = decisions
             .collect::<Option<_>>()
-            .ok_or("each verdict in `checks` must be `true` or `false`")?;
+            .ok_or("each decision in `checks` must be `true` or `false`")?;
         if !self.reads_inputs() {
-            return Ok(CallInputs { verdicts, ..CallInputs::default() });
+            return Ok(CallInputs { decisions, ..CallInputs::default() });
         }
-        let mut inputs = CallInputs { verdicts, ..given_user(call.get("user"))? };
+        let mut inputs = CallInputs { decisions, ..given_user(call.get("user"))? };
         if let Some(time) = call.get("time") {
             let time = time.as_str().and_then(|text| LocalTime::parse(&text));
             let time = time.ok_or("`time` must be a time such as `2026-03-30T09:00:00Z`")?;

@@ -27,7 +27,7 @@ pub struct CallInputs {
     /// Depends on the cluster's version at the time of the call.
     pub edition: ConditionEdition,
     /// Only for offline tests: whether each external check allows the call.
-    pub verdicts: Vec<(String, bool)>,
+    pub decisions: Vec<(String, bool)>,
 }
 
 /// The meaning of `sql` and `shell` conditions. A correction makes a new edition, because audits
@@ -99,9 +99,9 @@ impl CallerClaims {
 }
 
 impl CallInputs {
-    /// The verdict that a test gives for an external check.
-    pub fn verdict_of(&self, check: &str) -> Option<bool> {
-        self.verdicts.iter().find_map(|(name, allows)| (name == check).then_some(*allows))
+    /// The decision that a test gives for an external check.
+    pub fn decision_of(&self, check: &str) -> Option<bool> {
+        self.decisions.iter().find_map(|(name, allows)| (name == check).then_some(*allows))
     }
 
     /// No input is known.
@@ -116,7 +116,7 @@ impl CallInputs {
                 claims: None,
                 time: None,
                 edition,
-                verdicts: Vec::new(),
+                decisions: Vec::new(),
             }
         }
         static FIRST: CallInputs = only(ConditionEdition::First);

@@ -60,7 +60,7 @@ impl Policy {
         owner: Option<&str>,
     ) -> Vec<(SetDefinition, BTreeSet<String>)> {
         let fields = self.plan(tool).into_iter().flat_map(|plan| &plan.remember);
-        with_data(response, |data| {
+        with_result_data(response, |data| {
             fields.map(|it| (it.set.clone(), it.values(data, owner))).collect()
         })
         .unwrap_or_default()
@@ -69,7 +69,7 @@ impl Policy {
 
 /// Reads a successful result's `structuredContent`, or else its text if that is JSON. Of several
 /// blocks none is read, because one could be an outsider's text that only looks like JSON.
-fn with_data<T>(response: &[u8], read: impl FnOnce(Value<'_>) -> T) -> Option<T> {
+pub fn with_result_data<T>(response: &[u8], read: impl FnOnce(Value<'_>) -> T) -> Option<T> {
     let mut reader = ResultReader::default();
     let result = reader.inspected(response)?.root().get("result")?;
     // A finished task holds the result of its call.

@@ -119,7 +119,7 @@ pub struct Deferred {
     pub limit: Option<u32>,
     /// The rule matches only if one of these marks exists.
     pub marked: Option<Box<MarkTest>>,
-    /// The rule matches unless this check allows the call. Without a verdict, it denies.
+    /// The rule matches unless this check allows the call. Without a decision, it denies.
     pub check: Option<Box<CheckQuestion>>,
 }
 

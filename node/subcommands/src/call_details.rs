@@ -48,9 +48,11 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
     for (name, value) in [("rule", &row.rule), ("reason", &row.reason), ("message", &row.message)] {
         lines.extend(value.clone().map(|value| (name, value)));
     }
-    let checks = row.checks.iter().map(|(name, verdict)| format!("{name}: {verdict}"));
-    let of_result =
-        row.result_checks.iter().map(|(name, verdict)| format!("{name}, on the result: {verdict}"));
+    let checks = row.checks.iter().map(|(name, decision)| format!("{name}: {decision}"));
+    let of_result = row
+        .result_checks
+        .iter()
+        .map(|(name, decision)| format!("{name}, on the result: {decision}"));
     lines.extend(checks.chain(of_result).map(|text| ("check", text)));
     lines.extend(row.check_reasons.iter().map(|text| ("check said", text.clone())));
     lines.extend(approvals(row).into_iter().map(|text| ("approval", text)));

@@ -32,7 +32,7 @@ use tollbook_gate::inventory::{Difference, ListedTool, PageExtent};
 use tollbook_gate::known::NewValue;
 use tollbook_policy::CallInputs;
 use tollbook_policy::PolicyStack;
-use tollbook_state::command::{CheckAnswer, CheckVerdict, SetHolder};
+use tollbook_state::command::{CheckAnswer, CheckDecision, SetHolder};
 
 /// 2026-01-01, 00:00 UTC.
 const START: Micros = Micros(1_767_225_600_000_000);
@@ -274,7 +274,7 @@ impl ScenarioGateway {
     }
 
     /// Like [`Self::call`]. `given` can have the fields `user` and `time`, which replace the
-    /// grant's owner and the scenario's clock in the policy's rules, and the verdicts in `checks`.
+    /// grant's owner and the scenario's clock in the policy's rules, and the decisions in `checks`.
     pub fn call_with(
         &mut self,
         grant: &str,
@@ -361,7 +361,7 @@ impl ScenarioGateway {
         let used = self.value_use(grant, ruled, arguments, digest);
         let responses =
             ruled.questions().iter().map(|it| given_response(&it.check, inputs)).collect();
-        ruled.take_verdicts((&self.state, grant), || Some(digest), responses);
+        ruled.take_decisions((&self.state, grant), || Some(digest), responses);
         let new = ruled.asks(&self.state, &grant).unwrap_or_default();
         let mut controls = ruled.controls().clone();
         controls.labels = policy.inspection(Some(tool)).labels().map(Label::new).collect();
@@ -383,7 +383,8 @@ impl ScenarioGateway {
         inputs: &CallInputs,
     ) -> Delivery {
         let mut examined = inspection.examine(response.as_bytes());
-        if let Some(rule) = inspection.checks().find(|it| inputs.verdict_of(it.check) != Some(true))
+        if let Some(rule) =
+            inspection.checks().find(|it| inputs.decision_of(it.check) != Some(true))
         {
             let reason = rule.message.map_or(rule.rule, str::to_owned);
             (examined.delivery, examined.text_bytes) = (Delivery::Withheld(reason), 0);
@@ -412,15 +413,15 @@ impl ScenarioGateway {
     }
 }
 
-/// The verdict that a test gives for a check. Without one, the check fails.
+/// The decision that a test gives for a check. Without one, the check fails.
 fn given_response(check: &str, inputs: &CallInputs) -> CheckResponse {
-    let answer = match inputs.verdict_of(check) {
+    let answer = match inputs.decision_of(check) {
         Some(true) => CheckAnswer::Allow,
         Some(false) => CheckAnswer::Deny,
         None => CheckAnswer::Failed,
     };
     CheckResponse {
-        verdict: CheckVerdict { check: check.to_owned(), answer, ..CheckVerdict::default() },
+        verdict: CheckDecision { check: check.to_owned(), answer, ..CheckDecision::default() },
         reason: None,
     }
 }

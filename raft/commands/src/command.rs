@@ -56,7 +56,7 @@ pub use capture::generation_of;
 pub use capture::{
     CaptureLevel, CaptureSetting, Captured, Ciphertext, NotCaptured, payload_secret,
 };
-pub use checks::{CheckAnswer, CheckCommand, CheckReport, CheckSettings, CheckVerdict, RuleFacts};
+pub use checks::{CheckAnswer, CheckCommand, CheckDecision, CheckReport, CheckSettings, RuleFacts};
 pub use connections::{ConnectionReport, ConnectionResult};
 pub use console::{
     ChangeKind, ConsoleCommand, ProposedChange, Ticket, TicketHolder, TwoPersonMode,

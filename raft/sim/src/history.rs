@@ -95,7 +95,8 @@ pub(crate) const fn is_certain(error: CommitError) -> bool {
 impl Attempt {
     /// The command's intent, if it has one.
     pub(crate) fn intent(&self) -> Option<&Intent> {
-        if let Command::IntentControlled(asked, ..) = &self.command {
+        if let Command::IntentControlled(asked, ..) | Command::IntentWith(asked, _) = &self.command
+        {
             return Some(&asked.intent);
         }
         if let Command::Intent(intent) = &self.command { Some(intent) } else { None }

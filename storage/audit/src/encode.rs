@@ -409,7 +409,7 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
 }
 
 fn checks(w: &mut RecordWriter<'_>, checks: RecordedChecks<'_>) {
-    w.array("checks", checks.verdicts, CHECKS_MAX, |w, (name, verdict)| {
+    w.array("checks", checks.decisions, CHECKS_MAX, |w, (name, verdict)| {
         w.out.push(b'[');
         w.value_text(name, SHORT_BYTES_MAX);
         w.out.push(b',');

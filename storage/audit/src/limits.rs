@@ -96,7 +96,7 @@ pub const GUARDRAIL_BYTES_MAX: usize = 64;
 
 /// The marks that one call can leave.
 pub const MARKS_MAX: usize = 100;
-/// The verdicts of external checks in one record.
+/// The decisions of external checks in one record.
 pub const CHECKS_MAX: usize = 16;
 /// A mark's hash, the ID of its key, or the name of a check.
 pub const SHORT_BYTES_MAX: usize = 32;

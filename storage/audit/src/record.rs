@@ -186,8 +186,8 @@ pub struct RecordedContext<'a> {
 /// What external checks said about a call or its response.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RecordedChecks<'a> {
-    /// Each check's name and verdict.
-    pub verdicts: &'a [(&'a str, &'a str)],
+    /// Each check's name and decision.
+    pub decisions: &'a [(&'a str, &'a str)],
     /// The commitment to their reasons, and the ciphertext of those.
     pub reason: Option<(&'a [u8; 32], &'a [u8])>,
 }

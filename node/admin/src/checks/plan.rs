@@ -33,7 +33,7 @@ impl Describer<'_> {
                 let mut item = compared("check", name, old.as_ref(), &config(settings));
                 item.widens = !self.state.narrows_check(command);
                 let effect = match settings.is_record_only {
-                    true => "this URL receives the data of calls, and its verdicts stop none",
+                    true => "this URL receives the data of calls, and its decisions stop none",
                     false => "this URL receives the data of calls, and decides on them",
                 };
                 item.details.extend(item.widens.then(|| effect.to_owned()));

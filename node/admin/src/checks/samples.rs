@@ -37,7 +37,7 @@ pub(super) async fn send(
         trials.push(CheckTrial {
             sample: sample.to_owned(),
             bytes,
-            verdict: response.verdict.word().unwrap_or_default().to_owned(),
+            decision: response.verdict.word().unwrap_or_default().to_owned(),
             passed: wanted.contains(&response.verdict.answer),
             duration_us: gateway.clock.moment().micros_since(began),
             reason: response.reason,

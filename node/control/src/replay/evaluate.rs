@@ -242,13 +242,13 @@ impl<'p> Replayer<'p> {
     }
 
     /// Why a deferred rule may match. Values are looked up in the sets as they are now, and a
-    /// check's recorded verdict stands.
+    /// check's recorded decision stands.
     fn doubt(&self, call: &RecordedCall, rule: &Deferred) -> Option<&'static str> {
         if let Some(question) = &rule.check {
-            let mut verdicts =
+            let mut decisions =
                 call.checks.iter().filter(|(name, _)| *name == question.check).peekable();
             let has_allowed =
-                verdicts.peek().is_some() && verdicts.all(|(_, verdict)| verdict == "allow");
+                decisions.peek().is_some() && decisions.all(|(_, verdict)| verdict == "allow");
             return (!has_allowed).then_some("it depends on an external check");
         } else if rule.marked.is_some() {
             return Some("it depends on marks");

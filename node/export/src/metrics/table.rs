@@ -64,7 +64,7 @@ metrics! {
             "Sessions at `/mcp/` and the search endpoint";
         TOOLS_HELD: Gauge "tollbook_tools_held" []
             "Quarantined tools";
-        CHECK_VERDICTS: Counter "tollbook_check_verdicts" [check, verdict]
+        CHECK_DECISIONS: Counter "tollbook_check_decisions" [check, decision]
             "Questions to external checks: `allow`, `deny` or `failed`";
         CHECK_SECONDS: Histogram "tollbook_check_seconds" [check]
             "Time until an external check has answered or failed, with the wait for a slot";

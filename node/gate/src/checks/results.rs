@@ -1,4 +1,4 @@
-//! Asks external checks about a server's messages, and collects the verdicts for the outcome.
+//! Asks external checks about a server's messages, and collects the decisions for the outcome.
 
 use std::mem;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use tollbook_audit::limits::CHECKS_MAX;
 use tollbook_policy::{Inspection, result_texts};
-use tollbook_state::command::{CallId, CheckAnswer, CheckVerdict, GrantId};
+use tollbook_state::command::{CallId, CheckAnswer, CheckDecision, GrantId};
 
 use super::{CheckCaller, CheckClient, CheckedData};
 
@@ -20,8 +20,8 @@ pub(crate) struct ResultChecker {
     client: Arc<CheckClient>,
     caller: CheckCaller,
     call: Option<CallId>,
-    /// The different verdicts since the last outcome, and their reasons.
-    found: Mutex<(Vec<CheckVerdict>, String)>,
+    /// The different decisions since the last outcome, and their reasons.
+    found: Mutex<(Vec<CheckDecision>, String)>,
 }
 
 /// Whose messages are inspected, and the client that their checks would be asked with.
@@ -60,10 +60,10 @@ impl ResultChecker {
         let body = self.caller.request(tool.unwrap_or("*"), CheckedData::Texts(&texts));
         let asked = rules.iter().map(|rule| self.client.ask(rule.check, self.call, body.clone()));
         let responses = join_all(asked).await;
-        let (verdicts, reasons) = &mut *self.found.lock();
+        let (decisions, reasons) = &mut *self.found.lock();
         for response in &responses {
-            if verdicts.len() < CHECKS_MAX && !verdicts.contains(&response.verdict) {
-                verdicts.push(response.verdict.clone());
+            if decisions.len() < CHECKS_MAX && !decisions.contains(&response.verdict) {
+                decisions.push(response.verdict.clone());
                 response.add_reason_to(reasons);
             }
         }
@@ -78,7 +78,7 @@ impl ResultChecker {
         Some(BlockingCheck { message: message.to_owned(), rule: rule.rule })
     }
 
-    pub(crate) fn take_found(&self) -> (Vec<CheckVerdict>, String) {
+    pub(crate) fn take_found(&self) -> (Vec<CheckDecision>, String) {
         mem::take(&mut *self.found.lock())
     }
 }

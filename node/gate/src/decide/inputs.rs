@@ -101,7 +101,7 @@ impl InputSources<'_> {
                 claims,
                 time,
                 edition,
-                verdicts: Vec::new(),
+                decisions: Vec::new(),
             },
             recorded: DecisionInputs {
                 owner,

@@ -378,7 +378,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// The reasons of external checks for a record. The verdicts stand without them.
+    /// The reasons of external checks for a record. The decisions stand without them.
     async fn encrypt_reasons(
         &self,
         ids: (GrantId, CallId),

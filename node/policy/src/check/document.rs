@@ -133,7 +133,7 @@ impl<'d> Checker<'d> {
         self.check_units(&charged, &tools);
         self.check_response_rule_counts(value, &tools);
         self.check_parsed_counts(value, &tools);
-        self.check_verdict_counts(value, &tools);
+        self.check_decision_counts(value, &tools);
         tools
     }
 

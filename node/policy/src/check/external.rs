@@ -34,8 +34,8 @@ impl<'d> Checker<'d> {
         Some(CheckPlan { send: send.collect::<Option<_>>()?, name: name? })
     }
 
-    /// Checks that no call or response needs more verdicts than an audit record can list.
-    pub(super) fn check_verdict_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
+    /// Checks that no call or response needs more decisions than an audit record can list.
+    pub(super) fn check_decision_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let star = tools.iter().find(|tool| *tool.name == *"*");
         for ((name, _), tool) in entries.entries().zip(tools) {
             let both = star.filter(|_| *tool.name != *"*").into_iter().chain([tool]);

@@ -43,7 +43,7 @@ pub(super) enum CheckSubcommand {
     /// Send a sample that the check must allow, and one that it must deny
     ///
     /// A sample is a JSON file with `tool`, and with `arguments` for a call or `texts` for a
-    /// result. The bad one is also sent at the size limit. Exits with 3 if a verdict is wrong.
+    /// result. The bad one is also sent at the size limit. Exits with 3 if a decision is wrong.
     #[command(
         after_help = "Example:\n  tollbook check test screening --good ok.json --bad bad.json"
     )]
@@ -92,7 +92,7 @@ pub(super) struct CheckOptions {
     /// Size limit of a request, at most `4MiB`; a new check has `256KiB`
     #[arg(long, value_name = "SIZE")]
     max_size: Option<String>,
-    /// With `record-only`, its verdicts stop nothing; a new check has `enforce`
+    /// With `record-only`, its decisions stop nothing; a new check has `enforce`
     #[arg(long, value_parser = ["enforce", "record-only"])]
     mode: Option<String>,
     #[command(flatten)]
@@ -188,19 +188,19 @@ fn show(check: &CheckStatus, output: Output) -> Result<(), Failure> {
 }
 
 fn report(trials: &[CheckTrial], output: Output) -> Result<Exit, Failure> {
-    let heads = ["sample", "bytes", "verdict", "result", "ms", "reason"];
+    let heads = ["sample", "bytes", "decision", "result", "ms", "reason"];
     let printed = out::list(output, trials, &heads, |one| {
         vec![
             one.sample.clone(),
             one.bytes.to_string(),
-            one.verdict.clone(),
+            one.decision.clone(),
             if one.passed { "ok" } else { "WRONG" }.to_owned(),
             one.duration_us.div_ceil(1000).to_string(),
             spelled_out(&out::or_dash(one.reason.as_deref())),
         ]
     });
     let has_passed = trials.iter().all(|one| one.passed);
-    if has_passed && trials.iter().any(|one| one.verdict == "failed") {
+    if has_passed && trials.iter().any(|one| one.decision == "failed") {
         warn("large requests fail, so they are denied; lower `--max-size`, or raise the timeout");
     }
     out::verdict(if has_passed { Exit::Done } else { Exit::Negative }, printed)

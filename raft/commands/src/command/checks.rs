@@ -1,4 +1,4 @@
-//! External checks: the decision points that policies can ask, and their verdicts.
+//! External checks: the decision points that policies can ask, and their decisions.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -35,7 +35,7 @@ pub struct CheckSettings {
     pub timeout_ms: u32,
     /// The size limit of a request.
     pub max_bytes: u32,
-    /// Its verdicts are recorded, and stop nothing.
+    /// Its decisions are recorded, and stop nothing.
     pub is_record_only: bool,
 }
 
@@ -51,9 +51,9 @@ pub enum CheckAnswer {
     Failed,
 }
 
-/// The verdict for one rule that names a check.
+/// The decision for one rule that names a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CheckVerdict {
+pub struct CheckDecision {
     /// For a call: the row of the policy's rules.
     pub rule: u32,
     pub check: String,
@@ -65,11 +65,11 @@ pub struct CheckVerdict {
     pub is_decided: bool,
 }
 
-/// The verdicts on one call, or on its response.
+/// The decisions on one call, or on its response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckReport {
     /// For a call, in the order of its deferred rules.
-    pub verdicts: Vec<CheckVerdict>,
+    pub decisions: Vec<CheckDecision>,
     /// The commitment to the checks' reasons, and their ciphertext.
     pub reason: Option<([u8; 32], Ciphertext)>,
 }
@@ -81,7 +81,7 @@ pub struct RuleFacts {
     pub checks: CheckReport,
 }
 
-impl CheckVerdict {
+impl CheckDecision {
     /// Whether the check has been asked, and lets the call or the response pass.
     #[must_use]
     pub fn passes(&self) -> bool {
@@ -104,14 +104,14 @@ impl CheckVerdict {
 
 impl CheckReport {
     #[must_use]
-    pub fn verdict_of(&self, rule: u32) -> Option<&CheckVerdict> {
-        self.verdicts.iter().find(|verdict| verdict.rule == rule)
+    pub fn decision_of(&self, rule: u32) -> Option<&CheckDecision> {
+        self.decisions.iter().find(|verdict| verdict.rule == rule)
     }
 
-    /// The names and verdicts for an audit record.
+    /// The names and decisions for an audit record.
     #[must_use]
     pub fn words(&self) -> Vec<(&str, &str)> {
-        self.verdicts.iter().filter_map(|it| Some((&*it.check, it.word()?))).collect()
+        self.decisions.iter().filter_map(|it| Some((&*it.check, it.word()?))).collect()
     }
 
     /// The reason for an audit record.

@@ -50,7 +50,7 @@ pub enum IntentField {
     Hook(HookDetails),
     /// Needed if guardrails apply, or the grant's policy belongs to a team.
     Stack(Box<AppliedStack>),
-    /// The marks and the verdicts of one call. At most one for each.
+    /// The marks and the decisions of one call. At most one for each.
     Facts(CallId, Box<RuleFacts>),
 }
 

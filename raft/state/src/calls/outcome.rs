@@ -216,7 +216,7 @@ impl State {
         let removal = ending.inspected.and_then(|of| of.removal);
         let credentials = ending.credentials.iter();
         let credentials: Vec<_> = credentials.map(|(name, at)| (&**name, *at)).collect();
-        let verdicts = ending.checks.map(CheckReport::words).unwrap_or_default();
+        let decisions = ending.checks.map(CheckReport::words).unwrap_or_default();
         let result_commitment = text::hex_option(ending.result_commitment.as_ref());
         let payload = ending.payload.map(|of| self.place_payload(entry, of));
         let record = Record::Outcome(audit::record::OutcomeRecord {
@@ -239,7 +239,7 @@ impl State {
                 delivered_commitment: delivered.as_deref(),
                 seen: &seen,
                 checks: audit::record::RecordedChecks {
-                    verdicts: &verdicts,
+                    decisions: &decisions,
                     reason: ending.checks.and_then(CheckReport::recorded_reason),
                 },
             },

@@ -1,7 +1,7 @@
-//! Marks and the verdicts of external checks at admission, and their stored bytes.
+//! Marks and the decisions of external checks at admission, and their stored bytes.
 
 use tollbook_state::command::{
-    AdmissionControls, CheckAnswer, CheckCommand, CheckReport, CheckSettings, CheckVerdict,
+    AdmissionControls, CheckAnswer, CheckCommand, CheckDecision, CheckReport, CheckSettings,
     Command, DeferredRule, Handle, HolderKey, IntentField, IntentFrom, KnownCommand, LeftMarks,
     Mark, MarkUse, Micros, OutcomeField, RELEASE_1_1, RuleFacts, SealedDayKey, SetHolder, Status,
     TestedMarks, ValueHash,
@@ -28,14 +28,14 @@ fn marking(payments: &[u8]) -> RuleFacts {
 }
 
 fn checked(revision: u64, answer: CheckAnswer, is_record_only: bool) -> RuleFacts {
-    let verdict = CheckVerdict {
+    let verdict = CheckDecision {
         check: "pdp".into(),
         revision,
         answer,
         is_record_only,
-        ..CheckVerdict::default()
+        ..CheckDecision::default()
     };
-    RuleFacts { marks: None, checks: CheckReport { verdicts: vec![verdict], reason: None } }
+    RuleFacts { marks: None, checks: CheckReport { decisions: vec![verdict], reason: None } }
 }
 
 fn calls_resuming(all: &[(u8, RuleFacts)], resumes: Option<Handle>) -> Command {
@@ -81,13 +81,13 @@ fn restore(holder: SetHolder, numbers: impl Iterator<Item = usize>) -> Command {
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let checks = checked(7, CheckAnswer::Deny, true).checks;
-    let verdicts = vec![OutcomeField::Checks(Box::new(checks.clone()))];
+    let decisions = vec![OutcomeField::Checks(Box::new(checks.clone()))];
     vec![
         ("check_put", check_put(false, 0)),
         ("check_remove", CheckCommand::Remove { actor: "admin".into(), name: "pdp".into() }.into()),
         ("marks_restore", restore(SetHolder::Grant(GRANT), 0..1)),
         ("intent_with_facts", calls(&[(1, RuleFacts { checks, ..marking(&[1]) })])),
-        ("outcome_with_checks", Command::OutcomeWith(ended(call(1), Status::Ok), verdicts)),
+        ("outcome_with_checks", Command::OutcomeWith(ended(call(1), Status::Ok), decisions)),
     ]
 }
 
@@ -164,7 +164,7 @@ fn a_user_without_room_for_marks_is_denied() {
 }
 
 #[test]
-fn no_call_is_admitted_without_a_current_verdict() {
+fn no_call_is_admitted_without_a_current_decision() {
     let mut world = World::of_version(RELEASE_1_1);
     let CommandResult::Put { revision, .. } = world.one(check_put(false, 0)) else { panic!() };
     for facts in [

@@ -198,19 +198,19 @@ impl AuditLog {
         self.checkpoint();
     }
 
-    /// A payment that leaves a mark, with the verdicts of checks on the call and on its result.
+    /// A payment that leaves a mark, with the decisions of checks on the call and on its result.
     pub(crate) fn checked_call(&mut self) {
         self.version = RecordVersion::Two;
         let (key, hash) = ("1c".repeat(16), "2d".repeat(16));
         let marks = [(&*hash, 1_800_000_000_000_000)];
         let mut paid = intent(self.gs + 1, Decision::Allow);
         (paid.context.mark_key, paid.context.marks) = (Some(&*key), &marks[..]);
-        paid.context.checks.verdicts = &[("screening", "allow"), ("trial", "would_deny")];
+        paid.context.checks.decisions = &[("screening", "allow"), ("trial", "would_deny")];
         paid.context.checks.reason = Some((&[3; 32], b"ciphertext"));
         self.gs += 2;
         let mut ended =
             OutcomeRecord { gs: self.gs, late: false, refunds: &[], ..crate::records::OUTCOME };
-        (ended.grant, ended.inspection.checks.verdicts) = (paid.grant, &[("dlp", "allow")][..]);
+        (ended.grant, ended.inspection.checks.decisions) = (paid.grant, &[("dlp", "allow")][..]);
         self.entry(&[(Some(&call_id(77)), Record::Intent(paid))]);
         self.entry(&[(Some(&call_id(77)), Record::Outcome(ended))]);
         self.checkpoint();

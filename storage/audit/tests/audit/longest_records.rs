@@ -71,7 +71,7 @@ fn longest_context(long: &str) -> IntentRecord<'_> {
             mark_key: some,
             marks: Vec::leak(vec![(long, u64::MAX); 1_000]),
             checks: RecordedChecks {
-                verdicts: Vec::leak(vec![(long, long); 1_000]),
+                decisions: Vec::leak(vec![(long, long); 1_000]),
                 reason: Some((&[0; 32], long.as_bytes())),
             },
             inputs: Some(RecordedInputs {

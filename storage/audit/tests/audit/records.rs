@@ -81,7 +81,7 @@ pub(crate) const OUTCOME: OutcomeRecord<'_> = OutcomeRecord {
         finds: &[],
         delivered_commitment: None,
         seen: &[],
-        checks: tollbook_audit::record::RecordedChecks { verdicts: &[], reason: None },
+        checks: tollbook_audit::record::RecordedChecks { decisions: &[], reason: None },
     },
     gs: 8,
     grant: "Gr4nt0000001",

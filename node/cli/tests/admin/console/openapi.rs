@@ -60,6 +60,9 @@ GET destinations; POST destinations/d/test
 DELETE destinations/d; DELETE credentials/k
 PUT teams/red {"description":"d"}; POST team-moves {"to":"red","servers":["s"]}; GET teams
 DELETE teams/red; PUT guardrails/s {"all":true}; GET guardrails; DELETE guardrails/s
+PUT checks/pdp {"url":"http://127.0.0.1:1/"}; GET checks; GET checks/pdp
+POST checks/pdp/test {"good":{"tool":"a","arguments":{}},"bad":{"tool":"a","texts":["x"]}}
+DELETE checks/pdp
 GET scim; PUT scim {"enabled":false,"groups":{"A":"a"}}
 DELETE grants/h/servers/s; POST grants/h/servers {"server":"s","prefix":"other"}
 POST cluster/nodes/n1/promote; POST cluster/authority; DELETE cluster/nodes/n2

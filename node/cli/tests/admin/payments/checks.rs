@@ -83,7 +83,7 @@ fn only_an_allow_lets_a_call_pass_and_a_failure_neither_asks_nor_locks() {
     assert_eq!(request.json(), body);
     assert_has(
         &fixture.metrics(),
-        r#"tollbook_check_verdicts_total{check="pdp",verdict="failed"} 5"#,
+        r#"tollbook_check_decisions_total{check="pdp",decision="failed"} 5"#,
     );
     assert_has(&fixture.run("check remove pdp", 2), "these policies would be denied: s");
 }
@@ -168,7 +168,7 @@ fn a_check_is_tested_applied_restored_and_relaxed_only_with_approval() {
     fixture.run(&format!("check set pdp --mode enforce {root}"), 0);
     submit(&fixture, &format!("check set pdp --check-timeout 1s {root}"));
     let (_, id) = submit(&fixture, &format!("apply {files} {root}"));
-    assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), "its verdicts stop none");
+    assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), "its decisions stop none");
     let [backup, to] = ["backup", "restored"].map(|name| fixture.home.path().join(name));
     fixture.run(&format!("backup create {}", backup.display()), 0);
     assert!(restore(&backup, &to, &["--grants", "keep"]).status.success());

@@ -1,11 +1,11 @@
-//! The marks and the verdicts that complete a call's deferred rules.
+//! The marks and the decisions that complete a call's deferred rules.
 
 use tollbook_audit::commitment::{MARK, value_hash};
 use tollbook_audit::limits::CHECKS_MAX;
 use tollbook_policy::{CallMarks, CheckQuestion, Deferred, MarkTest, Permit};
 use tollbook_state::State;
 use tollbook_state::command::{
-    CheckAnswer, CheckVerdict, GrantId, LeftMarks, MarkUse, RuleFacts, TestedMarks, ValueHash,
+    CheckAnswer, CheckDecision, GrantId, LeftMarks, MarkUse, RuleFacts, TestedMarks, ValueHash,
 };
 
 use super::{CallDecision, decided_request};
@@ -18,7 +18,7 @@ pub(crate) struct PendingFacts {
     left: Vec<CallMarks>,
     /// By their rules' rows.
     tested: Vec<(u32, MarkTest)>,
-    /// One for each verdict.
+    /// One for each decision.
     questions: Vec<CheckQuestion>,
     /// The checks' reasons. The ledger encrypts them.
     pub(crate) reasons: String,
@@ -39,17 +39,17 @@ impl PendingFacts {
                 rule.check.as_deref().filter(|_| facts.questions.len() < CHECKS_MAX)
             {
                 let check = question.check.clone();
-                let verdict = CheckVerdict { rule: rule.rule, check, ..CheckVerdict::default() };
-                facts.found.checks.verdicts.push(verdict);
+                let verdict = CheckDecision { rule: rule.rule, check, ..CheckDecision::default() };
+                facts.found.checks.decisions.push(verdict);
                 facts.questions.push(question.clone());
             }
         }
         Some(Box::new(facts))
     }
 
-    /// Whether the rule names a check whose verdict the audit record would have no room for.
+    /// Whether the rule names a check whose decision the audit record would have no room for.
     pub(super) fn cannot_ask(&self, rule: &Deferred) -> bool {
-        rule.check.is_some() && self.found.checks.verdict_of(rule.rule).is_none()
+        rule.check.is_some() && self.found.checks.decision_of(rule.rule).is_none()
     }
 }
 
@@ -98,7 +98,7 @@ impl CallDecision {
 
     /// Takes one response for each question. A call whose request was decided keeps that request's
     /// rules, so that it uses its approval up, or stays rejected.
-    pub fn take_verdicts(
+    pub fn take_decisions(
         &mut self,
         (state, grant): (&State, GrantId),
         digest: impl FnOnce() -> Option<[u8; 32]>,
@@ -108,11 +108,11 @@ impl CallDecision {
             return;
         };
         let decided = decided_request((state, state.now()), grant, digest);
-        for (verdict, response) in facts.found.checks.verdicts.iter_mut().zip(responses) {
+        for (verdict, response) in facts.found.checks.decisions.iter_mut().zip(responses) {
             response.add_reason_to(&mut facts.reasons);
             let rule = verdict.rule;
             let is_decided = decided.is_some_and(|request| request.rules.contains(&rule));
-            *verdict = CheckVerdict { rule, is_decided, ..response.verdict };
+            *verdict = CheckDecision { rule, is_decided, ..response.verdict };
             // A failure denies, and never asks.
             for open in controls.open.iter_mut().filter(|open| open.rule == rule) {
                 open.indeterminate = verdict.answer == CheckAnswer::Failed && !verdict.passes();

@@ -68,10 +68,10 @@ impl Ledger {
         inspector: Option<&Inspector>,
     ) -> Result<u64, Refusal> {
         if let Some(checker) = inspector.and_then(|inspector| inspector.checker.as_deref()) {
-            let (verdicts, reasons) = checker.take_found();
+            let (decisions, reasons) = checker.take_found();
             let by = self.clock.moment().after(self.deadlines.get().outcome);
             let reason = Box::pin(self.encrypt_reasons((grant.id, call), &reasons, by)).await;
-            notes.push(OutcomeField::Checks(Box::new(CheckReport { verdicts, reason })));
+            notes.push(OutcomeField::Checks(Box::new(CheckReport { decisions, reason })));
         }
         if let Some((inspector, handle)) = inspector.zip(ended.handed.handles.first()) {
             Box::pin(self.remember_task(grant, *handle, inspector)).await?;

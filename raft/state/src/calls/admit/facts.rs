@@ -58,14 +58,14 @@ impl<'a> FactTexts<'a> {
     /// The lists that a record borrows.
     pub(super) fn lists(&self) -> FactLists<'_> {
         let marks = self.marks.iter().map(|(hash, until)| (&**hash, *until)).collect();
-        FactLists { texts: self, marks, verdicts: self.facts.checks.words() }
+        FactLists { texts: self, marks, decisions: self.facts.checks.words() }
     }
 }
 
 pub(super) struct FactLists<'a> {
     texts: &'a FactTexts<'a>,
     marks: Vec<(&'a str, u64)>,
-    verdicts: Vec<(&'a str, &'a str)>,
+    decisions: Vec<(&'a str, &'a str)>,
 }
 
 impl FactLists<'_> {
@@ -74,7 +74,7 @@ impl FactLists<'_> {
         RecordedContext {
             mark_key: self.texts.key.as_deref(),
             marks: &self.marks,
-            checks: RecordedChecks { verdicts: &self.verdicts, reason },
+            checks: RecordedChecks { decisions: &self.decisions, reason },
             ..RecordedContext::default()
         }
     }
@@ -93,7 +93,7 @@ impl State {
         self.holder_of(grant).unwrap_or(SetHolder::Grant(*grant))
     }
 
-    /// Whether the marks and the verdict let a deferred rule of a single call match.
+    /// Whether the marks and the decision let a deferred rule of a single call match.
     #[must_use]
     pub fn facts_match(&self, grant: &GrantId, facts: &RuleFacts, rule: u32) -> bool {
         self.facts_match_after(grant, facts, rule, (None, &[]))
@@ -118,7 +118,7 @@ impl State {
         rule: u32,
         (resumed, earlier): (Option<CallId>, &[&MarkUse]),
     ) -> bool {
-        if let Some(verdict) = facts.checks.verdict_of(rule) {
+        if let Some(verdict) = facts.checks.decision_of(rule) {
             return verdict.answer != CheckAnswer::NotAsked
                 && (verdict.is_decided || !verdict.passes());
         }
@@ -141,10 +141,10 @@ impl State {
         for (_, facts) in &parts.facts {
             let RuleFacts { marks, checks } = &**facts;
             within("marks", marks.as_ref().map_or(0, |it| it.hashes().count()), MARKS_MAX)?;
-            within("checks", checks.verdicts.len(), CHECKS_MAX)?;
+            within("checks", checks.decisions.len(), CHECKS_MAX)?;
             let reason = checks.recorded_reason().map_or(0, |(_, bytes)| bytes.len());
             within("reason", reason, CHECK_REASON_BYTES_MAX / 2)?;
-            let mut asked = checks.verdicts.iter().filter(|it| it.answer != CheckAnswer::NotAsked);
+            let mut asked = checks.decisions.iter().filter(|it| it.answer != CheckAnswer::NotAsked);
             let is_current = asked.all(|verdict| {
                 let check = self.external_check(&verdict.check);
                 let present =
@@ -159,7 +159,7 @@ impl State {
     }
 
     /// Names failed checks in denials, and denies the calls whose user has no room for their marks.
-    /// No call is admitted without all of its verdicts.
+    /// No call is admitted without all of its decisions.
     pub(super) fn apply_facts(
         &self,
         grant: &Grant,
@@ -186,10 +186,10 @@ impl State {
                 }
             }
         }
-        let mut verdicts = parts.facts.iter().flat_map(|(_, facts)| &facts.checks.verdicts);
+        let mut decisions = parts.facts.iter().flat_map(|(_, facts)| &facts.checks.decisions);
         if evaluated.iter().any(|it| matches!(it, EvaluatedElement::Deny(_))) {
             Ok(())
-        } else if verdicts.any(|verdict| verdict.answer == CheckAnswer::NotAsked) {
+        } else if decisions.any(|verdict| verdict.answer == CheckAnswer::NotAsked) {
             Err(CommandResult::Stale)
         } else if added > 0 && self.marks().len().saturating_add(added) > limits::MARKS {
             Err(CommandResult::Full(Bound::Marks))
@@ -219,7 +219,7 @@ impl State {
 /// A failure is not the agent's doing, so it has its own reason, and not the rule's message.
 fn name_failed_check(denial: &mut DenialDetails, facts: &RuleFacts) {
     if let DeniedBy::Policy(Cause::Rule { rule, indeterminate: true }) = denial.by
-        && facts.checks.verdict_of(rule).is_some()
+        && facts.checks.decision_of(rule).is_some()
     {
         (denial.reason, denial.message, denial.hint) = (Some("check_failed"), None, None);
     }
