@@ -84,7 +84,7 @@ test("a central administrator creates a team, moves its objects and attaches a g
   await sees(central, "All servers");
   await audit(central);
   const rules = JSON.parse(readFileSync(`${fixture.home}/sign-in.json`, "utf8"));
-  rules.roles = [{ role: "administrator", team: "payments", users: ["tina"] }];
+  rules.roles = [{ role: "administrator", team: "payments", owners: ["tina"] }];
   await go(central, "sso");
   await submit(central, "Edit rules", { "SSO rules": JSON.stringify(rules) });
   await sees(central, "SSO rules applied.");

@@ -6,7 +6,7 @@ import { details, field, foreign, section, time } from "./dom.js";
 import { badge } from "./layout.js";
 import { dataTable } from "./table.js";
 
-/** @type {(offers: Api["RequestableAccess"][]) => Child} */
+/** @type {(offers: AccessOffer[]) => Child} */
 export const accessOffers = (offers) =>
   offers.length > 0 &&
   section(
@@ -29,13 +29,13 @@ export const accessOffers = (offers) =>
     ),
   );
 
-/** @type {(offer: Api["RequestableAccess"]) => Child} */
+/** @type {(offer: AccessOffer) => Child} */
 const statusOf = ({ until, status }) => [
   until && badge("allow", ["Until ", time(until)]),
   status && (status === "waiting" ? badge("ask", "Pending approval") : badge("deny", "Rejected")),
 ];
 
-/** @type {(offer: Api["RequestableAccess"]) => Child} */
+/** @type {(offer: AccessOffer) => Child} */
 const requestButton = ({ server, policy, max }) =>
   dialogButton("Request", "", () => ({
     title: `Request access to ${server}`,

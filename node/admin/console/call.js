@@ -83,9 +83,12 @@ export async function page({ query, me, signal }) {
           Subject: foreign(call.subject),
           "Sender proven by": call.sender?.replaceAll("+", ", "),
           Certificate: foreign(call.certificate),
-          "External checks": [...(call.checks ?? []), ...(call.result_checks ?? [])].map((pair) => pair.join(": ")).join(", ") || undefined,
-"The checks said": foreign(call.check_reasons?.join("; ")),
-"Shadow policy": call.shadow && [call.shadow, " ", foreign(call.shadow_rule)],
+          "External checks":
+            [...(call.checks ?? []), ...(call.result_checks ?? [])]
+              .map((pair) => pair.join(": "))
+              .join(", ") || undefined,
+          "The checks said": foreign(call.check_reasons?.join("; ")),
+          "Shadow policy": call.shadow && [call.shadow, " ", foreign(call.shadow_rule)],
           "Audit records": [call.index, call.outcome_index].map(
             (index) => index !== null && [link(number(index), "audit-log", { record: index }), " "],
           ),

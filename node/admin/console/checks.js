@@ -54,7 +54,7 @@ const addDialog = (all) => ({
 function changeButtons({ name, revision, settings }) {
   const body = { ...settings, record_only: !settings.record_only };
   const label = body.record_only ? "Only record" : "Enforce";
-  const about = body.record_only ? "It then stops no call." : "Calls then need its verdict.";
+  const about = body.record_only ? "It then stops no call." : "Calls then need its decision.";
   return [
     dialogButton(label, "", () => ({
       title: `${label} ${name}?`,

@@ -57,18 +57,27 @@ function briefly(value) {
 }
 
 /** @type {(rule: Rule, spell?: (value: unknown) => string) => string} */
-const inWords = ({ conditions = [], marked, refused_by }, spell = JSON.stringify) => conditions .map(({ path, op, value, value_from, sum }) => { const subject = (sum ? "the sum of " : "") + path
-        .replace(/^args$/, "the call")
-        .replace(/^args\./, "")
-        .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
+const inWords = ({ conditions = [], marked, refused_by }, spell = JSON.stringify) =>
+  conditions
+    .map(({ path, op, value, value_from, sum }) => {
+      const subject =
+        (sum ? "the sum of " : "") +
+        path
+          .replace(/^args$/, "the call")
+          .replace(/^args\./, "")
+          .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
       if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
       return op === "exists"
         ? `${subject} is ${value === false ? "missing" : "given"}`
         : `${subject} ${OPERATORS[op] ?? OTHER_OPERATORS[op] ?? op} ${value_from ?? spell(value)}`;
     })
-    .concat(marked ? `${marked.by === "user" ? "the same user's" : "an"} earlier call left the mark ${marked.name}` : [])
-.concat(refused_by ? `the check ${refused_by.check} refuses` : [])
-.join(" and ");
+    .concat(
+      marked
+        ? `${marked.by === "user" ? "the same user's" : "an"} earlier call left the mark ${marked.name}`
+        : [],
+    )
+    .concat(refused_by ? `the check ${refused_by.check} refuses` : [])
+    .join(" and ");
 
 /** @type {(list: Approvers) => string} */
 export const approverNames = ({ users = [], groups = [] }) =>

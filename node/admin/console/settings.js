@@ -36,7 +36,9 @@ const CAPTURE = { none: "Nothing", arguments: "Arguments", all: "Arguments and r
 export async function page({ me }) {
   const mayChange = may(me, "administrator");
   const [first, second, third, ...rest] = await Promise.all(
-    [twoPerson, capture, retention, destinations, issuers, checks, logKey].map((part) => part(mayChange)),
+    [twoPerson, capture, retention, destinations, issuers, checks, logKey].map((part) =>
+      part(mayChange),
+    ),
   );
   return [
     title("Settings", "These settings apply to the whole cluster."),

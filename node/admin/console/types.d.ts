@@ -24,3 +24,7 @@ declare var trustedTypes:
       ): { createScriptURL(ignored: string): string };
     }
   | undefined;
+
+/** Access that a user can request. Its route is not in the admin API. */
+type AccessOffer = Record<"server" | "policy" | "max", string> &
+  Record<"team" | "description" | "until" | "status", string | null> & { tools: string[] };
