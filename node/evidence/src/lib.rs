@@ -8,4 +8,5 @@ pub mod history;
 pub mod missing;
 pub mod package;
 pub mod recheck;
+pub mod reconcile;
 pub mod review_sheet;

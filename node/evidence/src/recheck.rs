@@ -6,19 +6,22 @@
 //! that may have been one is counted as not checked.
 
 mod approvals;
+mod auditor_ledger;
+mod auditor_policy;
+mod check_decisions;
 mod checker;
-mod evaluate;
+pub(crate) mod evaluate;
 mod inputs;
 mod labels;
 mod marks;
+pub(crate) mod population;
 mod quotas;
 mod read_ahead;
-mod records;
+pub(crate) mod records;
 mod report;
 mod sets;
 mod sources;
 mod stack;
-mod verdicts;
 
 use std::io;
 use std::path::Path;
@@ -26,14 +29,20 @@ use std::thread::{self, Scope};
 
 use thiserror::Error;
 
+use tollbook_audit::commitment::{REPLY, commit};
 use tollbook_audit::dir::{self, LogFolder, VerifyOptions};
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::{Report, Strictness};
-use tollbook_report::{RecheckSummary, SignedRecords};
+use tollbook_audit::unhex;
+use tollbook_report::{PaperFinding, RecheckSummary, SignedRecords, WorkingPaper};
 
-use self::checker::CallChecker;
+pub use self::auditor_policy::AuditorPolicy;
+use self::checker::{CallChecker, PolicyTest};
+pub use self::population::Population;
+use self::population::{CallSurvey, PaperDraft};
 use self::quotas::ResumedCalls;
 use self::read_ahead::{Items, read_ahead};
+use self::records::CheckedOutcome;
 pub use self::report::{
     RecheckReport, RecheckResult, RecheckTotals, UncheckedCalls, UncheckedReason, Violation,
     ViolationKind,
@@ -61,6 +70,9 @@ pub enum RecheckError {
     /// The payloads cannot be decrypted.
     #[error(transparent)]
     Payloads(#[from] PackageError),
+    /// The auditor has chosen a server that no record names.
+    #[error("the log has no server `{name}`; it has: {known}")]
+    Server { name: String, known: String },
 }
 
 /// An event that a running recheck reports to its caller.
@@ -68,6 +80,8 @@ pub enum RecheckError {
 pub enum RecheckEvent<'a> {
     /// A call should not have passed. One call can have several violations.
     Violation(&'a Violation),
+    /// An auditor's own test has found this.
+    Finding(&'a PaperFinding),
     /// The percentage of records checked so far.
     Progress(u64),
 }
@@ -96,6 +110,56 @@ pub fn recheck_backup(
     check(&backup.into(), verification, (CallPayloads::Backup(source), options.threads()), tell)
 }
 
+/// How the payloads of a log can be read.
+pub enum PayloadAccess<'s> {
+    Export(Option<&'s Identities>),
+    Backup(&'s mut (dyn PayloadSource + Send)),
+}
+
+impl std::fmt::Debug for PayloadAccess<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PayloadAccess").finish_non_exhaustive()
+    }
+}
+
+/// Verifies an export or a log, and then tests the calls that ran against an auditor's policy.
+pub fn recheck_against(
+    (export, options): (&Path, &VerifyOptions),
+    access: PayloadAccess<'_>,
+    (rules, population): (&AuditorPolicy, &Population),
+    tell: &mut dyn FnMut(RecheckEvent<'_>),
+) -> Result<WorkingPaper, RecheckError> {
+    let verification = dir::verify(export, options);
+    let paper = WorkingPaper::new("test of a policy", &verification);
+    if !paper.is_verified() {
+        return Ok(paper);
+    }
+    let mut payloads = CallPayloads::open(export, &verification, access)?;
+    let (folder, mut survey) = (LogFolder::from(export), CallSurvey::default());
+    let mut sets = SetSurvey::new(&verification);
+    let records = SignedRecords::open(&folder, &verification)?;
+    let FirstPass { history, resumed, records, unsigned } =
+        first_pass(records, &verification, &mut |index, record| {
+            sets.note(index, record).and_then(|()| survey.note(index, record))
+        })?;
+    let log = (&verification, &history);
+    let draft = PaperDraft::new(paper, log, (survey, unsigned), population, &mut *tell)?;
+    let mut test = PolicyTest::new(rules, draft);
+    let mut checker = CallChecker::new(&history, resumed, sets, verification.partial.as_ref());
+    for (done, record) in (0..).zip(SignedRecords::open(&folder, &verification)?) {
+        let (index, record) = record?;
+        checker.record(index, &record, payloads.of(index, &record)?, Some(&mut test))?;
+        progress(done, records, test.draft().tell);
+    }
+    let (mut paper, violating) = (test.finish(), checker.finish().violating);
+    if violating > 0 {
+        let text =
+            format!("calls that broke the gateway's own policies: {violating}; see `recheck`");
+        paper.basis.push(("warning", text));
+    }
+    Ok(paper)
+}
+
 /// Rechecks a log that has been verified, for its report. `None` if the verification failed.
 pub fn summary(
     export: impl Into<LogFolder>,
@@ -115,13 +179,43 @@ pub fn summary(
 }
 
 /// Where the arguments of calls come from.
-enum CallPayloads<'s> {
+pub(crate) enum CallPayloads<'s> {
     Backup(&'s mut (dyn PayloadSource + Send)),
     Export(Box<PayloadReader>),
     Missing,
 }
 
-impl CallPayloads<'_> {
+impl<'s> CallPayloads<'s> {
+    pub(crate) fn open(
+        export: &Path,
+        verification: &Report,
+        access: PayloadAccess<'s>,
+    ) -> Result<Self, PackageError> {
+        match access {
+            PayloadAccess::Export(identities) => Self::of_export(export, verification, identities),
+            PayloadAccess::Backup(source) => Ok(Self::Backup(source)),
+        }
+    }
+
+    /// The server's response, if the payload is the one that the signed outcome commits to.
+    pub(crate) fn result_of(
+        &mut self,
+        index: u64,
+        record: &[u8],
+        outcome: &CheckedOutcome<'_>,
+    ) -> Result<Option<String>, PackageError> {
+        let line = match self {
+            Self::Backup(source) if outcome.payload.is_some() => source.read(index, record),
+            Self::Export(reader) if outcome.payload.is_some() => reader.result_of(index)?,
+            Self::Backup(_) | Self::Export(_) | Self::Missing => None,
+        };
+        Ok(line.filter(|line| line.path == REPLY).and_then(|line| {
+            let signed = unhex(outcome.result_commitment.as_deref()?)?;
+            let opening = unhex(line.opening.as_deref()?)?;
+            line.value.filter(|value| commit(&opening, value.as_bytes()) == signed)
+        }))
+    }
+
     /// A failed verification is the more important result, so the file is then not opened.
     fn of_export(
         export: &Path,
@@ -135,7 +229,11 @@ impl CallPayloads<'_> {
     }
 
     /// The arguments of a record, if it is an intent. Call this with ascending indices.
-    fn of(&mut self, index: u64, record: &[u8]) -> Result<Option<PayloadLine>, PackageError> {
+    pub(crate) fn of(
+        &mut self,
+        index: u64,
+        record: &[u8],
+    ) -> Result<Option<PayloadLine>, PackageError> {
         match self {
             _ if !RecordKind::Intent.is_of(record) => Ok(None),
             Self::Backup(source) => Ok(source.read_with_claims(index, record)),
@@ -157,9 +255,9 @@ fn check(
         return Ok(RecheckReport { verification, totals });
     }
     let mut sets = SetSurvey::new(&verification);
-    let (history, resumed, records, intents) = thread::scope(|scope| {
+    let FirstPass { history, resumed, records, unsigned } = thread::scope(|scope| {
         let records = signed_records((threads > 1).then_some(scope), export, &verification)?;
-        first_pass(records, &verification, &mut sets)
+        first_pass(records, &verification, &mut |index, record| sets.note(index, record))
     })?;
     let mut checker = CallChecker::new(&history, resumed, sets, verification.partial.as_ref());
     thread::scope(|scope| -> Result<(), RecheckError> {
@@ -176,12 +274,10 @@ fn check(
         });
         for (done, item) in (0..).zip(read) {
             let (index, payload, record) = item?;
-            for violation in checker.record(index, &record, payload)? {
+            for violation in checker.record(index, &record, payload, None)? {
                 tell(RecheckEvent::Violation(&violation));
             }
-            if done > 0 && done % PROGRESS_EVERY == 0 {
-                tell(RecheckEvent::Progress(done * 100 / records));
-            }
+            progress(done, records, tell);
         }
         Ok(())
     })?;
@@ -191,11 +287,15 @@ fn check(
     {
         totals.reasons.insert(UncheckedReason::OutsidePeriod, calls);
     }
-    let of_intents = |(kind, count)| (kind == RecordKind::Intent).then_some(count);
-    let all = verification.kinds.iter().find_map(of_intents);
-    totals.add_unsigned(all.unwrap_or_default().saturating_sub(intents));
+    totals.add_unsigned(unsigned);
     let totals = Some(totals);
     Ok(RecheckReport { verification, totals })
+}
+
+pub(crate) fn progress(done: u64, records: u64, tell: &mut dyn FnMut(RecheckEvent<'_>)) {
+    if done > 0 && done.is_multiple_of(PROGRESS_EVERY) {
+        tell(RecheckEvent::Progress(done * 100 / records));
+    }
 }
 
 fn signed_records<'s>(
@@ -207,13 +307,24 @@ fn signed_records<'s>(
     Ok(read_ahead(scope, records, |item| item.as_ref().map_or(0, |(_, record)| record.len())))
 }
 
+pub(crate) struct FirstPass {
+    pub(crate) history: History,
+    resumed: ResumedCalls,
+    /// The number of signed records.
+    pub(crate) records: u64,
+    /// The number of intents that no checkpoint signs.
+    pub(crate) unsigned: u64,
+}
+
+type NoteRecord<'a> = &'a mut dyn FnMut(u64, &[u8]) -> Result<(), HistoryError>;
+
 /// Collects the data from later records that a call's check needs: the baseline after a prune, and
-/// whether the call is resumed. Also counts the signed records, and the intents among them.
-fn first_pass(
+/// whether the call is resumed. `note` sees each record.
+pub(crate) fn first_pass(
     signed: impl Iterator<Item = ReadRecord>,
     verification: &Report,
-    sets: &mut SetSurvey,
-) -> Result<(History, ResumedCalls, u64, u64), RecheckError> {
+    note: NoteRecord<'_>,
+) -> Result<FirstPass, RecheckError> {
     let mut history = match verification.partial {
         Some(_) => History::of_partial_export(),
         None => History::default(),
@@ -222,12 +333,14 @@ fn first_pass(
     for record in signed {
         let (index, record) = record?;
         history.add(index, &record)?;
-        sets.note(index, &record)?;
+        note(index, &record)?;
         records += 1;
         if RecordKind::Intent.is_of(&record) {
             intents += 1;
             resumed.note(&record);
         }
     }
-    Ok((history, resumed, records, intents))
+    let of_intents = |(kind, count)| (kind == RecordKind::Intent).then_some(count);
+    let all = verification.kinds.iter().find_map(of_intents).unwrap_or_default();
+    Ok(FirstPass { history, resumed, records, unsigned: all.saturating_sub(intents) })
 }

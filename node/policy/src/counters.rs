@@ -78,7 +78,7 @@ impl Counters {
             |rule: &&Deferred| self.matches(rule, permit.marks()) && rule.limit.is_none_or(exceeds);
         let matching = permit.deferred().iter().filter(matches);
         matching.min_by_key(|rule| {
-            rule.ask.is_some() && !rule.indeterminate && !self.lacks_verdict(rule)
+            rule.ask.is_some() && !rule.indeterminate && !self.lacks_decision(rule)
         })
     }
 
@@ -91,11 +91,11 @@ impl Counters {
         rule.seen.iter().all(|(label, least)| self.seen(label) >= *least)
             && rule.values.as_ref().is_none_or(|test| self.first_unknown(test).is_some())
             && rule.marked.as_ref().is_none_or(|test| test.marks.hashed_texts().any(is_marked))
-            && rule.check.as_ref().is_none_or(|it| self.inputs.verdict_of(&it.check) != Some(true))
+            && rule.check.as_ref().is_none_or(|it| self.inputs.decision_of(&it.check) != Some(true))
     }
 
-    fn lacks_verdict(&self, rule: &Deferred) -> bool {
-        rule.check.as_ref().is_some_and(|it| self.inputs.verdict_of(&it.check).is_none())
+    fn lacks_decision(&self, rule: &Deferred) -> bool {
+        rule.check.as_ref().is_some_and(|it| self.inputs.decision_of(&it.check).is_none())
     }
 
     /// Decides a call, and counts it if it passes.
@@ -126,7 +126,7 @@ impl Counters {
             }
         };
         if let Some(rule) = self.stopped_by(policy, &permit) {
-            if self.lacks_verdict(rule) {
+            if self.lacks_decision(rule) {
                 return Err(Explanation {
                     reason: Some("check_failed"),
                     ..policy.explain(rule.cause(), tool)

@@ -21,6 +21,7 @@ mod definition;
 mod detect;
 mod diff;
 mod digest;
+mod effects;
 mod explain;
 mod external;
 mod finding;
@@ -66,6 +67,7 @@ pub use self::definition::ToolDefinition;
 pub use self::detect::Detector;
 pub use self::diff::{Change, Direction, diff, is_stricter, only_restricts};
 pub use self::digest::call_digest;
+pub use self::effects::CallEffects;
 pub use self::explain::{Explanation, LimitCause, without_policy};
 pub use self::external::CheckQuestion;
 pub use self::finding::code::{WARN_NO_APPROVER, WARN_NO_CHECK};
@@ -95,4 +97,5 @@ pub use self::trace::{
     IndeterminateReason, PathExpansions, Trace, TraceStep, TracedCondition, TracedLimit,
     TracedRule, TracedStep, TracedValue,
 };
+pub use self::trusted_fields::with_result_data;
 pub use self::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};

@@ -5,7 +5,9 @@ pub mod access;
 pub mod calls;
 pub mod folder;
 pub mod history;
+mod paper;
 pub mod recheck;
+pub mod reconcile;
 pub mod report;
 
 pub use tollbook_terminal::{failure, out};

@@ -1,21 +1,38 @@
 //! `recheck`: checks offline that the gateway enforced its policies.
 
-use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_evidence::calls::PayloadSource;
 use tollbook_evidence::package::{Identities, read_identities};
-use tollbook_evidence::recheck::{self, RecheckEvent, Violation};
+use tollbook_evidence::recheck::{self, AuditorPolicy, PayloadAccess, RecheckEvent, Violation};
 
 use crate::failure::{CommandFailure, Exit};
 use crate::folder::{LogChoiceArgs, OpenedLog};
 use crate::out::{self, Output};
+use crate::paper::{AuditorFiles, PaperArgs, progress};
 
 #[derive(Args, Debug)]
+#[command(group = ArgGroup::new("chosen").multiple(true).requires("against")
+    .args(["facts", "servers", "tools", "since", "until", "format"]))]
 pub struct RecheckArgs {
+    #[command(flatten)]
+    pub evidence: EvidenceArgs,
+    /// Your own policy, against which to test the calls that ran
+    #[arg(long, value_name = "POLICY")]
+    against: Option<PathBuf>,
+    /// JSON file with the groups, claims, sets and decisions that your policy needs
+    #[arg(long, value_name = "FILE")]
+    facts: Option<PathBuf>,
+    #[command(flatten)]
+    paper: PaperArgs,
+}
+
+/// An audit log, and how to verify and decrypt it.
+#[derive(Args, Debug)]
+pub struct EvidenceArgs {
     /// Export, backup, data directory or downloaded archive
     #[arg(value_name = "EXPORT")]
     export: PathBuf,
@@ -33,10 +50,23 @@ pub struct RecheckArgs {
     log: LogChoiceArgs,
 }
 
-impl RecheckArgs {
+impl EvidenceArgs {
     /// Opens the audit log that the arguments name.
     pub fn open(&self) -> Result<OpenedLog, CommandFailure> {
         self.log.open(&self.export)
+    }
+
+    pub(crate) fn identities(&self) -> Result<Option<Identities>, CommandFailure> {
+        identities(self.identity.as_deref())
+    }
+
+    pub(crate) fn verify_options(&self) -> VerifyOptions {
+        VerifyOptions {
+            trust: self.trust.clone(),
+            known: self.known.clone(),
+            progress: dir::terminal_progress_bar(),
+            ..VerifyOptions::default()
+        }
     }
 }
 
@@ -46,6 +76,16 @@ pub fn identities(file: Option<&Path>) -> Result<Option<Identities>, CommandFail
     identities.map_err(|error| CommandFailure::of_log(Exit::Inconclusive, error))
 }
 
+pub(crate) fn payload_access<'s>(
+    identities: Option<&'s Identities>,
+    decrypted: Option<&'s mut (dyn PayloadSource + Send + '_)>,
+) -> PayloadAccess<'s> {
+    match decrypted {
+        Some(source) => PayloadAccess::Backup(source),
+        None => PayloadAccess::Export(identities),
+    }
+}
+
 /// Rechecks the log in `folder`, and prints the result. `decrypted` has the payloads of a backup.
 pub fn run(
     args: &RecheckArgs,
@@ -53,13 +93,18 @@ pub fn run(
     decrypted: Option<&mut (dyn PayloadSource + Send)>,
     output: Output,
 ) -> Result<Exit, CommandFailure> {
-    let identities = identities(args.identity.as_deref())?;
-    let options = VerifyOptions {
-        trust: args.trust.clone(),
-        known: args.known.clone(),
-        progress: dir::terminal_progress_bar(),
-        ..VerifyOptions::default()
-    };
+    let (identities, options) = (args.evidence.identities()?, args.evidence.verify_options());
+    if let Some(policy) = &args.against {
+        let mut files = AuditorFiles::default();
+        let mut rules = files.read(("policy", policy), None, |text| AuditorPolicy::new(&text))?;
+        if let Some(facts) = &args.facts {
+            files.read(("facts", facts), None, |text| rules.supply(&text))?;
+        }
+        let access = payload_access(identities.as_ref(), decrypted);
+        return args.paper.run((folder.path(), &options, output), files, |population, tell| {
+            recheck::recheck_against((folder.path(), &options), access, (&rules, population), tell)
+        });
+    }
     // Violations are printed as they are found, since there can be more than fit in memory.
     let (mut printed, mut count) = (Ok(()), 0_u64);
     let mut tell = |event: RecheckEvent<'_>| match event {
@@ -69,7 +114,7 @@ pub fn run(
             printed = print(violation, output, count == 0);
             count += 1;
         }
-        RecheckEvent::Violation(_) => {}
+        RecheckEvent::Violation(_) | RecheckEvent::Finding(_) => {}
     };
     let checked = match decrypted {
         Some(source) => recheck::recheck_backup(folder.path(), &options, source, &mut tell),
@@ -99,12 +144,5 @@ fn print(violation: &Violation, output: Output, is_first: bool) -> Result<(), Co
             out::text(if is_first { JSON_START } else { "," })?;
             out::json(violation)
         }
-    }
-}
-
-/// Replaces the terminal's last line, and leaves the cursor at its start.
-fn progress(text: &str) {
-    if io::stderr().is_terminal() {
-        drop(write!(io::stderr(), "\r{text:<24}\r"));
     }
 }

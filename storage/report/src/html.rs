@@ -2,6 +2,7 @@
 //! summary that an auditor signs precedes the entries, which may be many.
 
 mod chart;
+mod paper;
 mod summary;
 
 use std::io::{self, Write};
@@ -16,6 +17,7 @@ const STYLE: &str = include_str!("page.css");
 
 pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     head(evidence, out)?;
+    evidence.paper.iter().try_for_each(|tested| paper::write(tested, out))?;
     summary::write(evidence, out)?;
     out.write_all(b"<h1 class=\"details\">Details</h1>\n")?;
     chart::timeline(out, &evidence.tally.timeline)?;

@@ -18,6 +18,7 @@ mod export;
 mod html;
 mod json;
 mod order;
+mod paper;
 mod partial;
 mod recheck;
 mod retention;
@@ -52,6 +53,7 @@ use tollbook_audit::users::AmbiguousUser;
 use tollbook_audit::verify::{Depth, VerifyFailure};
 
 pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export};
+pub use paper::{FindingCall, FindingKind, FindingWeight, PaperFinding, WorkingPaper};
 pub use recheck::RecheckSummary;
 pub use signed::SignedRecords;
 
@@ -173,6 +175,8 @@ pub struct Evidence {
     /// The recheck of all verified records. Set it before the report is written; with `None`, the
     /// report says that the decisions were not rechecked.
     pub recheck: Option<RecheckSummary>,
+    /// An auditor's own test, which the HTML report shows first.
+    pub paper: Option<WorkingPaper>,
     dir: dir::LogFolder,
     wanted: EvidenceQuery,
     /// Whether the query may leave out verified records.
@@ -248,6 +252,7 @@ pub fn report(
     }
     Evidence {
         recheck: None,
+        paper: None,
         is_narrowed: *wanted != EvidenceQuery::default(),
         dir: dir.into(),
         wanted: covered,

@@ -135,7 +135,7 @@ pub struct CallRow {
     /// The name and the digest of each guardrail that applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guardrails: Vec<(String, String)>,
-    /// The name and the verdict of each external check on the call.
+    /// The name and the decision of each external check on the call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<(String, String)>,
     /// The same for the server's messages.

@@ -1,5 +1,6 @@
 //! Decrypts the payloads of an export, one line at a time.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -29,6 +30,8 @@ pub struct PayloadReader {
     last_intent: Option<u64>,
     /// A line that [`Self::arguments_of`] has read ahead.
     ahead: Option<PayloadLine>,
+    /// The results that were passed on the way, by the index of their outcome, if they are kept.
+    results: Option<BTreeMap<u64, PayloadLine>>,
     has_failed: bool,
 }
 
@@ -56,12 +59,13 @@ impl PayloadReader {
             lines: 0,
             last_intent: None,
             ahead: None,
+            results: None,
             has_failed: false,
         }))
     }
 
     /// The line with the arguments of the intent at `index`, if the file has one. Call this with
-    /// ascending indices: earlier lines, and all results, are skipped.
+    /// ascending indices: earlier lines are skipped.
     pub fn arguments_of(&mut self, index: u64) -> Result<Option<PayloadLine>, PackageError> {
         if self.ahead.as_ref().is_some_and(|line| line.index > index) {
             return Ok(None);
@@ -71,8 +75,37 @@ impl PayloadReader {
                 self.ahead = Some(line);
                 break;
             }
+            self.keep(line);
         }
         Ok(self.ahead.take_if(|line| line.index == index))
+    }
+
+    /// Lets [`Self::result_of`] find results. Call this before reading.
+    pub(crate) fn keep_results(&mut self) {
+        self.results = Some(BTreeMap::new());
+    }
+
+    fn keep(&mut self, line: PayloadLine) {
+        if let Some(results) = self.results.as_mut().filter(|_| line.path == REPLY) {
+            results.insert(line.index, line);
+        }
+    }
+
+    /// The line with the result of the outcome at `index`. It follows the arguments of its call, so
+    /// it precedes those of every intent after the outcome.
+    pub(crate) fn result_of(&mut self, index: u64) -> Result<Option<PayloadLine>, PackageError> {
+        loop {
+            if let Some(line) = self.results.as_mut().and_then(|all| all.remove(&index)) {
+                return Ok(Some(line));
+            }
+            match self.next().transpose()? {
+                Some(line) if line.path == REPLY || line.index < index => self.keep(line),
+                later => {
+                    self.ahead = later;
+                    return Ok(None);
+                }
+            }
+        }
     }
 
     fn read(&mut self) -> Result<Option<PayloadLine>, PackageError> {

@@ -7,6 +7,7 @@ use tollbook_policy::Deferred;
 use tollbook_policy::PolicyStack;
 use tollbook_policy::{ApproverKind, ApproverList, Ask};
 
+use super::auditor_policy::AuditorPolicy;
 use super::records::{CheckedApproval, CheckedIntent};
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
 use crate::history::{History, ObjectKind, ObjectState, RecordedChange, user_key};
@@ -92,6 +93,8 @@ pub(super) struct ApprovalNeed<'a> {
     pub(super) may_be_earlier: bool,
     /// The IDs of the users whose marks keep them from approving.
     pub(super) barred: Vec<String>,
+    /// Set if the rules are an auditor's. The records name only groups that the gateway's rules do.
+    pub(super) auditor: Option<&'a AuditorPolicy>,
 }
 
 impl<'a> ApprovalNeed<'a> {
@@ -103,6 +106,7 @@ impl<'a> ApprovalNeed<'a> {
             arguments: None,
             may_be_earlier: false,
             barred: Vec::new(),
+            auditor: None,
         }
     }
 
@@ -229,7 +233,8 @@ impl ApprovalLedger {
         };
         let grant = (&*intent.grant, intent.owner.as_deref());
         let mut approvers = request.approvers(grant, need.ask, history, (index, intent.t));
-        let lacks_named = need.named.iter().any(|it| !approvers.satisfy(*it, history));
+        let lacks_named =
+            need.named.iter().any(|it| !approvers.satisfy(*it, history, need.auditor));
         let arguments = request.arguments.zip(need.arguments);
         let barred = approvers.given.iter().map(|(given, _)| given).find(|given| {
             let user = need
@@ -310,13 +315,28 @@ struct ValidApprovals<'a> {
 
 impl ValidApprovals<'_> {
     /// Whether enough of them are from the list, or from the owner.
-    fn satisfy(&mut self, (list, needed): (&ApproverList, u8), history: &History) -> bool {
+    fn satisfy(
+        &mut self,
+        (list, needed): (&ApproverList, u8),
+        history: &History,
+        auditor: Option<&AuditorPolicy>,
+    ) -> bool {
+        let supplied = |given: &GivenApproval| auditor?.groups_of(&given.user);
         let counts = |(given, is_owner): &&(&GivenApproval, bool)| {
             *is_owner
                 || list.users.iter().any(|name| user_key(name) == user_key(&given.user))
-                || list.groups.iter().any(|group| given.groups.contains(group))
+                || list.groups.iter().any(|group| {
+                    given.groups.contains(group)
+                        || supplied(given).is_some_and(|all| all.contains(group))
+                })
         };
         let is_met = self.given.iter().filter(counts).count() >= usize::from(needed);
+        let is_unproven = |it: &&(&GivenApproval, bool)| counts(it) || supplied(it.0).is_none();
+        let at_most = self.given.iter().filter(is_unproven).count();
+        if auditor.is_some() && !is_met && !list.groups.is_empty() && at_most >= needed.into() {
+            self.doubts.push(UncheckedReason::UnprovenGroups);
+            return true;
+        }
         // A partial export has no `approver_group` records.
         let is_unknown = !is_met && history.is_partial() && !list.groups.is_empty();
         self.doubts.extend(is_unknown.then_some(UncheckedReason::ApproverRoles));

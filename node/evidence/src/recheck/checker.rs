@@ -1,6 +1,8 @@
 //! Takes the records in order, and runs every check on each allowed call.
 
+mod against;
 mod deferred;
+mod grant;
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -10,7 +12,10 @@ use tollbook_audit::partial::PartialFacts;
 use tollbook_audit::read::RecordKind;
 use tollbook_policy::PolicyStack;
 
+pub(super) use self::against::PolicyTest;
+use self::grant::check_grant;
 use super::approvals::{ApprovalKey, ApprovalLedger, REQUEST_LIFE_US, request_key};
+use super::check_decisions;
 use super::evaluate::{self, CallArguments, CallEvaluator};
 use super::labels::{LABEL_SPAN_US, LabelLedger};
 use super::marks::{self, MarkLedger};
@@ -21,11 +26,10 @@ use super::sets::ShortHash;
 use super::sets::{AddedValues, SetLedger, SetSurvey, ValueStatus};
 use super::sources::{SourceCall, SourceCalls};
 use super::stack;
-use super::verdicts;
 use crate::calls::PayloadLine;
 use crate::history::{
-    History, HistoryError, LockSubject, ObjectFields, ObjectKind, ObjectState, PlacedLocks,
-    RecordedChange, rfc_3339, user_key,
+    History, HistoryError, LockSubject, ObjectKind, ObjectState, PlacedLocks, RecordedChange,
+    rfc_3339, user_key,
 };
 
 /// The most ended SSO sign-ins that are tracked. Beyond that, calls under a sign-in are not
@@ -56,7 +60,7 @@ struct UnsettledCall {
     labels: Vec<String>,
     request: Option<ApprovalKey>,
     marks: Vec<ShortHash>,
-    /// Set for a confirmed call whose result needs verdicts: their checks, and what to report.
+    /// Set for a confirmed call whose result needs decisions: their checks, and what to report.
     result_checks: Option<Box<(Vec<String>, Violation)>>,
 }
 
@@ -133,6 +137,7 @@ impl<'h> CallChecker<'h> {
         index: u64,
         record: &[u8],
         payload: Option<PayloadLine>,
+        test: Option<&mut PolicyTest<'_>>,
     ) -> Result<Vec<Violation>, HistoryError> {
         if RecordKind::Intent.is_of(record) {
             let mut intent: CheckedIntent<'_> = parse(index, record)?;
@@ -147,6 +152,9 @@ impl<'h> CallChecker<'h> {
             self.marks.note_key(intent.mark_key.as_deref());
             if self.sources.has(&intent.call) {
                 self.describe_source((index, &intent), payload.as_ref());
+            }
+            if let Some(test) = test {
+                self.test_against(test, (index, &intent), payload.as_ref());
             }
             return Ok(self.intent(index, &intent, payload));
         } else if RecordKind::Outcome.is_of(record) {
@@ -211,7 +219,7 @@ impl<'h> CallChecker<'h> {
             self.approvals.used(key, &intent.call);
         }
         self.marks.add(intent, grant.holder.as_deref());
-        self.totals.with_verdicts +=
+        self.totals.with_decisions +=
             u64::from(is_in_period && !(intent.checks.is_empty() && result_checks.is_empty()));
         if is_in_period
             && !result_checks.is_empty()
@@ -394,7 +402,7 @@ impl<'h> CallChecker<'h> {
                 self.marks.remove(&outcome.call, &call.marks);
             }
             if let Some((checks, violation)) = call.result_checks.as_deref()
-                && let Some(check) = verdicts::skipped_on_result(outcome, checks)
+                && let Some(check) = check_decisions::skipped_on_result(outcome, checks)
             {
                 self.totals.confirmed -= 1;
                 self.totals.violating += 1;
@@ -577,33 +585,4 @@ fn violation(
         kind,
         reason,
     }
-}
-
-/// Compares a call with the record that describes its grant.
-fn check_grant(
-    intent: &CheckedIntent<'_>,
-    grant: &ObjectFields,
-    (start, end): (u64, u64),
-    found: &mut CallFindings,
-) {
-    let policy = intent.policy.as_ref().map(|policy| &*policy.name);
-    let fault = if grant.get("status") != Some("active") {
-        "the grant was revoked"
-    } else if grant.revision < intent.grant_revision {
-        // A partial export may lack the record of the revision that the call names.
-        return found.cannot_check(UncheckedReason::Grant);
-    } else if intent.t < start {
-        "the grant was not yet valid"
-    } else if intent.t >= end {
-        "the grant had expired"
-    } else if grant.get("server") != Some(&*intent.server) {
-        "the grant is for another server"
-    } else if grant.get("owner") != intent.owner.as_deref().filter(|owner| !owner.is_empty()) {
-        "the grant belongs to another user"
-    } else if policy.is_some() && grant.get("policy") != policy {
-        "it was not evaluated under the grant's policy"
-    } else {
-        return;
-    };
-    found.violates(ViolationKind::Grant, fault);
 }

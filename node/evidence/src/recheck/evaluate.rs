@@ -26,10 +26,10 @@ const COMPILED_MAX: usize = 4096;
 const IN_FLIGHT_US: u64 = 60_000_000;
 
 /// A call's arguments as JSON text, or why they are unknown.
-pub(super) type CallArguments = Result<String, UncheckedReason>;
+pub(crate) type CallArguments = Result<String, UncheckedReason>;
 
 /// The arguments of a tool call, if the payload is the one that the signed record commits to.
-pub(super) fn arguments(intent: &CheckedIntent<'_>, payload: Option<PayloadLine>) -> CallArguments {
+pub(crate) fn arguments(intent: &CheckedIntent<'_>, payload: Option<PayloadLine>) -> CallArguments {
     if !intent.has_arguments() {
         return Ok("{}".to_owned());
     }
@@ -64,9 +64,9 @@ pub(super) fn digest_of(arguments: &CallArguments) -> Option<[u8; 32]> {
 }
 
 #[derive(Debug)]
-struct RecordedDefinition {
+pub(super) struct RecordedDefinition {
     name: String,
-    schema: Option<Schema>,
+    pub(super) schema: Option<Schema>,
 }
 
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl<'h> CallEvaluator<'h> {
         })
     }
 
-    fn definition(&mut self, digest: &str) -> Option<Arc<RecordedDefinition>> {
+    pub(super) fn definition(&mut self, digest: &str) -> Option<Arc<RecordedDefinition>> {
         cached(&mut self.definitions, digest, || {
             let text = self.history.text_of(TextKind::Tool, digest)?;
             let tool = ToolDefinition::read(text.to_owned());
@@ -283,7 +283,7 @@ impl<'h> CallEvaluator<'h> {
     }
 }
 
-fn report_denial(
+pub(super) fn report_denial(
     (policy, layer): (&PolicyStack, StackLayer),
     tool: &str,
     cause: Cause,

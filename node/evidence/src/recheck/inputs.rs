@@ -43,7 +43,7 @@ pub(super) fn recorded(
 }
 
 /// The exported claims, if they are those that the signed record commits to.
-fn claims(intent: &CheckedIntent<'_>) -> Result<CallerClaims, UncheckedReason> {
+pub(super) fn claims(intent: &CheckedIntent<'_>) -> Result<CallerClaims, UncheckedReason> {
     let signed = intent.claims_commitment.as_deref().and_then(unhex);
     let signed = signed.ok_or(UncheckedReason::ClaimsErased)?;
     match &intent.exported_claims {

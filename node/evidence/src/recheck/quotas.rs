@@ -274,7 +274,7 @@ impl RecordedAmount<'_> {
 
 impl QuotaCoverage {
     /// Why a counter may be higher than these records say.
-    fn gap(
+    pub(super) fn gap(
         self,
         scope: &str,
         intent: &CheckedIntent<'_>,
@@ -294,26 +294,28 @@ fn check(
     (due, reserved, total): (u64, Option<u64>, u64),
     found: &mut CallFindings,
 ) {
-    let rule = || namespace.rule(&limit.rule);
-    let (max, window) = (limit.max, limit.window.name());
-    let reserved = reserved.unwrap_or(0);
-    // With `decimals`, amounts are in the unit that ends the counter's name.
-    let unit = || {
-        limit.counter.rfind(" (in 0.").and_then(|at| limit.counter.get(at..)).unwrap_or_default()
-    };
-    if total > max && !may_exceed {
-        let (rule, unit, unless) =
-            (rule(), unit(), if limit.asks { " without approval" } else { "" });
-        let reason = format!(
-            "the limit `{rule}` allows {max}{unit} per {window}{unless}, and this call made it \
-             {total}"
-        );
-        found.violates(ViolationKind::Quota, reason);
+    let (rule, reserved) = (|| namespace.rule(&limit.rule), reserved.unwrap_or(0));
+    if total > limit.max && !may_exceed {
+        found.violates(ViolationKind::Quota, excess(limit, &rule(), total));
     } else if reserved < due {
-        let (rule, unit) = (rule(), unit());
+        let (rule, unit) = (rule(), unit(limit));
         let reason = format!("the limit `{rule}` was charged {reserved} instead of {due}{unit}");
         found.violates(ViolationKind::Quota, reason);
     }
+}
+
+/// With `decimals`, amounts are in the unit that ends the counter's name.
+fn unit(limit: &LimitRow) -> &str {
+    limit.counter.rfind(" (in 0.").and_then(|at| limit.counter.get(at..)).unwrap_or_default()
+}
+
+/// Says that a call has exceeded a limit.
+pub(super) fn excess(limit: &LimitRow, rule: &str, total: u64) -> String {
+    let (max, unit, window) = (limit.max, unit(limit), limit.window.name());
+    let unless = if limit.asks { " without approval" } else { "" };
+    format!(
+        "the limit `{rule}` allows {max}{unit} per {window}{unless}, and this call made it {total}"
+    )
 }
 
 /// A call that resumes after the user's input reuses the quota that it held before. This moves up
@@ -335,7 +337,7 @@ fn take_held(
 }
 
 /// The first microsecond of the calendar window, in UTC, that holds this time.
-fn window_start(window: Window, t: u64) -> u64 {
+pub(super) fn window_start(window: Window, t: u64) -> u64 {
     const MINUTE_US: u64 = 60_000_000;
     const DAY_US: u64 = 24 * 60 * MINUTE_US;
     match window {

@@ -10,9 +10,9 @@ use crate::calls::ExportedClaims;
 use crate::history::HistoryError;
 
 /// Marks the end of a string that was truncated to fit its record.
-pub(super) const CUT: char = '…';
+pub(crate) const CUT: char = '…';
 
-pub(super) fn parse<'a, T: Deserialize<'a>>(
+pub(crate) fn parse<'a, T: Deserialize<'a>>(
     index: u64,
     record: &'a [u8],
 ) -> Result<T, HistoryError> {
@@ -23,87 +23,87 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(
 
 #[derive(Debug, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub(super) struct CheckedIntent<'a> {
-    pub(super) call: BorrowedText<'a>,
-    pub(super) t: u64,
-    pub(super) grant: BorrowedText<'a>,
-    pub(super) label: BorrowedText<'a>,
-    pub(super) owner: Option<BorrowedText<'a>>,
+pub(crate) struct CheckedIntent<'a> {
+    pub(crate) call: BorrowedText<'a>,
+    pub(crate) t: u64,
+    pub(crate) grant: BorrowedText<'a>,
+    pub(crate) label: BorrowedText<'a>,
+    pub(crate) owner: Option<BorrowedText<'a>>,
     /// For a part of a grant without an owner: that grant's ID, from the history.
     #[serde(skip)]
-    pub(super) parent: Option<String>,
-    pub(super) server: BorrowedText<'a>,
-    pub(super) server_name: BorrowedText<'a>,
-    pub(super) method: BorrowedText<'a>,
-    pub(super) tool: Option<BorrowedText<'a>>,
-    pub(super) tool_definition: Option<BorrowedText<'a>>,
+    pub(crate) parent: Option<String>,
+    pub(crate) server: BorrowedText<'a>,
+    pub(crate) server_name: BorrowedText<'a>,
+    pub(crate) method: BorrowedText<'a>,
+    pub(crate) tool: Option<BorrowedText<'a>>,
+    pub(crate) tool_definition: Option<BorrowedText<'a>>,
     verdict: BorrowedText<'a>,
-    pub(super) reason: Option<BorrowedText<'a>>,
-    pub(super) policy: Option<NamedPolicy<'a>>,
-    pub(super) policy_team: Option<BorrowedText<'a>>,
+    pub(crate) reason: Option<BorrowedText<'a>>,
+    pub(crate) policy: Option<NamedPolicy<'a>>,
+    pub(crate) policy_team: Option<BorrowedText<'a>>,
     /// Names and digests.
     #[serde(default)]
-    pub(super) guardrails: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
-    pub(super) grant_revision: u64,
+    pub(crate) guardrails: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
+    pub(crate) grant_revision: u64,
     #[serde(default)]
-    pub(super) reservations: Vec<RecordedAmount<'a>>,
+    pub(crate) reservations: Vec<RecordedAmount<'a>>,
     argument_keys: Option<&'a RawValue>,
     #[serde(default)]
     argument_keys_more: u64,
     commitments: Option<&'a RawValue>,
     clear: Option<&'a RawValue>,
-    pub(super) resumes: Option<BorrowedText<'a>>,
-    pub(super) sign_in: Option<BorrowedText<'a>>,
-    pub(super) request: Option<BorrowedText<'a>>,
+    pub(crate) resumes: Option<BorrowedText<'a>>,
+    pub(crate) sign_in: Option<BorrowedText<'a>>,
+    pub(crate) request: Option<BorrowedText<'a>>,
     reported: Option<BorrowedText<'a>>,
     prompt: Option<BorrowedText<'a>>,
-    pub(super) payload: Option<&'a RawValue>,
-    pub(super) payload_missing: Option<BorrowedText<'a>>,
-    pub(super) groups: Option<BorrowedText<'a>>,
-    pub(super) local_time: Option<BorrowedText<'a>>,
-    pub(super) claims_commitment: Option<BorrowedText<'a>>,
-    pub(super) mark_key: Option<BorrowedText<'a>>,
+    pub(crate) payload: Option<&'a RawValue>,
+    pub(crate) payload_missing: Option<BorrowedText<'a>>,
+    pub(crate) groups: Option<BorrowedText<'a>>,
+    pub(crate) local_time: Option<BorrowedText<'a>>,
+    pub(crate) claims_commitment: Option<BorrowedText<'a>>,
+    pub(crate) mark_key: Option<BorrowedText<'a>>,
     /// Hashes and expiry times.
     #[serde(default)]
-    pub(super) marks: Vec<(BorrowedText<'a>, u64)>,
-    /// Names and verdicts.
+    pub(crate) marks: Vec<(BorrowedText<'a>, u64)>,
+    /// Names and decisions.
     #[serde(default)]
-    pub(super) checks: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
+    pub(crate) checks: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
     /// From the export's payloads, and not yet compared with the commitment.
     #[serde(skip)]
-    pub(super) exported_claims: Option<ExportedClaims>,
+    pub(crate) exported_claims: Option<ExportedClaims>,
 }
 
 impl CheckedIntent<'_> {
-    pub(super) fn is_allowed(&self) -> bool {
+    pub(crate) fn is_allowed(&self) -> bool {
         &*self.verdict == "allow"
     }
 
     /// Only a client that runs the call itself can ask its user first.
-    pub(super) const fn is_left_to_prompt(&self) -> bool {
+    pub(crate) const fn is_left_to_prompt(&self) -> bool {
         self.prompt.is_some() && self.reported.is_some()
     }
 
-    pub(super) const fn has_arguments(&self) -> bool {
+    pub(crate) const fn has_arguments(&self) -> bool {
         self.argument_keys.is_some() || self.argument_keys_more > 0 || self.payload.is_some()
     }
 
     /// The commitment to all arguments. Quotes inside strings are escaped, so the search finds only
     /// that item of the list.
-    pub(super) fn commitment(&self) -> Option<[u8; 32]> {
+    pub(crate) fn commitment(&self) -> Option<[u8; 32]> {
         let (_, rest) = self.commitments?.get().split_once("[\"args\",\"")?;
         unhex(rest.split_once('"')?.0)
     }
 
     /// The arguments' top-level keys, if the record names all of them in full.
-    pub(super) fn keys(&self) -> Option<Vec<String>> {
+    pub(crate) fn keys(&self) -> Option<Vec<String>> {
         let keys: Vec<String> = serde_json::from_str(self.argument_keys?.get()).ok()?;
         let is_whole = self.argument_keys_more == 0 && !keys.iter().any(|key| key.ends_with(CUT));
         is_whole.then_some(keys)
     }
 
     /// The argument paths and values that the policy recorded in plain text.
-    pub(super) fn clear(&self) -> Vec<(String, String)> {
+    pub(crate) fn clear(&self) -> Vec<(String, String)> {
         let clear = self.clear.and_then(|clear| serde_json::from_str(clear.get()).ok());
         clear.unwrap_or_default()
     }
@@ -111,81 +111,101 @@ impl CheckedIntent<'_> {
 
 #[derive(Debug, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub(super) struct NamedPolicy<'a> {
-    pub(super) name: BorrowedText<'a>,
-    pub(super) revision: u64,
-    pub(super) digest: BorrowedText<'a>,
+pub(crate) struct NamedPolicy<'a> {
+    pub(crate) name: BorrowedText<'a>,
+    pub(crate) revision: u64,
+    pub(crate) digest: BorrowedText<'a>,
 }
 
 /// A reservation or a refund.
 #[derive(Debug, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub(super) struct RecordedAmount<'a> {
-    pub(super) counter: BorrowedText<'a>,
-    pub(super) window: BorrowedText<'a>,
-    pub(super) scope: BorrowedText<'a>,
-    pub(super) window_start: u64,
-    pub(super) amount: u64,
+pub(crate) struct RecordedAmount<'a> {
+    pub(crate) counter: BorrowedText<'a>,
+    pub(crate) window: BorrowedText<'a>,
+    pub(crate) scope: BorrowedText<'a>,
+    pub(crate) window_start: u64,
+    pub(crate) amount: u64,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub(super) struct CheckedOutcome<'a> {
-    pub(super) call: BorrowedText<'a>,
-    pub(super) t: u64,
-    pub(super) grant: BorrowedText<'a>,
+pub(crate) struct CheckedOutcome<'a> {
+    pub(crate) call: BorrowedText<'a>,
+    pub(crate) t: u64,
+    pub(crate) grant: BorrowedText<'a>,
     status: BorrowedText<'a>,
     cause: Option<BorrowedText<'a>>,
     #[serde(default)]
-    pub(super) refunds: Vec<RecordedAmount<'a>>,
+    pub(crate) refunds: Vec<RecordedAmount<'a>>,
     #[serde(default)]
-    pub(super) seen: Vec<(BorrowedText<'a>, u64)>,
+    pub(crate) seen: Vec<(BorrowedText<'a>, u64)>,
     inspected: Option<BorrowedText<'a>>,
+    pub(crate) payload: Option<&'a RawValue>,
+    pub(crate) result_commitment: Option<BorrowedText<'a>>,
     #[serde(default)]
-    pub(super) checks: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
+    pub(crate) checks: Vec<(BorrowedText<'a>, BorrowedText<'a>)>,
 }
 
 impl CheckedOutcome<'_> {
     /// Whether the call may not have reached the server. Only then can quota be refunded.
-    pub(super) fn may_be_unsent(&self) -> bool {
+    pub(crate) fn may_be_unsent(&self) -> bool {
         let was_sent = matches!(self.cause.as_deref(), Some("reply_cut" | "no_reply"));
         &*self.status == "not_sent" || (&*self.status == "upstream_down" && !was_sent)
     }
 
+    /// Whether the call provably did not reach the server.
+    pub(crate) fn is_unsent(&self) -> bool {
+        let is_unreached = matches!(
+            self.cause.as_deref(),
+            Some("no_connection" | "no_credential" | "no_signing_key" | "no_token" | "no_stream")
+        );
+        &*self.status == "not_sent" || (self.may_be_unsent() && is_unreached)
+    }
+
+    pub(crate) fn has_succeeded(&self) -> bool {
+        &*self.status == "ok"
+    }
+
+    /// Whether the server has reported an error. With a cause, its response was not understood.
+    pub(crate) fn has_failed(&self) -> bool {
+        &*self.status == "tool_error" || (&*self.status == "rpc_error" && self.cause.is_none())
+    }
+
     /// Whether the gateway has passed a server's result on to the client.
-    pub(super) fn has_delivered_result(&self) -> bool {
+    pub(crate) fn has_delivered_result(&self) -> bool {
         matches!(&*self.status, "ok" | "tool_error")
             && self.cause.is_none()
             && self.inspected.as_deref() != Some("withheld")
     }
 
     /// Whether the call's approval may serve another attempt.
-    pub(super) fn frees_approval(&self) -> bool {
+    pub(crate) fn frees_approval(&self) -> bool {
         let cause = self.cause.as_deref();
         self.may_be_unsent() || matches!(cause, Some("http_401" | "http_404" | "http_407"))
     }
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct CheckedApproval {
-    pub(super) call: String,
-    pub(super) t: u64,
-    pub(super) grant: String,
-    pub(super) request: String,
+pub(crate) struct CheckedApproval {
+    pub(crate) call: String,
+    pub(crate) t: u64,
+    pub(crate) grant: String,
+    pub(crate) request: String,
     #[serde(rename = "person")]
-    pub(super) user: String,
-    pub(super) decision: String,
-    pub(super) policy_digest: String,
-    pub(super) tool_definition: Option<String>,
+    pub(crate) user: String,
+    pub(crate) decision: String,
+    pub(crate) policy_digest: String,
+    pub(crate) tool_definition: Option<String>,
 }
 
 impl CheckedIntent<'_> {
     /// The grant that counts as the user if there is no owner.
-    pub(super) fn token_holder(&self) -> &str {
+    pub(crate) fn token_holder(&self) -> &str {
         self.parent.as_deref().unwrap_or(&self.grant)
     }
 
-    pub(super) const fn is_own_owner(&self) -> bool {
+    pub(crate) const fn is_own_owner(&self) -> bool {
         self.owner.is_none() && self.parent.is_none()
     }
 }

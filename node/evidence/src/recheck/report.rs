@@ -34,7 +34,7 @@ pub enum ViolationKind {
     UnknownValue,
     /// It did not leave a mark that its policy requires.
     Mark,
-    /// It, or its result, passed without the verdict of an external check.
+    /// It, or its result, passed without the decision of an external check.
     Check,
 }
 
@@ -104,6 +104,14 @@ pub enum UncheckedReason {
     MarkKey,
     MarkRecords,
     CheckMode,
+    Indeterminate,
+    UnreadCalls,
+    UnprovenGroups,
+    UnprovenLabel,
+    UnprovenSet,
+    UnprovenDecision,
+    ResultRules,
+    Prompt,
 }
 
 impl UncheckedReason {
@@ -179,6 +187,24 @@ impl UncheckedReason {
             Self::CheckMode => {
                 "no record shows that their check was record-only; recheck a whole export"
             }
+            Self::Indeterminate => {
+                "a rule is indeterminate: an argument has another type or spelling than it \
+                 expects, or it reads groups or claims that `--facts` must supply"
+            }
+            Self::UnreadCalls => "a limit or mark also counts an earlier call that cannot be read",
+            Self::UnprovenGroups => "the approvers' groups are unknown; supply them in `--facts`",
+            Self::UnprovenLabel => {
+                "the records do not show this label's bytes; give tools the label in your policy, \
+                 and test for more than 0"
+            }
+            Self::UnprovenSet => "the log had no set of that name; supply it in `--facts`",
+            Self::UnprovenDecision => {
+                "the check's decision is not recorded; supply it in `--facts`"
+            }
+            Self::ResultRules => "rules for results are not evaluated; remove them",
+            Self::Prompt => {
+                "approval was left to the client's prompt, whose answer is not recorded"
+            }
             Self::ClaimsErased => "a rule reads claims, which were erased or not recorded",
             Self::ClaimsLost => "their claims were not decryptable or do not match; export again",
         }
@@ -210,8 +236,8 @@ pub struct RecheckTotals {
     pub violating: u64,
     /// Other calls, for which at least one check was impossible.
     pub unchecked: u64,
-    /// Allowed calls with the verdict of an external check, which is taken from the record.
-    pub with_verdicts: u64,
+    /// Allowed calls with the decision of an external check, which is taken from the record.
+    pub with_decisions: u64,
     /// The unchecked calls by reason. One call can have several reasons.
     #[serde(skip)]
     pub reasons: BTreeMap<UncheckedReason, UncheckedCalls>,
@@ -306,9 +332,9 @@ impl RecheckReport {
             "calls that bypassed the gateway, response filtering, and whether denials were \
              justified",
         ];
-        if self.totals.as_ref().is_some_and(|totals| totals.with_verdicts > 0) {
+        if self.totals.as_ref().is_some_and(|totals| totals.with_decisions > 0) {
             lines.push(
-                "the verdicts of external checks, which were recorded, and not evaluated again",
+                "the decisions of external checks, which were recorded, and not evaluated again",
             );
         }
         if self.verification.partial.is_some() {
@@ -421,6 +447,8 @@ impl fmt::Display for RecheckReport {
 pub(super) struct CallFindings {
     pub(super) violations: Vec<(ViolationKind, String)>,
     pub(super) unchecked: Vec<UncheckedReason>,
+    /// The first rule of an auditor's policy that could not be evaluated.
+    pub(super) indeterminate_rule: Option<String>,
 }
 
 impl CallFindings {

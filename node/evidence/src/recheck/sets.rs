@@ -78,6 +78,8 @@ struct RebuiltSet {
 pub(super) struct SetLedger {
     /// By holder and name.
     sets: HashMap<String, HashMap<String, RebuiltSet>>,
+    /// The name of each set that has had values, and whether it is shared.
+    names: HashSet<(bool, String)>,
     /// By their IDs, which are computed here. So a key is used only if a signed record names it.
     keys: HashMap<ShortHash, [u8; 32]>,
     /// Before this index, a set may have had values that no record shows.
@@ -117,6 +119,7 @@ impl SetLedger {
         if self.is_disabled || added.hashes.is_empty() {
             return;
         }
+        self.names.insert((added.holder == SHARED, added.set.to_owned()));
         let sets = self.sets.entry(added.holder.to_owned()).or_default();
         let set = sets.entry(added.set.to_owned()).or_default();
         set.key = added.key;
@@ -152,7 +155,12 @@ impl SetLedger {
         each.max().unwrap_or(ValueStatus::Known)
     }
 
-    fn look_up(
+    /// Whether the records so far have shown a set of this name.
+    pub(super) fn has_had(&self, set: &SetDefinition) -> bool {
+        self.names.contains(&(set.is_shared, set.name.clone()))
+    }
+
+    pub(super) fn look_up(
         &self,
         holder: Option<&str>,
         set: &SetDefinition,

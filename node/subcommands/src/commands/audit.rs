@@ -121,7 +121,16 @@ pub(super) enum AuditCommand {
     /// log was tampered with, and 4 if some calls cannot be checked.
     #[command(after_help = "Example:\n  \
         tollbook audit recheck evidence --identity auditor-key.txt --trust trust.policy")]
-    Recheck(recheck::AuditRecheckArgs),
+    Recheck(Box<recheck::AuditRecheckArgs>),
+    /// Compare the calls with a file from the system of record, to find what bypassed the gateway
+    ///
+    /// Verifies the audit log, and lists rows without a call, calls without a row, duplicates and
+    /// differences. Exits with 0 if everything matches, 3 if there are exceptions or the audit log
+    /// was tampered with, and 4 if some rows or calls cannot be checked.
+    #[command(after_help = "Example:\n  \
+        tollbook audit reconcile evidence refunds.csv -i key.txt --tool create_refund \
+        --match id=result.id")]
+    Reconcile(Box<recheck::AuditReconcileArgs>),
     /// Prove that one record is in the audit log
     ///
     /// Prints a C2SP tlog-proof, which can be checked without a copy of the audit log. Reads the
@@ -328,6 +337,7 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
         AuditCommand::Disclose(disclose) => disclosure::disclose(disclose),
         AuditCommand::Export(export) => evidence::export(&export),
         AuditCommand::Recheck(recheck) => recheck::run(&recheck, output),
+        AuditCommand::Reconcile(args) => recheck::run_reconcile(&args, output),
         AuditCommand::Report(report) => evidence::report(&report),
         AuditCommand::Erase(erase) => disclosure::erase(erase, output),
         AuditCommand::Prove(prove) => proof::prove(prove),

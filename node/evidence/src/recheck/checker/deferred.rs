@@ -1,15 +1,15 @@
-//! Completes the rules that depend on earlier records, or on the verdicts of external checks.
+//! Completes the rules that depend on earlier records, or on the decisions of external checks.
 
 use tollbook_policy::{ApproverKind, Ask, Deferred, PolicyStack};
 
 use super::{CallChecker, GrantAtIndex, account_of};
 use crate::recheck::approvals::ApprovalNeed;
+use crate::recheck::check_decisions;
 use crate::recheck::labels::LABEL_SPAN_US;
 use crate::recheck::marks::MarkingCall;
 use crate::recheck::records::CheckedIntent;
 use crate::recheck::report::{CallFindings, UncheckedReason, ViolationKind};
 use crate::recheck::sets::ValueStatus;
-use crate::recheck::verdicts;
 
 impl CallChecker<'_> {
     pub(super) fn marking<'a>(
@@ -20,7 +20,8 @@ impl CallChecker<'_> {
         MarkingCall { intent, holder: grant.holder.as_deref(), key: self.sets.key(self.marks.key) }
     }
 
-    /// Whether the rule's marks or verdict let it match. `at` counts the call's rules with a check.
+    /// Whether the rule's marks or decision let it match. `at` counts the call's rules with a
+    /// check.
     fn facts_match(
         &self,
         (index, call): (u64, MarkingCall<'_>),
@@ -30,7 +31,7 @@ impl CallChecker<'_> {
         if let Some(question) = &rule.check {
             let recorded = call.intent.checks.get(at).filter(|(name, _)| **name == *question.check);
             let verdict = recorded.map(|(_, verdict)| &**verdict);
-            return verdicts::passed((self.history, index), &question.check, verdict, found)
+            return check_decisions::passed((self.history, index), &question.check, verdict, found)
                 == Some(false);
         }
         let is_marked =

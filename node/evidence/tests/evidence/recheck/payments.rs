@@ -1,4 +1,4 @@
-//! Rechecks marks, and the verdicts of external checks.
+//! Rechecks marks, and the decisions of external checks.
 
 use tollbook_audit::commitment::{MARK, value_hash, value_key_id};
 use tollbook_audit::hex;
@@ -31,8 +31,8 @@ fn pay(s: &mut Scenario, marked: &str, status: &str) -> String {
     s.end(TestCall { context: Some(&context), ..call("pay", r#"{"id":"1"}"#) }, status, &[])
 }
 
-fn send(s: &mut Scenario, verdicts: &[(&str, &str)]) -> String {
-    let checks = RecordedChecks { verdicts, reason: None };
+fn send(s: &mut Scenario, decisions: &[(&str, &str)]) -> String {
+    let checks = RecordedChecks { decisions, reason: None };
     let context = RecordedContext { checks, ..Default::default() };
     s.run(TestCall { context: Some(&context), ..call("send", "{}") })
 }
@@ -56,10 +56,10 @@ fn a_call_that_left_another_mark_is_found() {
 }
 
 #[test]
-fn a_call_needs_a_verdict_that_lets_it_pass() {
-    for (verdicts, kind, reason) in [
-        (&[][..], ViolationKind::Check, "has no verdict"),
-        (&[("other", "allow")], ViolationKind::Check, "has no verdict"),
+fn a_call_needs_a_decision_that_lets_it_pass() {
+    for (decisions, kind, reason) in [
+        (&[][..], ViolationKind::Check, "has no decision"),
+        (&[("other", "allow")], ViolationKind::Check, "has no decision"),
         (&[("pdp", "failed")], ViolationKind::Check, "had failed"),
         (&[("pdp", "deny")], ViolationKind::Rule, "refused_by-pdp"),
     ] {
@@ -68,7 +68,7 @@ fn a_call_needs_a_verdict_that_lets_it_pass() {
         send(&mut s, &[("pdp", "would_deny")]);
         s.log.admin(("check_put", "pdp", "pdp"), 0, &[("mode", "record_only", "enforce")]);
         send(&mut s, &[("pdp", "allow")]);
-        let id = send(&mut s, verdicts);
+        let id = send(&mut s, decisions);
         s.assert_finds(&id, kind, reason);
     }
 }
@@ -83,7 +83,7 @@ fn only_a_whole_log_proves_that_a_check_was_enforced() {
 }
 
 #[test]
-fn a_result_that_was_delivered_without_its_verdict_is_found() {
+fn a_result_that_was_delivered_without_its_decision_is_found() {
     let mut s = scenario();
     let id = s.run(call("read", "{}"));
     s.assert_finds(&id, ViolationKind::Check, "its result was delivered");

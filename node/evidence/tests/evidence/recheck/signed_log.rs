@@ -51,7 +51,7 @@ pub(crate) struct TestCall<'a> {
     pub(crate) exported_claims: Option<&'a str>,
     /// The name and the digest of each guardrail.
     pub(crate) guardrails: &'a [(&'a str, &'a str)],
-    /// The marks that the call leaves, and the verdicts of its checks.
+    /// The marks that the call leaves, and the decisions of its checks.
     pub(crate) context: Option<&'a RecordedContext<'a>>,
 }
 
@@ -72,6 +72,8 @@ pub(crate) struct SignedLog {
     pub(crate) until: Option<Micros>,
     /// No call is in that period, so a node would send no payload.
     pub(crate) is_period_empty: bool,
+    /// The payloads of further calls are exported as erased.
+    pub(crate) is_erased: bool,
     /// The keys of known values that each payload comes with.
     pub(crate) value_keys: Vec<String>,
 }
@@ -119,6 +121,7 @@ impl SignedLog {
             policy: (0, String::new()),
             until: None,
             is_period_empty: false,
+            is_erased: false,
             value_keys: Vec::new(),
         };
         log.write(frames);
@@ -283,7 +286,10 @@ impl SignedLog {
             sender: None,
         };
         self.push(Some(&id), &Record::Intent(intent));
-        if !call.is_uncaptured {
+        if self.is_erased {
+            let line = json!({"index": index, "call": id, "path": "args", "missing": "erased"});
+            writeln!(self.payloads, "{} {line}", call.grant).expect("the folder is writable");
+        } else if !call.is_uncaptured {
             let opened = |text| json!({"opened": {"value": text, "opening": hex(&claims_opening)}});
             let exported = call.exported_claims.and_then(|text| text.parse::<Value>().ok());
             let line = json!({
@@ -303,21 +309,46 @@ impl SignedLog {
         refunds: &[Reservation<'_>],
         seen: &[(&str, u64)],
     ) {
+        let inspection = ReplyInspection { seen, ..ReplyInspection::default() };
+        let outcome = OutcomeRecord { status, refunds, inspection, ..self.success(grant) };
+        self.push(Some(call), &Record::Outcome(outcome));
+    }
+
+    /// Ends the newest call with a captured result.
+    pub(crate) fn result(&mut self, (grant, call): (&str, &str), result: &str) {
+        let index = self.head.size() + self.pending.len() as u64;
+        let opening = Openings::new(&[9; 32], call).of("reply");
+        let commitment = hex(&commit(&opening, result.as_bytes()));
+        let result = Some(result).filter(|_| !self.is_erased);
+        let line = json!({
+            "index": index, "call": call, "path": "reply", "value": result,
+            "opening": result.map(|_| hex(&opening)),
+            "missing": result.is_none().then_some("erased"),
+        });
+        writeln!(self.payloads, "{grant} {line}").expect("the folder is writable");
         let outcome = OutcomeRecord {
+            result_commitment: Some(&commitment),
+            payload: Some(RecordedPayload::Stored(PayloadRef::new(0, 0, b"ciphertext"))),
+            ..self.success(grant)
+        };
+        self.push(Some(call), &Record::Outcome(outcome));
+    }
+
+    fn success<'a>(&mut self, grant: &'a str) -> OutcomeRecord<'a> {
+        OutcomeRecord {
             gs: self.next_gs(grant).1,
             grant,
-            status,
+            status: "ok",
             cause: None,
             bytes: 238,
             duration_us: 7_658,
-            refunds,
+            refunds: &[],
             late: false,
             result_commitment: None,
             credentials: &[],
-            inspection: ReplyInspection { seen, ..ReplyInspection::default() },
+            inspection: ReplyInspection::default(),
             payload: None,
-        };
-        self.push(Some(call), &Record::Outcome(outcome));
+        }
     }
 
     /// Signs the log, and exports all of it or one grant, with payloads for this age recipient.

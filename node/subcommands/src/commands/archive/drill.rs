@@ -133,7 +133,7 @@ fn recheck_calls(
             shown = percent;
             note(&format!("checking calls: {percent}%"));
         }
-        RecheckEvent::Progress(_) | RecheckEvent::Violation(_) => {}
+        RecheckEvent::Progress(_) | RecheckEvent::Violation(_) | RecheckEvent::Finding(_) => {}
     };
     let report = match key.evidence_reader(folder)? {
         Some(mut reader) => recheck::recheck_backup(folder, &options, &mut reader, &mut tell),

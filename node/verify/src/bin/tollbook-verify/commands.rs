@@ -1,4 +1,4 @@
-//! `calls`, `access` and `recheck`, which take the same arguments as in `tollbook audit`.
+//! The commands that take the same arguments as in `tollbook audit`.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -12,8 +12,9 @@ use tollbook_verify::folder::{LogChoiceArgs, OpenedLog};
 use tollbook_verify::history::history_of;
 use tollbook_verify::out::{ListFormat, Output};
 use tollbook_verify::recheck::{self, RecheckArgs};
+use tollbook_verify::reconcile::{self, ReconcileArgs};
 
-pub(crate) const NAMES: [&str; 3] = ["access", "calls", "recheck"];
+pub(crate) const NAMES: [&str; 4] = ["access", "calls", "recheck", "reconcile"];
 const EXECUTABLE: &str = "tollbook-verify";
 
 #[derive(Debug, Parser)]
@@ -58,7 +59,16 @@ enum VerifierCommand {
     /// audit log was tampered with, and 4 if some calls cannot be checked.
     #[command(after_help = "Example:\n  \
         tollbook-verify recheck evidence --identity auditor-key.txt --trust trust.policy")]
-    Recheck(RecheckArgs),
+    Recheck(Box<RecheckArgs>),
+    /// Compare the calls with a file from the system of record, to find what bypassed the gateway
+    ///
+    /// Verifies the audit log, and lists rows without a call, calls without a row, duplicates and
+    /// differences. Exits with 0 if everything matches, 3 if there are exceptions or the audit log
+    /// was tampered with, and 4 if some rows or calls cannot be checked.
+    #[command(after_help = "Example:\n  \
+        tollbook-verify reconcile evidence refunds.csv -i key.txt --tool create_refund \
+        --match id=result.id")]
+    Reconcile(Box<ReconcileArgs>),
 }
 
 #[derive(Args, Debug)]
@@ -103,6 +113,9 @@ pub(crate) fn run() -> Result<Exit, CommandFailure> {
             files.folder().note_unverified(EXECUTABLE);
             calls::list(&query, format, |row| files.search(&query, None, row))
         }
-        VerifierCommand::Recheck(args) => recheck::run(&args, &args.open()?, None, output),
+        VerifierCommand::Recheck(args) => recheck::run(&args, &args.evidence.open()?, None, output),
+        VerifierCommand::Reconcile(args) => {
+            reconcile::run(&args, &args.evidence.open()?, None, output)
+        }
     }
 }

@@ -30,7 +30,8 @@ Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--stri
                        [--jobs N] [--from INDEX] [--to INDEX] [--seen LOG:INDEX:FRAME]
        tollbook-verify calls DIR [--user U] [--tool T] [--since T] [--format F] ...
        tollbook-verify access DIR [--at T] [--format F]
-       tollbook-verify recheck DIR [--identity FILE] [--trust FILE] [--known CHECKPOINT]
+       tollbook-verify recheck DIR [--identity FILE] [--trust FILE] [--against POLICY] ...
+       tollbook-verify reconcile DIR FILE --tool T --match COLUMN=PATH [--identity FILE] ...
        tollbook-verify report DIR [--grant G] [--user U] [--since T] [--until T] [--format F]
                        [--identity FILE] [--trust FILE] [--known CHECKPOINT]
        tollbook-verify export DIR OUT [--grant G] [--user U] [--since T] [--until T]
@@ -63,8 +64,9 @@ Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--stri
 
 calls: list the calls that match all filters.
 access: show who could call which server and tools at one time.
-recheck: check that every allowed call complied with its policy.
-These three list their options with --help, as in `tollbook-verify calls --help`.
+recheck: check that every allowed call complied with its policy, or with your own.
+reconcile: compare the calls with a file from the system of record.
+These four list their options with --help, as in `tollbook-verify calls --help`.
 
 report: print the results of the verification and the recheck, and who did what. To verify a
 directory named `report`, write `./report`.

@@ -1,4 +1,4 @@
-//! Checks that records have the verdicts that their rules require. No check is asked again.
+//! Checks that records have the decisions that their rules require. No check is asked again.
 
 use tollbook_audit::limits::CHECKS_MAX;
 
@@ -6,8 +6,8 @@ use super::records::CheckedOutcome;
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
 use crate::history::{History, ObjectKind, ObjectState};
 
-/// Whether a check's recorded verdict let the call or the response pass. `None` if there is no
-/// verdict that it can rest on, which is reported.
+/// Whether a check's recorded decision let the call or the response pass. `None` if there is no
+/// decision that it can rest on, which is reported.
 pub(super) fn passed(
     (history, index): (&History, u64),
     check: &str,
@@ -30,7 +30,7 @@ pub(super) fn passed(
             }
         },
         Some(_) => "had failed",
-        None => "has no verdict in its record",
+        None => "has no decision in its record",
     };
     found.violates(ViolationKind::Check, format!("the check `{check}` {fault}"));
     None
@@ -46,6 +46,6 @@ pub(super) fn skipped_on_result<'c>(
         let mut own = outcome.checks.iter().filter(|(name, _)| **name == **check);
         own.any(|(_, verdict)| matches!(&**verdict, "allow" | "would_deny" | "would_fail"))
     };
-    let needs_verdicts = outcome.has_delivered_result() && outcome.checks.len() < CHECKS_MAX;
-    checks.iter().find(|check| needs_verdicts && !has_passed(check))
+    let needs_decisions = outcome.has_delivered_result() && outcome.checks.len() < CHECKS_MAX;
+    checks.iter().find(|check| needs_decisions && !has_passed(check))
 }

@@ -1,0 +1,101 @@
+//! Reads amounts as ledgers and spreadsheets print them, without rounding.
+
+const CURRENCY_SIGNS: &str = "$€£¥₹₽₩₺₪₴₫฿";
+
+/// A decimal number in its only form: no zeros at either end of the digits, and no sign on zero.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ExactAmount {
+    pub(super) is_negative: bool,
+    digits: String,
+    exponent: i64,
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// These separate thousands in every locale that uses them.
+fn is_gap(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '\'' | '’')
+}
+
+/// Whether the text is nothing, a code such as `EUR`, or a sign such as `US$`.
+fn is_currency(text: &str) -> bool {
+    let code = text.trim_end_matches(|c| CURRENCY_SIGNS.contains(c));
+    code.bytes().all(|byte| byte.is_ascii_uppercase())
+        && if code == text { matches!(code.len(), 0 | 3) } else { code.len() <= 2 }
+}
+
+/// Splits off the sign and the currency.
+fn number_of(cell: &str) -> Option<(bool, &str)> {
+    let is_part = |c: char| c.is_ascii_digit() || matches!(c, '.' | ',');
+    let (before, rest) = cell.split_at(cell.find(is_part)?);
+    let (number, after) = rest.split_at(rest.rfind(|c: char| c.is_ascii_digit())? + 1);
+    let around = String::from_iter(before.chars().chain(after.chars()).filter(|c| !is_gap(*c)));
+    let (signs, currency): (String, String) = around.chars().partition(|c| "+-−()".contains(*c));
+    let is_negative = matches!(&*signs, "-" | "−" | "()");
+    let is_number = number.chars().all(|c| is_part(c) || is_gap(c));
+    (is_number && is_currency(&currency) && (is_negative || matches!(&*signs, "" | "+")))
+        .then_some((is_negative, number))
+}
+
+impl ExactAmount {
+    fn new(is_negative: bool, whole: &str, fraction: &str, exponent: i64) -> Option<Self> {
+        let all = [whole, fraction].concat();
+        let digits = Some(all.trim_end_matches('0')).filter(|_| is_digits(&all))?;
+        let places = i64::try_from(digits.len()).ok()? - i64::try_from(whole.len()).ok()?;
+        let (digits, exponent) = (digits.trim_start_matches('0'), exponent.checked_sub(places)?);
+        let amount = Self { is_negative, digits: digits.to_owned(), exponent };
+        Some(if digits.is_empty() { Self::default() } else { amount })
+    }
+
+    /// Reads a JSON number or a decimal string, and divides it by ten to the power of `scale`.
+    pub(super) fn of_call(text: &str, scale: u8) -> Option<Self> {
+        let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let unsigned = number.strip_prefix('-').unwrap_or(number);
+        let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+        let exponent = i64::from(exponent.parse::<i8>().ok()?) - i64::from(scale);
+        Self::new(unsigned != number, whole, fraction, exponent)
+    }
+
+    /// Reads a cell whose decimal mark is `mark`.
+    pub(super) fn of_cell(cell: &str, mark: char) -> Option<Self> {
+        let (is_negative, number) = number_of(cell)?;
+        let (whole, fraction) = number.split_once(mark).unwrap_or((number, ""));
+        let groups = Vec::from_iter(whole.split(|c: char| !c.is_ascii_digit()));
+        // In India, the groups before the last have two digits.
+        let is_grouped = match &groups[..] {
+            [first, middle @ .., last] => {
+                (1..=3).contains(&first.len())
+                    && !first.starts_with('0')
+                    && middle.iter().all(|group| matches!(group.len(), 2 | 3))
+                    && last.len() == 3
+            }
+            _ => true,
+        };
+        Self::new(is_negative, &groups.concat(), fraction, 0).filter(|_| is_grouped)
+    }
+}
+
+/// Finds a column's decimal mark from the cells that only one mark can explain. The error has the
+/// line and the text of a cell that stays ambiguous.
+pub(super) fn decimal_mark<'c>(
+    cells: impl Iterator<Item = (u32, &'c str)>,
+) -> Result<char, (u32, &'c str)> {
+    let (mut has_dot, mut has_comma, mut ambiguous) = (None, None, None);
+    for (line, cell) in cells.filter(|(_, cell)| cell.contains(['.', ','])) {
+        let first = match ['.', ','].map(|mark| ExactAmount::of_cell(cell, mark).is_some()) {
+            [true, false] => &mut has_dot,
+            [false, true] => &mut has_comma,
+            [true, true] => &mut ambiguous,
+            [false, false] => continue,
+        };
+        first.get_or_insert((line, cell));
+    }
+    match (has_dot, has_comma, ambiguous) {
+        (Some(one), Some(other), _) => Err(one.max(other)),
+        (None, None, Some(cell)) => Err(cell),
+        (None, Some(_), _) => Ok(','),
+        (_, None, _) => Ok('.'),
+    }
+}

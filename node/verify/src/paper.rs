@@ -1,0 +1,237 @@
+//! What `recheck --against` and `reconcile` share: the choice of calls, the auditor's files, and
+//! the working paper in each format.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::path::Path;
+
+use clap::{Args, ValueEnum};
+use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+
+use tollbook_audit::dir::VerifyOptions;
+use tollbook_audit::hex;
+use tollbook_evidence::recheck::{Population, RecheckError, RecheckEvent};
+use tollbook_evidence::reconcile::decode;
+use tollbook_report::{EvidenceQuery, Format, PaperFinding, WorkingPaper};
+
+use crate::failure::{CommandFailure, Exit};
+use crate::out::{self, Output};
+
+const FILE_BYTES_MAX: u64 = 1 << 30;
+const BAR_CHARS: u64 = 30;
+const JSON_START: &str = "{\"findings\":[";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum PaperFormat {
+    Table,
+    Csv,
+    Json,
+    Jsonl,
+    Html,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PaperArgs {
+    /// Test only the calls to this server; repeatable
+    #[arg(long = "server", value_name = "NAME")]
+    servers: Vec<String>,
+    /// Test only the calls of this tool; repeatable
+    #[arg(long = "tool", value_name = "NAME")]
+    tools: Vec<String>,
+    /// Start of the period: a date in UTC, a time such as `2026-04-01T12:00:00+02:00`, or `30d`
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// End of the period, in the same forms; a date includes the whole day
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// Like --output, but also offers CSV, and the HTML report with the working paper in it
+    #[arg(long, value_enum, value_name = "FORMAT")]
+    format: Option<PaperFormat>,
+}
+
+/// The auditor's files that a test has read, as lines of its basis.
+#[derive(Debug, Default)]
+pub(crate) struct AuditorFiles(Vec<(&'static str, String)>);
+
+impl AuditorFiles {
+    /// Reads a text file with `parse`, and notes its digest.
+    pub(crate) fn read<T>(
+        &mut self,
+        (label, path): (&'static str, &Path),
+        encoding: Option<&str>,
+        parse: impl FnOnce(String) -> Result<T, String>,
+    ) -> Result<T, CommandFailure> {
+        let unusable = |why: String| {
+            let text = format!("cannot use `{}`: {why}", path.display());
+            CommandFailure::new("TB-AUDITOR-FILE", Exit::Usage, text)
+        };
+        let mut bytes = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+            .map_err(|error| unusable(error.to_string()))?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(unusable("it is larger than 1 GiB; test a shorter period".to_owned()));
+        }
+        let name = path.file_name().unwrap_or_default().display();
+        self.0.push((label, format!("{name}, SHA-256 {}", hex(&Sha256::digest(&bytes)))));
+        let text = decode(&bytes, encoding);
+        drop(bytes);
+        text.and_then(parse).map_err(unusable)
+    }
+}
+
+type TellEvent<'a> = &'a mut dyn FnMut(RecheckEvent<'_>);
+
+impl PaperArgs {
+    /// Runs a test, and prints its paper. CSV and JSON are printed as the findings come, since
+    /// there can be more than fit in memory.
+    pub(crate) fn run(
+        &self,
+        (log, options, output): (&Path, &VerifyOptions, Output),
+        files: AuditorFiles,
+        test: impl FnOnce(&Population, TellEvent<'_>) -> Result<WorkingPaper, RecheckError>,
+    ) -> Result<Exit, CommandFailure> {
+        let period = EvidenceQuery::new(None, self.since.as_deref(), self.until.as_deref())
+            .map_err(|error| CommandFailure::of_log(Exit::Usage, error))?;
+        let population = Population {
+            servers: self.servers.clone(),
+            tools: self.tools.clone(),
+            since: period.from.map(|time| time.0),
+            until: period.until.map(|time| time.0),
+        };
+        let format = self.format.unwrap_or(match output {
+            Output::Table => PaperFormat::Table,
+            Output::Json => PaperFormat::Json,
+            Output::Jsonl => PaperFormat::Jsonl,
+        });
+        let (mut printed, mut is_first) = (Ok(()), true);
+        let tested = test(&population, &mut |event| match event {
+            RecheckEvent::Progress(percent) => progress(&format!("checking calls: {percent}%")),
+            RecheckEvent::Finding(finding) if printed.is_ok() => {
+                printed = print_finding(finding, format, std::mem::take(&mut is_first));
+            }
+            RecheckEvent::Finding(_) | RecheckEvent::Violation(_) => {}
+        });
+        progress("");
+        let mut paper = tested.map_err(|error| {
+            let is_usage = matches!(error, RecheckError::Server { .. });
+            CommandFailure::of_log(if is_usage { Exit::Usage } else { Exit::Inconclusive }, error)
+        })?;
+        let command =
+            Vec::from_iter(std::env::args_os().skip(1).map(|it| quoted(&it.to_string_lossy())));
+        paper.basis.splice(0..0, [("arguments", command.join(" "))].into_iter().chain(files.0));
+        paper.basis.push(("version", env!("CARGO_PKG_VERSION").to_owned()));
+        let exit = Exit::of_result(paper.result().1);
+        let printed = printed.and_then(|()| match format {
+            PaperFormat::Table => out::text(&table(&paper)),
+            PaperFormat::Csv => print_csv_end(&paper, is_first),
+            PaperFormat::Jsonl => out::json(&summary(&paper)),
+            PaperFormat::Json => {
+                let summary = out::json_line(&summary(&paper))?;
+                let start = if is_first { JSON_START } else { "" };
+                out::text(&format!("{start}],{}", summary.strip_prefix('{').unwrap_or(&summary)))
+            }
+            PaperFormat::Html => {
+                let mut report = tollbook_report::report(log, &period, options);
+                report.paper = Some(paper);
+                report.write(Format::Html, &mut io::stdout().lock()).map_err(CommandFailure::Stdout)
+            }
+        });
+        out::verdict(exit, printed)
+    }
+}
+
+/// A word as a shell needs it.
+fn quoted(word: &str) -> String {
+    if word.chars().all(|c| c.is_alphanumeric() || "-_./=:@+".contains(c)) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
+fn print_finding(
+    finding: &PaperFinding,
+    format: PaperFormat,
+    is_first: bool,
+) -> Result<(), CommandFailure> {
+    let cells = finding.cells();
+    let object = || {
+        let filled = PaperFinding::COLUMNS.iter().zip(&cells).filter(|(_, cell)| !cell.is_empty());
+        Map::from_iter(filled.map(|(name, cell)| {
+            let number = cell.parse::<u64>().ok().filter(|_| matches!(*name, "record" | "line"));
+            ((*name).to_owned(), number.map_or_else(|| json!(cell), Value::from))
+        }))
+    };
+    match format {
+        PaperFormat::Table | PaperFormat::Html => Ok(()),
+        PaperFormat::Csv => {
+            if is_first {
+                out::csv_line(&PaperFinding::COLUMNS)?;
+            }
+            out::csv_line(&cells.each_ref().map(String::as_str))
+        }
+        PaperFormat::Jsonl => out::json(&object()),
+        PaperFormat::Json => {
+            out::text(if is_first { JSON_START } else { "," })?;
+            out::json(&object())
+        }
+    }
+}
+
+/// The totals and the basis follow the findings, with their label in the column `key`.
+fn print_csv_end(paper: &WorkingPaper, needs_header: bool) -> Result<(), CommandFailure> {
+    if needs_header {
+        out::csv_line(&PaperFinding::COLUMNS)?;
+    }
+    let line =
+        |kind, key, text: &str| out::csv_line(&[kind, "", "", "", "", "", "", "", key, text]);
+    line("result", paper.title, paper.result().0)?;
+    for (kind, total) in &paper.totals {
+        line("total", kind.name, &total.to_string())?;
+    }
+    paper.facts().try_for_each(|(label, text)| line("basis", label, &text))
+}
+
+fn summary(paper: &WorkingPaper) -> Value {
+    let totals = paper.totals.iter().map(|(kind, total)| (kind.name.to_owned(), json!(total)));
+    json!({
+        "test": paper.title,
+        "result": paper.result().0,
+        "totals": Map::from_iter(totals),
+        "left_out": paper.left_out,
+        "incomplete": paper.gaps,
+        "basis": paper.basis,
+    })
+}
+
+fn table(paper: &WorkingPaper) -> String {
+    let rows = Vec::from_iter(paper.findings.iter().map(PaperFinding::cells));
+    let is_used = |at: &usize| rows.iter().any(|row| row.get(*at).is_some_and(|it| !it.is_empty()));
+    let used = Vec::from_iter((0..PaperFinding::COLUMNS.len()).filter(is_used));
+    let heads =
+        Vec::from_iter(used.iter().filter_map(|at| PaperFinding::COLUMNS.get(*at).copied()));
+    let rows = rows.iter().map(|row| used.iter().filter_map(|at| row.get(*at).cloned()).collect());
+    let most = paper.totals.values().copied().max().unwrap_or(0).max(1);
+    let totals = paper.totals.iter().map(|(kind, total)| {
+        let bar = (0..(total * BAR_CHARS).div_ceil(most)).map(|_| '█').collect();
+        Vec::from([kind.label.to_owned(), total.to_string(), bar])
+    });
+    let facts = paper.facts().map(|(label, text)| Vec::from([label.to_owned(), text]));
+    let mut parts = Vec::from_iter((!heads.is_empty()).then(|| out::table_text(&heads, rows)));
+    parts.extend(paper.more().map(|more| more + "\n"));
+    parts.push(out::table_text(&[], facts));
+    parts.push(out::table_text(&[], totals));
+    let warnings = paper.basis.iter().filter(|(label, _)| *label == "warning").count();
+    parts.extend((warnings > 0).then(|| format!("warnings above: {warnings}\n")));
+    parts.push(format!("{}: {}\n", paper.title, paper.result().0));
+    parts.join("\n")
+}
+
+/// Replaces the terminal's last line, and leaves the cursor at its start.
+pub(crate) fn progress(text: &str) {
+    if io::stderr().is_terminal() {
+        drop(write!(io::stderr(), "\r{text:<24}\r"));
+    }
+}
