@@ -32,7 +32,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
-	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency
+	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -232,6 +232,11 @@ hook: toolchain desktop #bench The time that `tollbook-client hook` adds to a bu
 	$(call programs,tollbook)
 	bench/hook $(PROGRAMS)/tollbook --client $(CARGO_TARGET_DIR)/desktop/tollbook-client
 
+quarter: toolchain #bench An auditor's policy and a reconciliation, on 200,000 and 2,000,000 calls with planted findings
+	$(call programs,quarter)
+	$(PROGRAMS)/quarter 200000
+	$(PROGRAMS)/quarter 2000000
+
 check-latency: toolchain #bench The time that an external check on loopback adds to a call
 	$(call programs,tollbook)
 	bench/check $(PROGRAMS)/tollbook
@@ -335,7 +340,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads checks custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads checks quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
