@@ -18,6 +18,7 @@ import test_chart
 import test_files
 import test_image
 import test_recovery
+import test_rpm
 import test_systemd
 import test_upgrade
 from harness import Results, run
@@ -26,6 +27,7 @@ SUITE_SECONDS = 600
 SUITES: dict[str, Callable[[], Results]] = {
     "files": test_files.files,
     "systemd": test_systemd.systemd,
+    "rpm": test_rpm.under_systemd,
     "tarball": test_files.tarball,
     "cargo-install": test_files.cargo_install,
     "image": test_image.image,

@@ -7,6 +7,7 @@ import tomllib
 from pathlib import Path
 
 import license_texts
+import test_rpm
 from containers import Container, Network, unpack, volume
 from harness import REPOSITORY, TEST_BINARIES, Results, released, run, version
 
@@ -47,6 +48,8 @@ def files() -> Results:
 
     run("lintian", "--allow-root", "--fail-on", "error,warning", released("*.deb"))
     yield "lintian reports no error and no warning"
+    yield from test_rpm.without_systemd()
+    yield f"the demo passes from the unpacked RPM: {demo_without_checkout(test_rpm.UNPACKED / 'usr/bin/tollbook')}"
     if TEST_BINARIES:
         return
 
