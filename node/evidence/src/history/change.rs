@@ -143,6 +143,11 @@ impl RecordedChange {
             || (self.action == "set_add" && self.value("call").is_some())
     }
 
+    /// Whether the gateway made the change by itself. No user with a role can have these names.
+    fn is_by_gateway(&self) -> bool {
+        [tollbook_state::GATEWAY_ACTOR, tollbook_audit::ARCHIVE_ACTOR].contains(&&*self.actor)
+    }
+
     /// The object's display name.
     #[must_use]
     pub fn subject(&self) -> &str {
@@ -252,6 +257,8 @@ pub struct ChangeFilter {
     pub object: Option<String>,
     /// The object's ID, or its name before or after the change.
     pub name: Option<String>,
+    /// Leaves out the changes that the gateway made by itself.
+    pub is_without_gateway: bool,
     /// Set by [`Self::select_users`]. Until then, `actor` and `name` are compared as text.
     pub users: FilteredUsers,
 }
@@ -318,6 +325,7 @@ impl ChangeFilter {
         self.since.is_none_or(|since| since.0 <= change.t)
             && self.until.is_none_or(|until| change.t < until.0)
             && self.actor.as_ref().is_none_or(is_actor)
+            && !(self.is_without_gateway && change.is_by_gateway())
             && (self.object.as_ref())
                 .map_or_else(|| !change.is_routine(), |object| object == change.object)
             && self.name.as_ref().is_none_or(is_named)

@@ -114,6 +114,24 @@ fn the_roles_of_a_user_are_found_in_any_letter_case() {
     assert!(named("ida").matches(&change, None) && !named("ina").matches(&change, None));
 }
 
+#[test]
+fn the_gateways_own_changes_can_be_left_out() {
+    let filter = ChangeFilter { is_without_gateway: true, ..ChangeFilter::default() };
+    for (actor, is_listed) in [
+        ("tollbook", false),
+        ("tollbook archive", false),
+        ("user tollbook archive", true),
+        ("tollbook@example.com", true),
+    ] {
+        let (_, mut record) = admin("credential_set", "oauth:provider", 0, &json!([]));
+        record["t"] = json!(1);
+        record["actor"] = json!(actor);
+        let change = RecordedChange::parse(1, record.to_string().as_bytes()).unwrap();
+        assert_eq!(filter.matches(&change, None), is_listed, "{actor}");
+        assert!(ChangeFilter::default().matches(&change, None));
+    }
+}
+
 fn sso_rules(revision: u64, grants: &Value) -> [(&'static str, Value); 2] {
     let rules =
         json!({"provider": {"issuer": "i", "owner": "email"}, "grants": grants}).to_string();

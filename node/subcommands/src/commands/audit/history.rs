@@ -47,6 +47,9 @@ pub(in crate::commands) struct ChangesArgs {
     /// Name or ID of the object
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
+    /// Leave out the gateway's own changes, such as refreshed tokens and access that SSO rules gave
+    #[arg(long, conflicts_with_all = ["actor", "text"])]
+    no_system: bool,
     /// Print the policy, tool definition or SSO rules whose digest begins with these digits
     #[arg(long, value_name = "DIGEST")]
     #[arg(conflicts_with_all = ["since", "until", "actor", "object", "name", "format"])]
@@ -192,6 +195,7 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
         actor: args.actor,
         object: args.object,
         name: args.name,
+        is_without_gateway: args.no_system,
         ..ChangeFilter::default()
     };
     let mut listing =
