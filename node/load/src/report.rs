@@ -1,4 +1,4 @@
-//! The JSON report of a run, a public format that `docs/how-to/load-testing.md` describes. All
+//! The JSON report of a run, a public format that `docs/reference/monitoring.md` describes. All
 //! displayed figures derive from it, so a saved report shows the same results later.
 
 use serde::{Deserialize, Serialize};

@@ -41,7 +41,7 @@ pub struct ReconcileArgs {
     /// Decimal mark of the amounts [default: the one that each column shows]
     #[arg(long, value_name = "MARK", value_parser = ["point", "comma"])]
     decimal: Option<String>,
-    /// Compare amounts without their signs, as for refunds that the ledger books as negative
+    /// Compare amounts without their signs, as for refunds that the ledger shows as negative
     #[arg(long)]
     ignore_sign: bool,
     /// Compare keys as text, so that leading zeros count

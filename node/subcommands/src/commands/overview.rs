@@ -1,9 +1,13 @@
 //! Groups the commands in `tollbook --help` and `tollbook audit --help` by task.
 //!
-//! Only these two help texts change. The CLI reference, the man pages and shell completions are
+//! Only help texts change. The CLI reference, the man pages and shell completions are
 //! made from the ungrouped definition, so they also have the commands that are left out here.
 
 use clap::Command;
+
+/// Ends the help of the commands whose jobs overlap.
+const WHICH_COMMAND: &str = "Several commands copy, verify or restore the audit log. To choose one, \
+    see \"Which command to use\" in the manual, in docs/reference/audit-commands.md.";
 
 /// How the help of one command lists its subcommands.
 struct Overview {
@@ -16,21 +20,20 @@ struct Overview {
 
 const TOP_LEVEL: Overview = Overview {
     groups: &[
-        ("Try Tollbook", "demo dev"),
-        ("Run a node", "init join serve config status doctor"),
-        ("Administer a gateway", "console login logout export plan apply"),
         (
-            "Control access to tools",
-            "server credential policy guardrail check set grant issuer approval lock",
+            "Daily work",
+            "status doctor console login server policy grant approval lock audit plan apply",
         ),
+        ("Try Tollbook", "demo dev"),
+        ("Run a node", "init join serve config"),
+        ("Configure a gateway", "credential guardrail check set issuer destination export"),
         ("Connect clients", "client connect hook"),
-        ("Manage users", "user team role sso scim two-person"),
-        ("Audit calls and changes", "audit access destination"),
+        ("Manage users", "user team role sso scim two-person access"),
         (
             "Maintain a cluster",
             "cluster backup archive recover seal signing-key log-key admin-token",
         ),
-        ("Utilities", "load completion man"),
+        ("Utilities", "logout load completion man"),
     ],
     // By `--version`.
     #[cfg(test)]
@@ -42,7 +45,7 @@ const AUDIT: Overview = Overview {
         ("Find calls and changes", "calls show changes access"),
         ("Read raw records", "tail search"),
         ("Give evidence to an auditor", "export disclose"),
-        ("Check evidence", "verify recheck compare check-receipt"),
+        ("Check evidence", "verify recheck reconcile compare check-receipt"),
         ("Use a witness", "witness attach"),
         ("Retain and delete data", "capture retention hold prune erase"),
     ],
@@ -53,16 +56,28 @@ const AUDIT: Overview = Overview {
 
 /// Returns the command line with its two long lists of commands grouped.
 pub(super) fn grouped(root: Command) -> Command {
-    TOP_LEVEL.apply(root.mut_subcommand("audit", |audit| AUDIT.apply(audit)))
+    let root = root
+        .mut_subcommand("audit", |audit| AUDIT.apply(audit))
+        .mut_subcommand("archive", |archive| archive.after_help(WHICH_COMMAND))
+        .mut_subcommand("backup", |backup| backup.after_help(WHICH_COMMAND));
+    TOP_LEVEL.apply(root)
 }
 
 impl Overview {
     fn apply(&self, command: Command) -> Command {
         let list = self.list(&command);
-        command.help_template(format!(
+        let template = format!(
             "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n\
-             Commands:\n{list}\nOptions:\n{{options}}"
-        ))
+             Commands:\n{list}\nOptions:\n{{options}}{{after-help}}"
+        );
+        // A reader looks for the commands first, so the description's details follow them.
+        let description = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+        let closing = match description.split_once("\n\n") {
+            Some((_, details)) => format!("{WHICH_COMMAND}\n\n{details}"),
+            None => WHICH_COMMAND.to_owned(),
+        };
+        let command = command.long_about(None).after_help(WHICH_COMMAND).after_long_help(closing);
+        command.help_template(template)
     }
 
     /// Every line is indented, so that a script that reads the `Commands:` section gets all groups.
@@ -119,6 +134,16 @@ mod tests {
             assert_eq!(named, defined, "add each new command to a group");
             assert!(help.lines().all(|line| line.len() <= 100), "{help}");
         }
+    }
+
+    #[test]
+    fn the_help_of_overlapping_commands_points_to_a_table_of_the_manual() {
+        for command in ["", "audit", "archive", "backup"] {
+            assert!(help(command).contains("docs/reference/audit-commands.md"), "{command}");
+        }
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/audit-commands.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        assert!(page.contains("\n## Which command to use\n"));
     }
 
     #[test]

@@ -146,7 +146,7 @@ pub(super) struct Add {
     #[arg(long, requires = "command")]
     stdio: bool,
     /// Environment variable for the stdio server, with a reference to its value; repeatable
-    #[arg(long = "env", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
+    #[arg(long = "env", value_name = "NAME: stored:NAME|file:PATH|env:VAR", value_parser = header)]
     #[arg(requires = "stdio")]
     environment: Vec<HeaderReference>,
     /// Additional directory that the stdio server may write to; repeatable

@@ -28,7 +28,7 @@ struct ServerChanges {
     #[arg(long, value_name = "URL", conflicts_with = "stdio")]
     url: Option<String>,
     /// Header to add to every request, with a reference to its value; repeatable
-    #[arg(long = "header", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
+    #[arg(long = "header", value_name = "NAME: stored:NAME|file:PATH|env:VAR", value_parser = header)]
     headers: Vec<HeaderReference>,
     /// Client header to forward; repeatable
     #[arg(long = "pass-header", value_name = "NAME", conflicts_with = "stdio")]
@@ -49,7 +49,7 @@ struct ServerChanges {
     #[arg(long, requires = "command")]
     stdio: bool,
     /// Environment variable for the stdio server, with a reference to its value; repeatable
-    #[arg(long = "env", value_name = "NAME: file:PATH|env:VAR", value_parser = header)]
+    #[arg(long = "env", value_name = "NAME: stored:NAME|file:PATH|env:VAR", value_parser = header)]
     environment: Vec<HeaderReference>,
     /// Additional directory that the stdio server may write to; repeatable
     #[arg(long = "write", value_name = "DIR")]
