@@ -18,6 +18,12 @@ const REASONS = {
   sealed: "cannot decrypt credentials",
 };
 
+const CHECKLIST_BADGES = {
+  met: () => badge("allow", "Met"),
+  unmet: () => badge("deny", "Not met"),
+  manual: () => badge("unsure", "Check by hand"),
+};
+
 /** @type {(node: Api["ClusterNode"]) => Child} */
 function state({ up, not_ready }) {
   if (!up) return badge("deny", "Not responding");
@@ -42,6 +48,18 @@ const findingList = ({ findings }) =>
         ),
       )
     : empty("The checks found nothing.");
+
+/** @type {(answer: Api["ProductionChecklist"]) => Child} */
+const checklistTable = ({ checklist }) =>
+  dataTable(
+    checklist,
+    [
+      ["Requirement", ({ requirement }) => requirement],
+      ["Status", ({ status }) => status, ({ status }) => CHECKLIST_BADGES[status]()],
+      ["To do", ({ id }) => id, ({ status, advice }) => status !== "met" && prose(advice)],
+    ],
+    null,
+  );
 
 /** @type {Page} */
 export async function page({ me }) {
@@ -77,6 +95,7 @@ export async function page({ me }) {
       ),
     ),
     section("Health checks", later(api("doctor").then(findingList))),
+    section("Production checklist", later(api("doctor/production").then(checklistTable))),
   ];
 }
 

@@ -38,6 +38,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             .returns::<api::ClusterHealth>(),
         get("doctor", Read, operate::diagnose, "Run all checks on this node")
             .returns::<api::Diagnoses>(),
+        get("doctor/production", Read, operate::checklist, "Test the production checklist")
+            .returns::<api::ProductionChecklist>(),
         get("config", Read, operate::settings, "List the active settings, each with its source")
             .returns::<api::SettingsInUse>(),
         post(

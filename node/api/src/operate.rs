@@ -76,6 +76,38 @@ pub struct Diagnoses {
     pub findings: Vec<Diagnosis>,
 }
 
+/// The production checklist, as one node sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProductionChecklist {
+    /// All items, in the order of the manual.
+    pub checklist: Vec<ChecklistItem>,
+}
+
+/// One item of the production checklist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChecklistItem {
+    /// A stable name, such as `two_person`.
+    pub id: String,
+    /// Whether the requirement is met.
+    pub status: ChecklistStatus,
+    /// What must be true.
+    pub requirement: String,
+    /// How to meet the requirement.
+    pub advice: String,
+}
+
+/// The result of testing a checklist item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChecklistStatus {
+    /// The requirement is met.
+    Met,
+    /// The requirement is not met.
+    Unmet,
+    /// A node cannot tell, so an operator must check.
+    Manual,
+}
+
 /// A completed backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupRecorded {

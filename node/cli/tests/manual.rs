@@ -8,6 +8,9 @@ use libtest_mimic::{Arguments, Trial};
 use tollbook_kit::manual::{NEEDS_NPM, pages, run_page};
 use tollbook_kit::repository;
 
+/// `tests/deploy/test_production.py` runs this page.
+const NEEDS_MACHINES: &str = "docs/tutorials/production.md";
+
 fn has_examples(page: &str) -> bool {
     let text = fs::read_to_string(repository(page));
     text.expect("each page is a file of this tree").contains("```sh run")
@@ -16,7 +19,7 @@ fn has_examples(page: &str) -> bool {
 fn main() -> ExitCode {
     let mut pages = pages("docs");
     pages.push("README.md".to_owned());
-    pages.retain(|page| page != NEEDS_NPM && has_examples(page));
+    pages.retain(|page| page != NEEDS_NPM && page != NEEDS_MACHINES && has_examples(page));
     assert!(pages.iter().any(|page| page.starts_with("docs/how-to/")), "no guide has examples");
     let trial = |page: String| {
         let path = repository(&page);

@@ -6,6 +6,7 @@ mod disk;
 mod expiry;
 mod files;
 mod policies;
+mod production;
 mod scim;
 mod servers;
 mod users;
@@ -19,6 +20,7 @@ use tollbook_raft::NodeId;
 use tollbook_upstream::with_causes;
 
 pub use self::files::{check_bootstrap, check_config, check_directory};
+pub use self::production::checklist;
 pub use self::servers::unreachable;
 use crate::cluster::status::{NodeReport, NodeStatusProbe};
 use crate::log_key_store;

@@ -35,6 +35,8 @@ pub struct Identity {
     pub disk_free: Mutex<Option<u64>>,
     /// When a backup was last made from this node.
     pub last_backup: Mutex<Option<Micros>>,
+    /// When this node's metrics were last read.
+    pub last_scrape: Mutex<Option<Micros>>,
     pub deliveries: Deliveries,
     /// When the node started.
     pub started: Micros,

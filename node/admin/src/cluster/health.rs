@@ -39,6 +39,7 @@ pub(crate) async fn metrics(
     State(context): State<Arc<AdminContext>>,
     headers: HeaderMap,
 ) -> Result<Response, AdminApiError> {
+    *context.identity.last_scrape.lock() = Some(context.identity.clock.wall());
     let text = respond::blocking(move || monitoring::metrics::text(&context.senders)).await?;
     let accepts = |kind: &str| {
         let mut values = headers.get_all(ACCEPT).iter().flat_map(|it| it.to_str());

@@ -6,11 +6,14 @@ use axum::extract::{Extension, State};
 use axum::response::Response;
 use http::StatusCode;
 
-use tollbook_api::{BackupRecorded, ClusterHealth, Diagnoses, DiagnosisLevel, NodeHealth};
+use tollbook_api::{
+    BackupRecorded, ClusterHealth, Diagnoses, DiagnosisLevel, NodeHealth, ProductionChecklist,
+};
 use tollbook_audit::Head;
 use tollbook_base::times::time;
 use tollbook_control::{doctor, process_log};
 use tollbook_gate::outage_check;
+use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::Micros;
 
 use super::handlers;
@@ -91,6 +94,17 @@ pub(crate) async fn diagnose(
     outage_check::check(&context.gateway).await;
     let findings = doctor::thorough(&context.probe, &context.reloader).await;
     respond::object(StatusCode::OK, &Diagnoses { findings }, None)
+}
+
+pub(crate) async fn checklist(
+    State(context): State<Arc<AdminContext>>,
+) -> Result<Response, AdminApiError> {
+    let stored = context.replica.read(|state| state.sign_in_rules().cloned());
+    let rules = stored.and_then(|stored| Rules::parse(&stored.text).ok());
+    let central = rules.iter().flat_map(|rules| &rules.roles).filter(|rule| rule.team.is_none());
+    let sso_roles: Vec<_> = central.map(|rule| rule.role).collect();
+    let checklist = doctor::checklist(&context.probe, &sso_roles).await;
+    respond::object(StatusCode::OK, &ProductionChecklist { checklist }, None)
 }
 
 pub(crate) async fn recent_log() -> Response {

@@ -7,6 +7,7 @@ mod doctor;
 mod file_modes;
 mod fixture;
 mod mutual_tls;
+mod production;
 mod restore;
 mod service;
 mod tls;

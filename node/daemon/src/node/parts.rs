@@ -146,6 +146,7 @@ pub(super) fn identity(
     Ok(Identity {
         log_keys: Arc::new(LogKeyStore::open(&dir, &config.seal)?),
         last_backup: Mutex::new(dir.last_backup()),
+        last_scrape: Mutex::default(),
         dir,
         config,
         active: Mutex::new(active),

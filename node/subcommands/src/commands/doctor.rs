@@ -1,6 +1,7 @@
 //! `tollbook doctor`: runs diagnostic checks and prints the findings.
 
 mod bundle;
+mod production;
 
 use std::path::PathBuf;
 
@@ -10,7 +11,7 @@ use tollbook_api::{Diagnoses, Diagnosis, DiagnosisLevel};
 use tollbook_base::text::shown;
 use tollbook_control::doctor::check_directory;
 
-use super::{Exit, Failure, NodeArgs, Output, note, out};
+use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::client::ClientError;
 
 /// Diagnose problems on a node and suggest fixes
@@ -19,8 +20,17 @@ use crate::client::ClientError;
 /// certificates, peers, upstream servers and the age of the last backup. If the node is not
 /// running, its data directory is still checked. Exits with 3 if it finds a problem.
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  tollbook doctor\n  tollbook doctor --bundle support.tar.gz")]
+#[command(
+    after_help = "Examples:\n  tollbook doctor\n  tollbook doctor --production --skip scim\n  \
+                        tollbook doctor --bundle support.tar.gz"
+)]
 pub(super) struct DoctorArgs {
+    /// Also test the production checklist, and exit with 3 if an item is not met
+    #[arg(long)]
+    production: bool,
+    /// Checklist item that does not apply to you; repeat it for several
+    #[arg(long, value_name = "ITEM", requires = "production", value_delimiter = ',')]
+    skip: Vec<String>,
     /// Also write findings, settings, metrics and the recent process log to this .tar.gz file
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
@@ -56,6 +66,14 @@ pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
             "wrote {}; it has host and user names, but no keys, tokens or audit records",
             file.display()
         ));
+    }
+    if asked.production {
+        match &client {
+            Some(client) => return production::run(client, findings, &asked.skip, output),
+            None => {
+                warn("the production checklist was not tested, because it needs a running node");
+            }
+        }
     }
     let exit = if findings.is_empty() { Exit::Done } else { Exit::Negative };
     out::verdict(exit, print(findings, output, "no problems found"))

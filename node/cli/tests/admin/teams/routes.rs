@@ -31,6 +31,7 @@ GET backup/segments/0; GET backup/state; GET cluster; POST cluster/authority; PO
 DELETE cluster/nodes/n1; POST cluster/nodes/n1/promote; POST cluster/tokens
 POST cluster/transfer; GET config; POST config/reload; GET destinations
 DELETE destinations/NAME; PUT destinations/NAME; POST destinations/NAME/test; GET doctor
+GET doctor/production
 PUT guardrails/NAME; DELETE guardrails/NAME; GET health; GET issuers; DELETE issuers/NAME
 GET checks; GET checks/NAME; PUT checks/NAME; DELETE checks/NAME; POST checks/NAME/test
 GET issuers/NAME; PUT issuers/NAME; GET log-key; POST log-key/rotate; GET owners

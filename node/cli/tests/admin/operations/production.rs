@@ -1,0 +1,92 @@
+//! `doctor --production` names the items that a node misses. `make suite NAME=production` runs the
+//! tutorial, which meets all of them.
+
+use std::fs;
+
+use serde_json::Value;
+
+use tollbook_kit::{assert_has, code, eventually, repository, stderr, stdout};
+
+use super::fixture::PackagedNode;
+
+fn checklist(node: &PackagedNode) -> Vec<Value> {
+    let output = node.run("doctor --production --output json");
+    let result: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    result["checklist"].as_array().unwrap().clone()
+}
+
+fn status(node: &PackagedNode, id: &str) -> String {
+    let item = checklist(node).into_iter().find(|item| item["id"] == id).unwrap();
+    item["status"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_healthy_default_node_is_not_ready_for_production() {
+    let node = PackagedNode::serving("");
+    eventually(|| (code(&node.run("doctor")) == 0).then_some(()));
+    let output = node.run("doctor --production");
+    assert_eq!(code(&output), 3);
+    assert_has(&stdout(&output), "to do: run `tollbook two-person everything`");
+    assert_has(&stdout(&output), "not ready for production");
+
+    let items = checklist(&node);
+    let ids = |status: &str| -> Vec<&str> {
+        let with_status = items.iter().filter(|item| item["status"] == status);
+        with_status.map(|item| item["id"].as_str().unwrap()).collect()
+    };
+    let is_root = rustix::process::geteuid().is_root();
+    assert_eq!(ids("met"), if is_root { &["stdio"][..] } else { &["service_user", "stdio"] });
+    let skipping = node.run(&format!("doctor --production --skip {}", ids("unmet").join(",")));
+    assert_eq!(code(&skipping), 0, "{skipping:?}");
+    let misspelt = node.run("doctor --production --skip skim");
+    assert_eq!(code(&misspelt), 2);
+    assert_has(&stderr(&misspelt), "`--skip` cannot be `skim`");
+}
+
+#[test]
+fn the_manual_has_the_same_checklist() {
+    let page = fs::read_to_string(repository("docs/how-to/production-checklist.md")).unwrap();
+    let listed = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once('`'));
+    let listed: Vec<&str> = listed.map(|(id, _)| id).collect();
+    let items = checklist(&PackagedNode::serving(""));
+    assert_eq!(Vec::from_iter(items.iter().map(|item| &item["id"])), listed);
+}
+
+#[test]
+fn an_item_is_met_once_its_advice_is_followed() {
+    let node = PackagedNode::serving("");
+    let secret = node.write("secret", "a-secret-of-a-server");
+    fs::set_permissions(&secret, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    assert_eq!(code(&node.run(&format!("credential set shop --from file:{secret}"))), 0);
+    assert_eq!(code(&node.run("role add ben --role approver")), 0);
+    for (id, command) in [
+        ("administrators", "role add anna --role administrator"),
+        ("responders", "role add cora --role reader --role responder"),
+        ("recovery_key", "seal recovery-key"),
+        ("retention", "audit retention 7y --yes"),
+        ("backup", &format!("backup create {}", node.path("backup"))),
+        ("two_person", "two-person everything"),
+    ] {
+        assert_eq!(status(&node, id), "unmet", "{id}");
+        let output = node.run(command);
+        assert_eq!(code(&output), 0, "{output:?}");
+        assert_eq!(status(&node, id), "met", "{id}");
+    }
+}
+
+#[test]
+fn risky_settings_are_unmet_and_a_folder_archive_is_left_to_the_operator() {
+    let mut node = PackagedNode::new();
+    let archive = node.path("archive");
+    fs::create_dir(&archive).unwrap();
+    node.configure(&format!(
+        "[http]\npublic_url = \"https://mcp.example.com\"\n\
+         allow_plain_http_from_other_machines = true\n[stdio]\nmode = \"confined\"\n\
+         [archive]\nurl = \"file://{archive}\"\ninterval = \"200ms\"\n"
+    ));
+    node.start();
+    assert_eq!(status(&node, "load_balancer"), "met");
+    assert_eq!(status(&node, "tls"), "unmet");
+    assert_eq!(status(&node, "stdio"), "unmet");
+    eventually(|| (status(&node, "archive") == "manual").then_some(()));
+}

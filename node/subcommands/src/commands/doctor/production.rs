@@ -1,0 +1,81 @@
+//! `tollbook doctor --production`: prints the production checklist with the node's findings.
+
+use serde::Serialize;
+
+use tollbook_api::{ChecklistItem, ChecklistStatus, Diagnosis, ProductionChecklist};
+use tollbook_base::text::shown;
+
+use crate::client::AdminClient;
+use crate::commands::{Exit, Failure, Output, out};
+
+const LINE_CHARS_MAX: usize = 2000;
+
+#[derive(Serialize)]
+struct ProductionResult<'a> {
+    findings: Vec<Diagnosis>,
+    checklist: Vec<ChecklistItem>,
+    skipped: &'a [String],
+}
+
+pub(super) fn run(
+    client: &AdminClient,
+    findings: Vec<Diagnosis>,
+    skipped: &[String],
+    output: Output,
+) -> Result<Exit, Failure> {
+    let ProductionChecklist { mut checklist } = client.get(&["doctor", "production"])?;
+    let is_listed = |id: &String| checklist.iter().any(|item| item.id == *id);
+    if let Some(unknown) = skipped.iter().find(|id| !is_listed(id)) {
+        let wanted = "an item that `tollbook doctor --production` lists, such as `scim`";
+        return Err(Failure::Argument { name: "--skip", found: unknown.clone(), wanted });
+    }
+    checklist.retain(|item| !skipped.contains(&item.id));
+    let result = ProductionResult { findings, checklist, skipped };
+    let exit = if result.is_ready() { Exit::Done } else { Exit::Negative };
+    let printed = match output {
+        Output::Json | Output::Jsonl => out::json(&result),
+        Output::Table => result.print(),
+    };
+    out::verdict(exit, printed)
+}
+
+impl ProductionResult<'_> {
+    fn count(&self, status: ChecklistStatus) -> usize {
+        self.checklist.iter().filter(|item| item.status == status).count()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.findings.is_empty() && self.count(ChecklistStatus::Unmet) == 0
+    }
+
+    fn print(&self) -> Result<(), Failure> {
+        let width = self.checklist.iter().map(|item| item.id.len()).max().unwrap_or(0);
+        let row = |status: &str, id: &str, text: &str| {
+            out::line(&shown(&format!("{status:6}  {id:width$}  {text}"), LINE_CHARS_MAX))
+        };
+        // The items that need work come last, where a terminal still shows them.
+        for (status, word) in [
+            (ChecklistStatus::Met, "met"),
+            (ChecklistStatus::Manual, "manual"),
+            (ChecklistStatus::Unmet, "UNMET"),
+        ] {
+            for item in self.checklist.iter().filter(|item| item.status == status) {
+                row(word, &item.id, &item.requirement)?;
+                if status != ChecklistStatus::Met {
+                    row("", "", &format!("to do: {}", item.advice))?;
+                }
+            }
+        }
+        out::line("")?;
+        self.findings.iter().try_for_each(super::print_one)?;
+        out::line(&format!(
+            "{}: {} met, {} unmet, {} skipped, {} to check by hand; problems found: {}",
+            if self.is_ready() { "ready for production" } else { "not ready for production" },
+            self.count(ChecklistStatus::Met),
+            self.count(ChecklistStatus::Unmet),
+            self.skipped.len(),
+            self.count(ChecklistStatus::Manual),
+            self.findings.len()
+        ))
+    }
+}
