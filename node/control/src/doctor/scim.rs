@@ -1,7 +1,8 @@
 //! Reports where the gateway may not follow the identity provider.
 
 use tollbook_api::Diagnosis;
-use tollbook_state::State;
+use tollbook_state::command::StaffRole;
+use tollbook_state::{State, UserKey};
 
 /// The users that one finding names.
 const NAMES_MAX: usize = 5;
@@ -17,7 +18,8 @@ pub(super) fn check(state: &State) -> Vec<Diagnosis> {
             newest.reason
         )
     });
-    let users = state.unprovisioned_users(state.now());
+    let mut users = state.unprovisioned_users(state.now());
+    users.retain(|user| !is_scraper_or_backup_job(state, user));
     let unknown = (!users.is_empty()).then(|| {
         let names = Vec::from_iter(users.iter().take(NAMES_MAX).copied()).join("`, `");
         format!(
@@ -28,4 +30,13 @@ pub(super) fn check(state: &State) -> Vec<Diagnosis> {
         )
     });
     refused.into_iter().chain(unknown).map(|text| Diagnosis::warning("scim", text)).collect()
+}
+
+/// Every production cluster has these roles, and no identity provider knows their holders.
+fn is_scraper_or_backup_job(state: &State, name: &str) -> bool {
+    let role = state.role_assignment_of(name).map(|assignment| assignment.role);
+    let mut owners = state.grants().filter_map(|grant| grant.owner.as_deref());
+    matches!(role, Some(StaffRole::Monitor | StaffRole::Backup))
+        && state.further_roles(name).is_empty()
+        && !owners.any(|owner| UserKey::matches(owner, name))
 }

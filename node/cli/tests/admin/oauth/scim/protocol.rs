@@ -240,7 +240,10 @@ fn a_refused_request_still_takes_access_away_and_is_shown() {
     scim.sso.admin(&["grant", "create", "left", "--server=shop", "--policy=all", "--owner=leaver"]);
     assert_eq!(status()["not_provisioned"], json!(["leaver"]));
     assert!(scim.sso.admin(&["access", "review"]).to_string().contains("not_provisioned"));
+    scim.sso.admin(&["role", "add", "prometheus", "--role=monitor"]);
+    scim.sso.admin(&["role", "add", "leaver", "--role=backup"]);
     let findings = tollbook_kit::stdout(&scim.sso.nodes[0].run(&["doctor"]));
+    assert!(!findings.contains("prometheus"), "{findings}");
     assert!(
         findings.contains("PATCH /Groups for `Helpdesk`") && findings.contains("`leaver`"),
         "{findings}"
