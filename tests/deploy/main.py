@@ -17,6 +17,7 @@ import containers
 import test_chart
 import test_files
 import test_image
+import test_production
 import test_recovery
 import test_rpm
 import test_systemd
@@ -28,6 +29,7 @@ SUITES: dict[str, Callable[[], Results]] = {
     "files": test_files.files,
     "systemd": test_systemd.systemd,
     "rpm": test_rpm.under_systemd,
+    "production": test_production.production,
     "tarball": test_files.tarball,
     "cargo-install": test_files.cargo_install,
     "image": test_image.image,

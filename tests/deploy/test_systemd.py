@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from harness import REPOSITORY, Completed, Results, attempt, released, run, succeeded, version, wait_until
@@ -17,16 +18,17 @@ DATA = ROOT / "var/lib/tollbook"
 
 
 class Machine:
-    """The booted system. It shares the suite's network namespace, which has only loopback."""
+    """A booted system. By default it shares the suite's network namespace, which has only loopback."""
 
-    def __init__(self) -> None:
-        ROOT.mkdir()
-        run("tar", "--extract", "--file", os.environ["DEBIAN_TAR"], "--directory", ROOT)
-        command = ["systemd-nspawn", "--register=no", "--keep-unit", "--link-journal=no", "--resolv-conf=off"]
-        command += ["--console=passive", "--boot", f"--directory={ROOT}"]
+    def __init__(self, root: Path = ROOT, launcher: Sequence[str] = ()) -> None:
+        if not root.exists():
+            root.mkdir()
+            run("tar", "--extract", "--file", os.environ["DEBIAN_TAR"], "--directory", root)
+        command = [*launcher, "systemd-nspawn", "--register=no", "--keep-unit", "--link-journal=no"]
+        command += ["--resolv-conf=off", "--console=passive", "--boot", f"--directory={root}"]
         # An ordinary machine has these calls; systemd-nspawn 252 leaves them out by default.
         command += ["--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self"]
-        with Path("boot.log").open("w") as log:
+        with Path("boot.log").open("a") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.init = ""
         wait_until("systemd runs", self.find_init)

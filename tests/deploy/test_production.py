@@ -1,0 +1,171 @@
+"""The production tutorial, word for word, on machines that systemd-nspawn boots.
+
+They share one bridge with the services of `production/services.mjs`. nginx, Prometheus and SSH are
+Debian's. The workstation has the programs in `production/`, which do what the tutorial leaves to a
+browser, a colleague or the identity provider.
+"""
+
+import os
+import secrets
+import shutil
+import subprocess
+from pathlib import Path
+
+from harness import REPOSITORY, Results, attempt, released, run, succeeded, wait_until
+from test_systemd import Machine
+
+HELPERS = REPOSITORY / "tests/deploy/production"
+TUTORIAL = "docs/tutorials/production.md"
+SERVICES_ADDRESS = "10.20.0.1"
+SERVICE_NAMES = ["login", "s3", "payments", "slack", "siem"]
+# Each machine's address, and its names under example.com. The first is its host name.
+MACHINES = {
+    "10.20.0.5": ["workstation"],
+    "10.20.0.10": ["mcp", "sso", "prometheus"],
+    "10.20.0.11": ["a"],
+    "10.20.0.12": ["b"],
+    "10.20.0.13": ["c"],
+}
+MINIO_URL = "http://127.0.0.1:9000"
+INPUTS = Path("inputs")
+
+
+def issue_certificate(path: Path, names: list[str]) -> None:
+    alternatives = ",".join(f"DNS:{name}.example.com" for name in names)
+    command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "90", "-subj", f"/CN={path.name}"]
+    command += ["-keyout", f"{path}.key", "-out", f"{path}.crt"]
+    if names:
+        command += ["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", f"subjectAltName={alternatives}"]
+        command += ["-addext", "basicConstraints=CA:FALSE"]
+    run(*command)
+
+
+def create_inputs() -> None:
+    """The files that the tutorial tells its reader to collect."""
+    (INPUTS / "secrets").mkdir(parents=True)
+    issue_certificate(Path("ca"), [])
+    issue_certificate(Path("services"), SERVICE_NAMES)
+    issue_certificate(INPUTS / "secrets/tls", ["a", "b", "c", "mcp", "sso"])
+    for name in ("sso.secret", "payments.key"):
+        (INPUTS / "secrets" / name).write_text(secrets.token_hex(16) + "\n")
+    (INPUTS / "secrets/slack.url").write_text(f"https://slack.example.com/{secrets.token_hex(16)}\n")
+    shutil.copy(released("*.deb"), INPUTS)
+
+
+def create_template() -> None:
+    """A system that trusts the CA and knows all names, with the user anna, who may use SSH and sudo."""
+    root = Path("template")
+    root.mkdir()
+    run("tar", "--extract", "--file", os.environ["LAB_TAR"], "--directory", root)
+    names = {"127.0.0.1": ["localhost"]}
+    for address, hosts in {SERVICES_ADDRESS: SERVICE_NAMES, **MACHINES}.items():
+        names[address] = [*(f"{host}.example.com" for host in hosts), *hosts]
+    (root / "etc/hosts").write_text("".join(f"{address} {' '.join(hosts)}\n" for address, hosts in names.items()))
+    shutil.copy("ca.crt", root / "usr/local/share/ca-certificates")
+    setup = """
+        update-ca-certificates
+        systemctl disable nginx prometheus
+        useradd --create-home --shell /bin/bash --password '*' anna
+        echo 'anna ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/anna
+        mkdir /home/anna/.ssh; cd /home/anna
+        ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519
+        cp .ssh/id_ed25519.pub .ssh/authorized_keys
+        echo "*.example.com $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >.ssh/known_hosts
+        printf '[user]\\nname = Anna\\nemail = anna@example.com\\n' >.gitconfig
+        chown -R anna: .
+    """
+    run("chroot", root, "env", "PATH=/usr/sbin:/usr/bin", "TMPDIR=/tmp", "bash", "-ec", setup)
+
+
+def own_control_group(name: str) -> list[str]:
+    """A launcher. Each machine's systemd would otherwise manage the same control groups."""
+    hierarchies = [Path("/sys/fs/cgroup", folder) for folder in ("", "systemd", "unified")]
+    groups = [path / f"tollbook-lab-{name}" for path in hierarchies if (path / "cgroup.procs").exists()]
+    script = "".join(f"mkdir -p {group}; echo $$ >{group}/cgroup.procs; " for group in groups)
+    return ["bash", "-ec", script + 'exec "$@"', "bash"]
+
+
+def boot(name: str, address: str) -> Machine:
+    run("cp", "--archive", "template", name)
+    Path(name, "etc/hostname").write_text(name)
+    run("ip", "netns", "add", name)
+    run("ip", "link", "add", f"to-{name}", "type", "veth", "peer", "name", "eth0", "netns", name)
+    run("ip", "link", "set", f"to-{name}", "master", "lab", "up")
+    for setting in ("link set lo up", "link set eth0 up", f"address add {address}/16 dev eth0"):
+        run("ip", "-netns", name, *setting.split())
+    return Machine(Path(name), [*own_control_group(name), "nsenter", f"--net=/run/netns/{name}"])
+
+
+def start(name: str, *command: str | Path, **environment: str) -> Path:
+    log = Path(f"{name}.log")
+    with log.open("w") as output:
+        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=os.environ | environment)
+    return log
+
+
+def start_services(minio_password: str) -> None:
+    """The MCP server is the sample server of `tollbook dev`."""
+    tollbook = Path("workstation/usr/local/bin/tollbook").resolve()
+    minio = ["minio", "server", "--quiet", "--address", MINIO_URL.removeprefix("http://"), "buckets"]
+    start("minio", *minio, MINIO_ROOT_USER="admin", MINIO_ROOT_PASSWORD=minio_password, MINIO_UPDATE="off")
+    sample = start("sample", tollbook, "dev", "--dir", "sample")
+    wait_until("the sample server runs", lambda: "\ntoken" in sample.read_text())
+    shown = run(tollbook, "server", "show", "sample", "--dir", "sample")
+    server_url = next(line.split()[1] for line in shown.splitlines() if line.startswith("url "))
+    services = start("services", "node", HELPERS / "services.mjs", os.environ["PROVIDER_MODULES"], server_url, MINIO_URL)
+    wait_until("the services listen", lambda: "listening" in services.read_text())
+    wait_until("MinIO is ready", lambda: attempt("curl", "-fs", f"{MINIO_URL}/minio/health/cluster").returncode == 0)
+
+
+def equip_workstation() -> None:
+    local = Path("workstation/usr/local")
+    run("tar", "-xf", released("tollbook-[0-9]*.tar.gz"), "-C", local, "--strip-components=1", "--no-overwrite-dir")
+    for program in (*HELPERS.iterdir(), shutil.which("mc") or "mc"):
+        shutil.copy(program, local / "bin")
+    shutil.copytree(INPUTS, "workstation/srv/inputs")
+    run("chmod", "-R", "a+rX", "workstation/srv/inputs")
+    shutil.copytree(REPOSITORY / "node/cli/tests/docs", "workstation/srv/runner")
+    shutil.copy(REPOSITORY / TUTORIAL, "workstation/srv")
+
+
+def as_anna(workstation: Machine) -> list[str]:
+    return [*workstation.enter(), "runuser", "--login", "anna", "--command"]
+
+
+def create_lab() -> dict[str, Machine]:
+    """Everything that the tutorial's section "Before you begin" asks for."""
+    create_inputs()
+    create_template()
+    run("ip", "link", "add", "lab", "up", "type", "bridge")
+    run("ip", "address", "add", f"{SERVICES_ADDRESS}/16", "dev", "lab")
+    machines = {names[0]: boot(names[0], address) for address, names in MACHINES.items()}
+    equip_workstation()
+    password = secrets.token_hex(16)
+    start_services(password)
+    profile = "echo 'export BROWSER=browser SIGN_IN_AS=anna' >>.profile"
+    run(*as_anna(machines["workstation"]), f"{profile}; mc alias set store https://s3.example.com admin {password}")
+    return machines
+
+
+def production() -> Results:
+    machines = create_lab()
+    anna = as_anna(machines["workstation"])
+    try:
+        command = [*anna, "VERBOSE=1 /srv/runner/run-page.sh /srv/production.md"]
+        with Path("tutorial.log").open("w") as log:
+            subprocess.run(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True)
+        yield "the tutorial's commands reach a cluster that passes `doctor --production`"
+
+        assert "create_refund" in Path("syslog.received").read_text()
+        assert "anna@example.com" in Path("slack.received").read_text()
+        yield "the SIEM has the call, and Slack the request for approval"
+
+        machines["a"].run("systemctl stop tollbook")
+        for _ in range(3):
+            assert "succeeded" in succeeded(attempt(*anna, "as-user cora refund"))
+        yield "calls through the load balancer succeed while a node is stopped"
+    finally:
+        for name, machine in machines.items():
+            journal = machine.attempt("journalctl --no-pager --unit tollbook --unit tollbook-backup --unit nginx")
+            Path(f"journal-{name}.log").write_text(journal.stdout)
+            machine.power_off()
