@@ -76,7 +76,7 @@ programs: toolchain ## An optimised `tollbook`, or the binaries in ONLY, quickly
 install: build ## Install both binaries, man pages and completions under PREFIX (/usr/local)
 	bash deploy/packages/install $(CARGO_TARGET_DIR)/release
 
-packages: toolchain ## Fill dist/: Debian package, tarball, OCI image, verifiers, SBOM, checksums
+packages: toolchain ## Fill dist/: Debian package, RPM, tarball, OCI image, verifiers, SBOM, checksums
 	bash deploy/packages/build
 
 verifier: toolchain ## For an auditor's laptop: `tollbook-verify` as one static file, and `verify.html`
@@ -298,7 +298,7 @@ checks: toolchain #suite Real OPA, Cerbos and Presidio as external checks, on ev
 	$(call programs,tollbook)
 	bash tests/checks/run
 
-custody: toolchain #suite The archive in MinIO under faults, and the log's key in SoftHSM, or the parts in ONLY
+custody: toolchain #suite The archive in MinIO under faults, keys in SoftHSM and Vault, or the parts in ONLY
 	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
 
