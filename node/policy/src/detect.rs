@@ -64,7 +64,10 @@ impl Detector {
     pub fn each(self, text: &str, show: &mut dyn FnMut(Range<usize>)) {
         match self {
             Self::Emails => Decoded::of(text, Encodings::All).search(emails::each, show),
-            Self::Cards => Decoded::of(text, Encodings::All).search(cards::each, show),
+            Self::Cards => {
+                let text = cards::without_stripe_markers(text);
+                Decoded::of(&text, Encodings::All).search(cards::each, show);
+            }
             Self::Ibans => Decoded::of(text, Encodings::All).search(ibans::each, show),
             Self::Hidden => hidden::each(text, show),
             Self::Secrets => secrets::each(text, false, show),

@@ -3,6 +3,7 @@
 
 use core::ops::RangeInclusive;
 
+use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use super::{Show, after, before, group_separator, part, run_end};
@@ -30,6 +31,20 @@ const NETWORKS: [(RangeInclusive<u16>, &[usize]); 18] = [
 ];
 const GROUPS_MAX: usize = 5;
 
+/// Blanks the `%B` before the number in a magnetic stripe's data. With the first digit, it would
+/// be decoded as a percent escape.
+pub(super) fn without_stripe_markers(text: &str) -> Cow<'_, str> {
+    let mut plain = Cow::Borrowed(text);
+    for (at, marker) in text.match_indices("%B") {
+        let start = at + marker.len();
+        let end = run_end(text.as_bytes(), start, |byte| byte.is_ascii_digit());
+        if end > start && after(text.as_bytes(), end).starts_with(b"^") {
+            plain.to_mut().replace_range(at..start, "  ");
+        }
+    }
+    plain
+}
+
 pub(super) fn each(text: &str, show: Show<'_>) {
     let (text, mut at, mut last_end) = (text.as_bytes(), 0, None);
     while let Some(skipped) = after(text, at).iter().position(u8::is_ascii_digit) {
@@ -49,9 +64,8 @@ pub(super) fn each(text: &str, show: Show<'_>) {
 /// Whether the digits after this text are not the rest of an identifier, a fraction or a table row.
 fn begins_word(before: &[u8], is_grouped: bool) -> bool {
     match before {
-        // A card's magnetic stripe, or a date.
-        [.., b'%', b'B'] | [.., b'0'..=b'9', b'.' | b'/', _, _, _, _, b' '] => true,
-
+        // A date.
+        [.., b'0'..=b'9', b'.' | b'/', _, _, _, _, b' '] => true,
         [.., last] if last.is_ascii_alphanumeric() || *last == b'_' => false,
         [.., digit, b'.'] => !digit.is_ascii_digit(),
         [.., letter, b'-'] => !letter.is_ascii_alphanumeric(),
