@@ -37,8 +37,8 @@ const NOT_RUN: FindingKind =
 const UNDETERMINED: FindingKind = kind(Unchecked, "undetermined", "Undetermined rows");
 const UNREADABLE: FindingKind = kind(Unchecked, "unreadable_call", "Calls that cannot be read");
 
-const NO_RESULT: &str = "its result is not JSON, or is unavailable: it was never received or captured, \
-    was erased, or needs `--identity` or the backup's key";
+const NO_RESULT: &str = "its result is not JSON, or is unavailable: it was never received or \
+    captured, was erased, or needs `--identity` or the backup's key";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum CallEnd {

@@ -122,7 +122,7 @@ pub(super) enum AuditCommand {
     #[command(after_help = "Example:\n  \
         tollbook audit recheck evidence --identity auditor-key.txt --trust trust.policy")]
     Recheck(Box<recheck::AuditRecheckArgs>),
-    /// Compare the calls with a file from the system of record, to find what bypassed the gateway
+    /// Compare the calls with a ledger, to find what bypassed the gateway
     ///
     /// Verifies the audit log, and lists rows without a call, calls without a row, duplicates and
     /// differences. Exits with 0 if everything matches, 3 if there are exceptions or the audit log

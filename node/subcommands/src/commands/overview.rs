@@ -6,8 +6,8 @@
 use clap::Command;
 
 /// Ends the help of the commands whose jobs overlap.
-const WHICH_COMMAND: &str = "Several commands copy, verify or restore the audit log. To choose one, \
-    see \"Which command to use\" in the manual, in docs/reference/audit-commands.md.";
+const WHICH_COMMAND: &str = "Several commands copy, verify or restore the audit log. To choose \
+    one, see \"Which command to use\" in the manual, in docs/reference/audit-commands.md.";
 
 /// How the help of one command lists its subcommands.
 struct Overview {

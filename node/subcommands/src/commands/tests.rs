@@ -78,8 +78,10 @@ fn no_visible_flag_has_a_former_name() {
     for (command, flag, value, _) in flags() {
         let is_former = match flag.as_str() {
             "owner" | "person" | "verdict" | "gate" | "after" => true,
-            // These also name record indexes, a node, and the source of a credential.
-            "from" | "to" => !["INDEX", "NODE", "file:PATH|env:VAR|-"].contains(&value.as_str()),
+            // These also name record indexes, a node, a team, and the source of a credential.
+            "from" | "to" => {
+                !["INDEX", "NODE", "TEAM", "file:PATH|env:VAR|-"].contains(&value.as_str())
+            }
             // `--until` includes the day that it names, which `audit prune` must not delete.
             "before" => command != "tollbook audit prune",
             _ => false,

@@ -28,7 +28,8 @@ struct ServerChanges {
     #[arg(long, value_name = "URL", conflicts_with = "stdio")]
     url: Option<String>,
     /// Header to add to every request, with a reference to its value; repeatable
-    #[arg(long = "header", value_name = "NAME: stored:NAME|file:PATH|env:VAR", value_parser = header)]
+    #[arg(long = "header", value_name = "NAME: stored:NAME|file:PATH|env:VAR")]
+    #[arg(value_parser = header)]
     headers: Vec<HeaderReference>,
     /// Client header to forward; repeatable
     #[arg(long = "pass-header", value_name = "NAME", conflicts_with = "stdio")]
