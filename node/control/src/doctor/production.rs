@@ -37,7 +37,7 @@ struct Deployment<'a> {
     sso_roles: &'a [StaffRole],
 }
 
-const REQUIREMENTS: [Requirement; 24] = [
+const REQUIREMENTS: [Requirement; 25] = [
     Requirement {
         id: "log_id",
         text: "The log ID names your organisation",
@@ -149,6 +149,15 @@ const REQUIREMENTS: [Requirement; 24] = [
         advice: "run `tollbook audit retention` with the period that applies to you, or skip \
                  this item if you retain records forever",
         is_met: |it| Some(it.state.retention_us().is_some()),
+    },
+    Requirement {
+        id: "lock_period",
+        text: "The archive locks records for their whole retention period",
+        advice: "set `archive.lock_period` to at least the retention of audit records",
+        is_met: |it| {
+            let retention = Duration::from_micros(it.state.retention_us()?);
+            Some(it.config.archive.lock_period? >= retention)
+        },
     },
     Requirement {
         id: "metrics",

@@ -38,6 +38,7 @@ fn a_healthy_default_node_is_not_ready_for_production() {
     assert_eq!(ids("met"), if is_root { &["stdio"][..] } else { &["service_user", "stdio"] });
     let skipping = node.run(&format!("doctor --production --skip {}", ids("unmet").join(",")));
     assert_eq!(code(&skipping), 0, "{skipping:?}");
+    assert_has(&stdout(&skipping), "skip    two_person");
     let misspelt = node.run("doctor --production --skip skim");
     assert_eq!(code(&misspelt), 2);
     assert_has(&stderr(&misspelt), "`--skip` cannot be `skim`");
@@ -82,11 +83,15 @@ fn risky_settings_are_unmet_and_a_folder_archive_is_left_to_the_operator() {
     node.configure(&format!(
         "[http]\npublic_url = \"https://mcp.example.com\"\n\
          allow_plain_http_from_other_machines = true\n[stdio]\nmode = \"confined\"\n\
-         [archive]\nurl = \"file://{archive}\"\ninterval = \"200ms\"\n"
+         [archive]\nurl = \"file://{archive}\"\ninterval = \"200ms\"\nlock_period = \"30d\"\n"
     ));
     node.start();
     assert_eq!(status(&node, "load_balancer"), "met");
     assert_eq!(status(&node, "tls"), "unmet");
     assert_eq!(status(&node, "stdio"), "unmet");
+    for (retention, wanted) in [("7y", "unmet"), ("30d", "met")] {
+        assert_eq!(code(&node.run(&format!("audit retention {retention} --yes"))), 0);
+        assert_eq!(status(&node, "lock_period"), wanted);
+    }
     eventually(|| (status(&node, "archive") == "manual").then_some(()));
 }

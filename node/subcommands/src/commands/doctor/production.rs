@@ -12,6 +12,7 @@ const LINE_CHARS_MAX: usize = 2000;
 
 #[derive(Serialize)]
 struct ProductionResult<'a> {
+    ready: bool,
     findings: Vec<Diagnosis>,
     checklist: Vec<ChecklistItem>,
     skipped: &'a [String],
@@ -30,8 +31,10 @@ pub(super) fn run(
         return Err(Failure::Argument { name: "--skip", found: unknown.clone(), wanted });
     }
     checklist.retain(|item| !skipped.contains(&item.id));
-    let result = ProductionResult { findings, checklist, skipped };
-    let exit = if result.is_ready() { Exit::Done } else { Exit::Negative };
+    let ready =
+        findings.is_empty() && checklist.iter().all(|it| it.status != ChecklistStatus::Unmet);
+    let result = ProductionResult { ready, findings, checklist, skipped };
+    let exit = if ready { Exit::Done } else { Exit::Negative };
     let printed = match output {
         Output::Json | Output::Jsonl => out::json(&result),
         Output::Table => result.print(),
@@ -44,15 +47,14 @@ impl ProductionResult<'_> {
         self.checklist.iter().filter(|item| item.status == status).count()
     }
 
-    fn is_ready(&self) -> bool {
-        self.findings.is_empty() && self.count(ChecklistStatus::Unmet) == 0
-    }
-
     fn print(&self) -> Result<(), Failure> {
         let width = self.checklist.iter().map(|item| item.id.len()).max().unwrap_or(0);
         let row = |status: &str, id: &str, text: &str| {
             out::line(&shown(&format!("{status:6}  {id:width$}  {text}"), LINE_CHARS_MAX))
         };
+        self.skipped
+            .iter()
+            .try_for_each(|id| row("skip", id, "Not tested, because of `--skip`"))?;
         // The items that need work come last, where a terminal still shows them.
         for (status, word) in [
             (ChecklistStatus::Met, "met"),
@@ -67,10 +69,13 @@ impl ProductionResult<'_> {
             }
         }
         out::line("")?;
+        if self.count(ChecklistStatus::Unmet) > 0 {
+            out::line("docs/tutorials/production.md in the manual meets every item, in order")?;
+        }
         self.findings.iter().try_for_each(super::print_one)?;
         out::line(&format!(
             "{}: {} met, {} unmet, {} skipped, {} to check by hand; problems found: {}",
-            if self.is_ready() { "ready for production" } else { "not ready for production" },
+            if self.ready { "ready for production" } else { "not ready for production" },
             self.count(ChecklistStatus::Met),
             self.count(ChecklistStatus::Unmet),
             self.skipped.len(),
