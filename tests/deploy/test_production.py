@@ -112,7 +112,9 @@ def start_services(minio_password: str) -> None:
     wait_until("the sample server runs", lambda: "\ntoken" in sample.read_text())
     shown = run(tollbook, "server", "show", "sample", "--dir", "sample")
     server_url = next(line.split()[1] for line in shown.splitlines() if line.startswith("url "))
-    services = start("services", "node", HELPERS / "services.mjs", os.environ["PROVIDER_MODULES"], server_url, MINIO_URL)
+    services = start(
+        "services", "node", HELPERS / "services.mjs", os.environ["PROVIDER_MODULES"], server_url, MINIO_URL
+    )
     wait_until("the services listen", lambda: "listening" in services.read_text())
     wait_until("MinIO is ready", lambda: attempt("curl", "-fs", f"{MINIO_URL}/minio/health/cluster").returncode == 0)
 
@@ -120,8 +122,8 @@ def start_services(minio_password: str) -> None:
 def equip_workstation() -> None:
     local = Path("workstation/usr/local")
     run("tar", "-xf", released("tollbook-[0-9]*.tar.gz"), "-C", local, "--strip-components=1", "--no-overwrite-dir")
-    for program in (*HELPERS.iterdir(), shutil.which("mc") or "mc"):
-        shutil.copy(program, local / "bin")
+    for executable in (*HELPERS.iterdir(), Path(shutil.which("mc") or "mc")):
+        shutil.copy(executable, local / "bin")
     shutil.copytree(INPUTS, "workstation/srv/inputs")
     run("chmod", "-R", "a+rX", "workstation/srv/inputs")
     shutil.copytree(REPOSITORY / "node/cli/tests/docs", "workstation/srv/runner")
@@ -157,8 +159,8 @@ def production() -> Results:
         yield "the tutorial's commands reach a cluster that passes `doctor --production`"
 
         assert "create_refund" in Path("syslog.received").read_text()
-        assert "anna@example.com" in Path("slack.received").read_text()
-        yield "the SIEM has the call, and Slack the request for approval"
+        assert "test notification" in Path("slack.received").read_text()
+        yield "the SIEM has the call, and Slack the test message"
 
         machines["a"].run("systemctl stop tollbook")
         for _ in range(3):

@@ -80,10 +80,10 @@ def create_scratch_root() -> None:
     for folder in ("etc", "bin", "dev", "proc", "var/tmp"):
         (SCRATCH / folder).mkdir(parents=True)
     for name in ("sh", "systemctl", "systemd-sysusers"):
-        program = shutil.which(name)
-        assert program, name
-        shutil.copy(program, SCRATCH / "bin")
-        for library in re.findall(r"(/\S+) \(0x", run("ldd", program)):
+        executable = shutil.which(name)
+        assert executable, name
+        shutil.copy(executable, SCRATCH / "bin")
+        for library in re.findall(r"(/\S+) \(0x", run("ldd", executable)):
             target = Path(f"{SCRATCH}{library}")
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(library, target)

@@ -45,11 +45,11 @@ run_block() {
       eval "$body"
       ;;
     'sh run')
-      eval "$text" >"$last" 2>&1
+      eval "$text" >|"$last" 2>&1
       [ -z "${VERBOSE:-}" ] || printf '$ %s\n%s\n\n' "$text" "$(cat "$last")" >&3
       ;;
     'sh run fails')
-      if bash -e -o pipefail -c "$text" >"$last" 2>&1; then
+      if bash -e -o pipefail -c "$text" >|"$last" 2>&1; then
         fail 'the command succeeded, but the page says that it fails'
       fi
       [ -z "${VERBOSE:-}" ] || printf '$ %s\n%s\n\n' "$text" "$(cat "$last")" >&3
