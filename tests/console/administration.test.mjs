@@ -272,10 +272,8 @@ test("a user is offboarded in one step, a grant revoked, and the node drained", 
   await press(page, "Name");
   assert.deepEqual(await page.locator("tbody td:first-child").allInnerTexts(), ["other", "bot"]);
   await go(page, "cluster");
-  await page
-    .locator("tr", { hasText: "at least three voters" })
-    .getByText(/^(Met|Not met)$/)
-    .waitFor();
+  await sees(page, "Production checklist");
+  await sees(page, "run tollbook two-person everything");
   await submit(page, "Drain");
   await sees(page, "is draining");
 });
