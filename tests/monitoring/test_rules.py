@@ -79,7 +79,7 @@ CASES: list[tuple[str, int, Series]] = [
     ("ServerFailing", 15, {ERRORS: (0, 50)}),
     ("ServerOutage", 15, {OUTAGE: 1}),
     ("CheckFailing", 15, {'tollbook_check_decisions_total{check="pdp",decision="failed"}': (0, 5)}),
-    ("CheckSlow", 30, {f'tollbook_check_seconds_bucket{{check="pdp",le="{le}"}}': (0, 60) for le in SLOW_CHECKS}),
+    ("CheckSlow", 30, {f'tollbook_check_seconds_bucket{{le="{le}",check="pdp"}}': (0, 60) for le in SLOW_CHECKS}),
     ("MarksFilling", 30, {"tollbook_marks_of_one_user": 90000}),
     ("PayloadsNotCaptured", 90, {UNCAPTURED: 89 * 60}),
     ("", 90, {UNCAPTURED: 60}),
