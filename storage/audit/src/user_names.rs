@@ -16,7 +16,7 @@ pub fn fold_letter(letter: char) -> char {
 }
 
 /// Compares user names case-insensitively, as the cluster does.
-#[cfg(feature = "std")]
+#[must_use]
 pub fn is_same_user(one: &str, other: &str) -> bool {
     one.chars().map(fold_letter).eq(other.chars().map(fold_letter))
 }
