@@ -46,6 +46,7 @@ pub(super) fn read(
     columns: &[&str],
     each: EachRow<'_>,
 ) -> Result<SheetFacts, String> {
+    remove_code_fence(&mut text);
     if text.trim().is_empty() {
         return Err("it is empty; export it again, with its header".to_owned());
     }
@@ -94,6 +95,19 @@ pub(super) fn read(
         each(u32::try_from(line).unwrap_or(u32::MAX), &cells)?;
     }
     is_ended.then_some(facts).ok_or_else(|| format!("line {line}: a quote is not closed"))
+}
+
+/// Removes a Markdown fence around the whole text. The lines keep their numbers.
+fn remove_code_fence(text: &mut String) {
+    const FENCE: &str = "```";
+    let Some((rest, last)) = text.trim_end().rsplit_once('\n') else { return };
+    let body = rest.trim_start();
+    if last.trim() == FENCE && body.starts_with(FENCE) {
+        let start = rest.len() - body.len();
+        let opening = start..start + body.find('\n').unwrap_or(body.len());
+        text.truncate(rest.len());
+        text.replace_range(opening, "");
+    }
 }
 
 /// Two stray quotes join all rows between them into one cell.
@@ -178,5 +192,23 @@ fn read_json_lines(text: &str, columns: &[&str], each: EachRow<'_>) -> Result<Sh
     match columns.iter().zip(is_found).find(|(_, is_found)| !is_found) {
         Some((column, _)) => Err(format!("no line has the field `{column}`; names are exact")),
         None => Ok(facts),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_fence_is_no_row() {
+        for (text, line) in [("```csv\nid,n\n7,1\n```\n", 3), ("```\n{\"id\":7}\n```", 2)] {
+            let mut rows = Vec::new();
+            let mut collect = |line: u32, cells: &[&str]| {
+                rows.push((line, cells.concat()));
+                Ok(())
+            };
+            read(text.to_owned(), &["id"], &mut collect).unwrap();
+            assert_eq!(rows, [(line, "7".to_owned())], "{text}");
+        }
     }
 }
