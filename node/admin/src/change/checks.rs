@@ -7,8 +7,10 @@ use uuid::Uuid;
 
 use tollbook_control::config::{is_name, read_duration};
 use tollbook_control::names::is_user_name;
+use tollbook_gate::sender::parse_network;
 use tollbook_state::command::Micros;
 use tollbook_state::{State, limits};
+use tollbook_upstream::tls::PrivateCa;
 
 use crate::web::problem::AdminApiError;
 
@@ -73,6 +75,21 @@ pub(crate) fn expires(text: Option<&str>, now: Micros) -> Result<Micros, AdminAp
     let latest = after(LIFE_MAX).ok_or_else(wrong)?;
     let moment = moment.filter(|at| *at > now.0 && *at <= latest);
     moment.map(Micros).ok_or_else(wrong)
+}
+
+/// A private CA's certificates in their stored form. The error says what to give instead.
+pub(crate) fn private_ca(pem: Option<&str>) -> Result<Option<String>, &'static str> {
+    let stored = pem.map(|pem| PrivateCa::parse(pem.as_bytes()).map(|ca| ca.pem().to_owned()));
+    stored.transpose().map_err(|_| "`ca` has no usable certificate; give the CA as PEM")
+}
+
+/// Networks in their stored form.
+pub(crate) fn networks(texts: &[String]) -> Result<Vec<String>, AdminApiError> {
+    let stored = texts.iter().map(|text| {
+        let network = parse_network(text).map(|network| network.to_string());
+        network.ok_or_else(|| AdminApiError::BindingNetwork(shortened(text)))
+    });
+    stored.collect()
 }
 
 #[cfg(test)]

@@ -5,11 +5,9 @@ use std::time::Duration;
 use tollbook_api::CheckConfig;
 use tollbook_base::units::{read_duration, read_size, write_duration, write_size};
 use tollbook_gate::checks::check_target;
-use tollbook_gate::sender::parse_network;
 use tollbook_policy::limits::LABEL_BYTES;
 use tollbook_state::command::{CheckCommand, CheckSettings, RELEASE_1_1};
 use tollbook_state::{ExternalCheck, State};
-use tollbook_upstream::tls::PrivateCa;
 
 use crate::change::checks::{self, shortened};
 use crate::web::problem::AdminApiError;
@@ -71,19 +69,11 @@ fn settings(config: &CheckConfig) -> Result<CheckSettings, AdminApiError> {
     let timeout = timeout.and_then(|time| u32::try_from(time.as_millis()).ok());
     let size = config.max_size.as_deref().map_or(Some(BYTES_DEFAULT), read_size);
     let size = size.and_then(|bytes| u32::try_from(bytes).ok());
-    let ca = config.ca.as_ref().map(|pem| {
-        let ca = PrivateCa::parse(pem.as_bytes()).map(|ca| ca.pem().to_owned());
-        ca.map_err(|_| invalid("`ca` has no usable certificate; give the CA as PEM"))
-    });
-    let networks = config.networks.iter().map(|text| {
-        let network = parse_network(text).map(|network| network.to_string());
-        network.ok_or_else(|| AdminApiError::BindingNetwork(shortened(text)))
-    });
     let settings = CheckSettings {
         url: config.url.clone(),
         credential: config.credential.clone(),
-        ca: ca.transpose()?,
-        networks: networks.collect::<Result<_, _>>()?,
+        ca: checks::private_ca(config.ca.as_deref()).map_err(invalid)?,
+        networks: checks::networks(&config.networks)?,
         timeout_ms: timeout
             .filter(|millis| (1..=TIMEOUT_MS_MAX).contains(millis))
             .ok_or_else(|| invalid("`timeout` must be a duration from `1ms` to `30s`"))?,

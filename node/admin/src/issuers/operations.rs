@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use tollbook_api::{IssuerConfig, IssuerRuleConfig};
 use tollbook_control::config::{read_duration, write_duration};
-use tollbook_gate::sender::parse_network;
 use tollbook_state::command::{
     IDENTITY, IssuerCommand, IssuerKeys, IssuerRule, IssuerSettings, IssuerUse, ServerId, TokenHash,
 };
@@ -17,7 +16,6 @@ use tollbook_tokens::signature::is_public_key;
 use tollbook_upstream::Target;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::Reference;
-use tollbook_upstream::tls::PrivateCa;
 
 use crate::change::checks::{self, shortened};
 use crate::web::problem::AdminApiError;
@@ -142,22 +140,14 @@ fn settings(config: &IssuerConfig) -> Result<IssuerSettings, AdminApiError> {
     let lifetime = lifetime.map_or(Some(LIFETIME_DEFAULT), read_duration);
     let lifetime = lifetime.filter(|time| (Duration::from_secs(1)..=LIFETIME_MAX).contains(time));
     let seconds = lifetime.and_then(|time| u32::try_from(time.as_secs()).ok());
-    let ca = config.ca.as_ref().map(|pem| {
-        let ca = PrivateCa::parse(pem.as_bytes()).map(|ca| ca.pem().to_owned());
-        ca.map_err(|_| invalid("`ca` has no usable certificate; give the CA as PEM"))
-    });
-    let networks = config.networks.iter().map(|text| {
-        let network = parse_network(text).map(|network| network.to_string());
-        network.ok_or_else(|| AdminApiError::BindingNetwork(shortened(text)))
-    });
     let rules = config.rules.iter().map(|one| rule(config, one));
     let settings = IssuerSettings {
         issuer: config.issuer.clone(),
         usage: config.usage,
         audience: config.audience.clone(),
         keys: keys(config)?,
-        ca: ca.transpose()?,
-        networks: networks.collect::<Result<_, _>>()?,
+        ca: checks::private_ca(config.ca.as_deref()).map_err(invalid)?,
+        networks: checks::networks(&config.networks)?,
         max_lifetime_seconds: seconds
             .ok_or_else(|| invalid("`max_lifetime` must be a duration from `1s` to `25h`"))?,
         rules: rules.collect::<Result<_, _>>()?,
