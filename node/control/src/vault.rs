@@ -289,21 +289,27 @@ fn find<'s>(state: &'s State, grant: &GrantId, reference: &Reference) -> Option<
     }
 }
 
-/// Tracks whether this node can decrypt all credentials, and marks it as not ready if it cannot.
-/// Runs until the node stops.
+/// Unwraps the data keys that this node lacks, and returns whether it has all of them now. Until it
+/// has, the node is not ready.
+pub async fn unseal(vault: &Vault, gateway: &Gateway) -> bool {
+    let mut is_closed = matches!(vault.standing(), VaultAccess::Closed);
+    if is_closed {
+        gateway.health.set_sealed(true);
+        vault.keys.look();
+        vault.open_outside().await;
+        is_closed = matches!(vault.standing(), VaultAccess::Closed);
+    }
+    gateway.health.set_sealed(is_closed);
+    !is_closed
+}
+
+/// Tracks whether this node can decrypt all credentials. Runs until the node stops.
 pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
     let mut changes = gateway.replica.changes();
     let mut was_closed = false;
     loop {
         vault.forget();
-        let mut is_closed = matches!(vault.standing(), VaultAccess::Closed);
-        if is_closed {
-            gateway.health.set_sealed(true);
-            vault.keys.look();
-            vault.open_outside().await;
-            is_closed = matches!(vault.standing(), VaultAccess::Closed);
-        }
-        gateway.health.set_sealed(is_closed);
+        let is_closed = !unseal(&vault, &gateway).await;
         if is_closed && !was_closed {
             tracing::warn!("this node cannot decrypt the credentials; see `tollbook seal status`");
         }

@@ -179,6 +179,8 @@ impl ServingNode {
         let (listeners, service) = node.listeners(data, sso_listener, &broker, &start)?;
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
+        // A seal plugin can take seconds, and the first call may need a credential.
+        vault::unseal(&node.vault, &node.gateway).await;
         take_calls(&node.gateway, listeners, (&node.cluster, &start), &background, &threads)?;
         let capture = CaptureSetup::new(&node.vault, &node.gateway, &node.identity.config);
         node.look_after(&stamps, &background);

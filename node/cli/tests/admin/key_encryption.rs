@@ -233,4 +233,8 @@ fn an_external_command_can_wrap_the_key() {
     until("the program", || !reasons(&node).contains("sealed"));
     assert!(call(&grant, &node));
     assert!(!node.dir.join("keys/seal.key").exists());
+    // The first call after a start works, also with a slow plugin.
+    let stopped = node.stop();
+    fs::write(&executable, BOX.replace("unwrap)", "unwrap) sleep 2;")).unwrap();
+    assert!(call(&grant, &Node::serve(&stopped.dir)));
 }
