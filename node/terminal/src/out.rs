@@ -47,7 +47,7 @@ impl OutputForm {
             Self::Sarif => Err(CommandFailure::argument(
                 "--output",
                 "sarif",
-                "`table`, `json` or `jsonl`: only `policy check` has SARIF",
+                "`table`, `json` or `jsonl`: only `policy check` and `client check` have SARIF",
             )),
         }
     }
