@@ -24,7 +24,8 @@ use tollbook_export::metrics::{Scrape, table};
 use tollbook_raft::Replica;
 use tollbook_state::State;
 use tollbook_state::command::{CallId, CheckAnswer, CheckDecision, CheckSettings};
-use tollbook_upstream::secret::{Reference, Secrets};
+use tollbook_upstream::mask::SecretMask;
+use tollbook_upstream::secret::{Reference, SecretValue, Secrets};
 use tollbook_upstream::stdio::GATEWAY_GRANT;
 use tollbook_upstream::{Outgoing, Pool, Target, with_causes};
 
@@ -75,7 +76,7 @@ struct CheckUsage {
 /// A check's decision, and its reason or that of the failure.
 #[derive(Debug)]
 pub struct CheckResponse {
-    pub verdict: CheckDecision,
+    pub decision: CheckDecision,
     pub reason: Option<String>,
 }
 
@@ -91,10 +92,10 @@ impl CheckResponse {
     /// Adds the reason for anything but an allow to the reasons of one record.
     pub(crate) fn add_reason_to(&self, reasons: &mut String) {
         if let Some(reason) =
-            self.reason.as_ref().filter(|_| self.verdict.answer != CheckAnswer::Allow)
+            self.reason.as_ref().filter(|_| self.decision.answer != CheckAnswer::Allow)
         {
             let separator = if reasons.is_empty() { "" } else { "; " };
-            reasons.extend([separator, &self.verdict.check, ": ", reason]);
+            reasons.extend([separator, &self.decision.check, ": ", reason]);
             reasons.truncate(reasons.floor_char_boundary(REASONS_BYTES_MAX));
         }
     }
@@ -118,7 +119,7 @@ impl CheckClient {
         if let Some(CheckEndpoint { usage, .. }) = endpoint.as_deref() {
             let took = Duration::from_micros(self.clock.moment().micros_since(began));
             usage.seconds.observe(took.as_secs_f64());
-            match response.verdict.answer {
+            match response.decision.answer {
                 CheckAnswer::Allow => usage.allowed.inc(),
                 CheckAnswer::Deny => usage.denied.inc(),
                 CheckAnswer::Failed | CheckAnswer::NotAsked => usage.failed.inc(),
@@ -140,17 +141,17 @@ impl CheckClient {
         call: Option<CallId>,
         body: String,
     ) -> CheckResponse {
-        let mut verdict = CheckDecision { check: name.to_owned(), ..CheckDecision::default() };
-        let decision = match endpoint {
+        let mut decision = CheckDecision { check: name.to_owned(), ..CheckDecision::default() };
+        let answered = match endpoint {
             Some(endpoint) => {
-                verdict.revision = endpoint.revision;
-                verdict.is_record_only = endpoint.settings.is_record_only;
+                decision.revision = endpoint.revision;
+                decision.is_record_only = endpoint.settings.is_record_only;
                 self.exchange(endpoint, call, body).await.and_then(|body| authzen::decision(&body))
             }
             None => Err("it is not registered; see `tollbook check add`".to_owned()),
         };
-        let (answer, reason) = decision.unwrap_or_else(|why| (CheckAnswer::Failed, Some(why)));
-        CheckResponse { verdict: CheckDecision { answer, ..verdict }, reason }
+        let (answer, reason) = answered.unwrap_or_else(|why| (CheckAnswer::Failed, Some(why)));
+        CheckResponse { decision: CheckDecision { answer, ..decision }, reason }
     }
 
     /// The body of the check's response. Redirects are not followed.
@@ -166,7 +167,8 @@ impl CheckClient {
             let (size, limit) = (body.len(), settings.max_bytes);
             return Err(format!("the request has {size} bytes, and its limit is {limit}"));
         }
-        let headers = self.headers(settings, call)?;
+        let credential = self.credential(settings)?;
+        let headers = headers(credential.as_ref(), call)?;
         let request = Outgoing { method: Method::POST, headers, body: body.into() };
         let timeout = Duration::from_millis(settings.timeout_ms.into());
         let deadline = self.clock.moment().after(timeout);
@@ -175,7 +177,12 @@ impl CheckClient {
             Box::pin(self.send(target, request, deadline)).await
         };
         let late = |_| format!("it did not respond within {} ms", settings.timeout_ms);
-        tokio::time::timeout(timeout, exchange).await.map_err(late)?
+        let response = tokio::time::timeout(timeout, exchange).await.map_err(late)??;
+        // Auditors read the reason, in which a checker may repeat its request.
+        Ok(match SecretMask::of(credential.as_slice()) {
+            Some(mask) => mask.message(response),
+            None => response,
+        })
     }
 
     async fn send(&self, target: &Target, request: Outgoing, by: Moment) -> Result<Bytes, String> {
@@ -188,21 +195,12 @@ impl CheckClient {
         body.whole(RESPONSE_BYTES_MAX, by).await.map_err(|it| with_causes(&it))
     }
 
-    fn headers(&self, settings: &CheckSettings, call: Option<CallId>) -> Result<HeaderMap, String> {
-        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, JSON), (ACCEPT, JSON)]);
-        let id =
-            call.and_then(|call| HeaderValue::try_from(Uuid::from_bytes(call.0).to_string()).ok());
-        headers.extend(id.map(|id| (REQUEST_ID, id)));
-        if let Some(name) = &settings.credential {
-            let stored = self.secrets.kept(&GATEWAY_GRANT, &Reference::Stored(name.clone()));
-            let stored = stored.map_err(|error| with_causes(&error))?;
-            let text = Zeroizing::new([b"Bearer ", stored.value.as_bytes()].concat());
-            let value = HeaderValue::from_bytes(&text);
-            let mut value = value.map_err(|_| "its credential must be one line".to_owned())?;
-            value.set_sensitive(true);
-            headers.insert(AUTHORIZATION, value);
-        }
-        Ok(headers)
+    fn credential(&self, settings: &CheckSettings) -> Result<Option<SecretValue>, String> {
+        let Some(name) = &settings.credential else {
+            return Ok(None);
+        };
+        let stored = self.secrets.kept(&GATEWAY_GRANT, &Reference::Stored(name.clone()));
+        Ok(Some(stored.map_err(|error| with_causes(&error))?.value))
     }
 
     fn endpoint(&self, state: &State, name: &str) -> Option<Arc<CheckEndpoint>> {
@@ -228,12 +226,26 @@ impl CheckClient {
         for name in state.external_checks().map(|check| &*check.name) {
             let Some(endpoint) = self.endpoint(state, name) else { continue };
             let CheckUsage { allowed, denied, failed, seconds, .. } = &*endpoint.usage;
-            for (verdict, count) in [("allow", allowed), ("deny", denied), ("failed", failed)] {
-                scrape.count(&table::CHECK_DECISIONS, &[name, verdict], count.get());
+            for (decision, count) in [("allow", allowed), ("deny", denied), ("failed", failed)] {
+                scrape.count(&table::CHECK_DECISIONS, &[name, decision], count.get());
             }
             scrape.add(&table::CHECK_SECONDS, &[name], seconds.clone());
         }
     }
+}
+
+fn headers(credential: Option<&SecretValue>, call: Option<CallId>) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, JSON), (ACCEPT, JSON)]);
+    let id = call.and_then(|call| HeaderValue::try_from(Uuid::from_bytes(call.0).to_string()).ok());
+    headers.extend(id.map(|id| (REQUEST_ID, id)));
+    if let Some(credential) = credential {
+        let text = Zeroizing::new([b"Bearer ", credential.as_bytes()].concat());
+        let value = HeaderValue::from_bytes(&text);
+        let mut value = value.map_err(|_| "its credential must be one line".to_owned())?;
+        value.set_sensitive(true);
+        headers.insert(AUTHORIZATION, value);
+    }
+    Ok(headers)
 }
 
 impl CheckUsage {

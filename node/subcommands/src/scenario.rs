@@ -421,7 +421,7 @@ fn given_response(check: &str, inputs: &CallInputs) -> CheckResponse {
         None => CheckAnswer::Failed,
     };
     CheckResponse {
-        verdict: CheckDecision { check: check.to_owned(), answer, ..CheckDecision::default() },
+        decision: CheckDecision { check: check.to_owned(), answer, ..CheckDecision::default() },
         reason: None,
     }
 }

@@ -77,7 +77,7 @@ impl SecretMask {
     }
 
     /// Removes the values from a complete message.
-    pub(crate) fn message(&self, mut message: Bytes) -> Bytes {
+    pub fn message(&self, mut message: Bytes) -> Bytes {
         self.take(&mut message, true)
     }
 

@@ -33,12 +33,12 @@ pub(super) async fn send(
     for (sample, body, wanted) in requests {
         let (bytes, began) = (body.len(), gateway.clock.moment());
         let mut response = gateway.checks().test(&check.name, body).await;
-        response.verdict.is_record_only = false;
+        response.decision.is_record_only = false;
         trials.push(CheckTrial {
             sample: sample.to_owned(),
             bytes,
-            decision: response.verdict.word().unwrap_or_default().to_owned(),
-            passed: wanted.contains(&response.verdict.answer),
+            decision: response.decision.word().unwrap_or_default().to_owned(),
+            passed: wanted.contains(&response.decision.answer),
             duration_us: gateway.clock.moment().micros_since(began),
             reason: response.reason,
         });

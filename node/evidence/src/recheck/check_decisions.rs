@@ -11,10 +11,10 @@ use crate::history::{History, ObjectKind, ObjectState};
 pub(super) fn passed(
     (history, index): (&History, u64),
     check: &str,
-    verdict: Option<&str>,
+    decision: Option<&str>,
     found: &mut CallFindings,
 ) -> Option<bool> {
-    let fault = match verdict {
+    let fault = match decision {
         Some("allow") => return Some(true),
         Some("deny") => return Some(false),
         Some("would_deny" | "would_fail") => match history.state(ObjectKind::Check, check, index).0
@@ -44,7 +44,7 @@ pub(super) fn skipped_on_result<'c>(
 ) -> Option<&'c String> {
     let has_passed = |check: &String| {
         let mut own = outcome.checks.iter().filter(|(name, _)| **name == **check);
-        own.any(|(_, verdict)| matches!(&**verdict, "allow" | "would_deny" | "would_fail"))
+        own.any(|(_, decision)| matches!(&**decision, "allow" | "would_deny" | "would_fail"))
     };
     let needs_decisions = outcome.has_delivered_result() && outcome.checks.len() < CHECKS_MAX;
     checks.iter().find(|check| needs_decisions && !has_passed(check))

@@ -62,14 +62,14 @@ impl ResultChecker {
         let responses = join_all(asked).await;
         let (decisions, reasons) = &mut *self.found.lock();
         for response in &responses {
-            if decisions.len() < CHECKS_MAX && !decisions.contains(&response.verdict) {
-                decisions.push(response.verdict.clone());
+            if decisions.len() < CHECKS_MAX && !decisions.contains(&response.decision) {
+                decisions.push(response.decision.clone());
                 response.add_reason_to(reasons);
             }
         }
         let (rule, response) =
-            rules.into_iter().zip(responses).find(|(_, it)| !it.verdict.passes())?;
-        let message = match response.verdict.answer {
+            rules.into_iter().zip(responses).find(|(_, it)| !it.decision.passes())?;
+        let message = match response.decision.answer {
             CheckAnswer::Deny => {
                 rule.message.filter(|it| !it.trim().is_empty()).unwrap_or(&rule.rule)
             }

@@ -105,7 +105,7 @@ impl CheckDecision {
 impl CheckReport {
     #[must_use]
     pub fn decision_of(&self, rule: u32) -> Option<&CheckDecision> {
-        self.decisions.iter().find(|verdict| verdict.rule == rule)
+        self.decisions.iter().find(|decision| decision.rule == rule)
     }
 
     /// The names and decisions for an audit record.

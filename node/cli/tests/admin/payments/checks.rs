@@ -1,5 +1,6 @@
 //! External checks on the calls and results of a running cluster.
 
+use std::fs;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -30,6 +31,10 @@ fn with_check(fixture: &ClusterFixture, flags: &str) -> Arc<Mutex<Vec<Message>>>
             () if has("listed") => {
                 let reason = json!({"reason": "on the list\u{1b}[2J"});
                 mock::response(200, "", &json!({"decision": false, "context": reason}).to_string())
+            }
+            () if has("echo") => {
+                let context = json!({"sent": request.header("authorization")});
+                mock::response(200, "", &json!({"decision": false, "context": context}).to_string())
             }
             () if has("redirect") => mock::response(307, "Location: /other\r\n", allow),
             () if has("huge") => mock::response(200, "", &(" ".repeat(1 << 17) + allow)),
@@ -113,6 +118,23 @@ fn an_approved_call_is_checked_again_and_the_reason_is_only_for_auditors() {
     assert_eq!(fixture.last("intent")["checks"], json!([["pdp", "would_fail"]]));
     let report = recheck(&fixture.nodes[0], &fixture.home.path().join("backup"));
     assert!(report.contains("3 confirmed") && report.contains("not evaluated again"), "{report}");
+}
+
+#[test]
+fn a_reason_does_not_repeat_the_checks_credential() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("pay", "")])]);
+    let secret = "Zq7-check-credential-41";
+    let file = fixture.home.path().join("token");
+    fs::write(&file, secret).unwrap();
+    fixture.run(&format!("credential set token --from file:{}", file.display()), 0);
+    with_check(&fixture, "--credential token");
+    let agent = fixture.agent("s", &json!({"pay": {"deny_if": [{"refused_by": refused_by()}]}}));
+    assert_has(&agent.call("pay", &to("echo")), "POLICY DENIED");
+    let (_, auditor) = fixture.user("ida", "auditor");
+    let call = fixture.last("intent")["call"].take();
+    let shown = fixture.run(&format!("audit show {} {auditor}", call.as_str().unwrap()), 0);
+    assert!(shown.contains("Bearer [credential removed") && !shown.contains(secret), "{shown}");
 }
 
 #[test]

@@ -30,9 +30,13 @@ impl CallChecker<'_> {
     ) -> bool {
         if let Some(question) = &rule.check {
             let recorded = call.intent.checks.get(at).filter(|(name, _)| **name == *question.check);
-            let verdict = recorded.map(|(_, verdict)| &**verdict);
-            return check_decisions::passed((self.history, index), &question.check, verdict, found)
-                == Some(false);
+            let decision = recorded.map(|(_, decision)| &**decision);
+            return check_decisions::passed(
+                (self.history, index),
+                &question.check,
+                decision,
+                found,
+            ) == Some(false);
         }
         let is_marked =
             rule.marked.as_deref().map_or(Ok(true), |test| self.marks.is_marked(call, test));

@@ -39,8 +39,8 @@ impl PendingFacts {
                 rule.check.as_deref().filter(|_| facts.questions.len() < CHECKS_MAX)
             {
                 let check = question.check.clone();
-                let verdict = CheckDecision { rule: rule.rule, check, ..CheckDecision::default() };
-                facts.found.checks.decisions.push(verdict);
+                let decision = CheckDecision { rule: rule.rule, check, ..CheckDecision::default() };
+                facts.found.checks.decisions.push(decision);
                 facts.questions.push(question.clone());
             }
         }
@@ -108,14 +108,14 @@ impl CallDecision {
             return;
         };
         let decided = decided_request((state, state.now()), grant, digest);
-        for (verdict, response) in facts.found.checks.decisions.iter_mut().zip(responses) {
+        for (decision, response) in facts.found.checks.decisions.iter_mut().zip(responses) {
             response.add_reason_to(&mut facts.reasons);
-            let rule = verdict.rule;
+            let rule = decision.rule;
             let is_decided = decided.is_some_and(|request| request.rules.contains(&rule));
-            *verdict = CheckDecision { rule, is_decided, ..response.verdict };
+            *decision = CheckDecision { rule, is_decided, ..response.decision };
             // A failure denies, and never asks.
             for open in controls.open.iter_mut().filter(|open| open.rule == rule) {
-                open.indeterminate = verdict.answer == CheckAnswer::Failed && !verdict.passes();
+                open.indeterminate = decision.answer == CheckAnswer::Failed && !decision.passes();
             }
         }
     }

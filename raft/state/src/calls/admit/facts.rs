@@ -118,9 +118,9 @@ impl State {
         rule: u32,
         (resumed, earlier): (Option<CallId>, &[&MarkUse]),
     ) -> bool {
-        if let Some(verdict) = facts.checks.decision_of(rule) {
-            return verdict.answer != CheckAnswer::NotAsked
-                && (verdict.is_decided || !verdict.passes());
+        if let Some(decision) = facts.checks.decision_of(rule) {
+            return decision.answer != CheckAnswer::NotAsked
+                && (decision.is_decided || !decision.passes());
         }
         let Some((used, test)) = facts.marks.as_ref().and_then(|it| Some((it, it.test_of(rule)?)))
         else {
@@ -145,11 +145,11 @@ impl State {
             let reason = checks.recorded_reason().map_or(0, |(_, bytes)| bytes.len());
             within("reason", reason, CHECK_REASON_BYTES_MAX / 2)?;
             let mut asked = checks.decisions.iter().filter(|it| it.answer != CheckAnswer::NotAsked);
-            let is_current = asked.all(|verdict| {
-                let check = self.external_check(&verdict.check);
+            let is_current = asked.all(|decision| {
+                let check = self.external_check(&decision.check);
                 let present =
                     check.map_or((0, false), |it| (it.revision, it.settings.is_record_only));
-                present == (verdict.revision, verdict.is_record_only)
+                present == (decision.revision, decision.is_record_only)
             });
             if !is_current || marks.as_ref().is_some_and(|it| Some(it.key) != key()) {
                 return Err(CommandResult::Stale);
@@ -189,7 +189,7 @@ impl State {
         let mut decisions = parts.facts.iter().flat_map(|(_, facts)| &facts.checks.decisions);
         if evaluated.iter().any(|it| matches!(it, EvaluatedElement::Deny(_))) {
             Ok(())
-        } else if decisions.any(|verdict| verdict.answer == CheckAnswer::NotAsked) {
+        } else if decisions.any(|decision| decision.answer == CheckAnswer::NotAsked) {
             Err(CommandResult::Stale)
         } else if added > 0 && self.marks().len().saturating_add(added) > limits::MARKS {
             Err(CommandResult::Full(Bound::Marks))
