@@ -108,6 +108,8 @@ def alerts(stack: ExitStack) -> Iterator[str]:
     upstream = Upstream(stack)
     cluster = Cluster(stack, 3, upstream.url, lambda number: {**common, **(tls if number == 1 else {})})
     cluster.run("destination", "add", "file", "--type=file")
+    # No policy asks it. Its series exist once it is registered.
+    cluster.run("check", "add", "pdp", f"--url={upstream.url}")
     cluster.run("backup", "create", "backup")
     prometheus = Prometheus(stack, cluster)
     for tool in ["echo"] * 10 + ["other"]:

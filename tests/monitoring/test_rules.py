@@ -169,7 +169,9 @@ def rules(stack: ExitStack) -> Iterator[str]:
     cluster = start_cluster(stack)
     subprocess.run(["promtool", "check", "metrics"], input=scrape(cluster, 0, "text/plain"), text=True, check=True)
     yield "promtool finds no fault in a node's metrics"
-    real = real_series(cluster)
+    # promtool's time grows with the series, also with those that no rule reads.
+    words = {word for rule in all_rules() for word in re.findall(r"\w+", rule["expr"])}
+    real = {name: values for name, values in real_series(cluster).items() if name.partition("{")[0] in words}
     tests = [unit_test(real, *case) for case in CASES]
     Path("tests.yaml").write_text(yaml.safe_dump({"rule_files": [str(RULES)], "tests": tests}))
     run("promtool", "test", "rules", "tests.yaml")
