@@ -299,12 +299,16 @@ impl Node {
     ) -> Result<(), NodeError> {
         let beginning =
             StartupSequence { cluster: &self.cluster, identity: &self.identity, start, started };
-        // Start signing only afterwards, so that this key never signs a log created with another
-        // key.
-        let begun = beginning
-            .run()
-            .await
-            .and_then(|()| Ok(checkpoint::cosign(&self.audit_log, &self.asks, background)?));
+        let begun = async {
+            // The leader sends the checkpoint over this start only once, and perhaps before this
+            // node has applied it. An idle cluster makes no other.
+            let signing = checkpoint::cosign(&self.audit_log, &self.asks)?;
+            beginning.run().await?;
+            // Sign only now, so that this key never signs a log created with another key.
+            background.spawn(signing);
+            Ok(())
+        };
+        let begun = begun.await;
         if begun.is_err() {
             self.gateway.health.stopping.cancel();
             self.end().await;

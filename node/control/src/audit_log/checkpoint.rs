@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
-use tokio_util::task::TaskTracker;
 
 use tollbook_audit::dir::{self, RecordsError, TileWriter};
 use tollbook_audit::head::Head;
@@ -89,12 +89,12 @@ async fn write_baseline(audit_log: &AuditLog) {
     }
 }
 
-/// Starts the cosigner, which runs until the node has shut down.
+/// Queues the peers' requests for the cosigner. The returned future answers them and signs, until
+/// the node has shut down.
 pub fn cosign(
     audit_log: &Arc<AuditLog>,
     asks: &PeerHandlerRegistry,
-    background: &TaskTracker,
-) -> Result<(), DirError> {
+) -> Result<BoxFuture<'static, ()>, DirError> {
     let (offer, sealed) = watch::channel(None);
     let (seen, failing) = (Arc::clone(&audit_log.cluster), Arc::clone(audit_log));
     let clock = audit_log.identity.clock;
@@ -125,18 +125,22 @@ pub fn cosign(
     let kept = cosigner.kept();
     let answer = move |from, message| cosigner.answer(from, &message);
     asks.bind(rpc::COSIGNER, Arc::new(answer));
-    background.spawn(offer_sealed(Arc::clone(audit_log), offer));
-    background.spawn(tell_kept(Arc::clone(audit_log), kept));
-    background.spawn(write_tiles(Arc::clone(audit_log)));
     let audit_log = Arc::clone(audit_log);
-    background.spawn(async move {
-        // Fail the node: a cosigner that cannot store what it has signed must not sign anything
-        // else.
-        if let Err(error) = run.await {
-            audit_log.gateway.health.fail(&error);
-        }
-    });
-    Ok(())
+    Ok(Box::pin(async move {
+        let signing = async {
+            // Fail the node: a cosigner that cannot store what it has signed must not sign anything
+            // else.
+            if let Err(error) = run.await {
+                audit_log.gateway.health.fail(&error);
+            }
+        };
+        tokio::join!(
+            signing,
+            offer_sealed(Arc::clone(&audit_log), offer),
+            tell_kept(Arc::clone(&audit_log), kept),
+            write_tiles(Arc::clone(&audit_log)),
+        );
+    }))
 }
 
 /// The cosigner's transport to the other nodes.
