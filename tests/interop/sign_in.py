@@ -179,6 +179,7 @@ def set_groups(*groups: str) -> None:
 def roles_follow_groups(nodes: list[Node]) -> None:
     rules = json.loads(Path("sso.json").read_text())
     rules.update(json.loads("{" + example("roles.md", '"groups"') + "}"))
+    shell("tollbook team add payments")
     Path("sso.json").write_text(json.dumps(rules))
     shell("tollbook sso apply sso.json")
     first, second = (node.wait_for_output(r"(?<= admin=)\S+") for node in nodes[1:])
