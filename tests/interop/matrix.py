@@ -12,7 +12,7 @@ import sys
 import tempfile
 import threading
 
-from tollbook_kit import Node, Process, free_port, secret_file
+from tollbook_kit import Node, Process, free_port, secret_file, wait_until
 
 HERE = pathlib.Path(__file__).parent
 PEERS = pathlib.Path(sys.argv[1])
@@ -189,6 +189,8 @@ def all_at_once(node: Node, work: pathlib.Path, calls: dict[str, tuple[dict, str
         node.run("grant", "add-server", "all", name, "--policy", name, "--prefix", f"s{at}")
         direct.append(call(f"s{at}_{works['call']}", **works["arguments"]))
     names, texts = sorted(one["call"] for one in direct), [text for _, text in calls.values()]
+    # The first list leaves out servers that take over 10 s to start, as some do on a busy machine.
+    wait_until(lambda: client(["ts", "legacy"], grant["address"], grant["token"], secret, [{"list": True}]) == [names])
     wrapped = [call("tools_call", name=one["call"], arguments=one["arguments"]) for one in direct]
     ways = {
         "all of them at `/mcp/`": ("", names, direct, texts),
