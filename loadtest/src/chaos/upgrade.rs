@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::Value;
@@ -28,6 +28,8 @@ use crate::processes::{HarnessError, executable};
 const REFUSED_WITHIN_S: &str = "20";
 /// Part of the error that it must print.
 const REFUSAL: &str = "use a newer version";
+/// The pause between calls of the client that may use any node.
+const ANY_NODE_PAUSE: Duration = Duration::from_millis(5);
 
 /// Three nodes of an older build, upgraded one by one under load
 #[derive(Args)]
@@ -95,10 +97,37 @@ fn under_load(
                 scope.spawn(move || load::limited(calls, node, holder, steady, end));
             }
         }
+        let balanced = scope.spawn(|| call_any_node(nodes, calls, free, &end));
         let done = work();
         end.store(true, Ordering::Relaxed);
-        done
+        let failed = balanced.join().map_err(|_| HarnessError::new("a client panicked".into()))?;
+        Ok([done?, invariants::shortened(failed)].concat())
     })
+}
+
+/// Calls each node in turn until `end`, and returns the failures. Like a load balancer, it tries
+/// each other node once after a 503 or no response. [`no_call_lost`] checks that this was safe.
+fn call_any_node(
+    nodes: &[Node],
+    calls: &Calls,
+    grant: &GrantAccess,
+    end: &AtomicBool,
+) -> Vec<String> {
+    let mut callers = Vec::from_iter(nodes.iter().map(|node| calls.at(&node.data)));
+    let (mut count, mut failed) = (0_u64, Vec::new());
+    while !end.load(Ordering::Relaxed) {
+        let mut answers = callers.iter_mut().map(|caller| caller.call(grant));
+        match answers.find(|it| !matches!(it, CallAnswer::Nothing | CallAnswer::Refused(503))) {
+            Some(CallAnswer::Done) => {}
+            Some(answer) => failed.push(format!("a call to any node ended as {answer:?}")),
+            None => failed.push("no node accepted a call".to_owned()),
+        }
+        count += 1;
+        callers.rotate_left(1);
+        std::thread::sleep(ANY_NODE_PAUSE);
+    }
+    println!("calls to any node: {count}, of which {} failed", failed.len());
+    failed
 }
 
 /// Upgrades each node as described in docs/how-to/upgrade.md, and checks the cluster after each.
