@@ -146,7 +146,7 @@ impl CheckClient {
             Some(endpoint) => {
                 decision.revision = endpoint.revision;
                 decision.is_record_only = endpoint.settings.is_record_only;
-                self.exchange(endpoint, call, body).await.and_then(|body| authzen::decision(&body))
+                self.exchange(endpoint, call, body).await
             }
             None => Err("it is not registered; see `tollbook check add`".to_owned()),
         };
@@ -154,13 +154,13 @@ impl CheckClient {
         CheckResponse { decision: CheckDecision { answer, ..decision }, reason }
     }
 
-    /// The body of the check's response. Redirects are not followed.
+    /// The check's answer and its reason. Redirects are not followed.
     async fn exchange(
         &self,
         endpoint: &CheckEndpoint,
         call: Option<CallId>,
         body: String,
-    ) -> Result<Bytes, String> {
+    ) -> Result<(CheckAnswer, Option<String>), String> {
         let CheckEndpoint { settings, target, usage, .. } = endpoint;
         let target = target.as_ref().map_err(ToString::to_string)?;
         if body.len() > settings.max_bytes as usize {
@@ -178,11 +178,13 @@ impl CheckClient {
         };
         let late = |_| format!("it did not respond within {} ms", settings.timeout_ms);
         let response = tokio::time::timeout(timeout, exchange).await.map_err(late)??;
+        let (answer, reason) = authzen::decision(&response)?;
         // Auditors read the reason, in which a checker may repeat its request.
-        Ok(match SecretMask::of(credential.as_slice()) {
-            Some(mask) => mask.message(response),
-            None => response,
-        })
+        let masked = |reason: String| match SecretMask::of(credential.as_slice()) {
+            Some(mask) => String::from_utf8_lossy(&mask.message(reason.into())).into_owned(),
+            None => reason,
+        };
+        Ok((answer, reason.map(masked)))
     }
 
     async fn send(&self, target: &Target, request: Outgoing, by: Moment) -> Result<Bytes, String> {
