@@ -187,7 +187,7 @@ gateways: toolchain #bench Throughput and latency compared with Envoy, mcp-proxy
 	bash .ci/mcp-proxy
 	$(call programs,tollbook loadtest recheck yardstick)
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
-		loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook \
+		loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook --rounds 9 --seconds 0.6 \
 		$(or $(GATEWAYS),$(call if_release,--figures docs/figures))
 
 slow-disk: toolchain #suite Nodes under load must respond in time while their syncs are slow or stall
