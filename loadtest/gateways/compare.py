@@ -128,7 +128,8 @@ class Comparison:
         """Round 0 is the warm-up. Each round starts with another gateway."""
         names = [name for name in gateways if not row.cells[name].missing]
         first = number % max(len(names), 1)
-        seconds = self.results.seconds if number else WARM_UP_SECONDS
+        # A slow build on a busy machine may complete no call in a shorter warm-up.
+        seconds = self.results.seconds if number else max(self.results.seconds, WARM_UP_SECONDS)
         shown = {}
         for name in names[first:] + names[:first]:
             try:
