@@ -42,8 +42,10 @@ pub fn tools(data: &[u8]) {
         assert_eq!(plain, odd);
     }
     let [plain, odd] = spellings.map(|text| {
-        let examined =
-            POLICY.inspection(None).examine(format!(r#"{{"result":{text}}}"#).as_bytes());
+        // A protocol message without content counts as empty only in a short, plain spelling. The
+        // unknown field rules that case out, so that every spelling has the same size.
+        let message = format!(r#"{{"result":{text},"unknown":0}}"#);
+        let examined = POLICY.inspection(None).examine(message.as_bytes());
         if let Delivery::Redacted(message) = &examined.delivery {
             assert!(Tree::read(message, DEPTH + 1).is_some());
         }
