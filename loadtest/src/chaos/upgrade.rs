@@ -106,7 +106,8 @@ fn under_load(
 }
 
 /// Calls each node in turn until `end`, and returns the failures. Like a load balancer, it tries
-/// each other node once after a 503 or no response. [`no_call_lost`] checks that this was safe.
+/// each other node once after a 408, a 503 or no response, as the manual says. [`no_call_lost`]
+/// checks that this was safe.
 fn call_any_node(
     nodes: &[Node],
     calls: &Calls,
@@ -117,7 +118,8 @@ fn call_any_node(
     let (mut count, mut failed) = (0_u64, Vec::new());
     while !end.load(Ordering::Relaxed) {
         let mut answers = callers.iter_mut().map(|caller| caller.call(grant));
-        match answers.find(|it| !matches!(it, CallAnswer::Nothing | CallAnswer::Refused(503))) {
+        let may_retry = |it: &_| matches!(it, CallAnswer::Nothing | CallAnswer::Refused(408 | 503));
+        match answers.find(|it| !may_retry(it)) {
             Some(CallAnswer::Done) => {}
             Some(answer) => failed.push(format!("a call to any node ended as {answer:?}")),
             None => failed.push("no node accepted a call".to_owned()),
