@@ -141,7 +141,8 @@ class Comparison:
                 continue
             if number:
                 row.cells[name].rounds.append(figures)
-            shown[name] = f"{name} {figures[row.figures[0]]:,.0f}"
+            value = figures.get(row.figures[0])
+            shown[name] = f"{name} stalled" if value is None else f"{name} {value:,.0f}"
         step = f"round {number} of {self.results.rounds}" if number else "warm-up"
         values = "; ".join(shown[name] for name in names if name in shown)
         progress(f"  {step}, {FIGURE_NAMES[row.figures[0]]}: {values}")

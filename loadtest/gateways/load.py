@@ -78,8 +78,12 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
             raise wrk.failure("printed no result")
     *counts, p50, wrk_p50, example = result.split(" ", 6)
     successes, measured, failures, socket_errors = map(int, counts)
-    if not measured:
+    failure = f"{failures} wrong responses, {socket_errors} socket errors. {example}".strip()
+    if not successes:
         return Run({}, successes, f"no call succeeded in {seconds} s. {example}".strip())
+    if not measured:
+        # A stall, such as of the disk, lasted the whole round. It counts against the gateway's rate.
+        return Run({"rate": 0}, successes, failure if failures or socket_errors else None)
     used = [(after - before) * 1e6 / measured for before, after in zip(*samples, strict=True)]
     wrk_us, upstream_us, *cpu_us = used[len(serial) :]
     figures = {"rate": measured / seconds, "wrk_cpu_us": wrk_us, "upstream_cpu_us": upstream_us}
@@ -90,7 +94,6 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
         figures["leader_cpu_us"] = cpu_us[0]
     if workload.connections == 1:
         figures["p50_us"] = float(p50)
-    failure = f"{failures} wrong responses, {socket_errors} socket errors. {example}".strip()
     return Run(figures, successes, failure if failures or socket_errors else None)
 
 
