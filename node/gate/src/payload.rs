@@ -99,7 +99,7 @@ impl PayloadCipher {
         let (key, nonce) = self.cipher(path, commitment)?;
         let tag = key.seal_in_place_separate_tag(nonce, Aad::from(&*header), body);
         bytes.extend_from_slice(tag.ok()?.as_ref());
-        Some(Ciphertext(bytes))
+        Some(Ciphertext(bytes.into()))
     }
 
     /// None unless this call's key for this path and commitment encrypted exactly these bytes.
@@ -134,7 +134,7 @@ mod tests {
 
     fn encrypted(plaintext: &[u8]) -> Vec<u8> {
         let ciphertext = cipher(1, 2, 3).encrypt("args", &[4; 32], plaintext);
-        ciphertext.unwrap().0
+        ciphertext.unwrap().0.into()
     }
 
     #[test]

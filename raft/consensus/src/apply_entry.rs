@@ -2,7 +2,7 @@
 //! where records are encoded and hashed, so a large entry is applied off the consensus thread.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use tollbook_audit::frame::Frame;
@@ -109,10 +109,12 @@ impl<E: Engine> EntryApplier<E> {
     fn write_payloads(&self, effects: &Effects) -> io::Result<u64> {
         let (store, mut bytes) = (self.engine.payloads(), 0);
         for write in &effects.payloads {
-            let written = store.write(write.file, write.at, &write.bytes);
+            let parts = write.ciphertexts.iter().map(|ciphertext| IoSlice::new(&ciphertext.0));
+            let mut parts: Vec<_> = parts.collect();
+            bytes += parts.iter().map(|part| part.len() as u64).sum::<u64>();
+            let written = store.write_parts(write.file, write.at, &mut parts);
             written.map_err(|error| self.fatal.fail(error))?;
             // A crash here, or before the next sync, may lose them; the replay writes them again.
-            bytes += write.bytes.len() as u64;
         }
         Ok(bytes)
     }

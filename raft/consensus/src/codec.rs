@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes};
 
+use tollbook_storage::EntryParts;
+
 use crate::limits::{MEMBERS_LIMIT, PEER_TEXT_BYTES_LIMIT};
 use crate::types::{
     EntryPayload, LeaderId, LogEntry, LogId, Peer, Proposal, RaftMembership, StoredMembership, Vote,
@@ -52,21 +54,32 @@ pub(crate) fn payload_bytes(entry: &LogEntry) -> usize {
 }
 
 pub(crate) fn encode_entry(entry: &LogEntry) -> Bytes {
-    let mut out = begin(64 + payload_bytes(entry));
+    encode_entry_parts(entry).joined()
+}
+
+/// Encodes an entry without copying its batch.
+pub(crate) fn encode_entry_parts(entry: &LogEntry) -> EntryParts {
+    let (mut out, mut batch) = (begin(64), Bytes::new());
     put_log_id(&mut out, &entry.log_id);
     match &entry.payload {
         EntryPayload::Blank => out.put_u8(BLANK),
         EntryPayload::Normal(proposal) => {
             out.put_u8(BATCH);
             out.put_u64(proposal.stamp);
-            out.put_slice(&proposal.batch);
+            batch = proposal.batch.clone();
         }
         EntryPayload::Membership(membership) => {
             out.put_u8(MEMBERSHIP);
             put_membership(&mut out, membership);
         }
     }
-    end(out)
+    let mut check = crc32fast::Hasher::new();
+    check.update(&out);
+    check.update(&batch);
+    out.put_u32(check.finalize());
+    let mut header = Bytes::from(out);
+    let trailer = header.split_off(header.len() - CHECK_BYTES);
+    EntryParts([header, batch, trailer])
 }
 
 /// Reads the entry at `index`. A batch shares the row's memory.

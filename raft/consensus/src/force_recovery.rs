@@ -87,7 +87,7 @@ impl Survivor {
         // A crash before the sync leaves the Raft log unchanged, possibly with a higher term.
         engine
             .put_meta(MetaKey::Vote, &codec::encode_vote(&vote))
-            .and_then(|()| engine.append_log(index, &[codec::encode_entry(&entry)]))
+            .and_then(|()| engine.append_log(index, &[codec::encode_entry_parts(&entry)]))
             .and_then(|()| engine.sync())
             .map_err(FatalFailure::from)?;
         Ok(())

@@ -75,12 +75,12 @@ impl<E: Engine> LogShared<E> {
     }
 
     fn append(&self, entries: Vec<LogEntry>) -> io::Result<()> {
-        let rows: Vec<Bytes> = entries.iter().map(codec::encode_entry).collect();
+        let rows: Vec<_> = entries.iter().map(codec::encode_entry_parts).collect();
         let first = entries.first().map_or(0, RaftEntry::index);
         self.write(|engine| engine.append_log(first, &rows))?;
         let mut tail = self.tail.lock();
         for (entry, row) in entries.into_iter().zip(&rows) {
-            tail.push(entry, row.len());
+            tail.push(entry, row.0.iter().map(Bytes::len).sum());
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ pub(crate) fn ciphertext(call: &str, kind: &str) -> Vec<u8> {
 }
 
 fn captured(call: CallId, kind: &str) -> Captured {
-    Captured::Stored(Ciphertext(ciphertext(&call_text(call), kind)))
+    Captured::Stored(Ciphertext(ciphertext(&call_text(call), kind).into()))
 }
 
 /// The same intent or outcome with its payloads, and the calls whose arguments it has. `None` for

@@ -117,7 +117,6 @@ impl State {
             return;
         }
         let Batch { place, commands } = batch;
-        entry.batch_bytes = bytes.len();
         let results = commands
             .into_iter()
             .map(|command| {

@@ -7,7 +7,7 @@ use core::fmt;
 
 use thiserror::Error;
 
-use crate::command::{BatchId, CallId, Cause, GrantId, LockId, Micros, ServerId};
+use crate::command::{BatchId, CallId, Cause, Ciphertext, GrantId, LockId, Micros, ServerId};
 use tollbook_audit::frame::Frame;
 
 pub use crate::errors::{Bound, Rejection};
@@ -45,8 +45,8 @@ pub struct PayloadWrite {
     pub file: u64,
     /// The offset, which is the file's length so far.
     pub at: u64,
-    /// One or more ciphertexts.
-    pub bytes: Vec<u8>,
+    /// At least one. They follow each other in the file.
+    pub ciphertexts: Vec<Ciphertext>,
 }
 
 /// The results of one batch.

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::num::NonZero;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use rustix::fs::{Advice, fadvise};
 
 use tollbook_audit::segment_index::{ORDER, ROW_BYTES, SegmentLink};
 
@@ -305,6 +308,14 @@ impl PartFiles for DirectoryParts {
 
     fn sync(&mut self, part: IncomingPart) -> Result<(), EngineError> {
         self.on_file("sync", part, |file| wait_for_disk(|| file.sync_all()))
+    }
+}
+
+/// Releases the page cache of a file's first `bytes`, which are synced and rarely read again. Later
+/// writes reuse that memory, where they would otherwise displace the cached audit log.
+pub(crate) fn uncache(file: &File, bytes: u64) {
+    if let length @ Some(_) = NonZero::new(bytes) {
+        fadvise(file, 0, length, Advice::DontNeed).unwrap_or_default();
     }
 }
 

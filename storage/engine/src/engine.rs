@@ -143,6 +143,25 @@ pub struct HeadPosition {
     pub hash: [u8; 32],
 }
 
+/// An entry to append to the Raft log: a header, the content and a trailer. They are stored and
+/// read back as one, so the caller need not copy large content to join them.
+#[derive(Clone, Debug)]
+pub struct EntryParts(pub [Bytes; 3]);
+
+impl EntryParts {
+    /// The entry as it is read back.
+    #[must_use]
+    pub fn joined(&self) -> Bytes {
+        self.0.concat().into()
+    }
+}
+
+impl From<Bytes> for EntryParts {
+    fn from(entry: Bytes) -> Self {
+        Self([Bytes::new(), entry, Bytes::new()])
+    }
+}
+
 /// Storage for a node's Raft log, state and audit log.
 ///
 /// Methods block, and may be called from several threads: log and meta by the consensus core,
@@ -152,7 +171,7 @@ pub trait Engine: Send + Sync + 'static {
     /// Appends entries from index `first` on. Readable on return; durable after the next
     /// [`Engine::sync`]. Fails if `first` does not follow the last index. An empty log may start at
     /// any index.
-    fn append_log(&self, first: u64, entries: &[Bytes]) -> Result<(), EngineError>;
+    fn append_log(&self, first: u64, entries: &[EntryParts]) -> Result<(), EngineError>;
 
     /// The stored entries of `range`, in order, until `bytes_limit` is exceeded. Returns at least
     /// one entry if the log has the first of the range.

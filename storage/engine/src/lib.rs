@@ -25,7 +25,7 @@ mod segments;
 mod wal;
 
 pub use self::engine::{
-    Applied, Engine, Extent, FORMAT, FrameWriteResult, HeadPosition, MetaKey, RowSink,
+    Applied, Engine, EntryParts, Extent, FORMAT, FrameWriteResult, HeadPosition, MetaKey, RowSink,
     SegmentFrame, SegmentTail, StateView, StateWrite, StoredRow, StoredSegmentInfo, WriteRows,
 };
 pub use self::error::{EngineError, ReceiveSegmentError};

@@ -25,7 +25,7 @@ use bytes::Bytes;
 
 use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory;
-use crate::engine::MetaKey;
+use crate::engine::{EntryParts, MetaKey};
 use crate::error::EngineError;
 use crate::limits::{LOG_FILE_BYTES, LOG_FILE_ENTRIES, PREALLOCATE_BYTES};
 
@@ -36,6 +36,8 @@ use self::record::{Begin, LogOperation, WriteNumbers};
 const LARGE_WRITE_BYTES: u64 = PREALLOCATE_BYTES / 4;
 /// A larger write buffer is freed. Several full entries fit.
 const KEPT_BUFFER_BYTES: u64 = 4 << 20;
+/// How many full files stay in the page cache. Only a member that lags reads older entries.
+const CACHED_FILES: usize = 2;
 const IN_USE: &str = "log";
 /// The extension of a file that is being created. Earlier releases also used it for purged files.
 const SPARE: &str = "spare";
@@ -216,13 +218,13 @@ impl LogFiles {
         Some((held.content.first, held.content.last()?))
     }
 
-    pub(crate) fn append(&self, first: u64, entries: &[Bytes]) -> Result<(), EngineError> {
+    pub(crate) fn append(&self, first: u64, entries: &[EntryParts]) -> Result<(), EngineError> {
         let mut held = self.0.lock();
         held.content.may_follow(first)?;
         if entries.is_empty() {
             return Ok(());
         }
-        let rows = entries.iter().map(AsRef::as_ref).collect();
+        let rows = entries.iter().map(|entry| entry.0.each_ref().map(AsRef::as_ref)).collect();
         held.write(&LogOperation::Entries { first, rows })
     }
 
@@ -243,7 +245,7 @@ impl LogFiles {
             })?;
             Ok((index, row.into()))
         });
-        rows.collect()
+        wait_for_disk(|| rows.collect())
     }
 
     pub(crate) fn truncate(&self, from: u64) -> Result<(), EngineError> {
@@ -408,6 +410,9 @@ impl LogFilesState {
             Some(LogFile { number, file, .. }) => {
                 self.noted("sync", number, file.sync_data())?;
                 self.numbers.synced = self.numbers.number;
+                if let Some(old) = self.files.iter().nth_back(CACHED_FILES) {
+                    directory::uncache(&old.file, self.file_bytes);
+                }
                 number + 1
             }
             None => 1,

@@ -18,8 +18,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::blocking::DiskMutex;
 use crate::engine::{
-    Applied, Engine, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame, SegmentTail, StateView,
-    StateWrite, StoredRow, StoredSegmentInfo, WriteRows, check_format,
+    Applied, Engine, EntryParts, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame,
+    SegmentTail, StateView, StateWrite, StoredRow, StoredSegmentInfo, WriteRows, check_format,
 };
 use crate::error::{EngineError, ReceiveSegmentError};
 use crate::incoming::{Incoming, IncomingPart, SegmentGap};
@@ -518,14 +518,15 @@ impl Memory {
 }
 
 impl Engine for Memory {
-    fn append_log(&self, first: u64, entries: &[Bytes]) -> Result<(), EngineError> {
+    fn append_log(&self, first: u64, entries: &[EntryParts]) -> Result<(), EngineError> {
         let mut platter = self.step(DiskStep::Write)?;
         if let Some(last) = platter.live.last()
             && first != last + 1
         {
             return Err(EngineError::LogGap { last, found: first });
         }
-        platter.write(LogWrite::Append { first, entries: entries.to_vec() });
+        let entries = entries.iter().map(EntryParts::joined).collect();
+        platter.write(LogWrite::Append { first, entries });
         Ok(())
     }
 

@@ -3,20 +3,19 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io::{self, Write as _};
-use std::num::NonZero;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::io::{self, IoSlice, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustix::fs::{Advice, fadvise};
+use rustix::io::{pwritev, retry_on_intr};
 
 use tollbook_audit::layout::{parse_payload_name, payload_name};
 use tollbook_audit::payload::EXPIRED_FILE;
 
 use crate::blocking::{DiskMutex, wait_for_disk};
-use crate::directory::{read_at, sync};
+use crate::directory::{read_at, sync, uncache};
 use crate::error::EngineError;
 use crate::payloads::{OwnWrites, PayloadNote, PayloadStamps, PayloadStore, unexplained};
 
@@ -158,7 +157,12 @@ impl PayloadFolder {
 }
 
 impl PayloadStore for PayloadFolder {
-    fn write(&self, number: u64, at: u64, bytes: &[u8]) -> Result<(), EngineError> {
+    fn write_parts(
+        &self,
+        number: u64,
+        at: u64,
+        parts: &mut [IoSlice<'_>],
+    ) -> Result<(), EngineError> {
         let writing = &mut *self.writing.lock();
         if !writing.open.contains_key(&number) {
             self.open(number, writing)?;
@@ -167,10 +171,10 @@ impl PayloadStore for PayloadFolder {
         let own = OwnWrites::Since(open.stamp);
         writing.own.entry(number).or_insert(own);
         open.is_synced = false;
-        let written = open.file.write_all_at(bytes, at);
-        written.map_err(|source| failed("write", &self.file(number))(source))?;
+        let end = write_all_at(&open.file, parts, at);
+        let end = end.map_err(|source| failed("write", &self.file(number))(source))?;
         // A crash here, or before the next sync, may lose these bytes; they are written again.
-        open.bytes = open.bytes.max(at.saturating_add(bytes.len() as u64));
+        open.bytes = open.bytes.max(end);
         Ok(())
     }
 
@@ -202,7 +206,7 @@ impl PayloadStore for PayloadFolder {
         for (number, file, bytes) in unsynced {
             wait_for_disk(|| file.sync_data())
                 .map_err(|source| failed("sync", &self.file(number))(source))?;
-            uncache(&file, bytes);
+            uncache(&file, bytes - bytes % UNCACHE_BYTES);
         }
         if has_new_names {
             self.sync_names()?;
@@ -284,12 +288,19 @@ impl PayloadStore for PayloadFolder {
     }
 }
 
-/// Payloads are rarely read again. Releasing their pages lets the next ones reuse that memory,
-/// where they would otherwise displace the cached audit log.
-fn uncache(file: &File, bytes: u64) {
-    if let length @ Some(_) = NonZero::new(bytes - bytes % UNCACHE_BYTES) {
-        fadvise(file, 0, length, Advice::DontNeed).unwrap_or_default();
+/// Writes the parts one after the other, and returns the offset at which they end.
+fn write_all_at(file: &File, mut parts: &mut [IoSlice<'_>], mut at: u64) -> io::Result<u64> {
+    // Skips empty parts: writing nothing would look like a full disk.
+    IoSlice::advance_slices(&mut parts, 0);
+    while !parts.is_empty() {
+        let written = retry_on_intr(|| pwritev(file, parts, at))?;
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        IoSlice::advance_slices(&mut parts, written);
+        at = at.saturating_add(written as u64);
     }
+    Ok(at)
 }
 
 /// The hasher may differ between releases, which only makes a node check its payloads again.

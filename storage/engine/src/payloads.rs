@@ -2,6 +2,7 @@
 //! offsets that the state machine chooses, so every node and every replay writes the same bytes.
 
 use std::collections::BTreeMap;
+use std::io::IoSlice;
 
 use crate::error::EngineError;
 
@@ -19,10 +20,16 @@ pub enum PayloadNote {
 
 /// An engine's payload files. Methods block, and may be called from several threads.
 pub trait PayloadStore: Send + Sync {
-    /// Writes `bytes` at offset `at`, creating the file if necessary. A gap before `at` reads as
-    /// zeros. Durable after [`PayloadStore::sync`], which the engine calls whenever it syncs the
-    /// segments.
-    fn write(&self, file: u64, at: u64, bytes: &[u8]) -> Result<(), EngineError>;
+    /// Writes `parts` one after the other from offset `at`, creating the file if necessary. A gap
+    /// before `at` reads as zeros. Durable after [`PayloadStore::sync`], which the engine calls
+    /// whenever it syncs the segments. It may leave `parts` shortened.
+    fn write_parts(&self, file: u64, at: u64, parts: &mut [IoSlice<'_>])
+    -> Result<(), EngineError>;
+
+    /// [`PayloadStore::write_parts`] with one part.
+    fn write(&self, file: u64, at: u64, bytes: &[u8]) -> Result<(), EngineError> {
+        self.write_parts(file, at, &mut [IoSlice::new(bytes)])
+    }
 
     /// Up to `length` bytes from offset `at`: fewer at the end of the file, and none if the file
     /// does not exist.

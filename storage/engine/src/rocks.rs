@@ -34,8 +34,8 @@ use tollbook_audit::layout::PAYLOADS;
 use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory::{Directory, DirectoryParts};
 use crate::engine::{
-    Applied, Engine, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame, SegmentTail, StateView,
-    StateWrite, StoredSegmentInfo, WriteRows, check_format,
+    Applied, Engine, EntryParts, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame,
+    SegmentTail, StateView, StateWrite, StoredSegmentInfo, WriteRows, check_format,
 };
 use crate::error::{EngineError, ReceiveSegmentError};
 use crate::incoming::{Incoming, SegmentGap};
@@ -313,7 +313,7 @@ impl Drop for Rocks {
 }
 
 impl Engine for Rocks {
-    fn append_log(&self, first: u64, entries: &[Bytes]) -> Result<(), EngineError> {
+    fn append_log(&self, first: u64, entries: &[EntryParts]) -> Result<(), EngineError> {
         match self.log_place() {
             LogPlace::Files(files) => files.append(first, entries),
             LogPlace::Rows(ends) => self.append_rows(ends, first, entries),

@@ -10,7 +10,7 @@ mod payloads;
 use bytes::Bytes;
 
 use tollbook_storage::{
-    Applied, Engine, EngineError, FORMAT, FrameWriteResult, MetaKey, StateWrite,
+    Applied, Engine, EngineError, EntryParts, FORMAT, FrameWriteResult, MetaKey, StateWrite,
 };
 
 use self::frames::Frames;
@@ -23,7 +23,8 @@ use self::holes::{
     bytes_that_do_not_fit_are_refused_and_change_nothing,
 };
 use self::payloads::{
-    a_payload_file_is_removed_unless_it_has_grown, only_changes_by_others_are_reported,
+    a_payload_file_is_removed_unless_it_has_grown, any_number_of_parts_is_written_in_order,
+    only_changes_by_others_are_reported,
     payloads_are_written_at_their_offsets_and_survive_reopening,
 };
 
@@ -175,11 +176,13 @@ claims!(
     a_partly_received_segment_is_removed_at_the_next_open,
     payloads_are_written_at_their_offsets_and_survive_reopening,
     a_payload_file_is_removed_unless_it_has_grown,
+    any_number_of_parts_is_written_in_order,
     only_changes_by_others_are_reported,
 );
 
-fn rows(count: u64, from: u64) -> Vec<Bytes> {
-    (from..from + count).map(|index| Bytes::from(format!("entry {index}"))).collect()
+fn rows(count: u64, from: u64) -> Vec<EntryParts> {
+    let parts = |index: u64| EntryParts(["entry".into(), " ".into(), index.to_string().into()]);
+    (from..from + count).map(parts).collect()
 }
 
 fn read_all<E: Engine>(engine: &E) -> Vec<u64> {
@@ -193,7 +196,8 @@ fn appended_entries_are_read_back_in_order<M: Machine>(machine: &M) {
     engine.append_log(5, &rows(300, 5)).unwrap();
     engine.sync().unwrap();
     let found = engine.read_log(4..7, usize::MAX).unwrap();
-    let expected: Vec<_> = (4..7).zip(rows(3, 4)).collect();
+    let expected: Vec<_> =
+        (4..7).map(|index| (index, Bytes::from(format!("entry {index}")))).collect();
     assert_eq!(found, expected);
     assert_eq!(engine.read_log(7..7, usize::MAX).unwrap(), []);
     drop(engine);
@@ -215,7 +219,7 @@ fn a_gap_in_the_log_is_refused<M: Machine>(machine: &M) {
 fn a_read_stops_at_its_byte_limit_but_gives_one<M: Machine>(machine: &M) {
     let engine = machine.open();
     let big = Bytes::from(vec![7; 1000]);
-    engine.append_log(0, &[big.clone(), big.clone(), big]).unwrap();
+    engine.append_log(0, &vec![big.into(); 3]).unwrap();
     assert_eq!(engine.read_log(0..3, 1).unwrap().len(), 1);
     assert_eq!(engine.read_log(0..3, 1001).unwrap().len(), 2);
     assert_eq!(engine.read_log(0..3, usize::MAX).unwrap().len(), 3);
@@ -228,7 +232,7 @@ fn a_truncated_log_ends_before_the_cut_and_goes_on<M: Machine>(machine: &M) {
     assert_eq!(engine.log_range(), Some((1, 9)));
     engine.truncate_log(5).unwrap();
     assert_eq!(engine.log_range(), Some((1, 4)));
-    engine.append_log(5, &[Bytes::from_static(b"other")]).unwrap();
+    engine.append_log(5, &[Bytes::from_static(b"other").into()]).unwrap();
     engine.sync().unwrap();
     drop(engine);
     let engine = machine.open();

@@ -117,7 +117,7 @@ impl ValueKey {
         let cipher = self.cipher();
         let seal = |value: &str| {
             let hash = self.hash(kind, value);
-            Some((hash, cipher.encrypt(VALUE_PATH, &padded(&hash), value.as_bytes())?.0))
+            Some((hash, cipher.encrypt(VALUE_PATH, &padded(&hash), value.as_bytes())?.0.into()))
         };
         SealedValues {
             holder: self.holder,

@@ -2,9 +2,9 @@
 
 use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::fmt;
 
+use bytes::Bytes;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -91,9 +91,10 @@ impl NotCaptured {
     }
 }
 
-/// An encrypted payload, opaque to the state. It is encoded in one piece, not byte by byte.
+/// An encrypted payload, opaque to the state. It is encoded in one piece, not byte by byte, and
+/// clones share its memory.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Ciphertext(pub Vec<u8>);
+pub struct Ciphertext(pub Bytes);
 
 impl fmt::Debug for Ciphertext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -123,7 +124,7 @@ impl Visitor<'_> for CiphertextVisitor {
     }
 
     fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Ciphertext, E> {
-        Ok(Ciphertext(bytes.to_vec()))
+        Ok(Ciphertext(Bytes::copy_from_slice(bytes)))
     }
 }
 

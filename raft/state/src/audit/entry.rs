@@ -39,8 +39,6 @@ pub(crate) struct Entry {
     pending: Vec<Vec<u8>>,
     frames: Vec<Frame>,
     pub(crate) payloads: Vec<PayloadWrite>,
-    /// The size of the entry's batch, which its payloads cannot exceed.
-    pub(crate) batch_bytes: usize,
     pub(crate) receipts: Option<Receipts>,
     pub(crate) rejected: Option<Rejection>,
     pub(crate) sealed: Option<TreeHead>,
@@ -70,7 +68,6 @@ impl Entry {
             pending: Vec::new(),
             frames: Vec::new(),
             payloads: Vec::new(),
-            batch_bytes: 0,
             receipts: None,
             rejected: None,
             sealed: None,

@@ -1,6 +1,6 @@
 //! The placement of encrypted payloads in their files.
 
-use alloc::vec::Vec;
+use alloc::vec;
 
 use serde::{Deserialize, Serialize};
 
@@ -47,10 +47,10 @@ impl State {
         captured: &Captured,
     ) -> RecordedPayload<'static> {
         let ciphertext = match captured {
-            Captured::Stored(ciphertext) => &ciphertext.0,
+            Captured::Stored(ciphertext) => ciphertext,
             Captured::Missing(why) => return RecordedPayload::Missing(why.name()),
         };
-        let length = u64::try_from(ciphertext.len()).expect("a length fits 64 bits");
+        let length = u64::try_from(ciphertext.0.len()).expect("a length fits 64 bits");
         let current = self.payload_file.filter(|current| {
             current.bytes.saturating_add(length) <= PAYLOAD_FILE_BYTES_MAX
                 && entry.t.0.saturating_sub(current.began.0) < PAYLOAD_FILE_SPAN_US_MAX
@@ -63,15 +63,14 @@ impl State {
         let (file, at) = (current.file, current.bytes);
         self.payload_file = Some(PayloadFile { bytes: at.saturating_add(length), ..current });
         match entry.payloads.last_mut() {
-            Some(write) if write.file == file => write.bytes.extend_from_slice(ciphertext),
+            Some(write) if write.file == file => write.ciphertexts.push(ciphertext.clone()),
             Some(_) | None => {
-                let mut bytes = Vec::with_capacity(entry.batch_bytes);
-                bytes.extend_from_slice(ciphertext);
-                entry.payloads.push(PayloadWrite { file, at, bytes });
+                let ciphertexts = vec![ciphertext.clone()];
+                entry.payloads.push(PayloadWrite { file, at, ciphertexts });
                 entry.touch(Row::PayloadFile);
             }
         }
-        RecordedPayload::Stored(PayloadRef::new(file, at, ciphertext))
+        RecordedPayload::Stored(PayloadRef::new(file, at, &ciphertext.0))
     }
 }
 

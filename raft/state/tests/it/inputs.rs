@@ -11,7 +11,7 @@ fn used() -> DecisionInputs {
         groups_digest: Some(groups_digest(None)),
         groups: None,
         time: Some((START, "2026-11-24T11:00:00+01:00".into())),
-        claims: Some(([1; 32], Ciphertext(vec![2, 3]))),
+        claims: Some(([1; 32], Ciphertext(vec![2, 3].into()))),
     }
 }
 

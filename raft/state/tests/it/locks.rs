@@ -51,7 +51,7 @@ fn under_rule(elements: Vec<Element>, threshold: Option<DenialThreshold>) -> Com
 
 /// A call with a payload of 10 bytes, under a budget of 25.
 fn with_budget(element: Element) -> Command {
-    let payload = Captured::Stored(Ciphertext(vec![1; 10]));
+    let payload = Captured::Stored(Ciphertext(vec![1; 10].into()));
     let fields = vec![
         IntentField::DeniedBudget(element.call, 25),
         IntentField::Payload(element.call, payload),

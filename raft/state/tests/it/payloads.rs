@@ -18,7 +18,7 @@ use tollbook_state::{CommandResult, GATEWAY_ACTOR, PayloadWrite, Rejection};
 use crate::world::{GRANT, HOUR, World, allow, call, deny, ended, intent};
 
 fn stored(bytes: &[u8]) -> Captured {
-    Captured::Stored(Ciphertext(bytes.to_vec()))
+    Captured::Stored(Ciphertext(bytes.to_vec().into()))
 }
 
 /// Each call's payload is its ID, three times.
@@ -36,9 +36,18 @@ fn capture_put() -> Command {
     Command::CapturePut { actor: "admin".into(), setting: CaptureSetting::NEW_CLUSTER }
 }
 
-fn writes(world: &mut World, commands: Vec<Command>) -> Vec<PayloadWrite> {
+/// The file, offset and bytes of each write.
+fn writes(world: &mut World, commands: Vec<Command>) -> Vec<(u64, u64, Vec<u8>)> {
     let place = world.next_place();
-    world.batch(&encode_batch(&Batch { place, commands })).payloads
+    let joined = |PayloadWrite { file, at, ciphertexts }| {
+        (file, at, ciphertexts.into_iter().flat_map(|it| it.0).collect())
+    };
+    world
+        .batch(&encode_batch(&Batch { place, commands }))
+        .payloads
+        .into_iter()
+        .map(joined)
+        .collect()
 }
 
 fn outcome_fields() -> [OutcomeField; 4] {
@@ -82,26 +91,26 @@ fn payloads_follow_each_other_in_a_file_for_an_hour() {
     let file = world.state.head().unwrap().size();
     let two = vec![asked(vec![allow(1, vec![])]), asked(vec![deny(2, Cause::Default)])];
     let (at, bytes) = (0, vec![1, 1, 1, 2, 2, 2]);
-    assert_eq!(writes(&mut world, two), [PayloadWrite { file, at, bytes }]);
+    assert_eq!(writes(&mut world, two), [(file, at, bytes)]);
     let hash = hex(&PayloadRef::new(file, 3, &[2; 3]).hash);
     let reference = json!({"file": file, "at": 3, "bytes": 3, "hash": hash});
     assert_eq!(world.last()["payload"], reference);
 
     let (at, bytes) = (6, b"result".to_vec());
     let reply = vec![answered(1, stored(&bytes))];
-    assert_eq!(writes(&mut world, reply), [PayloadWrite { file, at, bytes }]);
+    assert_eq!(writes(&mut world, reply), [(file, at, bytes)]);
 
     world.wait(HOUR);
     let next = writes(&mut world, vec![asked(vec![allow(3, vec![])])]);
     let (file, at, bytes) = (world.state.head().unwrap().size() - 1, 0, vec![3; 3]);
-    assert_eq!(next, [PayloadWrite { file, at, bytes }]);
+    assert_eq!(next, [(file, at, bytes)]);
 }
 
 #[test]
 fn a_payload_without_a_record_is_not_written() {
     let mut world = World::of_version(PAYLOADS);
     let batch = asked(vec![allow(1, vec![]), deny(2, Cause::Default)]);
-    assert_eq!(writes(&mut world, vec![batch])[0].bytes, [2; 3]);
+    assert_eq!(writes(&mut world, vec![batch])[0].2, [2; 3]);
     let mut stale = intent(vec![allow(3, vec![])]);
     stale.grant_revision += 1;
     let stale =

@@ -25,10 +25,11 @@ const NOTE: u8 = 6;
 pub(super) enum LogOperation<'a> {
     /// The first record of each file, which summarizes the earlier files.
     Begin(Begin),
-    /// Appends entries: the first one's index, and each one's bytes.
+    /// Appends entries: the first one's index, and each one's parts. A decoded entry has only
+    /// the first part.
     Entries {
         first: u64,
-        rows: Vec<&'a [u8]>,
+        rows: Vec<[&'a [u8]; 3]>,
     },
     Meta {
         key: MetaKey,
@@ -101,7 +102,8 @@ pub(super) fn write(
             out.put_u8(ENTRIES);
             out.put_u64(*first);
             for row in rows {
-                put_bytes(out, row);
+                out.put_u32(length_of(row_bytes(row)));
+                row.iter().for_each(|part| out.put_slice(part));
             }
         }
         LogOperation::Meta { key, value } => {
@@ -147,6 +149,10 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
+fn row_bytes(parts: &[&[u8]]) -> usize {
+    parts.iter().map(|part| part.len()).sum()
+}
+
 fn length_of(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("an entry has 32 MiB at most, and a write a few of them")
 }
@@ -173,11 +179,11 @@ pub(super) fn read(bytes: &[u8], at: usize, stamp: u64) -> Option<LogFileRecord<
 }
 
 /// The offset and length of each entry in an `Entries` record that begins at `at`.
-pub(super) fn places(at: u64, rows: &[&[u8]]) -> impl Iterator<Item = (u64, u64)> {
+pub(super) fn places(at: u64, rows: &[[&[u8]; 3]]) -> impl Iterator<Item = (u64, u64)> {
     // Skip the kind and the first index. Each entry follows its 4-byte length.
     let mut next = at + HEADER_BYTES as u64 + 9;
     rows.iter().map(move |row| {
-        let (begin, length) = (next + 4, row.len() as u64);
+        let (begin, length) = (next + 4, row_bytes(row) as u64);
         next = begin + length;
         (begin, length)
     })
@@ -218,7 +224,7 @@ fn read_body(mut body: &[u8]) -> Option<LogOperation<'_>> {
             let first = body.try_get_u64().ok()?;
             let mut rows = Vec::new();
             while !body.is_empty() {
-                rows.push(take_bytes(&mut body)?);
+                rows.push([take_bytes(&mut body)?, &[], &[]]);
             }
             LogOperation::Entries { first, rows }
         }

@@ -28,7 +28,7 @@ fn entry(index: u64, bytes: usize) -> Bytes {
 
 fn append(log: &LogFiles, indexes: impl IntoIterator<Item = u64>, bytes: usize) {
     for index in indexes {
-        log.append(index, &[entry(index, bytes)]).unwrap();
+        log.append(index, &[entry(index, bytes).into()]).unwrap();
     }
 }
 
@@ -93,7 +93,7 @@ fn a_purged_entry_leaves_the_disk_however_small_the_later_ones_are() {
     let directory = tempfile::tempdir().unwrap();
     let log = create(&directory);
     let key = Bytes::from_static(b"a day key that was erased");
-    log.append(1, std::slice::from_ref(&key)).unwrap();
+    log.append(1, &[key.clone().into()]).unwrap();
     let last = LOG_FILE_ENTRIES as u64;
     append(&log, 2..=last / 2, 8);
     drop(log);
@@ -123,7 +123,7 @@ fn a_rotation_before_or_after_the_purge_removes_the_newest_entry_from_the_disk()
         let log = create(&directory);
         let payload = Bytes::from_static(b"an expired payload");
         log.put_meta(MetaKey::Vote, b"vote").unwrap();
-        log.append(1, std::slice::from_ref(&payload)).unwrap();
+        log.append(1, &[payload.clone().into()]).unwrap();
         for act in acts {
             assert!(is_on_disk(&directory, &payload));
             act.run(&log);
@@ -272,7 +272,7 @@ impl Act {
         match self {
             Self::Append(lengths) => {
                 let rows = (last + 1..).zip(lengths);
-                let rows: Vec<_> = rows.map(|(index, &bytes)| entry(index, bytes)).collect();
+                let rows: Vec<_> = rows.map(|(index, &bytes)| entry(index, bytes).into()).collect();
                 log.append(last + 1, &rows).unwrap();
             }
             Self::Meta(value) => log.put_meta(MetaKey::Vote, value).unwrap(),

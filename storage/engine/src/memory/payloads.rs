@@ -1,6 +1,7 @@
 //! The simulated disk's payload files.
 
 use std::collections::BTreeMap;
+use std::io::IoSlice;
 
 use parking_lot::MutexGuard;
 
@@ -136,7 +137,12 @@ impl DiskPayloads {
 }
 
 impl PayloadStore for DiskPayloads {
-    fn write(&self, number: u64, at: u64, bytes: &[u8]) -> Result<(), EngineError> {
+    fn write_parts(
+        &self,
+        number: u64,
+        at: u64,
+        parts: &mut [IoSlice<'_>],
+    ) -> Result<(), EngineError> {
         let payloads = &mut self.step(DiskStep::Write)?.payloads;
         let before = payloads.files.get(&number).map(|file| file.stamp);
         let own = OwnWrites::Since(before);
@@ -144,8 +150,9 @@ impl PayloadStore for DiskPayloads {
         payloads.stamps += 1;
         let file = payloads.files.entry(number).or_default();
         let at = usize::try_from(at).unwrap_or(usize::MAX);
-        overwrite(&mut file.bytes, at, bytes);
-        file.unsynced.push((at, bytes.to_vec()));
+        let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        overwrite(&mut file.bytes, at, &bytes);
+        file.unsynced.push((at, bytes));
         file.stamp = payloads.stamps;
         Ok(())
     }

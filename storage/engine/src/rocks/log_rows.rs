@@ -10,7 +10,7 @@ use parking_lot::MutexGuard;
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 
 use crate::blocking::wait_for_disk;
-use crate::engine::{LOG_IN_FILES, MetaKey};
+use crate::engine::{EntryParts, LOG_IN_FILES, MetaKey};
 use crate::error::EngineError;
 use crate::log_files::LogFiles;
 
@@ -112,7 +112,7 @@ impl Rocks {
         while let Some(first) = next {
             let rows = self.read_rows(first..u64::MAX, CARRIED_BYTES)?;
             next = rows.last().map(|(last, _)| last + 1);
-            let rows: Vec<Bytes> = rows.into_iter().map(|(_, row)| row).collect();
+            let rows: Vec<EntryParts> = rows.into_iter().map(|(_, row)| row.into()).collect();
             files.append(first, &rows)?;
         }
         files.sync()?;
@@ -135,7 +135,7 @@ impl Rocks {
         &self,
         mut ends: MutexGuard<'_, LogEnds>,
         first: u64,
-        entries: &[Bytes],
+        entries: &[EntryParts],
     ) -> Result<(), EngineError> {
         let family = self.family(LOG);
         if let Some((_, last)) = ends.range
@@ -146,7 +146,7 @@ impl Rocks {
         let mut batch = WriteBatch::default();
         let mut end = first;
         for entry in entries {
-            batch.put_cf(&family, log_key(end), entry);
+            batch.put_cf(&family, log_key(end), entry.joined());
             end += 1;
         }
         if end == first {

@@ -22,7 +22,7 @@ fn open(directory: &TempDir) -> Rocks {
 
 fn append(rocks: &Rocks, entries: RangeInclusive<u64>, bytes: usize) {
     let first = *entries.start();
-    let entries: Vec<Bytes> = entries.map(|index| entry(index, bytes)).collect();
+    let entries: Vec<_> = entries.map(|index| entry(index, bytes).into()).collect();
     rocks.append_log(first, &entries).unwrap();
 }
 

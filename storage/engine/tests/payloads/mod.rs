@@ -1,5 +1,7 @@
 //! Payload files.
 
+use std::io::IoSlice;
+
 use tollbook_storage::{Crash, Disk, Engine, Memory, PayloadNote, PayloadStamps};
 
 use super::Machine;
@@ -27,6 +29,19 @@ pub(crate) fn payloads_are_written_at_their_offsets_and_survive_reopening<M: Mac
     assert_eq!(store.read(5, u64::MAX, 4).unwrap(), b"");
     assert_eq!(store.note(PayloadNote::Expired).unwrap(), b"4\n");
     assert_eq!(store.note(PayloadNote::Checked).unwrap(), b"");
+}
+
+/// One system call takes at most 1,024 parts.
+pub(crate) fn any_number_of_parts_is_written_in_order<M: Machine>(machine: &M) {
+    let engine = machine.open();
+    let store = engine.payloads();
+    let texts: Vec<String> =
+        (0..3000).map(|number| number.to_string().repeat(number % 3)).collect();
+    let mut parts: Vec<_> = texts.iter().map(|text| IoSlice::new(text.as_bytes())).collect();
+    store.write(5, 0, b"first").unwrap();
+    store.write_parts(5, 5, &mut parts).unwrap();
+    store.write(5, 0, b"").unwrap();
+    assert_eq!(store.read(5, 0, 1 << 20).unwrap(), format!("first{}", texts.concat()).as_bytes());
 }
 
 pub(crate) fn a_payload_file_is_removed_unless_it_has_grown<M: Machine>(machine: &M) {

@@ -52,7 +52,7 @@ fn denied_call(number: u8) -> Command {
         session: None,
         elements: vec![element],
     };
-    let payload = Captured::Stored(Ciphertext(ciphertext(number)));
+    let payload = Captured::Stored(Ciphertext(ciphertext(number).into()));
     Command::IntentWith(intent.into(), vec![IntentField::Payload(call, payload)])
 }
 
