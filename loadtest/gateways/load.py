@@ -2,6 +2,7 @@
 
 import json
 import math
+import os
 import signal
 import time
 from collections.abc import Callable, Sequence
@@ -148,7 +149,9 @@ def fixed_rate(machine: Machine, gateway: Gateway, workload: Workload, seconds: 
 
 
 def settle(gateway: Gateway) -> None:
-    """Waits until the gateway is nearly idle, because the next gateway uses the same core."""
+    """Waits until the gateway is nearly idle, because the next gateway uses the same core and disk."""
+    # The kernel would write this gateway's unsynced files later, and stall another gateway's syncs.
+    os.sync()
     deadline, step = time.monotonic() + SETTLE_SECONDS, 0.03
     while time.monotonic() < deadline:
         before = sum(process.cpu_seconds() for process in gateway.processes)
