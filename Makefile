@@ -183,11 +183,11 @@ console: setup #suite The console in Chromium, and its verifier compared with `t
 	$(call programs,tollbook tollbook-verify loadtest audit_log)
 	bash tests/console/run
 
-gateways: toolchain #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 15 minutes
+gateways: toolchain #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 25 minutes
 	bash .ci/mcp-proxy
 	$(call programs,tollbook loadtest recheck yardstick)
 	lists=$$(bash .ci/tool-lists) && TOLLBOOK_TOOL_LISTS="$$lists" \
-		loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook --rounds 9 --seconds 0.6 \
+		loadtest/gateways/run compare --tollbook $(PROGRAMS)/tollbook --rounds 15 --seconds 0.6 \
 		$(or $(GATEWAYS),$(call if_release,--figures docs/figures))
 
 slow-disk: toolchain #suite Nodes under load must respond in time while their syncs are slow or stall
