@@ -106,8 +106,8 @@ fn under_load(
 }
 
 /// Calls each node in turn until `end`, and returns the failures. Like a load balancer, it tries
-/// each other node once after a 408, a 503 or no response, as the manual says. [`no_call_lost`]
-/// checks that this was safe.
+/// each other node once after a 408, a 503 or no response. A call without a response may have
+/// run, so [`no_call_lost`] checks that this was safe.
 fn call_any_node(
     nodes: &[Node],
     calls: &Calls,
