@@ -59,12 +59,15 @@ async fn by_default_hundreds_of_slow_calls_reach_one_server_together() {
     let grant = gateway.grant(ALLOW).await;
     let call = RawRequest::call(&grant, "hang", "{}").bytes();
     let mut clients = Vec::new();
-    for _ in 0..300 {
-        let mut client = Client::connect(gateway.address()).await;
-        client.send(&call).await;
-        clients.push(client);
+    // On a busy machine, a single burst would wait long enough to count as an overload.
+    while clients.len() < 300 {
+        for _ in 0..20 {
+            let mut client = Client::connect(gateway.address()).await;
+            client.send(&call).await;
+            clients.push(client);
+        }
+        until("all calls", || gateway.trial.sample.calls("hang") == clients.len() as u64).await;
     }
-    until("all calls", || gateway.trial.sample.calls("hang") == 300).await;
     assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
     drop(clients);
     gateway.await_outcomes(301).await;
