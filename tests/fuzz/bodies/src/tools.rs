@@ -41,17 +41,19 @@ pub fn tools(data: &[u8]) {
     if let [Some(plain), Some(odd)] = fits {
         assert_eq!(plain, odd);
     }
-    let [plain, odd] = spellings.map(|text| {
-        // A protocol message without content counts as empty only in a short, plain spelling. The
-        // unknown field rules that case out, so that every spelling has the same size.
-        let message = format!(r#"{{"result":{text},"unknown":0}}"#);
-        let examined = POLICY.inspection(None).examine(message.as_bytes());
-        if let Delivery::Redacted(message) = &examined.delivery {
-            assert!(Tree::read(message, DEPTH + 1).is_some());
-        }
-        // Counting stops at the first match that cannot be redacted, which depends on the order.
-        let is_withheld = matches!(examined.delivery, Delivery::Withheld(_));
-        (!is_withheld).then_some((examined.finds, examined.text_bytes))
-    });
-    assert_eq!(plain, odd);
+    // A protocol message without content counts as empty only in a short, plain spelling. An
+    // unknown field rules that case out, so only then must every spelling have the same size.
+    for (other_fields, compares_size) in [("", false), (r#","unknown":0"#, true)] {
+        let [plain, odd] = spellings.each_ref().map(|text| {
+            let message = format!(r#"{{"result":{text}{other_fields}}}"#);
+            let examined = POLICY.inspection(None).examine(message.as_bytes());
+            if let Delivery::Redacted(message) = &examined.delivery {
+                assert!(Tree::read(message, DEPTH + 1).is_some());
+            }
+            // Counting stops at the first match that cannot be redacted, which depends on the order.
+            let is_withheld = matches!(examined.delivery, Delivery::Withheld(_));
+            (!is_withheld).then_some((examined.finds, compares_size.then_some(examined.text_bytes)))
+        });
+        assert_eq!(plain, odd);
+    }
 }
