@@ -48,3 +48,8 @@ def released(pattern: str) -> Path:
 
 def version() -> str:
     return released("*.deb").name.split("_")[1]
+
+
+def check_demo(output: str) -> None:
+    for word in ("allow", "deny", "valid", "tampered"):
+        assert word in output, output

@@ -9,7 +9,7 @@ from pathlib import Path
 import license_texts
 import test_rpm
 from containers import Container, Network, unpack, volume
-from harness import REPOSITORY, TEST_BINARIES, Results, released, run, version
+from harness import REPOSITORY, TEST_BINARIES, Results, check_demo, released, run, version
 
 
 def check_crates_without_license_file() -> str:
@@ -64,11 +64,6 @@ def files() -> Results:
     binary, symbols = (run("readelf", "--notes", f"deb/usr/bin/{name}") for name in ("tollbook", "tollbook.debug"))
     assert "Build ID" in binary and binary == symbols
     yield "the debug symbols have the binary's build ID"
-
-
-def check_demo(output: str) -> None:
-    for word in ("allow", "deny", "valid", "tampered"):
-        assert word in output, output
 
 
 def demo_without_checkout(binary: Path) -> str:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness import REPOSITORY, Completed, Results, attempt, released, run, succeeded, version, wait_until
+from harness import REPOSITORY, Completed, Results, attempt, check_demo, released, run, succeeded, version, wait_until
 from traffic import Client, Upstream, connect, under_load
 
 ROOT = Path("debian")
@@ -223,7 +223,8 @@ def check_tarball(machine: Machine) -> str:
         "install -D -m 644 -t /etc/tollbook /usr/local/share/doc/tollbook/examples/tollbook.toml;"
         "systemd-sysusers; systemctl daemon-reload; systemctl enable --now tollbook; /usr/local/bin/tollbook status"
     )
-    return "the tarball's unit starts a node too"
+    check_demo(machine.run("/usr/local/bin/tollbook demo"))
+    return "the tarball's unit starts a node too, and its demo passes"
 
 
 def checks(machine: Machine) -> Results:
@@ -235,6 +236,9 @@ def checks(machine: Machine) -> Results:
     seconds = time.monotonic() - start
     assert seconds <= 60 and len(upstream.calls) == 1, (seconds, upstream.calls)
     yield f"installed without a compiler; first allowed and first denied call after {seconds:.1f} s (limit 60)"
+
+    check_demo(machine.run("runuser --user nobody -- tollbook demo"))
+    yield "the demo passes for an unprivileged user, beside the running service"
 
     assert machine.run("systemd-analyze verify --man=no tollbook.service") == ""
     assert machine.service("UnitFileState") == "enabled" and version() in machine.tollbook("version")
