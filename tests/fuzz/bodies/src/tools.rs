@@ -50,7 +50,7 @@ pub fn tools(data: &[u8]) {
             if let Delivery::Redacted(message) = &examined.delivery {
                 assert!(Tree::read(message, DEPTH + 1).is_some());
             }
-            // Counting stops at the first match that cannot be redacted, which depends on the order.
+            // Counting stops at the first match that cannot be redacted, so the order matters.
             let is_withheld = matches!(examined.delivery, Delivery::Withheld(_));
             (!is_withheld).then_some((examined.finds, compares_size.then_some(examined.text_bytes)))
         });
