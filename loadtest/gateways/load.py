@@ -63,7 +63,8 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
         command = ["wrk", "-t1", f"-c{workload.connections}", f"-d{math.ceil(ramp + seconds) + 1}"]
         command += ["--timeout", "30", "--script", str(HERE / "wrk.lua"), endpoint.url, "--"]
         window = (start, start + seconds)
-        command += map(str, [*window, workload.connections, SUCCESS_MARK, ID_PLACEHOLDER])
+        stagger = connect if workload.staggered else 0
+        command += map(str, [*window, workload.connections, stagger, SUCCESS_MARK, ID_PLACEHOLDER])
         command += map(str, requests)
         wrk = Process(stack, command, machine.load_cores(workload.nodes), folder / "wrk.log")
         watched = [wrk, gateway.upstream.process, *gateway.processes]

@@ -22,6 +22,8 @@ from workloads import STATELESS_REVISION, WORKLOADS, Endpoint, Workload, compact
 SLOW_CLIENTS = 2000
 SLOW_MEDIAN_SECONDS_MAX = 1.3
 IN_FLIGHT = 5000
+# A node may reject a larger burst of one user's calls as a flood.
+BURST_MAX = 4096
 STREAMS = 15_000
 # The defaults of a node with 8 GiB and 65,536 open files, as the systemd unit allows.
 SERVER_LIMITS = {"TOLLBOOK_LIMITS_CALLS": "21504", "TOLLBOOK_LIMITS_CONNECTIONS": "32256"}
@@ -50,7 +52,7 @@ def require(holds: bool, problem: str) -> None:
 
 def held_calls(machine: Machine, executable: Path, clients: int, delay_seconds: float) -> Figures:
     """Each client always has a call in flight. Any failed call ends the run."""
-    workload = Workload("slow tool", connections=clients, delay_seconds=delay_seconds)
+    workload = Workload("slow tool", connections=clients, delay_seconds=delay_seconds, staggered=clients > BURST_MAX)
     with ExitStack() as stack:
         cluster = Cluster(stack, machine, workload, executable)
         node = cluster.processes[0]

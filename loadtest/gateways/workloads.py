@@ -54,6 +54,8 @@ class Workload:
     result_bytes: int = 0
     events: bool = False
     delay_seconds: float = 0
+    # Whether the clients of a closed loop start one after another during the ramp-up.
+    staggered: bool = False
     tls: bool = False
     # Whether Tollbook sends a stored credential, and so searches each response for it. The other gateways send none.
     credential: bool = False

@@ -1,6 +1,7 @@
 -- Gives each call its own ID, checks every response, and counts the successes in a time window.
--- Arguments: the window's start and end on the monotonic clock, the number of connections, the text
--- that marks a success, the placeholder for the ID, and a file with a request for each session.
+-- Arguments: the window's start and end on the monotonic clock, the number of connections, the
+-- seconds between their first calls, the text that marks a success, the placeholder for the ID, and
+-- a file with a request for each session.
 
 local ffi = require("ffi")
 ffi.cdef([[
@@ -23,13 +24,25 @@ function setup(thread)
   worker = thread
 end
 
+-- Returns wrk's `delay` function, which gives the milliseconds to wait before each call.
+local function stagger(connections, interval)
+  local began, started = now(), 0
+  return function()
+    if started == connections then return 0 end
+    started = started + 1
+    return math.max(0, (began + started * interval - now()) * 1000)
+  end
+end
+
 function init(args)
-  from, to, alone, mark = tonumber(args[1]), tonumber(args[2]), args[3] == "1", args[4]
-  for place = 6, #args do
+  from, to, alone, mark = tonumber(args[1]), tonumber(args[2]), args[3] == "1", args[5]
+  -- With a `delay` function wrk sets a timer for each call, so other workloads have none.
+  if tonumber(args[4]) > 0 then delay = stagger(tonumber(args[3]), tonumber(args[4])) end
+  for place = 7, #args do
     local file = assert(io.open(args[place], "rb"))
     local text = file:read("*a")
     file:close()
-    local first, last = text:find(args[5], 1, true)
+    local first, last = text:find(args[6], 1, true)
     table.insert(requests, { text:sub(1, first - 1), text:sub(last + 1) })
   end
   -- Globals, because `done` reads them from another Lua state.
