@@ -6,6 +6,7 @@ pub(crate) mod hello;
 pub(crate) mod merged;
 pub(crate) mod pending;
 pub(crate) mod resumable;
+pub(crate) mod server_stream;
 pub mod session;
 pub(crate) mod waiting;
 

@@ -5,6 +5,7 @@ mod grants;
 mod lists;
 mod search;
 mod sessions;
+mod streams;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

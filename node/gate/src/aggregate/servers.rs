@@ -13,6 +13,7 @@ use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 
 use tollbook_audit::hex;
+use tollbook_base::clock::Moment;
 use tollbook_mcp::edit::{self, JsonEdits};
 use tollbook_mcp::headers::{METHOD_NOT_FOUND, mirrored};
 use tollbook_mcp::{Era, Message, Version};
@@ -30,18 +31,15 @@ use crate::grants::{self, Grant, GrantPart};
 use crate::inbound::SESSION_ID;
 use crate::own_requests::{notification, own_id, own_info, own_request};
 use crate::read::{self, RequestFacts};
-use crate::sessions::merged::{
-    ClientSession, MergedStream, OpenedSession, ServerSession, ServerStream,
-};
+use crate::sessions::merged::{ClientSession, MergedStream, OpenedSession, ServerSession};
 use crate::sessions::session::Session;
 
 /// The timeout for opening a server session, which may include starting a stdio server.
 const OPEN_WITHIN: Duration = Duration::from_secs(30);
 /// The timeout for `server/discover`. Some servers older than 2026-07-28 never respond to it.
 const DISCOVER_WITHIN: Duration = Duration::from_secs(5);
-/// How long the first call waits for the server's stream, on which it may trigger a request.
+/// How long a call waits for the server's stream, on which it may trigger a request.
 const STREAM_WITHIN: Duration = Duration::from_secs(2);
-const REOPEN_STREAM_AFTER: Duration = Duration::from_secs(5);
 const ENDED_AT_ONCE: usize = 16;
 
 const META: &str = "io.modelcontextprotocol/";
@@ -116,7 +114,8 @@ pub(super) async fn prepare(
     }
     let (mut upstream, mut unsendable) = (None, None);
     if let Some(session) = session {
-        let mut server = session.server(part, client.gateway.clock.moment());
+        let now = client.gateway.clock.moment();
+        let mut server = session.server(part, now);
         if server.is_in_doubt.load(Ordering::Relaxed)
             && Box::pin(is_forgotten(client, part, &server)).await
         {
@@ -125,6 +124,8 @@ pub(super) async fn prepare(
         }
         if !server.opened.initialized() {
             unsendable = Box::pin(open(client, part, &session, &server)).await.err();
+        } else if awaits_stream(&session, &server, now) {
+            Box::pin(wait_for_stream(client, &session, &server)).await;
         }
         if let Some(opened) = server.opened.get() {
             set_version(&mut headers, opened.version.as_ref());
@@ -137,6 +138,13 @@ pub(super) async fn prepare(
     (call.takes_requests, call.unsendable) = (relay.bridged.is_none(), unsendable.map(Box::new));
     call.hello.clone_from(&client.hello);
     Ok((call, relay))
+}
+
+/// Whether a call must wait for the server's stream. Without the stream, the client would miss the
+/// notifications and requests that the call triggers.
+fn awaits_stream(session: &ClientSession, server: &ServerSession, now: Moment) -> bool {
+    let is_due = server.stream.lock().is_due(now);
+    (is_due || server.opening_stream.try_lock().is_err()) && session.listener().is_some()
 }
 
 /// Whether the response to a ping is about its session. Some servers fail every ping.
@@ -241,8 +249,16 @@ async fn open(
     let opened = server.opened.get_or_try_init(|| initialize(client, session, &part.grant));
     let late = Refusal::Unsent { why: "it did not answer `initialize` within 30 seconds" };
     tokio::time::timeout(OPEN_WITHIN, opened).await.map_err(|_| late)??;
-    drop(tokio::time::timeout(STREAM_WITHIN, listen(client, session, server)).await);
+    wait_for_stream(client, session, server).await;
     Ok(())
+}
+
+async fn wait_for_stream(
+    client: &AggregateClient,
+    session: &Arc<ClientSession>,
+    server: &Arc<ServerSession>,
+) {
+    drop(tokio::time::timeout(STREAM_WITHIN, listen(client, session, server)).await);
 }
 
 async fn initialize(
@@ -393,32 +409,26 @@ pub(super) async fn listen(
     session: &Arc<ClientSession>,
     server: &Arc<ServerSession>,
 ) {
-    let Some(merged) = session.state.lock().listener.clone() else {
+    let Some(merged) = session.listener() else {
         return;
     };
     // The stream is opened when the lock is gone.
     if server.part.grant.is_locked(&client.gateway.replica, None) {
         return;
     }
-    let clock = client.gateway.clock;
-    {
-        let mut stream = server.stream.lock();
-        match *stream {
-            ServerStream::Ended(again) if again <= clock.moment() => {}
-            ServerStream::Unopened => {}
-            ServerStream::Ended(_) | ServerStream::Open | ServerStream::Refused => return,
-        }
-        *stream = ServerStream::Open;
+    let (clock, _opening) = (client.gateway.clock, server.opening_stream.lock().await);
+    if !server.stream.lock().begin(clock.moment()) {
+        return;
     }
     let mut relay = PartRelay::new(client, &server.part);
     relay.sessions = Some((Arc::clone(session), Arc::clone(server)));
     let (own, call) = (Arc::clone(server), get(client, server, None));
-    let ended = move |has_opened| {
-        own.is_in_doubt.fetch_or(has_opened, Ordering::Relaxed);
-        *own.stream.lock() = match has_opened {
-            true => ServerStream::Ended(clock.moment().after(REOPEN_STREAM_AFTER)),
-            false => ServerStream::Refused,
-        };
+    let ended = move |may_reopen| {
+        own.is_in_doubt.fetch_or(may_reopen, Ordering::Relaxed);
+        match may_reopen {
+            true => own.stream.lock().end(clock.moment()),
+            false => own.stream.lock().refuse(clock.moment()),
+        }
     };
     match call.ok().zip(client.current(server)) {
         Some((call, part)) => drop(join(client, &part.grant, (call, relay), merged, ended).await),

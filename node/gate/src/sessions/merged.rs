@@ -17,6 +17,7 @@ use tollbook_base::clock::Moment;
 use tollbook_state::command::GrantId;
 
 use crate::grants::GrantPart;
+use crate::sessions::server_stream::ServerStream;
 use crate::sessions::session::Session;
 
 /// The most sessions on one node, in total and per grant. The longest idle session is evicted.
@@ -68,6 +69,8 @@ pub(crate) struct ServerSession {
     pub(crate) opened: OnceCell<OpenedSession>,
     used: Mutex<Moment>,
     pub(crate) stream: Mutex<ServerStream>,
+    /// Held while the stream is being opened, so that a call can wait for it.
+    pub(crate) opening_stream: tokio::sync::Mutex<()>,
     /// After an error or a lost stream, the server may have forgotten the session.
     pub(crate) is_in_doubt: AtomicBool,
     /// The server has announced other tools in this session, so it is asked for them there.
@@ -81,17 +84,6 @@ pub(crate) struct OpenedSession {
     pub(crate) session: Option<Session>,
     pub(crate) version: Option<HeaderValue>,
     pub(crate) has_logging: bool,
-}
-
-/// The state of the GET stream from a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServerStream {
-    Unopened,
-    Open,
-    /// It has ended, and is opened again from this time on.
-    Ended(Moment),
-    /// The server or the policy offers none.
-    Refused,
 }
 
 impl ClientSession {
@@ -115,7 +107,8 @@ impl ClientSession {
                 part: part.clone(),
                 opened: OnceCell::new(),
                 used: Mutex::new(now),
-                stream: Mutex::new(ServerStream::Unopened),
+                stream: Mutex::new(ServerStream::new(now)),
+                opening_stream: tokio::sync::Mutex::new(()),
                 is_in_doubt: AtomicBool::new(false),
                 has_own_list: AtomicBool::new(false),
             })
@@ -128,6 +121,11 @@ impl ClientSession {
     /// Its session with a server, if it has one. This does not count as a use.
     pub(crate) fn known_server(&self, part: &GrantPart) -> Option<Arc<ServerSession>> {
         self.state.lock().servers.get(&part.grant.id).cloned()
+    }
+
+    /// Its GET stream, unless the client has closed it.
+    pub(crate) fn listener(&self) -> Option<MergedStream> {
+        self.state.lock().listener.clone().filter(|it| !it.ended.is_cancelled())
     }
 
     pub(crate) fn open_servers(&self) -> Vec<Arc<ServerSession>> {

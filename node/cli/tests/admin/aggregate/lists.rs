@@ -1,6 +1,5 @@
 //! Merged lists, with servers that are slow, broken or malicious.
 
-use std::io::Read as _;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 
 use tollbook_kit::{assert_has, mock};
 
+use super::streams::read_until;
 use super::{ALL, SEARCH, fixture, listed, runs};
 use crate::tools::fixture::{ClusterFixture, content, events, message_in, result, tool};
 
@@ -158,14 +158,7 @@ fn a_flood_of_notifications_becomes_one_and_a_new_server_is_announced() {
 
     let agent = fixture.granted("bob --policy open --server shop").to(ALL).in_session();
     let mut stream = agent.with("Accept: text/event-stream").begin("GET", "").unwrap();
-    let mut wait_for = |text: &str| {
-        let mut read = Vec::new();
-        while !read.ends_with(text.as_bytes()) {
-            let mut byte = [0];
-            stream.read_exact(&mut byte).unwrap();
-            read.extend(byte);
-        }
-    };
+    let mut wait_for = |text: &str| read_until(&mut stream, text);
     wait_for(":\n\n");
     fixture.run("grant add-server bob wiki --policy open", 0);
     wait_for("notifications/tools/list_changed");
