@@ -60,7 +60,7 @@ export const sees = (page, text) =>
 export const press = (page, name) =>
   page.getByRole("button", { name, exact: true }).first().click();
 
-/** Opens a dialog, fills its fields by their labels, and submits it.
+/** Opens a dialog, fills its fields by their labels, submits it and waits for the response.
  * @type {(page: Page, opener: string | import("playwright-core").Locator,
  *   values?: Record<string, string>) => Promise<void>} */
 export async function submit(page, opener, values = {}) {
@@ -76,6 +76,8 @@ export async function submit(page, opener, values = {}) {
   await dialog.getByLabel("Loading", { exact: true }).first().waitFor({ state: "detached" });
   for (const confirmation of await dialog.getByRole("checkbox").all()) await confirmation.check();
   await send.click();
+  // Until the node responds, the dialog covers the page, and text that is typed there is lost.
+  await dialog.getByLabel("Waiting for the node").waitFor({ state: "detached" });
 }
 
 /** A button in the table row or section that has this text.
