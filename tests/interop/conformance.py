@@ -4,6 +4,7 @@ over HTTP, as a program and at `/mcp/`: check by check the same, but for what st
 import contextlib
 import json
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -51,7 +52,7 @@ def checks(port, revision, work, name):
     )
     found = {}
     for file in sorted(out.rglob("checks.json")):
-        scenario = file.parent.name.split("-2026-")[0].removeprefix("server-")
+        scenario = re.sub(r"-\d{4}-\d\d-\d\dT.*", "", file.parent.name).removeprefix("server-")
         for at, check in enumerate(json.loads(file.read_text())):
             found[f"{scenario} {at} {check['id']}"] = check["status"]
     if not found:
