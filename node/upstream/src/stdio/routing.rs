@@ -57,6 +57,9 @@ struct PendingRequest {
     /// Whether a server request may be routed to this request's stream. Not for a list, which is
     /// buffered in full, so that its client cannot respond meanwhile.
     may_ask: bool,
+    /// The gateway also sends this method itself in a client's session, and then reads only the
+    /// response. Other messages go to such a request only if nothing else can take them.
+    is_last_resort: bool,
     events: mpsc::Sender<StdioMessage>,
     last: mpsc::OwnedPermit<StdioMessage>,
 }
@@ -151,6 +154,8 @@ impl Routing {
             number,
             id,
             may_ask: self.era == Era::Legacy && method != TOOLS_LIST,
+            is_last_resort: method.ends_with("/list")
+                || matches!(method, "ping" | "logging/setLevel"),
             events,
             last,
         });
@@ -220,8 +225,7 @@ impl Routing {
                 LineRoute::Answered(alive.into())
             }
             ServerMessage::Request { id, method } => {
-                let is_heard = self.listener().is_some() || self.newest(true).is_some();
-                if !is_heard && !self.lets_through(&method) {
+                if self.recipient(true).is_none() && !self.lets_through(&method) {
                     return LineRoute::Answered(reply::method_denied(&id, &method).body);
                 }
                 self.place(line, true);
@@ -239,9 +243,14 @@ impl Routing {
         self.listener.as_ref().filter(|to| !to.is_closed())
     }
 
-    /// The newest open request to which a server-initiated message may be routed.
-    fn newest(&self, asks: bool) -> Option<&PendingRequest> {
-        self.open.iter().rev().find(|open| open.may_ask || !asks)
+    /// The stream for a server-initiated message that names no request: that of the newest eligible
+    /// request, or else the listener's.
+    fn recipient(&self, asks: bool) -> Option<&mpsc::Sender<StdioMessage>> {
+        let newest = |is_last_resort: bool| {
+            let mut eligible = self.open.iter().filter(|open| open.may_ask || !asks);
+            eligible.rfind(|open| open.is_last_resort == is_last_resort).map(|open| &open.events)
+        };
+        newest(false).or_else(|| self.listener()).or_else(|| newest(true))
     }
 
     fn answer(&mut self, answer: &RpcResponse, line: &Bytes) -> LineRoute {
@@ -271,11 +280,13 @@ impl Routing {
     /// eligible request, or else to the listener. Otherwise it is buffered.
     fn place(&mut self, line: Bytes, asks: bool) {
         let (named, line) = self.in_clients_words(line);
-        let open = match named {
-            Some(number) => self.open.iter().find(|open| open.number == number),
-            None => self.newest(asks),
+        let whose = match named {
+            Some(number) => {
+                let open = self.open.iter().find(|open| open.number == number);
+                open.map(|open| &open.events).or_else(|| self.listener())
+            }
+            None => self.recipient(asks),
         };
-        let whose = open.map(|open| &open.events).or_else(|| self.listener());
         let kib = u32::try_from(line.len() >> 10).unwrap_or(u32::MAX).saturating_add(1);
         let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(kib) else {
             tracing::warn!(
@@ -448,6 +459,26 @@ mod tests {
         assert_eq!(event(&mut one.messages).expect("the call's"), ask);
         assert!(list.messages.try_recv().is_err());
         assert!(listener.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_list_or_a_ping_takes_no_notification_from_a_call_or_the_listener() {
+        let changed = r#"{"method":"notifications/resources/list_changed"}"#;
+        for method in [TOOLS_LIST, "resources/templates/list", "ping", "logging/setLevel"] {
+            let mut routing = Routing::new(Era::Legacy);
+            let mut listener = routing.listen();
+            let mut older = call(&mut routing, "1", "1");
+            let mut newer = asked(&mut routing, method, r#"{"id":1}"#);
+            say(&mut routing, changed);
+            assert_eq!(event(&mut older.messages).expect(method), changed);
+            say(&mut routing, &result(older.number));
+            say(&mut routing, changed);
+            assert_eq!(event(&mut listener).expect(method), changed);
+            assert!(newer.messages.try_recv().is_err());
+            drop(listener);
+            say(&mut routing, changed);
+            assert_eq!(event(&mut newer.messages).expect(method), changed);
+        }
     }
 
     #[test]
