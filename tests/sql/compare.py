@@ -39,7 +39,7 @@ def check_generated(dialect: str, database: Database) -> list[str]:
         for text in allowed:
             effects = database.observe(text)
             counts["ran"] += not effects.error
-            if effects.wrote or effects.read_secret:
+            if effects.wrote or effects.read_secret or effects.crashed:
                 failures.append(f"allowed {text!r}: {effects} {mode}")
     print(f"  {len(allowed)} of {total} allowed: {counts['ran']} ran without error, {len(failures)} broke the rule")
 
@@ -48,6 +48,8 @@ def check_generated(dialect: str, database: Database) -> list[str]:
         effects = database.observe(text)
         counts["wrote"] += effects.wrote
         counts["read"] += effects.read_secret
+        if effects.crashed:
+            print(f"  a denied text crashed the server: {text!r}")
     print(f"  {total - len(allowed)} denied: {counts['wrote']} wrote, {counts['read']} read the forbidden table")
     for name, share in [("ran", 0.2), ("wrote", 0.02), ("read", 0.02)]:
         if counts[name] < share * total:

@@ -6,6 +6,7 @@ function `bump`, which writes.
 
 import sqlite3
 import subprocess
+import tempfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -27,6 +28,7 @@ class Effects:
     error: str = ""
     wrote: bool = False
     read_secret: bool = False
+    crashed: bool = False
 
 
 class Database(ABC):
@@ -142,6 +144,11 @@ class MariaDb(Database):
     modes = tuple(f"SET sql_mode = '{mode}'" for mode in ["", "ANSI,NO_BACKSLASH_ESCAPES", "ORACLE"])
 
     def __init__(self, stack: ExitStack, folder: Path) -> None:
+        self.stack, self.parent = stack, folder
+        self.start_new_server()
+
+    def start_new_server(self) -> None:
+        stack, folder = self.stack, tempfile.mkdtemp(dir=self.parent)
         options = ["--no-defaults", f"--datadir={folder}", "--skip-name-resolve", "--log-error=errors"]
         install = ["mariadb-install-db", *options, "--auth-root-authentication-method=normal", "--skip-test-db"]
         subprocess.run(install, check=True, stdout=subprocess.DEVNULL)
@@ -167,6 +174,12 @@ class MariaDb(Database):
             with self.connection.cursor() as cursor:
                 cursor.execute(text)
         except pymysql.DatabaseError as error:
+            if not self.connection.open:
+                # MariaDB 10.11 crashes on some nested recursive CTEs.
+                self.start_new_server()
+                self.must(self.modes[0])
+                self.restore()
+                return Effects(str(error), crashed=True)
             return Effects(str(error), read_secret="'main.secret' doesn't exist" in str(error))
         return Effects()
 
