@@ -13,6 +13,7 @@ import {
   open,
   press,
   sees,
+  seesCounted,
   submit,
 } from "./browser.mjs";
 import { Fixture } from "./fixture.mjs";
@@ -89,8 +90,7 @@ test("from an empty node to a call that needs approval", async () => {
     await page.innerText("tbody tr"),
     /pat\s+shop\s+run_shell_command\s+\? Sent for approval/,
   );
-  await go(page, "denied");
-  await sees(page, "0 calls were denied in this period. 1 more needed approval.");
+  await seesCounted(page, "denied", "0 calls were denied in this period. 1 more needed approval.");
 });
 
 test("a server whose calls fail is not green", async () => {
@@ -98,8 +98,7 @@ test("a server whose calls fail is not green", async () => {
   await submit(page, "Edit", { URL: "http://127.0.0.1:1/mcp" });
   await sees(page, "Server saved, with warnings");
   await call("list_charges");
-  for (let tries = 0; tries < 50 && !(await page.getByText("✕ Failing").count()); tries++)
-    await go(page, "servers");
+  await seesCounted(page, "servers", "✕ Failing");
   assert.equal(await page.locator("main .allow").count(), 0);
   await go(page, "overview");
   await sees(page, "Server shop is failing");

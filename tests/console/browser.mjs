@@ -108,6 +108,15 @@ export const go = (page, view) =>
     `#/${view}`,
   );
 
+/** Opens a view until it has the text. A node counts calls in the background, so the counts lag.
+ * @type {(page: Page, view: string, text: string) => Promise<void>} */
+export async function seesCounted(page, view, text) {
+  const deadline = Date.now() + 20_000;
+  do await go(page, view);
+  while (!(await page.getByText(text).count()) && Date.now() < deadline);
+  await sees(page, text);
+}
+
 let taken = 0;
 
 /** In both colours and both widths: axe-core finds nothing, and nothing is wider than the window.

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, afterEach, test } from "node:test";
-import { audit, faults, follow, go, launch, open, press, sees } from "./browser.mjs";
+import { audit, faults, follow, go, launch, open, press, sees, seesCounted } from "./browser.mjs";
 import { Fixture } from "./fixture.mjs";
 
 const [browser, fixture] = await Promise.all([launch(), new Fixture().startEmpty(false)]);
@@ -56,8 +56,7 @@ test("calls that fail, are cancelled or have no result need no attention", async
   for (const id of ["1", "2", "3"]) await hook("PreToolUse", id);
   await hook("PostToolUseFailure", "1", { error: "exit code 1" });
   await hook("PostToolUseFailure", "2", { error: "interrupted", is_interrupt: true });
-  await go(page, "overview");
-  await sees(page, "33% of calls, and 1 unknown");
+  await seesCounted(page, "overview", "33% of calls, and 1 unknown");
   await go(page, "overview");
   await sees(page, "Nothing needs attention.");
   await sees(page, "Not reported");
