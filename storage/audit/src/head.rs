@@ -245,9 +245,9 @@ impl Head {
         let segment_offset = self.segment.bytes;
         self.segment.bytes += length;
         let mut tile_roots = Vec::new();
-        for record in records {
+        for leaf in tree::leaf_hashes(records) {
             let tile = self.size() >> TILE_HEIGHT;
-            let root = self.tree.push_subtree(0, tree::leaf_hash(record));
+            let root = self.tree.push_subtree(0, leaf);
             tile_roots.extend(root.map(|root| (tile, root)));
         }
         self.chain = hash;
