@@ -9,6 +9,7 @@ use std::time::Duration;
 use http::header::USER_AGENT;
 use http::{HeaderMap, Method};
 use parking_lot::Mutex;
+use smol_str::SmolStr;
 use uuid::Uuid;
 
 use tollbook_audit::sha256;
@@ -51,7 +52,8 @@ pub(crate) struct Call {
     content: CallContent,
     kind: CallKind,
     wire: Wire,
-    sender: Sender,
+    /// Boxed, because each step of the pipeline copies the call.
+    sender: Box<Sender>,
     /// What the client has said about itself earlier.
     pub(crate) hello: Option<Arc<ClientHello>>,
     /// True if the message came in a batch, even a batch of one.
@@ -135,7 +137,7 @@ impl Call {
             content,
             kind,
             wire,
-            sender,
+            sender: Box::new(sender),
             hello: None,
             is_in_batch: false,
             takes_requests: true,
@@ -339,7 +341,7 @@ impl Call {
     pub(crate) fn element(
         &self,
         (tool_definition, decision): (Option<[u8; 32]>, Decision),
-        commitments: Vec<(String, [u8; 32])>,
+        commitments: Vec<(SmolStr, [u8; 32])>,
     ) -> Element {
         let keys = self.message().map(Message::argument_keys).unwrap_or_default();
         let rpc_id = self
@@ -348,8 +350,8 @@ impl Call {
             .map(|id| sha256(&[b"tollbook json-rpc id v1\0", id.token().as_bytes()]));
         Element {
             call: self.id,
-            method: self.method().to_owned(),
-            tool: self.tool().map(|tool| tool.name.into_owned()),
+            method: SmolStr::new(self.method()),
+            tool: self.tool().map(|tool| SmolStr::new(tool.name)),
             tool_definition,
             decision,
             argument_keys: keys.named,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use smol_str::SmolStr;
 use uuid::Uuid;
 
 use tollbook_audit::commitment::{ARGUMENTS, DELIVERED, Openings, PARAMS, REPLY, commit};
@@ -77,7 +78,7 @@ struct CapturePlan {
 /// The data that an intent records about a call's arguments.
 #[derive(Debug, Default)]
 pub(crate) struct ArgumentEvidence {
-    pub(crate) commitments: Vec<(String, [u8; 32])>,
+    pub(crate) commitments: Vec<(SmolStr, [u8; 32])>,
     pub(crate) payload: Option<Captured>,
     /// Why a capture that the policy requires failed.
     pub(crate) denial: Option<NotCaptured>,
@@ -277,20 +278,22 @@ impl Committer {
         }
         let each = value.entries().take_while(|_| path == ARGUMENTS);
         let each = each.filter_map(|(key, value)| {
-            let path = [ARGUMENTS, ".", key.as_plain_str()?].concat();
+            let path = SmolStr::from_iter([ARGUMENTS, ".", key.as_plain_str()?]);
             if path.len() > ARGUMENT_KEY_BYTES_MAX || path.contains(['"', '\\']) {
                 return None;
             }
             let commitment = self.commit(&path, value.raw().as_bytes())?;
             Some((path, commitment))
         });
-        let all = commitment.map(|commitment| (path.to_owned(), commitment));
+        let all = commitment.map(|commitment| (SmolStr::new_static(path), commitment));
+        let mut commitments = Vec::with_capacity(ARGUMENTS_MAX.min(value.len() + 1));
+        commitments.extend(all.into_iter().chain(each).take(ARGUMENTS_MAX));
         let is_stored = matches!(payload, Some(Captured::Stored(_)));
         ArgumentEvidence {
             counts_if_denied: is_stored
                 && whole.len() >= BUDGETED_FROM_BYTES
                 && !self.plan.is_required,
-            commitments: all.into_iter().chain(each).take(ARGUMENTS_MAX).collect(),
+            commitments,
             payload,
             denial,
         }

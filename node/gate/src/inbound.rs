@@ -220,14 +220,15 @@ impl AllowedNames {
 }
 
 impl Inbound {
-    /// Runs the checks that precede authentication.
+    /// Runs the checks that precede authentication. The result is boxed, because each `async fn`
+    /// that takes it by value would copy it twice.
     pub(crate) fn accept(
         (request, path): (Request<Incoming>, RequestPath),
         source: Option<IpAddr>,
         received: Moment,
         names: &AllowedNames,
         server_named: impl FnOnce(&str) -> Option<ServerId>,
-    ) -> Result<Self, Box<RejectedInbound>> {
+    ) -> Result<Box<Self>, Box<RejectedInbound>> {
         let (head, incoming) = request.into_parts();
         let body = RequestBody::new(&head.headers, incoming);
         let (sender, proof) = match source {
@@ -235,7 +236,7 @@ impl Inbound {
             None => (RequestSender::passed(&head.headers), Ok(None)),
         };
         match check((&head, path), source.is_some().then_some(names), server_named) {
-            Ok((server, aggregate)) => Ok(Self {
+            Ok((server, aggregate)) => Ok(Box::new(Self {
                 method: head.method,
                 server,
                 aggregate,
@@ -248,7 +249,7 @@ impl Inbound {
                 proof,
                 receipt: None,
                 body,
-            }),
+            })),
             Err(refusal) => Err(Box::new(RejectedInbound { refusal, head, body })),
         }
     }

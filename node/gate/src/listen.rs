@@ -47,6 +47,9 @@ use crate::{boxed, request, session_routing};
 /// First byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
+/// hyper's default limit on the number of headers in a request.
+const HYPER_HEADERS_MAX: usize = 100;
+
 /// The listen backlog. When it is full, a client waits a whole second before it retries.
 const BACKLOG: u32 = 4096;
 
@@ -253,12 +256,7 @@ pub(crate) async fn speak<S>(
     };
     let heard = WatchedStream::new(stream, Arc::clone(&findings));
     let socket = ShutdownSocket::new(heard, gateway.health.stopping.clone(), told);
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(gateway.deadlines().head)
-        .max_buf_size(gateway.limits.head_bytes)
-        .max_headers(gateway.limits.headers)
-        .serve_connection(socket, service);
+    let connection = http_server(&gateway).serve_connection(socket, service);
     tokio::pin!(connection);
     let ended = tokio::select! {
         biased;
@@ -274,6 +272,19 @@ pub(crate) async fn speak<S>(
     if let Err(error) = ended {
         tracing::debug!(%error, "a client connection failed");
     }
+}
+
+fn http_server(gateway: &Gateway) -> http1::Builder {
+    let mut server = http1::Builder::new();
+    server
+        .timer(TokioTimer::new())
+        .header_read_timeout(gateway.deadlines().head)
+        .max_buf_size(gateway.limits.head_bytes);
+    // Setting any limit, even its own, makes hyper fill two lists for each request.
+    if gateway.limits.headers != HYPER_HEADERS_MAX {
+        server.max_headers(gateway.limits.headers);
+    }
+    server
 }
 
 /// The handler for requests that peers forward.
@@ -363,7 +374,7 @@ async fn keys(gateway: &Gateway, method: Method) -> Reply {
 }
 
 /// Runs a request through the pipeline.
-async fn begin(gateway: Arc<Gateway>, mut inbound: Inbound) -> Response<AnswerBody> {
+async fn begin(gateway: Arc<Gateway>, mut inbound: Box<Inbound>) -> Response<AnswerBody> {
     let place = match gateway.take_call_slot() {
         Ok(place) => place,
         Err(refusal) => {

@@ -36,7 +36,7 @@ pub(crate) enum Received {
     /// Messages that are run together or not at all.
     Batch(Vec<Call>),
     /// One message.
-    Call(Box<Call>),
+    Call(Call),
 }
 
 /// The client for which the gateway builds a call: from a server's notification, or from a hook.
@@ -91,7 +91,7 @@ pub(crate) async fn read(
     gateway.health.check_open()?;
     gateway.ledger.check_budget(grant.id)?;
     if inbound.method != Method::POST {
-        return without_body(gateway, grant, inbound).map(|call| Received::Call(Box::new(call)));
+        return without_body(gateway, grant, inbound).map(Received::Call);
     }
     collect(&inbound.headers).check_content().map_err(Refusal::HeaderFault)?;
     let room = (gateway.limits.body_bytes, gateway.places.capacity.body_memory(grant.party));
@@ -99,7 +99,7 @@ pub(crate) async fn read(
     if !may_batch(gateway, grant, inbound, &body) {
         let call = of_message(gateway, grant, inbound, body.into())?;
         check_asked(gateway, grant, &call).await?;
-        return Ok(Received::Call(Box::new(call)));
+        return Ok(Received::Call(call));
     }
     let messages = gateway.readers.with_reader(|reader| reader.split(body.into()));
     let malformed = |refused| malformed(refused, inbound.era());

@@ -38,7 +38,7 @@ use crate::{boxed, client_tokens, outage_check};
 /// Handles one request. Every exit path sends a response that gives its reason.
 pub(crate) async fn handle(
     gateway: &Arc<Gateway>,
-    mut inbound: Inbound,
+    mut inbound: Box<Inbound>,
     mut answer: ResponseSender,
 ) {
     let (grant, _share) = match identify(gateway, &mut inbound, &mut answer).await {
@@ -46,16 +46,16 @@ pub(crate) async fn handle(
         Err(rejection) => return answer.finish(rejection).await,
     };
     if let Some(client) = inbound.hook {
-        return Box::pin(hook::handle(gateway, &grant, client, inbound, answer)).await;
+        return Box::pin(hook::handle(gateway, &grant, client, *inbound, answer)).await;
     }
     if let Some(other) = whose(gateway, &grant, &inbound).await {
-        return Box::pin(pass_on(gateway, &grant, other, inbound, answer)).await;
+        return Box::pin(pass_on(gateway, &grant, other, *inbound, answer)).await;
     }
     let reply = match read::read(gateway, &grant, &mut inbound).await {
         Ok(received) if inbound.aggregate.is_some() => {
             enter::rewrite(gateway, grant, received, &mut inbound, &mut answer).await
         }
-        Ok(Received::Call(call)) => respond(gateway, &grant, *call, &mut answer).await,
+        Ok(Received::Call(call)) => respond(gateway, &grant, call, &mut answer).await,
         Ok(Received::Batch(calls)) => batch::respond(gateway, &grant, calls, &mut answer).await,
         Err(unread) => Box::pin(unread.reply(gateway, &grant, &mut inbound)).await,
     };

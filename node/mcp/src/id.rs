@@ -1,6 +1,6 @@
 //! JSON-RPC ids.
 
-use std::mem;
+use smol_str::SmolStr;
 
 use tollbook_policy::json::{Kind, Value};
 
@@ -8,24 +8,9 @@ use tollbook_policy::json::{Kind, Value};
 /// number type that preserves integers beyond 2^53.
 #[derive(Clone, Debug)]
 pub struct Id {
-    token: String,
+    token: SmolStr,
     /// The unescaped string; `None` for a number.
-    text: Option<String>,
-}
-
-/// Buffers of recycled ids, for reuse.
-#[derive(Debug, Default)]
-pub(crate) struct IdBuffers {
-    token: String,
-    text: String,
-}
-
-/// Copies `text` into the buffer taken from `spare`.
-pub(crate) fn refilled(spare: &mut String, text: &str) -> String {
-    let mut filled = mem::take(spare);
-    filled.clear();
-    filled.push_str(text);
-    filled
+    text: Option<SmolStr>,
 }
 
 impl Id {
@@ -45,33 +30,18 @@ impl Id {
 
     /// Reads an id from a strictly parsed value.
     pub(crate) fn of_value(value: Value<'_>) -> Option<Self> {
-        Self::of_value_in(value, &mut IdBuffers::default())
-    }
-
-    /// Like [`Self::of_value`], but reuses the buffers in `spare`.
-    pub(crate) fn of_value_in(value: Value<'_>, spare: &mut IdBuffers) -> Option<Self> {
         let raw = value.raw();
         let text = match value.kind() {
             Kind::String => Some(value.as_str()?),
             Kind::Number if is_integer(raw) => None,
             Kind::Number | Kind::Null | Kind::Bool | Kind::Array | Kind::Object => return None,
         };
-        let text = text.map(|text| refilled(&mut spare.text, &text));
-        let token = refilled(&mut spare.token, raw);
-        Some(Self { token, text })
-    }
-
-    /// Returns this id's buffers to `spare` for reuse.
-    pub(crate) fn recycle(self, spare: &mut IdBuffers) {
-        spare.token = self.token;
-        if let Some(text) = self.text {
-            spare.text = text;
-        }
+        Some(Self { token: SmolStr::new(raw), text: text.map(SmolStr::new) })
     }
 
     /// Reads an id from the raw text of one JSON value.
     pub(crate) fn of_raw(raw: &str) -> Option<Self> {
-        let token = raw.to_owned();
+        let token = SmolStr::new(raw);
         if token.starts_with('"') {
             let text = serde_json::from_str(&token).ok()?;
             return Some(Self { token, text: Some(text) });

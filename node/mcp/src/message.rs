@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 
+use smol_str::SmolStr;
+
 use tollbook_policy::json::{Json, Kind, Value, ValuePlace};
 
 use crate::fold::{
     ENVELOPE, META, META_CLIENT_INFO, META_PROTOCOL_VERSION, PARAMS, SUBSCRIPTION, mistaken_for,
 };
-use crate::id::{self, Id, refilled};
+use crate::id::Id;
 use crate::limits::{
     ARGUMENT_KEY_BYTES, ARGUMENT_KEYS_MAX, BATCH_MESSAGES_MAX, CLIENT_LABEL_BYTES, MessageLimits,
 };
@@ -20,26 +22,18 @@ use crate::parse::Parser;
 pub struct Reader {
     parser: Parser,
     limits: MessageLimits,
-    spare: MessageBuffers,
-}
-
-/// Buffers of recycled messages, for reuse.
-#[derive(Debug, Default)]
-struct MessageBuffers {
-    id: id::IdBuffers,
-    method: String,
 }
 
 impl Reader {
     /// Creates a reader that rejects messages that exceed `limits`.
     pub fn new(limits: MessageLimits) -> Self {
-        Self { parser: Parser::new(limits.json), limits, spare: MessageBuffers::default() }
+        Self { parser: Parser::new(limits.json), limits }
     }
 
     /// Parses `body` as exactly one message.
     pub fn read(&mut self, body: Vec<u8>) -> Result<Message, RejectedBody> {
         let json = self.parser.parse_request(body)?;
-        Message::of_json(json, &self.limits, &mut self.spare)
+        Message::of_json(json, &self.limits)
     }
 
     /// Splits a batch into the raw bytes of its elements, without checking that they are messages.
@@ -56,21 +50,9 @@ impl Reader {
     }
 
     /// Returns the exact bytes that were read, and reuses the message's buffers for the next one.
-    /// If every message is recycled, a warmed-up reader does not allocate.
+    /// If every message is recycled, a warmed-up reader allocates only for a long id or method.
     pub fn recycle(&mut self, message: Message) -> Vec<u8> {
-        let Message { json, head, .. } = message;
-        let (id, method) = match head {
-            MessageHead::Notification { method } => (None, Some(method)),
-            MessageHead::Request { id, method } => (Some(id), Some(method)),
-            MessageHead::Response { id } => (Some(id), None),
-        };
-        if let Some(id) = id {
-            id.recycle(&mut self.spare.id);
-        }
-        if let Some(method) = method {
-            self.spare.method = method;
-        }
-        self.parser.recycle(json).into_bytes()
+        self.parser.recycle(message.json).into_bytes()
     }
 }
 
@@ -78,11 +60,11 @@ impl Reader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageHead {
     Notification {
-        method: String,
+        method: SmolStr,
     },
     Request {
         id: Id,
-        method: String,
+        method: SmolStr,
     },
     /// A response to a request from the server.
     Response {
@@ -147,17 +129,13 @@ pub struct ToolCall<'m> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArgumentKeys {
     /// In the order of the call.
-    pub named: Vec<String>,
+    pub named: Vec<SmolStr>,
     /// How many keys are omitted because there are too many or they are too long.
     pub more: u32,
 }
 
 impl Message {
-    fn of_json(
-        json: Json,
-        limits: &MessageLimits,
-        spare: &mut MessageBuffers,
-    ) -> Result<Self, RejectedBody> {
+    fn of_json(json: Json, limits: &MessageLimits) -> Result<Self, RejectedBody> {
         let root = json.root();
         match root.kind() {
             Kind::Object => {}
@@ -166,8 +144,8 @@ impl Message {
                 return Err(MalformedKind::MessageKind(kind).at(root.offset()).into());
             }
         }
-        let id = root.get("id").map(|id| read_id(id, limits, &mut spare.id)).transpose()?;
-        let head = match (read_shape(root, id.is_some(), limits, spare), id) {
+        let id = root.get("id").map(|id| read_id(id, limits)).transpose()?;
+        let head = match (read_shape(root, id.is_some(), limits), id) {
             (Ok(MessageShape::Response), Some(id)) => MessageHead::Response { id },
             (Ok(MessageShape::Named(method)), Some(id)) => MessageHead::Request { id, method },
             (Ok(MessageShape::Named(method)), None) => MessageHead::Notification { method },
@@ -249,7 +227,7 @@ impl Message {
                 Some(name)
                     if name.len() <= ARGUMENT_KEY_BYTES && keys.named.len() < ARGUMENT_KEYS_MAX =>
                 {
-                    keys.named.push(name.into_owned());
+                    keys.named.push(SmolStr::new(name));
                 }
                 Some(_) | None => keys.more = keys.more.saturating_add(1),
             }
@@ -380,21 +358,17 @@ fn is_there(value: &Value<'_>) -> bool {
 }
 
 /// Rejects `null`, which counts as neither a valid id nor an absent one.
-fn read_id(
-    value: Value<'_>,
-    limits: &MessageLimits,
-    spare: &mut id::IdBuffers,
-) -> Result<Id, Malformed> {
+fn read_id(value: Value<'_>, limits: &MessageLimits) -> Result<Id, Malformed> {
     let limit = limits.id_bytes;
     if value.raw().len() > limit {
         return Err(MalformedKind::IdTooLong { limit }.at(value.offset()));
     }
-    Id::of_value_in(value, spare).ok_or_else(|| MalformedKind::IdKind.at(value.offset()))
+    Id::of_value(value).ok_or_else(|| MalformedKind::IdKind.at(value.offset()))
 }
 
 enum MessageShape {
     /// A request or notification of this method.
-    Named(String),
+    Named(SmolStr),
     Response,
 }
 
@@ -402,7 +376,6 @@ fn read_shape(
     root: Value<'_>,
     has_id: bool,
     limits: &MessageLimits,
-    spare: &mut MessageBuffers,
 ) -> Result<MessageShape, Malformed> {
     let wanted = ["jsonrpc", "method", "params", "result", "error"];
     let [version, method, params, result, error] = members(root, ENVELOPE, wanted)?;
@@ -422,7 +395,7 @@ fn read_shape(
     if result.is_some() || error.is_some() {
         return Err(mixed);
     }
-    let name = read_method(method, has_id, limits, spare)?;
+    let name = read_method(method, has_id, limits)?;
     let params = params.filter(is_there);
     if name == LISTEN
         && let Some(wanted) = params.and_then(|params| params.get("notifications"))
@@ -441,8 +414,7 @@ fn read_method(
     method: Value<'_>,
     has_id: bool,
     limits: &MessageLimits,
-    spare: &mut MessageBuffers,
-) -> Result<String, Malformed> {
+) -> Result<SmolStr, Malformed> {
     let refuse = |kind: MalformedKind| Err(kind.at(method.offset()));
     let Some(name) = method.as_str().filter(|name| !name.is_empty()) else {
         return refuse(MalformedKind::MethodKind);
@@ -458,7 +430,7 @@ fn read_method(
     if has_id && name.starts_with(NOTIFICATIONS_PREFIX) {
         return refuse(MalformedKind::NotificationWithId);
     }
-    Ok(refilled(&mut spare.method, &name))
+    Ok(SmolStr::new(name))
 }
 
 /// The fields of `params` that a tool call uses.

@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::{CallId, GrantId, Handle, NotCaptured, PolicyDigest, ServerId};
 
@@ -19,7 +20,7 @@ pub struct Intent {
     /// The digest of the grant's policy; `None` if the grant has no policy.
     pub policy: Option<PolicyDigest>,
     /// The client's self-reported name. It is recorded, but never trusted.
-    pub client: String,
+    pub client: SmolStr,
     /// Hash of the upstream session id.
     pub session: Option<[u8; 16]>,
     /// The calls: one, except in a JSON-RPC batch. At most `limits::ELEMENTS`.
@@ -33,7 +34,7 @@ pub struct IntentFrom {
     /// At most `limits::CLEAR` for each of its calls; there may be none.
     pub clear: Vec<PlaintextArgument>,
     /// The address that the client's connection came from.
-    pub from: Option<String>,
+    pub from: Option<SmolStr>,
     /// The handle from `OutcomeAsks`, if the call resumes one whose server asked for more input.
     pub resumes: Option<Handle>,
 }
@@ -50,24 +51,24 @@ impl From<(Intent, Vec<PlaintextArgument>)> for IntentFrom {
     }
 }
 
-/// One call of an intent.
+/// One call of an intent. Its names are usually short, so they need no allocation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Element {
     /// Unique among open calls.
     pub call: CallId,
     /// JSON-RPC method.
-    pub method: String,
+    pub method: SmolStr,
     /// The tool of a `tools/call`.
-    pub tool: Option<String>,
+    pub tool: Option<SmolStr>,
     /// Hash of the pinned tool definition.
     pub tool_definition: Option<[u8; 32]>,
     pub decision: Decision,
     /// Top-level keys of the arguments.
-    pub argument_keys: Vec<String>,
+    pub argument_keys: Vec<SmolStr>,
     /// The number of keys that `argument_keys` leaves out.
     pub argument_keys_more: u32,
     /// (path, commitment); empty until commitments are made.
-    pub commitments: Vec<(String, [u8; 32])>,
+    pub commitments: Vec<(SmolStr, [u8; 32])>,
     /// The request's `traceparent`.
     pub traceparent: Option<String>,
     /// Hash of the JSON-RPC id token.

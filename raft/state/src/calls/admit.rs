@@ -12,6 +12,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use smol_str::SmolStr;
+
 use tollbook_audit::record::{IntentRecord, Reservation, ShadowDecision, Verdict};
 use tollbook_audit::{self as audit, Record, hex};
 
@@ -602,7 +604,7 @@ fn commitment_texts<'a>(element: &'a Element, digits: &'a mut String) -> Vec<(&'
         audit::push_hex(digits, commitment);
     }
     let mut rest = digits.as_str();
-    let text_of = |(path, _): &'a (String, _)| {
+    let text_of = |(path, _): &'a (SmolStr, _)| {
         let own;
         (own, rest) = rest.split_at(64);
         (path.as_str(), own)
@@ -617,7 +619,7 @@ fn clear_values(all: &[PlaintextArgument], call: CallId) -> Vec<(&str, &str)> {
 
 /// Returns the argument keys to record, and the number of keys that are left out.
 fn argument_keys(element: &Element) -> (Vec<&str>, u32) {
-    let keys = element.argument_keys.iter().map(String::as_str);
+    let keys = element.argument_keys.iter().map(SmolStr::as_str);
     let keys = keys.filter(|key| key.len() <= limits::ARGUMENT_KEY_BYTES);
     let mut named = Vec::with_capacity(element.argument_keys.len());
     named.extend(keys.take(limits::ARGUMENT_KEYS));

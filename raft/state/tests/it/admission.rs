@@ -505,8 +505,8 @@ fn an_empty_or_oversized_intent_is_rejected() {
 fn argument_keys_beyond_the_limits_are_counted() {
     let mut world = World::hourly(9);
     let mut element = allow(1, vec![]);
-    element.argument_keys = (0..70).map(|n| format!("key{n}")).collect();
-    element.argument_keys[0] = "x".repeat(65);
+    element.argument_keys = (0..70).map(|n| format!("key{n}").into()).collect();
+    element.argument_keys[0] = "x".repeat(65).into();
     element.argument_keys_more = 5;
     world.one(Command::Intent(intent(vec![element])));
     let record = world.last();

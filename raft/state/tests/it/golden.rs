@@ -148,7 +148,7 @@ fn lasting(actor: &str) -> [(&'static str, Command); 4] {
         (
             "intent_from",
             Command::IntentFrom(IntentFrom {
-                from: Some("192.0.2.7".to_owned()),
+                from: Some("192.0.2.7".into()),
                 resumes: Some(Handle([5; 16])),
                 ..intent(vec![element]).into()
             }),

@@ -122,13 +122,13 @@ fn the_widest_records_stay_within_their_limit() {
     let mut world = World::hourly(9);
     let wild = |n: usize| "\u{1}\"\\".repeat(n);
     let mut element = allow(1, vec![charge(0, 0); tollbook_state::limits::CHARGES]);
-    element.method = wild(3000);
-    element.tool = Some(wild(3000));
-    element.argument_keys = (0..64).map(|_| wild(20)).collect();
-    element.commitments = (0..64).map(|_| (wild(40), [255; 32])).collect();
+    element.method = wild(3000).into();
+    element.tool = Some(wild(3000).into());
+    element.argument_keys = (0..64).map(|_| wild(20).into()).collect();
+    element.commitments = (0..64).map(|_| (wild(40).into(), [255; 32])).collect();
     element.traceparent = Some(wild(3000));
     let mut intent = intent(vec![element]);
-    intent.client = wild(3000);
+    intent.client = wild(3000).into();
     // `records` asserts the limit on each.
     let results = world.run(vec![
         Command::Intent(intent),

@@ -129,7 +129,7 @@ fn a_full_entrys_results_point_at_the_right_one_of_its_frames() {
         .map(|n| {
             let mut element = allow(n, vec![charge(0, 0)]);
             element.argument_keys =
-                (0..64).map(|key| format!("{key:02}{}", "k".repeat(60))).collect();
+                (0..64).map(|key| format!("{key:02}{}", "k".repeat(60)).into()).collect();
             element
         })
         .collect();

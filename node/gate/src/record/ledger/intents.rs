@@ -1,5 +1,7 @@
 //! Builds the command that records the intent of one call, or of a batch.
 
+use smol_str::{SmolStr, ToSmolStr as _};
+
 use tollbook_state::command::{
     CLIENT_VIEWS, Command, Intent, IntentField, IntentFrom, LOCKS, NotCaptured, RELEASE_1_1,
     SENDERS, SenderEvidence,
@@ -78,7 +80,7 @@ pub(super) fn command(
         grant_revision: grant.revision,
         server_revision: grant.server_revision,
         policy,
-        client: first.map(Call::client).unwrap_or_default().into_owned(),
+        client: SmolStr::new(first.map(Call::client).unwrap_or_default()),
         session: first.and_then(Call::session_hash),
         elements,
     };
@@ -86,7 +88,7 @@ pub(super) fn command(
     let asked = IntentFrom {
         intent,
         clear: clear.flat_map(|(call, it)| it.clear(call.id())).collect(),
-        from: first.and_then(Call::from).map(|from| from.to_string()),
+        from: first.and_then(Call::from).map(|from| from.to_smolstr()),
         resumes: first.and_then(Call::resumes),
     };
     (Command::intent(version, asked, fields), missing)

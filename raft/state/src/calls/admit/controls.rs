@@ -253,7 +253,7 @@ impl State {
             id: String::new(),
             grant: grant.id,
             call: element.call,
-            tool: element.tool.clone().unwrap_or_default(),
+            tool: element.tool.as_deref().unwrap_or_default().into(),
             digest,
             policy: policy.digest,
             definition: element.tool_definition,
