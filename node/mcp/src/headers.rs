@@ -39,9 +39,9 @@ const CONTENT_ENCODING: &str = "Content-Encoding";
 const CONTENT_TYPE: &str = "Content-Type";
 const PARAM_PREFIX: &str = "mcp-param-";
 
-/// Headers that make a request ambiguous if they are repeated.
-const SINGLE: &[&str] =
-    &[CONTENT_ENCODING, CONTENT_TYPE, "Last-Event-ID", METHOD, NAME, VERSION, "Mcp-Session-Id"];
+/// Headers that make a request ambiguous if they are repeated. `Headers::collect` knows the order.
+const SINGLE: [&str; 7] =
+    [CONTENT_ENCODING, CONTENT_TYPE, "Last-Event-ID", METHOD, NAME, VERSION, "Mcp-Session-Id"];
 
 /// The headers of one request that this crate looks at.
 #[derive(Clone, Debug, Default)]
@@ -165,40 +165,37 @@ impl HeaderFault {
     }
 }
 
+fn is_param(name: &str) -> bool {
+    name.get(..PARAM_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PARAM_PREFIX))
+}
+
 impl<'h> Headers<'h> {
     /// Picks out the relevant headers. Pass all headers of the request, including repeats.
     pub fn collect(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> Self {
-        let mut found = Self::default();
-        let mut seen: Vec<&str> = Vec::with_capacity(SINGLE.len());
+        let mut values = [None; SINGLE.len()];
+        let mut params: Vec<&str> = Vec::new();
+        let mut repeated = None;
         for (name, value) in headers {
             let is = |other: &str| name.eq_ignore_ascii_case(other);
-            let is_param = name
-                .get(..PARAM_PREFIX.len())
-                .is_some_and(|start| start.eq_ignore_ascii_case(PARAM_PREFIX));
-            if !is_param && !SINGLE.iter().any(|single| is(single)) {
-                continue;
-            }
-            if seen.iter().any(|other| is(other)) {
-                found.repeated.get_or_insert(name);
-                continue;
-            }
-            seen.push(name);
-            let slot = if is(VERSION) {
-                &mut found.version
-            } else if is(METHOD) {
-                &mut found.method
-            } else if is(NAME) {
-                &mut found.name
-            } else if is(CONTENT_TYPE) {
-                &mut found.content_type
-            } else if is(CONTENT_ENCODING) {
-                &mut found.content_encoding
-            } else {
-                continue;
+            let is_repeat = match SINGLE.iter().zip(&mut values).find(|(single, _)| is(single)) {
+                Some((_, Some(_))) => true,
+                Some((_, unset)) => {
+                    *unset = Some(value);
+                    false
+                }
+                None if is_param(name) => {
+                    let is_seen = params.iter().any(|other| is(other));
+                    params.push(name);
+                    is_seen
+                }
+                None => false,
             };
-            *slot = Some(value);
+            if is_repeat {
+                repeated.get_or_insert(name);
+            }
         }
-        found
+        let [content_encoding, content_type, _last_event, method, name, version, _session] = values;
+        Self { version, method, name, content_type, content_encoding, repeated }
     }
 
     /// Checks that the body is declared as JSON in UTF-8, and is not encoded. Call this before

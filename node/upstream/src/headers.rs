@@ -21,6 +21,8 @@ pub const DPOP: HeaderName = HeaderName::from_static("dpop");
 /// The ID of the event after which a stream resumes.
 pub const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub const PROTOCOL_VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
+const MCP_METHOD: HeaderName = HeaderName::from_static("mcp-method");
+const MCP_NAME: HeaderName = HeaderName::from_static("mcp-name");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
@@ -32,6 +34,9 @@ const MCP_PARAM: &str = "mcp-param-";
 pub const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 /// Accepts both response formats. The gateway reads either, and many servers insist on both.
 pub const BOTH_FORMS: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
+
+/// Room for the headers of most requests.
+const USUAL_HEADERS: usize = 12;
 
 /// Forwarded from server to client.
 const RETURNED: [HeaderName; 3] = [ALLOW, CACHE_CONTROL, RETRY_AFTER];
@@ -112,13 +117,13 @@ impl Forwarding {
 /// The client's headers to forward to its server. Call it before the policy is evaluated. `passed`
 /// are the additional headers in the server's definition. The caller adds [`SESSION_ID`].
 pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Repeated> {
-    let mut out = HeaderMap::with_capacity(12);
+    let mut out = HeaderMap::with_capacity(USUAL_HEADERS);
     let mut parents = 0;
     for (name, value) in inbound {
         match Forwarding::of(name) {
             Forwarding::Never => {}
             Forwarding::Once => {
-                if out.insert(name, value.clone()).is_some() {
+                if out.insert(copy_name(name), value.clone()).is_some() {
                     return Err(Repeated { name: name.clone() });
                 }
             }
@@ -151,8 +156,8 @@ pub fn forwarded(inbound: &HeaderMap, passed: &[String]) -> Result<HeaderMap, Re
 /// The server's headers to forward with a buffered or empty response. A repeated header keeps its
 /// first value. The content type is left out, because the gateway sets it from what it has parsed.
 pub fn of_message(upstream: &HeaderMap) -> HeaderMap {
-    // With room for the headers that the gateway adds to every response.
-    let mut out = HeaderMap::with_capacity(RETURNED.len() + 3);
+    // hyper reuses the map for the connection's next request.
+    let mut out = HeaderMap::with_capacity(USUAL_HEADERS);
     for name in RETURNED {
         if let Some(value) = upstream.get(&name) {
             out.insert(name, value.clone());
@@ -232,6 +237,16 @@ pub fn passable(name: &str) -> Result<HeaderName, HeaderError> {
 pub fn is_event_stream(kind: &HeaderValue) -> bool {
     let kind = kind.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
     kind.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
+}
+
+/// Cloning a name that is not standard HTTP allocates, so those of every call are constants.
+fn copy_name(name: &HeaderName) -> HeaderName {
+    match name.as_str() {
+        "mcp-method" => MCP_METHOD,
+        "mcp-name" => MCP_NAME,
+        "mcp-protocol-version" => PROTOCOL_VERSION,
+        _ => name.clone(),
+    }
 }
 
 fn copy_once(inbound: &HeaderMap, name: &HeaderName, out: &mut HeaderMap) -> Result<(), Repeated> {
