@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use tollbook_audit::dir::Records;
 use tollbook_audit::read::RecordKind;
@@ -35,8 +36,9 @@ const FILE: &str = "counts-1.json";
 const READ_EVERY: Duration = Duration::from_millis(250);
 /// After a crash, at most this many records are counted again.
 const SAVE_EVERY_RECORDS: u64 = 2_000_000;
-/// The number of records to read before locking and updating the counts.
-const TURN_RECORDS: usize = 256;
+/// The number of records to read before locking and updating the counts. More would not stay in the
+/// processor's cache.
+const TURN_RECORDS: usize = 32;
 /// The maximum number of calls in one line of a live view.
 const RECENT_MAX: usize = 10;
 /// The most hook calls that wait for their result. Older ones stay counted as not reported.
@@ -105,7 +107,7 @@ impl Counts {
                 server: record.server_name.into(),
                 tool: record.tool.into(),
                 rule: record.rule.into(),
-                outcome: String::new(),
+                outcome: SmolStr::default(),
                 is_asked: record.is_asked,
             };
             if key.rule.is_empty() {
@@ -114,7 +116,7 @@ impl Counts {
             (key, index)
         };
         let not_reported = record.cause.as_deref().filter(|cause| *cause == NOT_REPORTED_CAUSE);
-        key.outcome = not_reported.or(record.status.as_deref()).unwrap_or("denied").to_owned();
+        key.outcome = not_reported.or(record.status.as_deref()).unwrap_or("denied").into();
         let call = CountedCall { index, t: record.t, key };
         if not_reported.is_some() {
             self.table.add(&call, None, None);
@@ -147,9 +149,9 @@ impl Counts {
     }
 
     fn follow_streak(&mut self, call: &CountedCall, cause: Option<&str>) {
-        let (server, status) = (&call.key.server, &*call.key.outcome);
+        let (server, status) = (&*call.key.server, &*call.key.outcome);
         if is_server_failure(status, cause) {
-            let streak = self.failing.entry(server.clone()).or_default();
+            let streak = self.failing.entry(server.to_owned()).or_default();
             streak.calls += 1;
             streak.last = (call.t, cause.unwrap_or(status).to_owned());
         } else if !self.failing.is_empty() && matches!(status, "ok" | "rpc_error" | "tool_error") {

@@ -114,7 +114,7 @@ impl GrantOwners {
     fn get(&self, key: &CountKey) -> Option<&CountedUser> {
         match key.grant_id.as_bytes().try_into() {
             Ok(id) => self.by_id.get(&GrantId(id)),
-            Err(_) => self.by_label.get(&key.grant)?.as_ref(),
+            Err(_) => self.by_label.get(&*key.grant)?.as_ref(),
         }
     }
 }
@@ -130,15 +130,16 @@ fn grouped(
     let wanted = [&asked.grant, &asked.server, &asked.tool, &asked.rule, &asked.outcome];
     let unknown = CountedUser::default();
     let mut groups = BTreeMap::<_, CallSum>::new();
-    let is_visible = |key: &CountKey| servers.is_none_or(|names| names.contains(&key.server));
+    let is_visible =
+        |key: &CountKey| servers.is_none_or(|names| names.iter().any(|name| key.server == *name));
     for (start, key, sum) in counts.table.rows(since).filter(|(_, key, _)| is_visible(key)) {
         let (user, user_id) = owners.get(key).unwrap_or(&unknown);
         let mut names =
-            [&key.grant, &key.server, &key.tool, &key.rule, &key.outcome, user].map(Some);
+            [&*key.grant, &key.server, &key.tool, &key.rule, &key.outcome, user].map(Some);
         if wanted
             .iter()
             .zip(names)
-            .all(|(wanted, name)| wanted.is_none() || wanted.as_ref() == name)
+            .all(|(wanted, name)| wanted.is_none() || wanted.as_deref() == name)
         {
             names.iter_mut().zip(by).for_each(|(name, counts)| *name = name.filter(|_| counts));
             groups
@@ -152,7 +153,7 @@ fn grouped(
     groups.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.count));
     groups.truncate(ROWS_MAX);
     let rows = groups.into_iter().map(|((t, names, id), sum)| {
-        let [grant, server, tool, rule, outcome, user] = names.map(|name| name.cloned());
+        let [grant, server, tool, rule, outcome, user] = names.map(|name| name.map(str::to_owned));
         CountRow {
             t,
             user,
@@ -215,6 +216,8 @@ fn news(counts: &Counts, after: Option<u64>) -> LiveCalls {
         .map(|(call, _)| {
             let CountKey { grant, server, tool, rule, outcome, is_asked, grant_id: _ } =
                 call.key.clone();
+            let [grant, server, tool, rule, outcome] =
+                [grant, server, tool, rule, outcome].map(String::from);
             LiveCall { index: call.index, t: call.t, grant, server, tool, rule, outcome, is_asked }
         })
         .collect();

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use memchr::memchr2;
+
 /// The fields of a record that the counts need.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct CountedFields<'r> {
@@ -25,59 +27,77 @@ impl<'r> CountedFields<'r> {
     /// Relies on the form of records: compact JSON, with its fields in a fixed order.
     pub(super) fn of(record: &'r [u8]) -> Option<Self> {
         let mut fields = Self::default();
-        let mut rest = str::from_utf8(record).ok()?.strip_prefix("{\"")?;
+        let mut rest = record.strip_prefix(b"{\"")?;
         loop {
-            let (name, after) = rest.split_at_checked(rest.bytes().position(|it| it == b'"')?)?;
-            let after = after.strip_prefix("\":")?;
+            let (name, after) = rest.split_at_checked(rest.iter().position(|it| *it == b'"')?)?;
+            let [b'"', b':', after @ ..] = after else {
+                return None;
+            };
             let Some((value, after)) = split_value(after) else {
                 return Some(fields);
             };
             match name {
-                "call" => fields.call = text(value)?,
-                "t" => fields.t = value.parse().ok()?,
-                "grant" => fields.grant = text(value)?,
-                "label" => fields.label = text(value)?,
-                "server_name" => fields.server_name = text(value)?,
-                "method" | "tool" => fields.tool = text(value)?,
+                b"call" => fields.call = value.text()?,
+                b"t" => fields.t = value.integer()?,
+                b"grant" => fields.grant = value.text()?,
+                b"label" => fields.label = value.text()?,
+                b"server_name" => fields.server_name = value.text()?,
+                b"method" | b"tool" => fields.tool = value.text()?,
                 // An allowed call has no rule, and no other counted field follows.
-                "verdict" if value == "\"allow\"" => return Some(fields),
-                "rule" => fields.rule = text(value)?,
-                "reason" => fields.is_asked = value == "\"ask\"",
-                "status" => fields.status = Some(text(value)?),
-                "cause" => fields.cause = Some(text(value)?),
-                "duration_us" => fields.duration_us = value.parse().ok(),
+                b"verdict" if value.json == b"\"allow\"" => return Some(fields),
+                b"rule" => fields.rule = value.text()?,
+                b"reason" => fields.is_asked = value.json == b"\"ask\"",
+                b"status" => fields.status = Some(value.text()?),
+                b"cause" => fields.cause = Some(value.text()?),
+                // This is an outcome's last counted field.
+                b"duration_us" => return Some(Self { duration_us: value.integer(), ..fields }),
                 _ => {}
             }
-            match after.strip_prefix(",\"") {
-                Some(next) => rest = next,
-                None => return Some(fields),
+            let [b',', b'"', next @ ..] = after else {
+                return Some(fields);
+            };
+            rest = next;
+        }
+    }
+}
+
+/// A string with its quotes, or an integer.
+struct ScalarField<'r> {
+    json: &'r [u8],
+    has_escape: bool,
+}
+
+impl<'r> ScalarField<'r> {
+    fn text(&self) -> Option<Cow<'r, str>> {
+        match self.json {
+            _ if self.has_escape => serde_json::from_slice(self.json).ok().map(Cow::Owned),
+            [b'"', text @ .., b'"'] => str::from_utf8(text).ok().map(Cow::Borrowed),
+            _ => None,
+        }
+    }
+
+    fn integer(&self) -> Option<u64> {
+        str::from_utf8(self.json).ok()?.parse().ok()
+    }
+}
+
+/// Splits off the first value. `None` unless it is a string or an integer.
+fn split_value(json: &[u8]) -> Option<(ScalarField<'_>, &[u8])> {
+    let mut has_escape = false;
+    let mut length = json.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    if json.first() == Some(&b'"') {
+        length = 1;
+        loop {
+            length += memchr2(b'"', b'\\', json.get(length..)?)? + 1;
+            if json.get(length - 1) == Some(&b'"') {
+                break;
             }
+            has_escape = true;
+            length += 1;
         }
     }
-}
-
-/// Splits off a string with its quotes, or an integer. `None` for any other value.
-fn split_value(json: &str) -> Option<(&str, &str)> {
-    let bytes = json.as_bytes();
-    if bytes.first() != Some(&b'"') {
-        let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        return json.split_at_checked(digits).filter(|_| digits > 0);
-    }
-    let mut at = 1;
-    loop {
-        at += bytes.get(at..)?.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
-        if bytes.get(at) == Some(&b'"') {
-            return json.split_at_checked(at + 1);
-        }
-        at += 2;
-    }
-}
-
-fn text(quoted: &str) -> Option<Cow<'_, str>> {
-    if quoted.bytes().any(|byte| byte == b'\\') {
-        return serde_json::from_str::<String>(quoted).ok().map(Cow::Owned);
-    }
-    Some(Cow::Borrowed(quoted.strip_prefix('"')?.strip_suffix('"')?))
+    let (json, after) = json.split_at_checked(length).filter(|_| length > 0)?;
+    Some((ScalarField { json, has_escape }, after))
 }
 
 #[cfg(test)]

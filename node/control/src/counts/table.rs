@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 pub const MINUTE_US: u64 = 60_000_000;
 const HOUR_US: u64 = 60 * MINUTE_US;
@@ -19,15 +20,15 @@ const ROWS_MAX: usize = 200_000;
 /// The fields that calls are grouped by. An empty name was absent, or dropped by the row limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CountKey {
-    pub grant: String,
+    pub grant: SmolStr,
     /// Empty in the counts that an earlier release has saved.
     #[serde(default)]
-    pub grant_id: String,
-    pub server: String,
-    pub tool: String,
-    pub rule: String,
+    pub grant_id: SmolStr,
+    pub server: SmolStr,
+    pub tool: SmolStr,
+    pub rule: SmolStr,
     /// `denied`, `not_reported`, or the status of the outcome.
-    pub outcome: String,
+    pub outcome: SmolStr,
     /// The call was denied, and sent for approval.
     #[serde(default)]
     pub is_asked: bool,
@@ -35,11 +36,11 @@ pub struct CountKey {
 
 impl CountKey {
     fn without_grant(&self) -> Self {
-        Self { grant: String::new(), grant_id: String::new(), ..self.clone() }
+        Self { grant: SmolStr::default(), grant_id: SmolStr::default(), ..self.clone() }
     }
 
     fn without_tool(&self) -> Self {
-        Self { tool: String::new(), rule: String::new(), ..self.clone() }
+        Self { tool: SmolStr::default(), rule: SmolStr::default(), ..self.clone() }
     }
 }
 
@@ -102,24 +103,22 @@ pub struct CountTable {
     pub since: u64,
 }
 
-fn add_row(rows: &mut SpanRows, key: &CountKey, sum: &CallSum) {
-    let find = |key: &CountKey| rows.binary_search_by(|(other, _)| other.cmp(key));
-    let at = match find(key) {
+/// The row in which calls with this key are counted.
+fn row_for<'r>(rows: &'r mut SpanRows, key: &CountKey) -> Option<&'r mut CallSum> {
+    let at = match rows.binary_search_by(|(other, _)| other.cmp(key)) {
         Ok(at) => at,
         Err(_) if rows.len() >= SPAN_ROWS && !key.grant.is_empty() => {
-            return add_row(rows, &key.without_grant(), sum);
+            return row_for(rows, &key.without_grant());
         }
         Err(_) if rows.len() >= 2 * SPAN_ROWS && !key.tool.is_empty() => {
-            return add_row(rows, &key.without_tool(), sum);
+            return row_for(rows, &key.without_tool());
         }
         Err(at) => {
             rows.insert(at, (key.clone(), CallSum::default()));
             at
         }
     };
-    if let Some((_, all)) = rows.get_mut(at) {
-        all.add(sum);
-    }
+    rows.get_mut(at).map(|(_, sum)| sum)
 }
 
 impl CountTable {
@@ -133,11 +132,10 @@ impl CountTable {
         if !self.minutes.contains_key(&minute) {
             self.age(minute);
         }
-        let rounded = |time: u64| {
-            let lost = time.max(4).ilog2() - 2;
-            (time >> lost << lost, 1)
+        let Some(row) = row_for(self.minutes.entry(minute).or_default(), &call.key) else {
+            return;
         };
-        let mut sum = CallSum {
+        row.add(&CallSum {
             count: 1,
             asked: call.key.is_asked.into(),
             first: call.t,
@@ -145,9 +143,11 @@ impl CountTable {
             index: call.index,
             cause,
             durations: BTreeMap::new(),
-        };
-        sum.durations.extend(duration_us.map(rounded));
-        add_row(self.minutes.entry(minute).or_default(), &call.key, &sum);
+        });
+        if let Some(duration) = duration_us {
+            let lost_bits = duration.max(4).ilog2() - 2;
+            *row.durations.entry(duration >> lost_bits << lost_bits).or_default() += 1;
+        }
     }
 
     /// Takes back a call that was added without a duration. `None` if its minute has been merged
@@ -175,7 +175,11 @@ impl CountTable {
         for (minute, rows) in self.minutes.extract_if(..now.saturating_sub(by_minute), |_, _| true)
         {
             let hour = self.hours.entry(minute - minute % HOUR_US).or_default();
-            rows.iter().for_each(|(key, sum)| add_row(hour, key, sum));
+            for (key, sum) in &rows {
+                if let Some(row) = row_for(hour, key) {
+                    row.add(sum);
+                }
+            }
         }
         while let Some(hour) = self.hours.keys().next().copied()
             && (hour + HOUR_US + KEPT_US < now || is_full(self))
@@ -201,8 +205,8 @@ mod tests {
     use super::*;
 
     fn add(table: &mut CountTable, t: u64, name: u64) {
-        let key =
-            CountKey { grant: name.to_string(), tool: name.to_string(), ..CountKey::default() };
+        let text = SmolStr::new(name.to_string());
+        let key = CountKey { grant: text.clone(), tool: text, ..CountKey::default() };
         table.add(&CountedCall { index: 0, t, key }, Some(name), None);
     }
 
