@@ -244,7 +244,7 @@ impl Routing {
     }
 
     /// The stream for a server-initiated message that names no request: that of the newest eligible
-    /// request, or else the listener's.
+    /// request, or else the listener's, or else that of a last resort.
     fn recipient(&self, asks: bool) -> Option<&mpsc::Sender<StdioMessage>> {
         let newest = |is_last_resort: bool| {
             let mut eligible = self.open.iter().filter(|open| open.may_ask || !asks);
@@ -276,8 +276,8 @@ impl Routing {
         LineRoute::Placed
     }
 
-    /// Routes a message that is not a response: to the request that it names, or else to the newest
-    /// eligible request, or else to the listener. Otherwise it is buffered.
+    /// Routes a message that is not a response: to the request that it names, or else to its
+    /// [recipient](Self::recipient). Otherwise it is buffered.
     fn place(&mut self, line: Bytes, asks: bool) {
         let (named, line) = self.in_clients_words(line);
         let whose = match named {
