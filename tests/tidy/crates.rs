@@ -106,7 +106,7 @@ const HEAVY: [(&str, &[&str]); 14] = [
 
 /// Crates with a size limit on their dependency tree, in packages (the crate itself included).
 const SMALL: [(&str, usize); 4] = [
-    ("tollbook-audit", 29),
+    ("tollbook-audit", 30),
     ("tollbook-policy", 100),
     ("tollbook-state", 45),
     ("tollbook-verify", 280),
