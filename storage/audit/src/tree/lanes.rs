@@ -1,4 +1,4 @@
-//! Hashes eight leaves at once, each in one lane of a vector. That is about three times as fast as
+//! Hashes eight leaves at once, each in one lane of a vector. That is over twice as fast as
 //! hashing them one by one, unless the processor has SHA instructions.
 //!
 //! Only the writer of the audit log uses this SHA-256 (FIPS 180-4). Verifiers use a library's.
