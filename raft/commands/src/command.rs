@@ -146,7 +146,10 @@ pub struct Batch {
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.
-pub const MAX_CLUSTER_VERSION: u16 = 28;
+pub const MAX_CLUSTER_VERSION: u16 = 29;
+
+/// The cluster version of release 1.2.0. `docs/internals/cluster.md` lists what begins with it.
+pub const RELEASE_1_2: u16 = 29;
 
 /// The cluster version of release 1.1.0. From it on, `sql` and `shell` conditions follow their
 /// second edition, an erasure fills the filter of supplied values, sessions keep their cookies, and
