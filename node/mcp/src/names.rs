@@ -112,6 +112,15 @@ pub fn fits_template(template: &str, uri: &str) -> bool {
     rest.ends_with(last)
 }
 
+/// Like [`fits_template`], but a template whose variables cannot expand to a slash must have all of
+/// the URI's slashes itself. By RFC 6570, only `{+x}`, `{#x}` and `{/x}` can; servers also use
+/// `{x*}` for paths.
+pub fn fits_template_segments(template: &str, uri: &str) -> bool {
+    let spans_segments = ["{+", "{#", "{/", "*}"].iter().any(|mark| template.contains(mark));
+    let slashes = |text: &str| text.matches('/').count();
+    fits_template(template, uri) && (spans_segments || slashes(template) == slashes(uri))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -134,6 +143,20 @@ mod tests {
         assert!(fits_template("file:///{+path}", "file:///a/b"));
         assert!(!fits_template("db://{table}/rows", "db://a/columns"));
         assert!(!fits_template("db://a", "db://ab"));
+    }
+
+    #[test]
+    fn a_simple_variable_stays_within_its_segment() {
+        let uri = "db://users/7/profile";
+        for template in
+            ["db://users/{id}/profile", "db://{+all}", "db://users{/a,b}", "db://{all*}"]
+        {
+            assert!(fits_template_segments(template, uri), "{template}");
+        }
+        for template in ["db://{id}", "db://{id}/profile", "db://users/{id}{?fields}"] {
+            assert!(fits_template(template, uri), "{template}");
+            assert!(!fits_template_segments(template, uri), "{template}");
+        }
     }
 
     proptest! {

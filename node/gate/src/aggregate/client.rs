@@ -60,7 +60,7 @@ pub(crate) struct AggregateClient {
     pub(super) reads_qualified: bool,
     pub(super) steps: CallSteps,
     from: Option<IpAddr>,
-    received: Moment,
+    pub(super) received: Moment,
 }
 
 impl AggregateClient {

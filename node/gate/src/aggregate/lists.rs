@@ -108,16 +108,29 @@ pub(super) async fn merged(
     Ok(client.result(&format!(r#""{}":[{}]"#, list.array, all.join(",")), Some(0)))
 }
 
-/// The names or URIs that each server last listed. Fetches the lists that are not cached.
+/// Which lists may route a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ListAge {
+    /// Each server's last list, however old.
+    Cached,
+    /// Only those that arrived after the request. So a request fetches each list at most once.
+    Current,
+}
+
+/// The names or URIs that each server last listed. Fetches the lists that are missing or too old.
 pub(super) async fn names(
     client: &AggregateClient,
     list: MergedList,
     parts: &[GrantPart],
+    age: ListAge,
 ) -> Vec<Arc<[String]>> {
     let known =
         |part: &GrantPart| client.gateway.sessions.catalog.names(part.grant.id, list.method);
-    let unknown: Vec<_> = parts.iter().filter(|part| known(part).is_none()).cloned().collect();
-    fetch_all(client, list, &client.allowing(&unknown, list.method).await).await;
+    let is_due = |part: &&GrantPart| {
+        known(part).is_none_or(|last| age == ListAge::Current && last.fetched < client.received)
+    };
+    let due: Vec<_> = parts.iter().filter(is_due).cloned().collect();
+    fetch_all(client, list, &client.allowing(&due, list.method).await).await;
     parts.iter().map(|part| known(part).map(|it| it.names).unwrap_or_default()).collect()
 }
 

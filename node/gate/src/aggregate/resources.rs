@@ -1,15 +1,18 @@
 //! Finds the server that a prompt, a resource or a task belongs to. It never guesses.
 
+use std::sync::Arc;
+
 use tollbook_mcp::edit::{self, JsonEdits, quoted};
 use tollbook_mcp::headers::INVALID_PARAMS;
 use tollbook_mcp::names::{
-    fits_template, hash_in, qualified_uri, shown_name, split_name, split_uri,
+    fits_template, fits_template_segments, hash_in, qualified_uri, shown_name, split_name,
+    split_uri,
 };
 use tollbook_mcp::{Era, Message};
 
 use super::client::{AggregateClient, invalid};
 
-use super::lists::{self, MergedList};
+use super::lists::{self, ListAge, MergedList};
 use super::tool_lists;
 use crate::answer::refusal::Refusal;
 use crate::call::handle;
@@ -49,15 +52,18 @@ pub(super) async fn prompt<'t>(
         || invalid(format!("Unknown prompt: {}", shown.chars().take(256).collect::<String>()));
     let (prefix, rest) = split_name(&shown).ok_or_else(unknown)?;
     let part = client.part(prefix)?.ok_or_else(unknown)?;
-    let mut own = rest.to_owned();
-    if hash_in(rest).is_some() {
-        let names = lists::names(client, MergedList::PROMPTS, std::slice::from_ref(&part)).await;
-        let found = names.iter().flat_map(|all| all.iter());
-        own = only(found.filter(|name| shown_name(prefix, name) == shown))
-            .ok_or_else(unknown)?
-            .clone();
+    if hash_in(rest).is_none() {
+        return Ok(renamed(part, text, path, (&shown, rest.to_owned())));
     }
-    Ok(renamed(part, text, path, (&shown, own)))
+    for age in [ListAge::Cached, ListAge::Current] {
+        let names =
+            lists::names(client, MergedList::PROMPTS, std::slice::from_ref(&part), age).await;
+        let listed = names.iter().flat_map(|all| all.iter());
+        if let Some(own) = only(listed.filter(|name| shown_name(prefix, name) == shown)) {
+            return Ok(renamed(part, text, path, (&shown, own.clone())));
+        }
+    }
+    Err(unknown())
 }
 
 /// Routes a request that names a URI at `path`. `parts` are those whose policy allows the method.
@@ -105,22 +111,47 @@ pub(super) async fn owner_of_uri(
         tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
         parts.retain(|part| MergedList::RESOURCES.is_offered(client, part) != Some(false));
     }
-    for list in [MergedList::RESOURCES, MergedList::TEMPLATES] {
-        if parts.len() > 1 {
-            let fits = |name: &String| {
-                name == uri || list == MergedList::TEMPLATES && fits_template(name, uri)
-            };
-            let names = lists::names(client, list, &parts).await;
-            let listing = parts.iter().zip(names).filter(|(_, names)| names.iter().any(fits));
-            let listing: Vec<_> = listing.map(|(part, _)| part.clone()).collect();
-            if !listing.is_empty() {
-                parts = listing;
-                break;
-            }
-        }
+    let mut owners = possible_owners(client, &parts, uri, ListAge::Cached).await;
+    if owners.len() > 1 {
+        // A server may have added or removed the resource since its last list.
+        owners = possible_owners(client, &parts, uri, ListAge::Current).await;
     }
-    let part = only(parts.iter()).ok_or_else(|| not_found(client, uri, &parts))?;
+    let part = only(owners.iter()).ok_or_else(|| not_found(client, uri, &owners))?;
     Ok((part.clone(), uri.to_owned()))
+}
+
+/// The servers with the best claim to a URI, or all of them if none has a claim.
+async fn possible_owners(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    uri: &str,
+    age: ListAge,
+) -> Vec<GrantPart> {
+    if parts.len() <= 1 {
+        return parts.to_vec();
+    }
+    let resources = lists::names(client, MergedList::RESOURCES, parts, age).await;
+    if let Some(owners) = listing(parts, &resources, |listed| listed == uri) {
+        return owners;
+    }
+    let templates = lists::names(client, MergedList::TEMPLATES, parts, age).await;
+    // A completion request names the template itself.
+    listing(parts, &templates, |template| template == uri)
+        .or_else(|| listing(parts, &templates, |template| fits_template_segments(template, uri)))
+        // Many servers write `{path}` where they mean `{+path}`.
+        .or_else(|| listing(parts, &templates, |template| fits_template(template, uri)))
+        .unwrap_or_else(|| parts.to_vec())
+}
+
+/// The servers whose list has an entry that fits, if there are any.
+fn listing(
+    parts: &[GrantPart],
+    lists: &[Arc<[String]>],
+    fits: impl Fn(&str) -> bool,
+) -> Option<Vec<GrantPart>> {
+    let found = parts.iter().zip(lists).filter(|(_, list)| list.iter().any(|entry| fits(entry)));
+    let found: Vec<_> = found.map(|(part, _)| part.clone()).collect();
+    (!found.is_empty()).then_some(found)
 }
 
 fn not_found(client: &AggregateClient, uri: &str, candidates: &[GrantPart]) -> Refusal {

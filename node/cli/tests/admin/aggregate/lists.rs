@@ -145,6 +145,34 @@ fn a_uri_that_two_servers_list_must_name_its_server() {
 }
 
 #[test]
+fn a_uri_is_routed_by_the_best_template_or_by_a_new_list() {
+    let fixture = fixture(1);
+    let newest = Arc::new(AtomicUsize::new(1));
+    let lists = Arc::new(AtomicUsize::new(0));
+    for (name, template) in [("a", "db://{id}"), ("b", "db://users/{id}/profile")] {
+        let newest = Arc::clone(&newest);
+        let lists = Arc::clone(&lists);
+        add_server(&fixture, name, move |asked| {
+            lists.fetch_add(usize::from(asked["method"] == "resources/list"), Ordering::SeqCst);
+            json!({
+                "tools": [], "resourceTemplates": [{"uriTemplate": template}],
+                "resources": [{"uri": format!("{name}://{}", newest.load(Ordering::SeqCst))}],
+                "contents": [{"text": format!("from {name}")}],
+            })
+        });
+    }
+    let agent = fixture.granted("ann --policy open --server a --server b").to(ALL);
+    let read = |uri: &str| agent.ask("resources/read", &json!({"uri": uri}));
+    assert_has(&read("b://2"), "Resource not found");
+    assert_has(&read("db://7"), "from a");
+    assert_has(&read("db://users/7/profile"), "from b");
+    assert_has(&read("db://some/path"), "from a");
+    assert_eq!(lists.load(Ordering::SeqCst), 2, "each server has listed once");
+    newest.store(2, Ordering::SeqCst);
+    assert_has(&read("b://2"), "from b");
+}
+
+#[test]
 fn a_flood_of_notifications_becomes_one_and_a_new_server_is_announced() {
     let fixture = fixture(1);
     let server = fixture.server("loud", &[json!([tool("x", "")])]);
