@@ -177,6 +177,8 @@ impl ServingNode {
         let node = Node::new((cluster, vault), reloader, asks, signed, (arguments, receivers));
         let (node, background) = (Arc::new(node), TaskTracker::new());
         let (listeners, service) = node.listeners(data, sso_listener, &broker, &start)?;
+        // The admin listener serves `/readyz` from here on, before the seal plugin is asked.
+        node.gateway.health.set_sealed(node.identity.config.seal.plugin.is_some());
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
         // A seal plugin can take seconds, and the first call may need a credential.

@@ -233,8 +233,18 @@ fn an_external_command_can_wrap_the_key() {
     until("the program", || !reasons(&node).contains("sealed"));
     assert!(call(&grant, &node));
     assert!(!node.dir.join("keys/seal.key").exists());
-    // The first call after a start works, also with a slow plugin.
-    let stopped = node.stop();
-    fs::write(&executable, BOX.replace("unwrap)", "unwrap) sleep 2;")).unwrap();
-    assert!(call(&grant, &Node::serve(&stopped.dir)));
+    // A node is ready only once a slow plugin has answered, so its first call works.
+    let admin = node.admin();
+    let mut node = node.stop();
+    let slow = BOX.replace("unwrap)", r#"unwrap) sleep 2; touch "$folder/answered";"#);
+    fs::write(&executable, slow).unwrap();
+    node.spawn(node.serve_command().env("TOLLBOOK_LISTEN_ADMIN", &admin));
+    let is_ready = || {
+        let response = http::try_begin("GET", &format!("http://{admin}/readyz"), "", "");
+        response.is_ok_and(|stream| http::read_to_end(stream).starts_with("HTTP/1.1 200"))
+    };
+    until("readiness", is_ready);
+    assert!(space.path().join("answered").exists());
+    node.next_log_line("ready data=http");
+    assert!(call(&grant, &node));
 }
