@@ -137,6 +137,8 @@ pub struct HttpConfig {
 pub struct UpstreamConfig {
     /// An HTTP proxy for all connections that leave this machine.
     pub proxy: Option<Address>,
+    /// The domains, addresses and networks that are reached without the proxy.
+    pub no_proxy: Vec<String>,
     /// Where the proxy's `NAME:PASSWORD` is: `file:`, `cred:` or `env:`.
     pub proxy_credentials: Option<String>,
     /// PEM file of CAs that are trusted for upstream servers, in addition to the system's.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -27,7 +27,7 @@ use tollbook_state::command::{CallId, CheckAnswer, CheckDecision, CheckSettings}
 use tollbook_upstream::mask::SecretMask;
 use tollbook_upstream::secret::{Reference, SecretValue, Secrets};
 use tollbook_upstream::stdio::GATEWAY_GRANT;
-use tollbook_upstream::{Outgoing, Pool, Target, with_causes};
+use tollbook_upstream::{Outgoing, Pool, ResponseReadError, Target, with_causes};
 
 pub use self::authzen::{CheckCaller, CheckedData};
 use crate::sender::parse_network;
@@ -188,8 +188,17 @@ impl CheckClient {
     }
 
     async fn send(&self, target: &Target, request: Outgoing, by: Moment) -> Result<Bytes, String> {
-        let sent = self.pool.send(target, request, by).await.map_err(|it| with_causes(&it))?;
-        let (head, body) = sent.response(by).await.map_err(|it| with_causes(&it))?.into_parts();
+        let attempt = |request| async move {
+            let sent = self.pool.send(target, request, by).await;
+            let sent = sent.map_err(|error| with_causes(&error))?;
+            Ok::<_, String>(sent.response(by).await)
+        };
+        let mut response = attempt(request.clone()).await?;
+        // A check only answers a question, so asking twice is safe.
+        if response.as_ref().is_err_and(ResponseReadError::is_disconnect) {
+            response = attempt(request).await?;
+        }
+        let (head, body) = response.map_err(|error| with_causes(&error))?.into_parts();
         if head.status != StatusCode::OK {
             // The body is left out, because it may repeat the credential.
             return Err(format!("it responded with {}", head.status));
@@ -238,6 +247,8 @@ impl CheckClient {
 
 fn headers(credential: Option<&SecretValue>, call: Option<CallId>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, JSON), (ACCEPT, JSON)]);
+    // Some web application firewalls reject a request without it.
+    headers.insert(USER_AGENT, HeaderValue::from_static("tollbook"));
     let id = call.and_then(|call| HeaderValue::try_from(Uuid::from_bytes(call.0).to_string()).ok());
     headers.extend(id.map(|id| (REQUEST_ID, id)));
     if let Some(credential) = credential {

@@ -1,14 +1,16 @@
-//! Opens one connection: DNS lookup, address check, TCP, TLS. There is only one lookup, so the
-//! address that was checked is the address that is dialled.
+//! Opens one connection: address check, TCP, the proxy's tunnel, TLS. The addresses that were
+//! checked are the ones that are dialled, without another lookup.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
 use ipnet::IpNet;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -20,45 +22,90 @@ use tollbook_base::clock::{Clock, Moment};
 use super::send_guard::{GuardedSocket, UpstreamSocket};
 use super::target::Origin;
 use super::{ConnectFailure, ProxyCredentials};
+use crate::no_proxy::NoProxy;
+use crate::resolve::{HostAddresses, Resolver, SystemResolver};
 use crate::tls::PrivateCa;
 
-/// The most addresses of one host name that are tried.
-const ADDRESSES_MAX: usize = 8;
+/// Keeps a silent call or stream in the tables of firewalls and NAT gateways, and notices within
+/// two minutes that its server has vanished.
+const TCP_KEEP_ALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(30))
+    .with_interval(Duration::from_secs(15))
+    .with_retries(6);
 /// The size limit for the headers of a proxy's response.
 const PROXY_HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// The restrictions and proxy settings for outgoing connections.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct ConnectRules {
     /// The ports that this process listens on. A server there would be the gateway itself.
     pub own_ports: Vec<u16>,
-    /// The HTTP proxy for all connections that leave this machine, as `HOST:PORT`.
+    /// The HTTP proxy for connections that leave this machine, as `HOST:PORT`.
     pub proxy: Option<String>,
     /// Where the proxy's `NAME:PASSWORD` is. It is read for each connection, so it can be rotated.
     pub proxy_credentials: Option<Arc<dyn ProxyCredentials>>,
+    /// The destinations that bypass the proxy, in addition to loopback.
+    pub no_proxy: NoProxy,
+    pub resolver: Arc<dyn Resolver>,
 }
 
-/// Connects by `deadline`.
+impl Default for ConnectRules {
+    fn default() -> Self {
+        Self {
+            own_ports: Vec::new(),
+            proxy: None,
+            proxy_credentials: None,
+            no_proxy: NoProxy::default(),
+            resolver: Arc::new(SystemResolver),
+        }
+    }
+}
+
+impl ConnectRules {
+    fn proxy_for(&self, origin: &Origin) -> Option<&str> {
+        self.proxy.as_deref().filter(|_| !origin.is_loopback() && !self.no_proxy.covers(origin))
+    }
+
+    /// The `HOST:PORT` that is dialled for an origin: its proxy's, or its own.
+    pub(crate) fn first_hop(&self, origin: &Origin) -> String {
+        self.proxy_for(origin).map_or_else(|| origin.authority(), str::to_owned)
+    }
+
+    /// Checks that an origin may be reached by dialling these addresses of its first hop.
+    pub(crate) fn check(
+        &self,
+        origin: &Origin,
+        found: &[SocketAddr],
+    ) -> Result<(), ConnectFailure> {
+        match self.proxy_for(origin) {
+            Some(_) => check_proxied(origin),
+            None => check_addresses(origin, found),
+        }
+    }
+}
+
+/// Connects by `deadline`. `addresses` are those of the origin's first hop.
 pub(crate) async fn connect(
     origin: &Origin,
+    addresses: &HostAddresses,
     config: &Arc<ClientConfig>,
     ways: &ConnectRules,
     clock: Clock,
     deadline: Moment,
 ) -> Result<Box<dyn UpstreamSocket>, Late<ConnectFailure>> {
+    let is_proxied = ways.proxy_for(origin).is_some();
+    let unresolved =
+        if is_proxied { ConnectFailure::ProxyUnresolved } else { ConnectFailure::Unresolved };
+    let found = addresses.look_up(deadline).await.map_err(|error| Late::No(unresolved(error)))?;
+    ways.check(origin, &found).map_err(Late::No)?;
     let work = async {
-        let socket = match &ways.proxy {
-            Some(proxy) if !origin.is_loopback() => Box::pin(through(proxy, ways, origin)).await?,
-            Some(_) | None => {
-                let addresses = addresses(origin).await?;
-                dial(&addresses, clock, deadline).await?
-            }
-        };
+        let mut socket = dial(&found, clock, deadline).await?;
         if socket.peer_addr().is_ok_and(|peer| is_own(peer, &ways.own_ports)) {
             return Err(ConnectFailure::Ourselves);
         }
-        // Requests are small and wait for their responses, so disable Nagle's algorithm.
-        socket.set_nodelay(true).map_err(ConnectFailure::Unreachable)?;
+        if is_proxied {
+            Box::pin(request_tunnel(&mut socket, ways, origin)).await?;
+        }
         let gated = GuardedSocket::new(socket, clock, origin.tls);
         if !origin.tls {
             return Ok(Box::new(gated) as Box<dyn UpstreamSocket>);
@@ -94,16 +141,24 @@ pub(crate) async fn tunnel(
         identity: None,
     };
     let is_outside = |found: &[SocketAddr]| found.iter().all(|it| is_public(it.ip()));
-    let socket = match (addresses(&origin).await, &ways.proxy) {
-        (Ok(found), _) if found.iter().any(|it| is_own(*it, &ways.own_ports)) => {
+    let found = ways.resolver.resolve(origin.authority()).await;
+    if let Ok(found) = &found {
+        check_addresses(&origin, found)?;
+        if found.iter().any(|address| is_own(*address, &ways.own_ports)) {
             return Err(ConnectFailure::Ourselves);
         }
-        (Ok(found), Some(proxy)) if is_outside(&found) => through(proxy, ways, &origin).await?,
+    }
+    let proxy = match (found, ways.proxy_for(&origin)) {
+        (Ok(found), Some(proxy)) if is_outside(&found) => proxy,
+        (Ok(found), _) => return dial(&found, clock, deadline).await,
         // Behind a proxy, a machine often cannot resolve outside names.
-        (Err(ConnectFailure::Unresolved(_)), Some(proxy)) => through(proxy, ways, &origin).await?,
-        (found, _) => dial(&found?, clock, deadline).await?,
+        (Err(_), Some(proxy)) => proxy,
+        (Err(error), None) => return Err(ConnectFailure::Unresolved(error)),
     };
-    socket.set_nodelay(true).map_err(ConnectFailure::Unreachable)?;
+    let found = ways.resolver.resolve(proxy.to_owned()).await;
+    let found = found.map_err(ConnectFailure::ProxyUnresolved)?;
+    let mut socket = dial(&found, clock, deadline).await?;
+    request_tunnel(&mut socket, ways, &origin).await?;
     Ok(socket)
 }
 
@@ -113,20 +168,12 @@ pub(crate) enum Late<E> {
     Yes,
 }
 
-async fn addresses(origin: &Origin) -> Result<Vec<SocketAddr>, ConnectFailure> {
-    let found: Vec<SocketAddr> = match &origin.host {
-        Host::Ipv4(address) => vec![SocketAddr::from((*address, origin.port))],
-        Host::Ipv6(address) => vec![SocketAddr::from((*address, origin.port))],
-        Host::Domain(name) => {
-            let found = tokio::net::lookup_host((name.as_str(), origin.port)).await;
-            found.map_err(ConnectFailure::Unresolved)?.take(ADDRESSES_MAX).collect()
-        }
-    };
+fn check_addresses(origin: &Origin, found: &[SocketAddr]) -> Result<(), ConnectFailure> {
     // One forbidden address rejects the whole name, because its DNS cannot be trusted.
     let is_outside = |address: &&SocketAddr| !may_have(origin, address.ip());
     match found.iter().find(is_outside) {
         Some(address) => Err(ConnectFailure::AddressForbidden { address: address.ip() }),
-        None => Ok(found),
+        None => Ok(()),
     }
 }
 
@@ -140,27 +187,27 @@ fn is_own(address: SocketAddr, own_ports: &[u16]) -> bool {
     own_ports.contains(&address.port()) && is_local()
 }
 
-/// A connection through the proxy, which looks the name up (RFC 9110, section 9.3.6).
-async fn through(
-    proxy: &str,
+/// The proxy resolves host names, so only a literal address can be checked here.
+fn check_proxied(origin: &Origin) -> Result<(), ConnectFailure> {
+    let is_allowed = match &origin.host {
+        Host::Domain(_) => origin.public || origin.networks.is_empty(),
+        Host::Ipv4(address) => may_have(origin, IpAddr::V4(*address)),
+        Host::Ipv6(address) => may_have(origin, IpAddr::V6(*address)),
+    };
+    if is_allowed { Ok(()) } else { Err(ConnectFailure::Unplaced) }
+}
+
+/// Asks the proxy to connect `socket` to the origin (RFC 9110, section 9.3.6). Plain HTTP takes a
+/// tunnel too: a proxy that forwards a request may repeat it, and its error responses do not say
+/// whether the server has received it.
+async fn request_tunnel(
+    socket: &mut TcpStream,
     ways: &ConnectRules,
     origin: &Origin,
-) -> Result<TcpStream, ConnectFailure> {
-    let literal = match &origin.host {
-        Host::Domain(_) => None,
-        Host::Ipv4(address) => Some(IpAddr::V4(*address)),
-        Host::Ipv6(address) => Some(IpAddr::V6(*address)),
-    };
-    // The proxy resolves host names, so their addresses cannot be checked here.
-    match literal {
-        Some(address) if may_have(origin, address) => {}
-        None if origin.public || origin.networks.is_empty() => {}
-        Some(_) | None => return Err(ConnectFailure::Unplaced),
-    }
+) -> Result<(), ConnectFailure> {
     let authorization = proxy_authorization(ways).await?;
     let failed = ConnectFailure::Unreachable;
-    let mut socket = TcpStream::connect(proxy).await.map_err(failed)?;
-    let to = format!("{}:{}", origin.host, origin.port);
+    let to = origin.authority();
     let request =
         Zeroizing::new(format!("CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n{}\r\n", *authorization));
     socket.write_all(request.as_bytes()).await.map_err(failed)?;
@@ -175,7 +222,7 @@ async fn through(
     let head = String::from_utf8_lossy(&head);
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     match status.unwrap_or(0) {
-        200..=299 => Ok(socket),
+        200..=299 => Ok(()),
         407 => Err(ConnectFailure::ProxyCredentials(None)),
         status => Err(ConnectFailure::Proxy { status }),
     }
@@ -204,7 +251,7 @@ async fn dial(
         let now = clock.moment();
         let shares = u32::try_from(remaining).unwrap_or(u32::MAX);
         let share = deadline.left(now).checked_div(shares).unwrap_or_default();
-        let attempt = TcpStream::connect(address);
+        let attempt = open_socket(*address);
         let attempt = match remaining {
             // The last address gets all the remaining time. The caller enforces that deadline.
             1 => Ok(attempt.await),
@@ -219,6 +266,17 @@ async fn dial(
         }
     }
     Err(failure)
+}
+
+async fn open_socket(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect(address).await?;
+    // Requests are small and wait for their responses, so disable Nagle's algorithm.
+    socket.set_nodelay(true)?;
+    // Some systems lack one of these options, and the connection works without them.
+    if let Err(error) = SockRef::from(&socket).set_tcp_keepalive(&TCP_KEEP_ALIVE) {
+        tracing::debug!(%error, "cannot enable TCP keep-alive");
+    }
+    Ok(socket)
 }
 
 fn server_name(origin: &Origin) -> Result<ServerName<'static>, ConnectFailure> {
@@ -303,6 +361,27 @@ fn embedded_v4(address: Ipv6Addr) -> Option<Ipv4Addr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn sockets_have_tcp_keep_alive() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = open_socket(listener.local_addr().unwrap()).await.unwrap();
+        let options = SockRef::from(&socket);
+        assert!(options.keepalive().unwrap());
+        assert_eq!(options.tcp_keepalive_time().unwrap(), Duration::from_secs(30));
+    }
+
+    #[test]
+    fn a_forbidden_address_is_rejected_with_and_without_a_proxy() {
+        let address: SocketAddr = "169.254.169.254:80".parse().unwrap();
+        let target = crate::Target::parse(&format!("http://{address}/")).unwrap();
+        let mut rules = ConnectRules::default();
+        let direct = rules.check(target.origin(), &[address]);
+        assert!(matches!(direct, Err(ConnectFailure::AddressForbidden { .. })), "{direct:?}");
+        rules.proxy = Some("proxy.test:3128".to_owned());
+        let proxied = rules.check(target.origin(), &[]);
+        assert!(matches!(proxied, Err(ConnectFailure::Unplaced)), "{proxied:?}");
+    }
 
     #[test]
     fn an_untrusted_address_must_be_public_or_in_a_named_network() {

@@ -63,7 +63,10 @@ impl ResponseDecoder {
         is_to_head: bool,
     ) -> Result<Option<Response<()>>, MalformedResponse> {
         while !input.is_empty() {
-            let Some((response, length)) = parse_head(self.limited(input))? else {
+            let bytes = self.limited(input);
+            let strict = parse_head(bytes, &ParserConfig::default());
+            let is_obsolete = strict.is_err();
+            let Some((response, length)) = strict.or_else(|_| parse_obsolete_head(bytes))? else {
                 return self.check_unfinished(input).map(|()| None);
             };
             input.advance(length);
@@ -73,6 +76,8 @@ impl ResponseDecoder {
             }
             let has_no_body = is_to_head || matches!(status.as_u16(), 101 | 204 | 304);
             self.begin_body(&response, has_no_body)?;
+            // A proxy on the way may have read such headers, and so the body's length, differently.
+            self.closes |= is_obsolete;
             return Ok(Some(response));
         }
         Ok(None)
@@ -179,6 +184,11 @@ impl ResponseDecoder {
         self.is_done()
     }
 
+    /// Whether only the end of the connection ends the body.
+    pub(crate) fn ends_at_close(&self) -> bool {
+        self.position == BodyPosition::UntilClose
+    }
+
     /// Whether the last response was read to its end.
     pub fn is_done(&self) -> bool {
         self.position == BodyPosition::Done
@@ -203,11 +213,13 @@ impl ResponseDecoder {
 }
 
 /// A response's head and its length. `None` if it is incomplete.
-fn parse_head(bytes: &[u8]) -> Result<Option<(Response<()>, usize)>, MalformedResponse> {
+fn parse_head(
+    bytes: &[u8],
+    syntax: &ParserConfig,
+) -> Result<Option<(Response<()>, usize)>, MalformedResponse> {
     let mut room = [const { MaybeUninit::uninit() }; HEADERS_MAX];
     let mut head = httparse::Response::new(&mut []);
-    let parsed =
-        ParserConfig::default().parse_response_with_uninit_headers(&mut head, bytes, &mut room);
+    let parsed = syntax.parse_response_with_uninit_headers(&mut head, bytes, &mut room);
     let Status::Complete(length) = parsed.map_err(|_invalid| MalformedResponse::Head)? else {
         return Ok(None);
     };
@@ -221,11 +233,26 @@ fn parse_head(bytes: &[u8]) -> Result<Option<(Response<()>, usize)>, MalformedRe
     Ok(Some((response, length)))
 }
 
+/// Also accepts a space before a header's colon, and folded lines (RFC 9112, sections 5.1 and 5.2).
+#[cold]
+fn parse_obsolete_head(bytes: &[u8]) -> Result<Option<(Response<()>, usize)>, MalformedResponse> {
+    let mut syntax = ParserConfig::default();
+    syntax.allow_spaces_after_header_name_in_responses(true);
+    syntax.allow_obsolete_multiline_headers_in_responses(true);
+    parse_head(bytes, &syntax)
+}
+
+#[cold]
+fn unfolded(value: &[u8]) -> Option<HeaderValue> {
+    let lines: Vec<_> = value.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect();
+    HeaderValue::from_bytes(&lines.join(&b' ')).ok()
+}
+
 fn header_map(headers: &[Header<'_>]) -> Option<HeaderMap> {
     let mut map = HeaderMap::with_capacity(headers.len());
     for Header { name, value } in headers {
         let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
-        map.append(name, HeaderValue::from_bytes(value).ok()?);
+        map.append(name, HeaderValue::from_bytes(value).ok().or_else(|| unfolded(value))?);
     }
     Some(map)
 }

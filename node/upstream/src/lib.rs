@@ -5,7 +5,7 @@
 //! Delivery guarantees:
 //! - [`NotSent`]: no byte of the request was given to the kernel, and none will be.
 //! - [`SentRequest`], and any [`ResponseReadError`] after it: the request may have run, whatever
-//!   came back.
+//!   came back. The exception is [`ResponseReadError::HandshakeRejected`].
 //!
 //! A general HTTP client cannot tell these apart, because it buffers a request and a later error
 //! may mean either. A guard around each socket (`send_guard.rs`) sees the actual writes, and allows
@@ -23,8 +23,10 @@ pub mod http1;
 pub mod http_time;
 pub mod jws;
 pub mod mask;
+mod no_proxy;
 mod pool;
 mod reserved;
+mod resolve;
 #[cfg(feature = "stdio")]
 pub mod routes;
 pub mod secret;
@@ -46,7 +48,9 @@ use futures_util::future::BoxFuture;
 use http::HeaderValue;
 
 pub use connect::ConnectRules;
+pub use no_proxy::NoProxy;
 pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, SentRequest};
+pub use resolve::Resolver;
 pub use target::{Target, TargetError};
 pub use tls::{ServerTrust, trust};
 
@@ -139,7 +143,10 @@ pub enum ConnectFailure {
     #[error("the server's address is this node's own address")]
     Ourselves,
     /// The proxy did not open the tunnel.
-    #[error("the proxy did not connect to the server: status {status}")]
+    #[error(
+        "the proxy did not connect to the server: status {status}; the proxy must allow `CONNECT` \
+         to the server's port, unless the server is in `upstream.no_proxy`"
+    )]
     Proxy {
         /// The proxy's status, or 0 if its response could not be parsed.
         status: u16,
@@ -150,16 +157,14 @@ pub enum ConnectFailure {
          name a file or variable that contains `NAME:PASSWORD`"
     )]
     ProxyCredentials(#[source] Option<Box<SecretError>>),
-    /// The server was unreachable several times in a row, so connections are backing off.
-    #[error(
-        "the server was unreachable (failed attempts: {failures}); retrying in {} s",
-        left.as_secs()
-    )]
+    /// The proxy's name could not be looked up.
+    #[error("cannot resolve the host name in `upstream.proxy`")]
+    ProxyUnresolved(#[source] io::Error),
+    /// The server was unreachable several times in a row, and another attempt has just begun.
+    #[error("the server was unreachable (failed attempts: {failures}); try again in a second")]
     Resting {
         /// The number of consecutive failures.
         failures: u32,
-        /// The time until the next attempt.
-        left: Duration,
     },
     /// The connect timeout expired, which includes the TLS handshake.
     #[error("the connection timed out after {} ms", after.as_millis())]
@@ -171,7 +176,10 @@ pub enum ConnectFailure {
     #[error("the TLS handshake failed: {}", tls::explain_handshake(.0, NAME_CA))]
     Tls(io::Error),
     /// The server is restricted to networks, which cannot be checked because a proxy resolves it.
-    #[error("cannot check which network the server is in, because a proxy is used")]
+    #[error(
+        "cannot check which network the server is in, because a proxy is used; add its host or \
+         its networks to `upstream.no_proxy`"
+    )]
     Unplaced,
     /// None of the server's addresses accepted the connection.
     #[error("the server did not accept the connection")]
@@ -193,6 +201,10 @@ pub enum ResponseReadError {
     /// The connection failed.
     #[error("the connection to the server failed")]
     Connection(#[source] io::Error),
+    /// The server rejected the TLS 1.3 handshake, so it has not read the request. A client finishes
+    /// that handshake, and begins to send, before the server has checked the client certificate.
+    #[error(transparent)]
+    HandshakeRejected(Box<ConnectFailure>),
     /// The response is not HTTP/1.1, or its headers are too large.
     #[error("the server's response is not valid HTTP/1.1")]
     Malformed(#[from] MalformedResponse),
@@ -213,6 +225,14 @@ pub enum ResponseReadError {
     /// The server switched to another protocol, which was not asked for.
     #[error("the server switched protocols unexpectedly")]
     Upgraded,
+}
+
+impl ResponseReadError {
+    /// Whether the connection closed or broke, so that a request without effects may succeed on
+    /// another one.
+    pub const fn is_disconnect(&self) -> bool {
+        matches!(self, Self::Closed | Self::Connection(_))
+    }
 }
 
 impl From<io::Error> for ResponseReadError {

@@ -5,6 +5,7 @@ mod connection;
 mod decompress;
 mod filter;
 mod origin;
+mod reachability;
 mod reply;
 
 use std::collections::HashMap;
@@ -27,6 +28,7 @@ pub(crate) use self::reply::Messages;
 pub use self::reply::ReplyBody;
 
 use tollbook_base::clock::{Clock, Moment};
+use tollbook_base::timeout::timeout;
 
 use self::connection::Connection;
 use self::origin::OriginPool;
@@ -43,6 +45,8 @@ const CONNECTIONS_TRIED_MAX: u32 = 3;
 const FOREIGN_USES_MAX: u32 = 16;
 /// The timeout for a stdio server's connection. The server has its own, usually shorter one.
 const TUNNEL_WITHIN: Duration = Duration::from_secs(60);
+/// How long to wait for a server to reject a TLS 1.3 handshake. Acceptance has no message.
+const REJECTED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The limits and timeouts of a pool.
 #[derive(Clone, Debug)]
@@ -55,10 +59,10 @@ pub struct PoolLimits {
     pub idle_connections: usize,
     /// The size limit for a response's headers. At least 8192.
     pub head_bytes: usize,
-    /// The idle timeout of a connection. Common servers close after 5 s, and a request that races
-    /// with that may have run, so the pool closes earlier. If a server announces its own timeout
-    /// (`Keep-Alive: timeout=…`), the pool closes a second before it.
+    /// The longest idle timeout of a connection, whatever its server announces.
     pub idle: Duration,
+    /// The interval at which a connection in use is checked against its host's addresses.
+    pub address_check: Duration,
     /// The most servers that have connections at once.
     pub origins: usize,
     pub ways: ConnectRules,
@@ -72,6 +76,7 @@ impl Default for PoolLimits {
             idle_connections: 1024,
             head_bytes: 64 << 10,
             idle: Duration::from_secs(4),
+            address_check: Duration::from_secs(5),
             origins: 4096,
             ways: ConnectRules::default(),
         }
@@ -160,7 +165,7 @@ impl Pool {
         let lane = shared.lane(target.origin())?;
         let (permit, now) = lane.permit(shared, now, admit).await?;
         for tried in 0..CONNECTIONS_TRIED_MAX {
-            let kept = if tried == 0 { lane.take_idle(now) } else { None };
+            let kept = if tried == 0 { shared.reusable(target.origin(), &lane, now) } else { None };
             let mut connection = match kept {
                 Some(connection) => connection,
                 // Boxed: TLS makes it large, and it is the rare case.
@@ -175,17 +180,22 @@ impl Pool {
             if clock.moment() >= admit {
                 return Err(NotSent::DeadlinePassed);
             }
+            if tried + 1 == CONNECTIONS_TRIED_MAX {
+                Box::pin(shared.check_accepted(connection)).await.map_err(NotSent::Connect)?;
+            }
         }
         Err(NotSent::HandedBack { connections: CONNECTIONS_TRIED_MAX })
     }
 
     /// Opens a connection, with its TLS handshake, and closes it again without sending a request.
     pub async fn probe(&self, target: &Target) -> Result<(), ConnectFailure> {
-        let PoolShared { limits, tls, clock, .. } = &*self.shared;
-        let after = limits.connect;
-        let deadline = clock.moment().after(after);
-        match connect(target.origin(), tls, &limits.ways, *clock, deadline).await {
-            Ok(_socket) => Ok(()),
+        let shared = &*self.shared;
+        let after = shared.limits.connect;
+        let deadline = shared.clock.moment().after(after);
+        // Outside the pool, whose last addresses would hide a failure of DNS.
+        let lane = OriginPool::new(shared, target.origin());
+        match shared.open(target.origin(), &lane, deadline).await {
+            Ok(connection) => shared.check_accepted(connection).await,
             Err(Late::No(failure)) => Err(failure),
             Err(Late::Yes) => Err(ConnectFailure::TimedOut { after }),
         }
@@ -237,9 +247,48 @@ impl PoolShared {
         if lanes.len() >= self.limits.origins {
             return Err(NotSent::TooManyOrigins { origins: self.limits.origins });
         }
-        let lane = Arc::new(OriginPool::new(self));
+        let lane = Arc::new(OriginPool::new(self, origin));
         lanes.insert(origin.clone(), Arc::clone(&lane));
         Ok(lane)
+    }
+
+    /// An idle connection whose address is still current. Closes those that it finds outdated.
+    fn reusable(&self, origin: &Origin, lane: &OriginPool, now: Moment) -> Option<Box<Connection>> {
+        loop {
+            let mut connection = lane.take_idle(now)?;
+            // Checking only at intervals keeps reuse cheap, and limits the reconnects to a host
+            // whose DNS answers with changing subsets of its addresses.
+            if now < connection.next_address_check {
+                return Some(connection);
+            }
+            let interval = self.limits.address_check;
+            let addresses = lane.addresses.last(now, interval).unwrap_or_default();
+            let is_listed = connection.peer().is_ok_and(|peer| addresses.contains(&peer));
+            if is_listed && self.limits.ways.check(origin, &addresses).is_ok() {
+                connection.next_address_check = now.after(interval);
+                return Some(connection);
+            }
+        }
+    }
+
+    async fn open(
+        &self,
+        origin: &Origin,
+        lane: &OriginPool,
+        deadline: Moment,
+    ) -> Result<Box<Connection>, Late<ConnectFailure>> {
+        let Self { limits, tls, clock, .. } = self;
+        let socket = connect(origin, &lane.addresses, tls, &limits.ways, *clock, deadline).await?;
+        Ok(Connection::new(socket, limits.head_bytes, clock.moment().after(limits.address_check)))
+    }
+
+    /// Closes a connection on which nothing was sent. Fails if its server rejects the handshake.
+    async fn check_accepted(&self, mut connection: Box<Connection>) -> Result<(), ConnectFailure> {
+        let rejection = poll_fn(|context| connection.poll_rejection(context));
+        match timeout(REJECTED_WITHIN, rejection).await {
+            Ok(Some(error)) => Err(ConnectFailure::Tls(error)),
+            Ok(None) | Err(_) => Ok(()),
+        }
     }
 
     async fn dial(
@@ -248,17 +297,20 @@ impl PoolShared {
         lane: &Arc<OriginPool>,
         admit: Moment,
     ) -> Result<Box<Connection>, NotSent> {
-        lane.check_health(self.limits.connect)?;
-        let now = self.clock.moment();
-        let deadline = admit.min(now.after(self.limits.connect));
-        let wire =
-            connect(target.origin(), &self.tls, &self.limits.ways, self.clock, deadline).await;
+        let began = self.clock.moment();
+        lane.reachability.lock().begin_attempt(began).map_err(NotSent::Connect)?;
+        let deadline = admit.min(began.after(self.limits.connect));
+        let opened = self.open(target.origin(), lane, deadline).await;
+        let ended = self.clock.moment();
         // A call that has spent most of its time in this node says nothing about the server.
-        if !matches!(wire, Err(Late::Yes)) || deadline.left(now) >= self.limits.connect / 3 {
-            lane.note_health(wire.is_ok());
+        let lacked_time = ended >= deadline && deadline.left(began) < self.limits.connect / 3;
+        if opened.is_ok() {
+            lane.reachability.lock().succeed(ended);
+        } else if !lacked_time {
+            lane.reachability.lock().fail(began);
         }
-        match wire {
-            Ok(socket) => Ok(Connection::new(socket, self.limits.head_bytes)),
+        match opened {
+            Ok(connection) => Ok(connection),
             Err(Late::No(failure)) => Err(NotSent::Connect(failure)),
             Err(Late::Yes) if deadline == admit => Err(NotSent::DeadlinePassed),
             Err(Late::Yes) => {
@@ -289,7 +341,13 @@ impl SentRequest {
         let Self { mut lease, clock } = self;
         let head = poll_fn(|context| lease.connection.poll_head(context));
         let response = clock.within(deadline, head).await;
-        let response = response.map_err(|_passed| ResponseReadError::TimedOut)??;
+        let response = response.map_err(|_passed| ResponseReadError::TimedOut)?;
+        if response.as_ref().is_err_and(ResponseReadError::is_disconnect) {
+            // Whatever broke this connection, such as a failover, has probably broken the idle ones
+            // too, and each of them would cost another request.
+            lease.lane.close_idle();
+        }
+        let response = response?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Err(ResponseReadError::Upgraded);
         }

@@ -3,9 +3,11 @@
 
 use std::io;
 use std::mem::MaybeUninit;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use rustls::ProtocolVersion;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -16,6 +18,10 @@ use tollbook_base::clock::{Clock, Moment};
 /// A plain or TLS connection to a server.
 pub(crate) trait UpstreamSocket: AsyncRead + AsyncWrite + Send + Sync + Unpin {
     fn guarded(&mut self) -> &mut GuardedSocket;
+
+    fn is_tls_1_3(&self) -> bool {
+        false
+    }
 }
 
 impl UpstreamSocket for GuardedSocket {
@@ -27,6 +33,10 @@ impl UpstreamSocket for GuardedSocket {
 impl UpstreamSocket for TlsStream<GuardedSocket> {
     fn guarded(&mut self) -> &mut GuardedSocket {
         self.get_mut().0
+    }
+
+    fn is_tls_1_3(&self) -> bool {
+        self.get_ref().1.protocol_version() == Some(ProtocolVersion::TLSv1_3)
     }
 }
 
@@ -55,6 +65,10 @@ pub(crate) struct GuardedSocket {
 impl GuardedSocket {
     pub(crate) fn new(socket: TcpStream, clock: Clock, tls: bool) -> Self {
         Self { socket, clock, state: GuardState::Open, may_have_spoken: tls }
+    }
+
+    pub(crate) fn peer(&self) -> io::Result<SocketAddr> {
+        self.socket.peer_addr()
     }
 
     /// Treats the next byte as a request's first, which may be written only before `admit`.

@@ -54,6 +54,11 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
+    /// `HOST:PORT`.
+    pub(crate) fn authority(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
     /// Whether the URL names a loopback host, without resolving it.
     pub(crate) fn is_loopback(&self) -> bool {
         match &self.host {

@@ -9,6 +9,7 @@ mod trust;
 
 pub use self::dates::{certificate_validity, check_dates};
 pub use self::files::{TlsFileError, TlsFileFault, read_certificates, read_key};
+pub(crate) use self::handshake::is_client_certificate_alert;
 pub use self::handshake::{explain_handshake, utc};
 pub use self::identity::ClientIdentity;
 #[cfg(test)]

@@ -329,7 +329,6 @@ async fn no_reply_smuggles_a_servers_request_past_the_policy() {
 async fn an_unrecorded_request_whose_answer_breaks_off_may_be_asked_again() {
     let gateway = Gateway::with(|config| config.deadlines.call = Duration::from_millis(300)).await;
     for act in [
-        MockAction::Close,
         MockAction::Mute,
         MockAction::SayAndClose(json(OURS)[..90].to_vec()),
         MockAction::Say(json("rubbish")),
@@ -354,6 +353,39 @@ async fn an_unrecorded_request_whose_answer_breaks_off_may_be_asked_again() {
         }
     }
     assert_eq!(gateway.records("intent").len(), 0);
+    gateway.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_request_without_effects_is_repeated_and_only_once() {
+    let gateway = Gateway::start().await;
+    let closing = MockUpstream::start(|_heard| MockAction::Close).await;
+    let grant = gateway.grant_for(gateway.server(closing.address).await, ALLOW).await;
+    let request = |grant, method| {
+        let params = r#"{"name":"echo","uri":"a:b"}"#;
+        let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}","params":{params}}}"#);
+        RawRequest::legacy(grant, None, body)
+    };
+    for (method, times) in [
+        ("initialize", 2),
+        ("ping", 2),
+        ("tools/list", 2),
+        ("resources/list", 2),
+        ("resources/read", 1),
+        ("tools/call", 1),
+    ] {
+        let before = closing.heard().len();
+        let text = gateway.ask(&request(&grant, method)).await.text();
+        assert!(text.contains("closed the connection"), "{method}: {text}");
+        assert_eq!(closing.heard().len() - before, times, "{method}");
+    }
+    let first = std::sync::Mutex::new(Some(MockAction::Close));
+    let closing_once = MockUpstream::start(move |_heard| {
+        first.lock().unwrap().take().unwrap_or_else(|| MockAction::Say(json(OURS)))
+    })
+    .await;
+    let grant = gateway.grant_for(gateway.server(closing_once.address).await, ALLOW).await;
+    assert_eq!(gateway.ask(&request(&grant, "ping")).await.text(), OURS);
     gateway.stop().await;
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::text_formats::{
     AWS_ROLE, COLLECTOR, COLLECTOR_HEADER, FILE, FOLDER, HOST, KMS_KEY, LEVEL, LOG_ORIGIN, NAME,
-    NETWORK, ORIGIN, PLUGIN, PROXY_CREDENTIALS, S3_ENCRYPTION, S3_KEY, SSO_URL, STORE,
+    NETWORK, NO_PROXY, ORIGIN, PLUGIN, PROXY_CREDENTIALS, S3_ENCRYPTION, S3_KEY, SSO_URL, STORE,
 };
 use super::text_formats::{BOOTSTRAP_NODE, BOOTSTRAP_ORIGIN, PUBLIC_URL, SEAL_KEY, TextValidator};
 use super::values::{WANTED_COUNT, WANTED_SIZE, address, bytes, count, list, text, word};
@@ -79,6 +79,7 @@ pub const KEYS: &[Setting] = &[
         "proxy_credentials",
         SettingValue::OptionText(|c| &mut c.upstream.proxy_credentials, PROXY_CREDENTIALS),
     ),
+    key("upstream", "no_proxy", SettingValue::List(|c| &mut c.upstream.no_proxy, NO_PROXY)),
     key("upstream", "ca_file", SettingValue::OptionText(|c| &mut c.upstream.ca_file, FILE)),
     key("log", "level", SettingValue::Text(|c| &mut c.log.level, LEVEL)),
     key("log", "format", SettingValue::Format(|c| &mut c.log.format)),

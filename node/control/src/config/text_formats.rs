@@ -2,8 +2,8 @@
 
 use tollbook_export::bucket::{AwsRole, split_bucket_url};
 use tollbook_gate::sender::parse_network;
-use tollbook_upstream::Target;
 use tollbook_upstream::secret::{FixedHeader, Reference};
+use tollbook_upstream::{NoProxy, Target};
 
 use super::{Address, ArchiveSettings};
 
@@ -54,6 +54,10 @@ pub(super) const NAME: TextValidator = TextValidator {
 pub(super) const NETWORK: TextValidator = TextValidator {
     good: |text| parse_network(text).is_some(),
     wanted: "networks or addresses, such as `10.0.0.0/8`",
+};
+pub(super) const NO_PROXY: TextValidator = TextValidator {
+    good: |text| NoProxy::parse(&[text]).is_some(),
+    wanted: "domains, addresses or networks without a port, such as `corp.example` or `10.0.0.0/8`",
 };
 pub(super) const ORIGIN: TextValidator =
     TextValidator { good: is_origin, wanted: "origins like `https://app.example`" };

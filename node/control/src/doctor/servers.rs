@@ -93,8 +93,12 @@ pub async fn unreachable(gateway: &Gateway, name: &str, upstream: &Upstream) -> 
         let cause = gateway.servers.check_sandbox(stdio).await?;
         return Some(format!("server `{name}` cannot start: {cause}"));
     }
-    let target = route.target()?;
-    let failure = gateway.servers.probe(target).await.err()?;
+    let identity = route.certificate().map(|stored| gateway.servers.client_identity(stored));
+    let target = match identity.transpose() {
+        Ok(identity) => route.target()?.clone().presenting(identity),
+        Err(error) => return Some(format!("server `{name}`: {}", with_causes(&error))),
+    };
+    let failure = gateway.servers.probe(&target).await.err()?;
     let remedy = if matches!(failure, ConnectFailure::Tls(_)) {
         ""
     } else {

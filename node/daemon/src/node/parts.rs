@@ -42,7 +42,7 @@ use tollbook_upstream::broker::Broker;
 use tollbook_upstream::routes::Servers;
 use tollbook_upstream::secret::{CredentialStore, Reference, Secrets};
 use tollbook_upstream::stdio::UpstreamResources;
-use tollbook_upstream::{ConnectRules, Pool, PoolLimits, ServerTrust, trust};
+use tollbook_upstream::{ConnectRules, NoProxy, Pool, PoolLimits, ServerTrust, trust};
 
 use super::{NodeError, StartOptions};
 
@@ -167,6 +167,8 @@ fn connect_rules(config: &Config, own_ports: Vec<u16>, secrets: &Secrets) -> Con
         own_ports,
         proxy: config.upstream.proxy.as_ref().map(ToString::to_string),
         proxy_credentials: credentials.map(|reference| Arc::new((secrets.clone(), reference)) as _),
+        no_proxy: NoProxy::parse(&config.upstream.no_proxy).unwrap_or_default(),
+        ..ConnectRules::default()
     }
 }
 

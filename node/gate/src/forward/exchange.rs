@@ -446,7 +446,9 @@ impl<'a> Exchange<'a> {
             "a response was interrupted"
         );
         match broken {
-            ResponseReadError::Closed | ResponseReadError::Connection(_) => UpstreamFailure::Cut,
+            ResponseReadError::Closed
+            | ResponseReadError::Connection(_)
+            | ResponseReadError::HandshakeRejected(_) => UpstreamFailure::Cut,
             ResponseReadError::Ended => UpstreamFailure::Ended,
             ResponseReadError::Malformed(_) => {
                 UpstreamFailure::unreadable("something other than HTTP/1.1")

@@ -3,12 +3,13 @@
 
 use std::fmt;
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use tokio::io::AsyncWrite as _;
@@ -17,10 +18,11 @@ use tokio_util::io::poll_read_buf;
 
 use tollbook_base::clock::Moment;
 
-use crate::ResponseReadError;
 use crate::http1::ResponseDecoder;
 use crate::send_guard::UpstreamSocket;
 use crate::target::Target;
+use crate::tls::is_client_certificate_alert;
+use crate::{ConnectFailure, ResponseReadError};
 
 /// A body up to this size is copied behind its headers, which is cheaper than a vectored write.
 const COPIED_BYTES_MAX: usize = 2 << 10;
@@ -56,6 +58,10 @@ pub(super) struct Connection {
     body: Bytes,
     written: Written,
     is_to_head: bool,
+    /// The server may still reject the handshake: it is TLS 1.3, and no data has arrived yet.
+    is_unconfirmed: bool,
+    /// The response is JSON that ends when the connection closes.
+    is_json_until_close: bool,
     input: BytesMut,
     /// The room for the next read. It follows the responses, so that most arrive in one piece.
     read_bytes: usize,
@@ -64,11 +70,19 @@ pub(super) struct Connection {
     pub(super) runtime: runtime::Id,
     /// The number of consecutive requests from other runtimes.
     pub(super) foreign_uses: u32,
+    /// When to check next that the host still has this connection's address.
+    pub(super) next_address_check: Moment,
 }
 
 impl Connection {
-    pub(super) fn new(socket: Box<dyn UpstreamSocket>, head_bytes_max: usize) -> Box<Self> {
+    pub(super) fn new(
+        socket: Box<dyn UpstreamSocket>,
+        head_bytes_max: usize,
+        next_address_check: Moment,
+    ) -> Box<Self> {
         Box::new(Self {
+            is_unconfirmed: socket.is_tls_1_3(),
+            is_json_until_close: false,
             socket,
             output: BytesMut::new(),
             body: Bytes::new(),
@@ -79,6 +93,29 @@ impl Connection {
             decoder: ResponseDecoder::new(head_bytes_max),
             runtime: Handle::current().id(),
             foreign_uses: 0,
+            next_address_check,
+        })
+    }
+
+    pub(super) fn peer(&mut self) -> io::Result<SocketAddr> {
+        self.socket.guarded().peer()
+    }
+
+    /// Waits for the server to reject the handshake, if it still can. Writes nothing, and leaves
+    /// the connection unfit for a request.
+    pub(super) fn poll_rejection(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Error>> {
+        if !self.is_unconfirmed {
+            return Poll::Ready(None);
+        }
+        let read = ready!(poll_read_buf(Pin::new(&mut self.socket), context, &mut self.input));
+        Poll::Ready(match read {
+            Ok(1..) => None,
+            Err(alert) if alert.kind() == io::ErrorKind::InvalidData => Some(alert),
+            // Not every server sends an alert before it closes.
+            Ok(0) | Err(_) => Some(io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                "the server closed the connection at the end of the handshake",
+            )),
         })
     }
 
@@ -136,11 +173,28 @@ impl Connection {
         self.write_on(context);
         self.input.reserve(self.read_bytes);
         let room = self.input.capacity() - self.input.len();
-        let read = ready!(poll_read_buf(Pin::new(&mut self.socket), context, &mut self.input))?;
+        let read = ready!(poll_read_buf(Pin::new(&mut self.socket), context, &mut self.input));
+        let read = read.or_else(|error| self.after_read_error(error))?;
+        self.is_unconfirmed = false;
         if read == room {
             self.read_bytes = READ_BYTES_MAX.min(self.read_bytes * 2);
         }
         Poll::Ready(Ok(read > 0))
+    }
+
+    /// Turns a failed read into its error, or into the end of the input.
+    #[cold]
+    fn after_read_error(&self, error: io::Error) -> Result<usize, ResponseReadError> {
+        // The alert is authenticated. TLS 1.3 has no renegotiation, and rustls does not offer
+        // authentication after the handshake, so the server cannot have read the request.
+        if self.is_unconfirmed && is_client_certificate_alert(&error) {
+            return Err(ResponseReadError::HandshakeRejected(ConnectFailure::Tls(error).into()));
+        }
+        // Without TLS's closing alert the body may be truncated, but then JSON does not parse.
+        if self.is_json_until_close && error.kind() == io::ErrorKind::UnexpectedEof {
+            return Ok(0);
+        }
+        Err(error.into())
     }
 
     pub(super) fn poll_head(
@@ -152,6 +206,7 @@ impl Connection {
                 let length = self.decoder.left().and_then(|left| usize::try_from(left).ok());
                 let room = length.unwrap_or(0).saturating_add(READ_BYTES_MIN);
                 self.read_bytes = room.min(READ_BYTES_MAX);
+                self.is_json_until_close = self.decoder.ends_at_close() && is_json(head.headers());
                 return Poll::Ready(Ok(head));
             }
             if !ready!(self.poll_input(context))? {
@@ -187,6 +242,12 @@ impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection").field("written", &self.written).finish_non_exhaustive()
     }
+}
+
+fn is_json(headers: &HeaderMap) -> bool {
+    let media_type =
+        headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json"))
 }
 
 /// Writes the request line and the headers. Their types cannot hold a line break.

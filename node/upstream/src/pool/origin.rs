@@ -1,4 +1,4 @@
-//! The idle connections to one server, its connection limit, and whether it is reachable.
+//! The idle connections to one server, its connection limit, its addresses and its reachability.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,13 +13,14 @@ use tollbook_base::clock::{Clock, Moment};
 
 use super::PoolShared;
 use super::connection::Connection;
-use crate::{ConnectFailure, NotSent};
+use super::reachability::Reachability;
+use crate::NotSent;
+use crate::resolve::HostAddresses;
+use crate::target::Origin;
 
-/// The consecutive failures after which connections back off, with the first and the longest pause.
-/// Each further failure doubles the pause.
-const FAILURES_BEFORE_REST: u32 = 5;
-const RECONNECT_PAUSE_FIRST: Duration = Duration::from_millis(500);
-const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// How long a connection stays idle if its server announces no timeout. gunicorn closes after 2 s
+/// without notice, and a request that crosses the close on the network is lost but may have run.
+const UNANNOUNCED_IDLE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The connections to one server.
 #[derive(Debug)]
@@ -33,17 +34,10 @@ pub(super) struct OriginPool {
     idle_places: Arc<Semaphore>,
     idle: Mutex<IdleConnections>,
     tasks: TaskTracker,
-    /// Ends the task that closes idle connections.
+    /// Ends lookups, and the task that closes idle connections.
     closed: CancellationToken,
-    health: Mutex<Reachability>,
-}
-
-/// Counts consecutive connection failures, so that an unreachable server does not cost every call a
-/// connection attempt.
-#[derive(Debug, Default)]
-struct Reachability {
-    failures: u32,
-    rests_until: Option<Moment>,
+    pub(super) addresses: HostAddresses,
+    pub(super) reachability: Mutex<Reachability>,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +56,16 @@ struct Idle {
 }
 
 impl OriginPool {
-    pub(super) fn new(shared: &PoolShared) -> Self {
+    pub(super) fn new(shared: &PoolShared, origin: &Origin) -> Self {
+        let closed = CancellationToken::new();
+        let ways = &shared.limits.ways;
+        let addresses = HostAddresses::new(
+            ways.first_hop(origin),
+            Arc::clone(&ways.resolver),
+            shared.clock,
+            shared.tasks.clone(),
+            closed.clone(),
+        );
         Self {
             clock: shared.clock,
             idle_limit: shared.limits.idle,
@@ -70,8 +73,9 @@ impl OriginPool {
             idle_places: Arc::clone(&shared.idle_places),
             idle: Mutex::default(),
             tasks: shared.tasks.clone(),
-            closed: CancellationToken::new(),
-            health: Mutex::default(),
+            closed,
+            addresses,
+            reachability: Mutex::default(),
         }
     }
 
@@ -83,40 +87,11 @@ impl OriginPool {
     pub(super) fn close(&self) {
         self.permits.close();
         self.closed.cancel();
+        self.close_idle();
+    }
+
+    pub(super) fn close_idle(&self) {
         self.idle.lock().all.clear();
-    }
-
-    /// Fails during a backoff. The first caller after it probes the server, while the others keep
-    /// failing for up to `connect`.
-    pub(super) fn check_health(&self, connect: Duration) -> Result<(), NotSent> {
-        let mut health = self.health.lock();
-        let now = self.clock.moment();
-        let failures = health.failures;
-        match health.rests_until {
-            Some(until) if until > now => {
-                let left = until.left(now);
-                Err(NotSent::Connect(ConnectFailure::Resting { failures, left }))
-            }
-            Some(_) => {
-                health.rests_until = Some(now.after(connect));
-                Ok(())
-            }
-            None => Ok(()),
-        }
-    }
-
-    pub(super) fn note_health(&self, is_reached: bool) {
-        let mut health = self.health.lock();
-        if is_reached {
-            *health = Reachability::default();
-            return;
-        }
-        health.failures = health.failures.saturating_add(1);
-        if let Some(doublings) = health.failures.checked_sub(FAILURES_BEFORE_REST) {
-            let rest = RECONNECT_PAUSE_MAX
-                .min(RECONNECT_PAUSE_FIRST * 2_u32.saturating_pow(doublings.min(8)));
-            health.rests_until = Some(self.clock.moment().after(rest));
-        }
     }
 
     /// A permit for one connection, and the time, which is still `now` unless it had to wait.
@@ -154,7 +129,7 @@ impl OriginPool {
 
     /// Keeps a connection for the next request, for at most the server's idle limit.
     pub(super) fn keep(self: &Arc<Self>, connection: Box<Connection>, limit: Option<Duration>) {
-        let keep = limit.map_or(self.idle_limit, |limit| limit.min(self.idle_limit));
+        let keep = limit.unwrap_or(UNANNOUNCED_IDLE_LIMIT).min(self.idle_limit);
         let Ok(place) = Arc::clone(&self.idle_places).try_acquire_owned() else {
             return;
         };
@@ -166,7 +141,7 @@ impl OriginPool {
         idle.all.push(Idle { connection, until: self.clock.moment().after(keep), _place: place });
         if !std::mem::replace(&mut idle.is_watched, true) {
             // A weak reference, or the task would keep the origin alive after the pool is gone.
-            let watch = close_expired(Arc::downgrade(self), self.idle_limit);
+            let watch = close_expired(Arc::downgrade(self), keep);
             self.tasks.spawn(self.closed.clone().run_until_cancelled_owned(watch));
         }
     }

@@ -60,16 +60,10 @@ async fn non_loopback_connections_go_through_the_proxy() {
     let refused = bench.send(&url("http://other.example/mcp")).await;
     let status = matches!(refused, Err(NotSent::Connect(ConnectFailure::Proxy { status: 403 })));
     assert!(status, "{refused:?}");
-    // The address that the proxy resolves cannot be checked. A literal address is checked as usual.
-    let networks = || vec!["10.0.0.0/8".parse().expect("a network")];
-    for far in [
-        url("http://mcp.example:8080/mcp").within(networks()),
-        url("http://169.254.169.254/latest"),
-    ] {
-        let refused = bench.send(&far).await;
-        let unplaced = matches!(refused, Err(NotSent::Connect(ConnectFailure::Unplaced)));
-        assert!(unplaced, "{refused:?}");
-    }
+    // The address that the proxy resolves cannot be checked.
+    let networks = vec!["10.0.0.0/8".parse().expect("a network")];
+    let refused = bench.send(&url("http://mcp.example:8080/mcp").within(networks)).await;
+    assert!(matches!(refused, Err(NotSent::Connect(ConnectFailure::Unplaced))), "{refused:?}");
     assert_eq!(seen.connections(), 2);
     // Loopback addresses bypass the proxy.
     let (near, _seen) = outside
@@ -108,12 +102,12 @@ async fn the_proxy_gets_its_credentials_and_the_server_does_not() {
         let secrets = Secrets::new(Clock::default(), "/nowhere".as_ref());
         let bench = Bench::with(PoolLimits {
             ways: ConnectRules {
-                own_ports: Vec::new(),
                 proxy: Some(format!("127.0.0.1:{}", proxy.port())),
                 proxy_credentials: Some(std::sync::Arc::new((
                     secrets,
                     Reference::File(file.path().to_owned()),
                 ))),
+                ..ConnectRules::default()
             },
             ..PoolLimits::default()
         });
@@ -140,7 +134,7 @@ async fn connections_to_an_unreachable_server_back_off() {
     let mut resting = 0;
     for _ in 0..8 {
         match bench.send(&gone).await {
-            Err(NotSent::Connect(ConnectFailure::Resting { failures, .. })) => {
+            Err(NotSent::Connect(ConnectFailure::Resting { failures })) => {
                 assert_eq!(failures, 5);
                 resting += 1;
             }

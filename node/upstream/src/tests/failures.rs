@@ -31,25 +31,6 @@ async fn a_closed_port_is_unreachable() {
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
 }
 
-#[tokio::test]
-async fn a_name_without_address_is_unresolved() {
-    let bench = Bench::new();
-    let target = Target::parse("http://no-such-host.invalid/").expect("a url");
-    let result = bench.send(&target).await;
-    assert!(matches!(result, Err(NotSent::Connect(ConnectFailure::Unresolved(_)))), "{result:?}");
-}
-
-#[tokio::test]
-async fn a_metadata_address_is_forbidden() {
-    let bench = Bench::new();
-    let target = Target::parse("http://169.254.169.254/latest").expect("a url");
-    let result = bench.send(&target).await;
-    assert!(
-        matches!(result, Err(NotSent::Connect(ConnectFailure::AddressForbidden { .. }))),
-        "{result:?}"
-    );
-}
-
 /// A listener whose backlog is full, so that the kernel drops further connection attempts.
 async fn deaf() -> (TcpListener, Vec<TcpStream>, Target) {
     let socket = TcpSocket::new_v4().expect("a socket");
@@ -172,7 +153,7 @@ async fn a_response_that_is_not_http_is_malformed() {
     for reply in [
         b"SSH-2.0-OpenSSH_9.2\r\n".to_vec(),
         b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nok".to_vec(),
-        b"HTTP/1.1 200 OK\r\na : b\r\n\r\n".to_vec(),
+        b"HTTP/1.1 200 OK\r\na b: c\r\n\r\n".to_vec(),
         long_head,
         many_headers.into_bytes(),
     ] {

@@ -62,7 +62,12 @@ fn the_headers_decide_where_a_body_ends() {
         ("content-length: +2", "ok", invalid()),
         ("content-length:", "ok", invalid()),
         ("content-length: 18446744073709551616", "ok", invalid()),
-        ("a: b\r\n c", "ok", Decoded::Malformed(MalformedResponse::Head)),
+        ("a: b\r\n c\r\ncontent-length: 2", "ok", last()),
+        ("content-length : 2", "ok", last()),
+        ("transfer-encoding: gzip,\r\n\tchunked", "2\r\nok\r\n0\r\n\r\n", last()),
+        ("content-length: 2\r\ncontent-length : 1", "ok", invalid()),
+        ("content-length: 0\r\n 2", "ok", invalid()),
+        ("a b: c", "ok", Decoded::Malformed(MalformedResponse::Head)),
     ] {
         check(&format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n{body}"), &expected);
     }

@@ -2,6 +2,7 @@
 //! requests it received, and the pool's results are checked against that count.
 
 mod connect_rules;
+mod dns;
 mod failures;
 mod framing;
 mod reuse;
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
@@ -164,5 +165,14 @@ async fn drain(stream: &mut TcpStream, seen: &Seen) {
     let mut chunk = [0; 4096];
     while let Ok(count @ 1..) = stream.read(&mut chunk).await {
         seen.bytes.fetch_add(count, Ordering::SeqCst);
+    }
+}
+
+/// Responds to each request with `reply`, until the client closes the connection.
+async fn answer_all(mut stream: TcpStream, seen: Arc<Seen>, reply: &'static [u8]) {
+    while read_request(&mut stream, &seen).await.is_some() {
+        if stream.write_all(reply).await.is_err() {
+            return;
+        }
     }
 }

@@ -8,15 +8,6 @@ use tokio::sync::{Notify, oneshot};
 
 use super::*;
 
-/// Responds to each request with `reply`, until the client closes the connection.
-async fn answer_all(mut stream: TcpStream, seen: Arc<Seen>, reply: &'static [u8]) {
-    while read_request(&mut stream, &seen).await.is_some() {
-        if stream.write_all(reply).await.is_err() {
-            return;
-        }
-    }
-}
-
 #[tokio::test]
 async fn five_hundred_requests_share_one_connection() {
     let bench = Bench::new();
@@ -290,4 +281,35 @@ async fn a_connection_is_replaced_only_if_another_runtime_keeps_using_it() {
     }
     assert_eq!((seen.requests(), seen.connections()), (150, 2));
     other.shutdown_background();
+}
+
+#[tokio::test]
+async fn a_connection_stays_idle_longer_only_if_its_server_announces_a_timeout() {
+    const ANNOUNCING: &[u8] = b"HTTP/1.1 204 No Content\r\nkeep-alive: timeout=60\r\n\r\n";
+    let bench = Bench::with(PoolLimits { idle: LONG * 2, ..PoolLimits::default() });
+    let (announcing, kept) =
+        bench.server(|_, stream, seen| answer_all(stream, seen, ANNOUNCING)).await;
+    let (silent, closed) = bench.server(|_, stream, seen| answer_all(stream, seen, OK)).await;
+    bench.exchange(&announcing).await.expect("a reply");
+    bench.exchange(&silent).await.expect("a reply");
+    closed.none_open().await;
+    bench.exchange(&announcing).await.expect("a reply");
+    assert_eq!(kept.connections(), 1);
+}
+
+/// After a failover, every old connection looks open until a request is written to it.
+#[tokio::test]
+async fn a_broken_connection_takes_the_idle_ones_with_it() {
+    let bench = Bench::new();
+    let (target, seen) = bench
+        .server(|_, mut stream, seen| async move {
+            read_request(&mut stream, &seen).await.expect("a request");
+            stream.write_all(OK).await.expect("written");
+            read_request(&mut stream, &seen).await;
+        })
+        .await;
+    tokio::try_join!(bench.exchange(&target), bench.exchange(&target)).expect("two replies");
+    assert!(bench.exchange(&target).await.expect_err("closed").is_disconnect());
+    bench.exchange(&target).await.expect("a reply");
+    assert_eq!(seen.connections(), 3);
 }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::ConnectFailure;
+use crate::{ConnectFailure, with_causes};
 
 const ROOT: &[u8] = include_bytes!("certificates/root.crt.der");
 const LEAF: &[u8] = include_bytes!("certificates/localhost.crt.der");
@@ -138,4 +138,55 @@ async fn no_request_is_lost_after_tls_close_notify() {
     }
     assert_eq!(seen.requests(), 50);
     assert_eq!(seen.connections(), 50);
+}
+
+#[tokio::test]
+async fn a_server_with_only_http_2_is_told_apart() {
+    let bench = trusting(PoolLimits::default());
+    let mut config = ServerConfig::clone(acceptor().config());
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let (target, _seen) = bench
+        .server(move |_, stream, _| {
+            let handshake = acceptor.accept(stream);
+            async move { drop(handshake.await) }
+        })
+        .await;
+    let error = with_causes(&bench.send(&at("localhost", &target)).await.unwrap_err());
+    assert!(error.contains("enable HTTP/1.1"), "{error}");
+}
+
+#[tokio::test]
+async fn only_json_without_a_length_may_end_without_the_closing_alert() {
+    for (reply, is_complete) in [
+        ("HTTP/1.1 200 OK\r\ncontent-type: application/json; charset=utf-8\r\n\r\n{}", true),
+        ("HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 3\r\n\r\n{}", false),
+        ("HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\n\r\n{}", false),
+        // Nor is a close without any response taken for a rejected handshake.
+        ("", false),
+    ] {
+        let bench = trusting(PoolLimits::default());
+        let (target, _seen) = bench
+            .server(move |_, stream, seen| async move {
+                let mut stream = acceptor().accept(stream).await.expect("a handshake");
+                read_request(&mut stream, &seen).await.expect("a request");
+                stream.write_all(reply.as_bytes()).await.expect("written");
+                stream.flush().await.expect("flushed");
+            })
+            .await;
+        match bench.exchange(&at("localhost", &target)).await {
+            Ok(body) => assert!(is_complete && body == "{}", "{reply}"),
+            Err(error) => assert!(!is_complete && error.is_disconnect(), "{reply}: {error}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_probe_notices_a_close_at_the_end_of_the_handshake() {
+    let bench = trusting(PoolLimits::default());
+    let (healthy, _seen) = server(&bench, 1).await;
+    bench.pool.probe(&healthy).await.expect("accepted");
+    let (closing, _seen) = server(&bench, 0).await;
+    let error = bench.pool.probe(&closing).await.unwrap_err().to_string();
+    assert!(error.contains("`--client-certificate`"), "{error}");
 }

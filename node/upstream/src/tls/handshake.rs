@@ -3,7 +3,24 @@
 use std::io;
 
 use jiff::Timestamp;
-use rustls::{CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error};
+
+/// The alerts with which a server rejects a missing or invalid client certificate.
+const CLIENT_CERTIFICATE_ALERTS: [AlertDescription; 7] = [
+    AlertDescription::BadCertificate,
+    AlertDescription::CertificateExpired,
+    AlertDescription::CertificateRequired,
+    AlertDescription::CertificateRevoked,
+    AlertDescription::CertificateUnknown,
+    AlertDescription::UnknownCA,
+    AlertDescription::UnsupportedCertificate,
+];
+
+/// Whether the server has sent an alert about the client certificate.
+pub(crate) fn is_client_certificate_alert(error: &io::Error) -> bool {
+    let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref());
+    matches!(of_tls, Some(Error::AlertReceived(alert)) if CLIENT_CERTIFICATE_ALERTS.contains(alert))
+}
 
 /// Why a client's handshake failed. `name_ca` says how this caller names a private CA, such as
 /// "give its CA with `--ca-file`".
@@ -14,6 +31,19 @@ pub fn explain_handshake(error: &io::Error, name_ca: &str) -> String {
         Some(Error::InvalidMessage(_)) => {
             "the port does not speak TLS; check the port, or use `http://`".to_owned()
         }
+        Some(Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
+            "the server does not offer HTTP/1.1, and Tollbook does not speak HTTP/2; enable \
+             HTTP/1.1 on the server, or put a reverse proxy in front of it"
+                .to_owned()
+        }
+        Some(Error::AlertReceived(alert)) if CLIENT_CERTIFICATE_ALERTS.contains(alert) => format!(
+            "{error}; the server requires a valid client certificate from a CA that it trusts; \
+             give one with `--client-certificate`"
+        ),
+        None if error.kind() == io::ErrorKind::ConnectionAborted => format!(
+            "{error}; if the server requires a client certificate, give one with \
+             `--client-certificate`"
+        ),
         Some(Error::PeerIncompatible(_) | Error::AlertReceived(_)) => format!(
             "{error}; the server must offer TLS 1.2 or 1.3 with a modern cipher suite; if it \
              requires a client certificate, give one with `--client-certificate`"

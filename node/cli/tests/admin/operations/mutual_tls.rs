@@ -152,6 +152,20 @@ fn the_listener_can_require_a_certificate_and_the_gateways_own_can_be_replaced()
 }
 
 #[test]
+fn a_call_without_the_certificate_that_its_server_requires_is_unsent() {
+    let ca = Ca::new("ca");
+    let node = start(&ca, "client_certificate_optional = true\n");
+    let token = bearer(&node.json("grant create g --server s --policy p"));
+    let healthy = stdout(&node.run("doctor"));
+    assert!(!healthy.contains("server `s`"), "{healthy}");
+    node.json("server set s --without client-certificate");
+    assert_has(&stdout(&node.run("doctor")), "CertificateRequired");
+    let response = call(&node, &ca, None, &token);
+    assert!(!response.contains("may have run"), "{response}");
+    await_record(&node, r#""cause":"no_connection""#);
+}
+
+#[test]
 fn a_certificate_that_is_not_valid_now_is_refused_wherever_it_is_set() {
     let ca = Ca::new("ca");
     let node = start(&ca, "");

@@ -36,6 +36,7 @@ fn with_check(fixture: &ClusterFixture, flags: &str) -> Arc<Mutex<Vec<Message>>>
                 let context = json!({"sent": request.header("authorization")});
                 mock::response(200, "", &json!({"decision": false, "context": context}).to_string())
             }
+            () if has("disconnect") && own.lock().len() <= 3 => String::new(),
             () if has("redirect") => mock::response(307, "Location: /other\r\n", allow),
             () if has("huge") => mock::response(200, "", &(" ".repeat(1 << 17) + allow)),
             () if has("undefined") => mock::response(200, "", "{}"),
@@ -78,6 +79,7 @@ fn only_an_allow_lets_a_call_pass_and_a_failure_neither_asks_nor_locks() {
     assert_has(&agent.call("pay", &to("fine")), "ran");
     let request = heard.lock().pop().unwrap();
     assert_eq!(request.header("authorization"), "Bearer value");
+    assert_eq!(request.header("user-agent"), "tollbook");
     assert_eq!(request.header("x-request-id"), fixture.last("intent")["call"]);
     let properties = json!({"server": "s", "arguments": {"to": "fine"}});
     let body = json!({
@@ -118,6 +120,18 @@ fn an_approved_call_is_checked_again_and_the_reason_is_only_for_auditors() {
     assert_eq!(fixture.last("intent")["checks"], json!([["pdp", "would_fail"]]));
     let report = recheck(&fixture.nodes[0], &fixture.home.path().join("backup"));
     assert!(report.contains("3 confirmed") && report.contains("not evaluated again"), "{report}");
+}
+
+#[test]
+fn a_check_whose_connection_breaks_is_asked_once_more() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("pay", "")])]);
+    let heard = with_check(&fixture, "");
+    let agent = fixture.agent("s", &json!({"pay": {"deny_if": [{"refused_by": refused_by()}]}}));
+    assert_has(&agent.call("pay", &to("disconnect")), "A required check gave no answer");
+    assert_eq!(heard.lock().len(), 2);
+    assert_has(&agent.call("pay", &to("disconnect")), "ran");
+    assert_eq!(heard.lock().len(), 4);
 }
 
 #[test]

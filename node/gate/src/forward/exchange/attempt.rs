@@ -1,7 +1,9 @@
 //! Sends a request and waits for the response headers.
 //!
-//! This is the only place where a request is sent twice. A server that responds 401 to a token has
-//! not run the call, and many issuers invalidate a token as soon as it is refreshed.
+//! This is the only place where a request is sent twice, for one of two reasons:
+//! - The request has no effects, and its connection broke before the response began.
+//! - The server responded 401 to a token. It has then not run the call, and many issuers invalidate
+//!   a token as soon as it is refreshed.
 
 use http::header::WWW_AUTHENTICATE;
 use http::{Response, StatusCode};
@@ -11,7 +13,7 @@ use tollbook_state::command::Status;
 use tollbook_upstream::headers::challenge_parameter;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::StoredCredential;
-use tollbook_upstream::{Outgoing, ReplyBody};
+use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError};
 
 use super::Exchange;
 use crate::answer::refusal::Refusal;
@@ -23,28 +25,46 @@ use crate::forward::send::{authorize, send};
 const CONNECTION: &str = "oauth:server";
 
 impl Exchange<'_> {
-    /// Sends the request once. `bearer` is the OAuth token that the request carries.
+    /// Sends the request, and repeats one without effects once if its connection breaks. `bearer`
+    /// is the OAuth token that the request carries.
     pub(super) async fn attempt(
         &self,
         route: &Route,
-        outgoing: Outgoing,
+        mut outgoing: Outgoing,
         send_by: Moment,
         bearer: Option<&StoredCredential>,
     ) -> Result<Response<ReplyBody>, ClassifiedResponse> {
-        let mut carried = Vec::from_iter(bearer.map(|sent| (CONNECTION.to_owned(), sent.version)));
-        let sent = send(
-            self.gateway,
-            self.grant,
-            route,
-            (outgoing, self.sent.record),
-            send_by,
-            &mut carried,
-        );
-        let sent = sent.await.map_err(|reason| self.not_sent(&reason))?;
-        // Set only after sending, because an unsent request disclosed no credentials.
-        *self.sent.credentials.lock() = carried;
-        let response = sent.response(self.deadline).await;
-        response.map_err(|broken| self.fault(self.trouble_of(&broken)))
+        let may_repeat = self.sent.is_repeatable && matches!(route, Route::Http { .. });
+        let mut copy = may_repeat.then(|| Box::new(outgoing.clone()));
+        let mut first_failure = None;
+        let reason = loop {
+            let mut carried =
+                Vec::from_iter(bearer.map(|sent| (CONNECTION.to_owned(), sent.version)));
+            let request = (outgoing, self.sent.record);
+            let sent =
+                match send(self.gateway, self.grant, route, request, send_by, &mut carried).await {
+                    Ok(sent) => sent,
+                    Err(reason) => break reason,
+                };
+            // Set only after sending, because an unsent request disclosed no credentials.
+            *self.sent.credentials.lock() = carried;
+            let broken = match sent.response(self.deadline).await {
+                Ok(response) => return Ok(response),
+                Err(ResponseReadError::HandshakeRejected(why)) => break NotSent::Connect(*why),
+                Err(broken) => broken,
+            };
+            let failure = self.trouble_of(&broken);
+            match copy.take().filter(|_| broken.is_disconnect()) {
+                Some(copy) => outgoing = *copy,
+                None => return Err(self.fault(failure)),
+            }
+            first_failure = Some(failure);
+        };
+        Err(match first_failure {
+            // The server may have seen the first request, so this does not count as never sent.
+            Some(failure) => self.fault(failure),
+            None => self.not_sent(&reason),
+        })
     }
 
     /// Sends the request with the server's OAuth token, and retries once with a newer one after a

@@ -28,6 +28,8 @@ pub(in crate::forward) struct SentParts {
     pub(in crate::forward) keeps_status: bool,
     /// Whether the response declares the server's capabilities.
     pub(in crate::forward) is_handshake: bool,
+    /// Whether the request has no effects, so that it may be sent twice.
+    pub(super) is_repeatable: bool,
     /// The tool whose lock ends the request, also of the call that a stream resumes.
     pub(in crate::forward) tool: Option<SmolStr>,
 }
@@ -48,6 +50,7 @@ impl SentParts {
             forms: AcceptedFormats::taken(call.headers()),
             keeps_status: call.keeps_status,
             is_handshake: matches!(call.method(), "initialize" | "server/discover"),
+            is_repeatable: is_repeatable(call.method()),
             tool,
         }
     }
@@ -77,4 +80,20 @@ impl SentParts {
             CallIdentity::Hashed(handle) => Some(*handle),
         }
     }
+}
+
+/// Handshakes, pings and lists. A tool's hints are only its server's claim, so no tool call counts.
+fn is_repeatable(method: &str) -> bool {
+    matches!(
+        method,
+        "initialize"
+            | "notifications/initialized"
+            | "server/discover"
+            | "ping"
+            | "tools/list"
+            | "prompts/list"
+            | "resources/list"
+            | "resources/templates/list"
+            | "tasks/list"
+    )
 }
