@@ -32,7 +32,8 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
-	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter
+	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
+	connections
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -298,6 +299,10 @@ checks: toolchain #suite Real OPA, Cerbos and Presidio as external checks, on ev
 	$(call programs,tollbook)
 	bash tests/checks/run
 
+connections: toolchain #suite Real gunicorn, uvicorn, Node and nginx must lose no call around their idle timeouts
+	$(call programs,tollbook)
+	bash tests/connections/run
+
 custody: toolchain #suite The archive in MinIO under faults, keys in SoftHSM and Vault, or the parts in ONLY
 	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
@@ -340,7 +345,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads checks quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
