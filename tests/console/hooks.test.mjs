@@ -56,7 +56,7 @@ test("calls that fail, are cancelled or have no result need no attention", async
   for (const id of ["1", "2", "3"]) await hook("PreToolUse", id);
   await hook("PostToolUseFailure", "1", { error: "exit code 1" });
   await hook("PostToolUseFailure", "2", { error: "interrupted", is_interrupt: true });
-  await seesCounted(page, "overview", "33% of calls, and 1 unknown");
+  await seesCounted(page, "overview", "33% of calls, and 1 may have run");
   await go(page, "overview");
   await sees(page, "Nothing needs attention.");
   await sees(page, "Not reported");

@@ -41,6 +41,7 @@ function serverItems(servers, outcomes, denials) {
     const [rows = [], denied = []] = [outcomesOf.get(name), denialsOf.get(name)];
     const { tone, text } = healthOf(server, rows);
     const unknown = server.hooks ? 0 : callsIn(rows, "unsure");
+    const errors = callsIn(rows, "error");
     const mayHaveRun =
       unknown > 0 && ` ${counted(unknown, "call")} may have run without an answer.`;
     const [held, view] = [
@@ -56,7 +57,7 @@ function serverItems(servers, outcomes, denials) {
         [
           "Server ",
           named(),
-          ` is failing: ${counted(callsIn(rows, "error"), "error")} in the last hour.`,
+          errors ? ` is failing: ${counted(errors, "error")} in the last hour.` : " is failing.",
           mayHaveRun,
         ],
         view,
@@ -183,7 +184,12 @@ export async function needsAttention(get) {
     ask(signatures, "status"),
     ask(destinations, "destinations"),
     ask(requests, "approvals"),
-    ask(serverItems, "servers", "counts?by=server,outcome", "counts?by=server,rule&outcome=denied"),
+    ask(
+      serverItems,
+      "servers",
+      "counts?by=server,outcome,execution",
+      "counts?by=server,rule&outcome=denied",
+    ),
     ask(grants, "usage?attention=true"),
   ]);
   const items = all

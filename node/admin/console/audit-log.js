@@ -19,7 +19,7 @@ import {
 } from "./dom.js";
 import { later, notice, panel, periodChoice } from "./layout.js";
 import { missingNotice } from "./missing.js";
-import { OUTCOMES } from "./outcomes.js";
+import { EXECUTIONS, OUTCOMES } from "./outcomes.js";
 
 const [ROWS, EXPORT_MAX, FIRST_WAIT_MS] = [50, 100_000, 400];
 const UNIT_MS = new Map([
@@ -38,6 +38,7 @@ const EXPORTED = /** @type {const} */ ([
   "rule",
   "outcome",
   "duration_us",
+  "execution",
 ]);
 
 /** @type {Page} */
@@ -95,6 +96,7 @@ function filterOf({
   tool,
   decision,
   outcome,
+  execution,
   rule,
   conversation,
   since = "",
@@ -118,6 +120,7 @@ function filterOf({
     tool,
     decision,
     outcome,
+    execution,
     rule,
     conversation,
     since: start ? 1000 * start : null,
@@ -160,6 +163,12 @@ function filterForm(query) {
       { name: "outcome", value: query.outcome ?? "" },
       outcomes,
     ),
+    choice(
+      "Execution",
+      ["", ...Object.keys(EXECUTIONS)],
+      { name: "execution", value: query.execution ?? "" },
+      EXECUTIONS,
+    ),
     periodChoice(query.since ?? "", { "": "All time" }),
   );
   form.append(more);
@@ -197,6 +206,7 @@ const exportButton = (query) =>
           tool,
           decision,
           outcome,
+          execution: query.execution,
           rule,
           conversation,
           since: query.from ? start : since,

@@ -21,7 +21,7 @@ import { jsonBlock, labelled } from "./json.js";
 import { later, title } from "./layout.js";
 import { lockButton } from "./locks.js";
 import { missingHistory } from "./missing.js";
-import { outcomeBadge, shownDecision, toneOf } from "./outcomes.js";
+import { outcomeBadge, shownDecision } from "./outcomes.js";
 import { fetchRecord } from "./record.js";
 
 /** Why a payload is not shown.
@@ -57,7 +57,7 @@ export async function page({ query, me, signal }) {
     title(
       [foreign(call.tool ?? call.method), ` on ${server}`],
       ["Call ", call.call],
-      outcomeBadge(call.outcome ?? shownDecision(call.decision, call.reason)),
+      outcomeBadge(call.outcome ?? shownDecision(call.decision, call.reason), call.execution),
       lockButton(me, await lockTargets(call)),
     ),
     box(
@@ -164,7 +164,7 @@ function argumentsOf(call, isAuditor) {
 
 /** @type {(call: Api["CallRow"]) => Child} */
 function story(call) {
-  const { policy, outcome } = call;
+  const { policy, outcome, execution } = call;
   const cause = !call.reported && call.cause;
   /** @type {(head: Child, ...text: Child[]) => Child} */
   const step = (head, ...text) => el("li", {}, box("", head), box("faint", text));
@@ -210,14 +210,15 @@ function story(call) {
     outcome &&
       step(
         [
-          outcomeBadge(outcome),
+          outcomeBadge(outcome, execution),
           call.duration_us !== null && [" after ", duration(call.duration_us)],
         ],
         cause && [cause === "locked" ? "A lock interrupted the call" : foreign(cause), ". "],
         outcome === "not_reported" && "The client has reported no result. The call may have run.",
         !!call.bytes && `The response had ${counted(call.bytes, "byte")}. `,
         call.inspected && `It was ${call.inspected} by the policy. `,
-        toneOf(outcome) === "unsure" &&
+        execution === "did_not_run" && "The call did not run.",
+        execution === "may_have_run" &&
           !call.reported &&
           "The call may have run. Check on the server before you repeat it.",
       ),

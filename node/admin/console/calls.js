@@ -39,7 +39,11 @@ export const callTable = (calls, none) =>
         ({ decision, reason }) => shownDecision(decision, reason),
         ({ decision, reason }) => outcomeBadge(shownDecision(decision, reason)),
       ],
-      ["Outcome", ({ outcome }) => outcome, ({ outcome }) => outcome && outcomeBadge(outcome)],
+      [
+        "Outcome",
+        ({ outcome }) => outcome,
+        ({ outcome, execution }) => outcome && outcomeBadge(outcome, execution),
+      ],
       [
         "Duration",
         ({ duration_us }) => duration_us ?? -1,

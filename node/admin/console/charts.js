@@ -11,7 +11,7 @@ const SERIES = [
   ["deny", "Denied"],
   ["ask", "Sent for approval"],
   ["error", "Errors"],
-  ["unsure", "Outcome unknown"],
+  ["unsure", "May have run"],
   ["neutral", "Not reported"],
 ];
 /** The series that a chart leaves out if they have no calls. */

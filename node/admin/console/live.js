@@ -22,13 +22,13 @@ const HEADS = ["Time", "Grant", "Server", "Tool", "Outcome", "Rule"];
 const [ROWS_MAX, AGAIN_MS, SPOKEN_MS, SILENT_MS] = [500, 1000, 10_000, 10_000];
 
 /** @type {(call: Api["LiveCall"]) => HTMLElement} */
-const row = ({ index, t, grant, server, tool, rule, outcome, is_asked }) =>
+const row = ({ index, t, grant, server, tool, rule, outcome, execution, is_asked }) =>
   tableRow(HEADS, [
     link(time(t), "call", { record: index }),
     foreign(grant),
     server,
     foreign(tool),
-    outcomeBadge(is_asked ? "ask" : outcome),
+    outcomeBadge(is_asked ? "ask" : outcome, execution),
     foreign(rule),
   ]);
 

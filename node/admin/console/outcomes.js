@@ -2,13 +2,12 @@
 
 import { badge } from "./layout.js";
 
-/** A call that may have run is never called failed.
- * @type {Map<string, [Tone, string]>} */
+/** @type {Map<string, [Tone, string]>} */
 export const OUTCOMES = new Map([
   ["ok", ["allow", "Succeeded"]],
   ["tool_error", ["error", "Tool error"]],
   ["rpc_error", ["error", "Server error"]],
-  ["upstream_down", ["error", "Unreachable"]],
+  ["upstream_down", ["error", "Connection failed"]],
   ["not_sent", ["error", "Not sent"]],
   ["timeout", ["unsure", "Timed out"]],
   ["cancelled", ["unsure", "Cancelled"]],
@@ -17,33 +16,42 @@ export const OUTCOMES = new Map([
   ["not_reported", ["neutral", "Not reported"]],
   ["open", ["neutral", "In progress"]],
 ]);
+export const EXECUTIONS = { ran: "Ran", did_not_run: "Did not run", may_have_run: "May have run" };
 const ANSWERED = ["ok", "tool_error", "rpc_error"];
 const UNANSWERED = ["upstream_down", "timeout", "unknown"];
 
-/** @type {(outcome?: string | null) => [Tone, string]} */
-function meaning(outcome) {
+/** A call that may have run is never called failed.
+ * @type {(outcome?: string | null, execution?: string | null) => [Tone, string]} */
+function meaning(outcome, execution) {
   if (outcome === "denied" || outcome === "deny") return ["deny", "Denied"];
   if (outcome === "ask") return ["ask", "Sent for approval"];
   if (outcome === "allow") return ["neutral", "Allowed"];
-  return OUTCOMES.get(outcome ?? "") ?? ["unsure", outcome ?? "Unknown"];
+  const [tone, words] = OUTCOMES.get(outcome ?? "") ?? ["unsure", outcome ?? "Unknown"];
+  return tone === "error" && execution === "may_have_run"
+    ? ["unsure", EXECUTIONS.may_have_run]
+    : [tone, words];
 }
 
-/** @type {(outcome?: string | null) => Tone} */
-export const toneOf = (outcome) => meaning(outcome)[0];
-
 /** The badge of an outcome or a decision.
- * @type {(outcome: string) => HTMLElement} */
-export const outcomeBadge = (outcome) => badge(...meaning(outcome));
+ * @type {(outcome: string, execution?: string | null) => HTMLElement} */
+export const outcomeBadge = (outcome, execution) => badge(...meaning(outcome, execution));
+
+/** The badge of a status in a raw record, which does not say whether the call ran.
+ * @type {(status: string) => HTMLElement} */
+export function statusBadge(status) {
+  const [tone, words] = meaning(status);
+  return badge(tone === "error" ? "neutral" : tone, words);
+}
 
 /** The audit log records a call that waits for approval as a denial with the reason `ask`.
  * @type {(decision: string, reason?: string | null) => string} */
 export const shownDecision = (decision, reason) => (reason === "ask" ? "ask" : decision);
 
 /** @type {(row: Api["CountRow"], tone?: Tone) => number} */
-function callsOf({ outcome, count, asked = 0 }, tone) {
+function callsOf({ outcome, execution, count, asked = 0 }, tone) {
   if (!tone) return count;
   if (tone === "ask") return asked;
-  return toneOf(outcome) === tone ? count - asked : 0;
+  return meaning(outcome, execution)[0] === tone ? count - asked : 0;
 }
 
 /** @type {(rows: Api["CountRow"][], tone?: Tone) => number} */

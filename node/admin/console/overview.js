@@ -51,7 +51,10 @@ export async function page({ query, me, signal }) {
     const get = (path) => api(path, { signal, inBackground });
     /** @type {(by: string, step?: string) => Promise<Api["CallCounts"]>} */
     const count = (by, step) => get(address("counts", { by, since, step }));
-    const [totals, series] = await Promise.all([count("outcome"), count("outcome", `${minutes}m`)]);
+    const [totals, series] = await Promise.all([
+      count("outcome,execution"),
+      count("outcome,execution", `${minutes}m`),
+    ]);
     // A silent node, or a lost quorum, delays these answers and not the numbers.
     needsAttention(get).then((items) => redraw(list, items));
     fill(state, stillCounting(totals));
@@ -123,7 +126,7 @@ function figuresOf({ rows, total }, since) {
     figure(
       link("Errors", "servers"),
       number(errors),
-      [share(errors), unknown > 0 && `, and ${number(unknown)} unknown`],
+      [share(errors), unknown > 0 && `, and ${number(unknown)} may have run`],
       errors ? "error" : "",
     ),
     figure(

@@ -20,7 +20,7 @@ import {
 import { jsonBlock } from "./json.js";
 import { panel, title } from "./layout.js";
 import { missingHistory, missingNotice } from "./missing.js";
-import { outcomeBadge, shownDecision } from "./outcomes.js";
+import { outcomeBadge, shownDecision, statusBadge } from "./outcomes.js";
 import { callFacts, fetchRecord } from "./record.js";
 import { dataTable } from "./table.js";
 
@@ -158,7 +158,7 @@ const RECORD_COLUMNS = [
     "Result",
     (one) => one.verdict ?? one.status,
     ({ verdict, reason, status }) =>
-      (verdict ?? status) && outcomeBadge(verdict ? shownDecision(verdict, reason) : status),
+      verdict ? outcomeBadge(shownDecision(verdict, reason)) : status && statusBadge(status),
   ],
 ];
 

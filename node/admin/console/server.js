@@ -39,7 +39,7 @@ export async function page({ query, me }) {
   /** @type {[Api["ServerTools"], Api["CallCounts"], (name: string) => Child]} */
   const [inventory, counts, warning] = await Promise.all([
     api(path("servers", name, "tools")),
-    api(address("counts", { by: "outcome", step: "1m", server: name })),
+    api(address("counts", { by: "outcome,execution", step: "1m", server: name })),
     managed("server", name),
   ]);
   const versions = (await fetchVersions()).get(server.id);
@@ -52,7 +52,7 @@ export async function page({ query, me }) {
     "Last failure": failure && [
       link(time(failure.last), "call", { record: failure.index }),
       " ",
-      outcomeBadge(`${failure.outcome}`),
+      outcomeBadge(`${failure.outcome}`, failure.execution),
       " ",
       foreign(failure.cause),
     ],

@@ -13,7 +13,10 @@ import { dataTable } from "./table.js";
 export async function page(view) {
   if (view.query.name) return (await import("./server.js")).page(view);
   /** @type {[Api["Server"][], Api["CallCounts"]]} */
-  const [all, counts] = await Promise.all([api("servers"), api("counts?by=server,outcome")]);
+  const [all, counts] = await Promise.all([
+    api("servers"),
+    api("counts?by=server,outcome,execution"),
+  ]);
   const versions = await fetchVersions();
   const outcomes = Map.groupBy(counts.rows, ({ server }) => server);
   const servers = all.map((server) => {

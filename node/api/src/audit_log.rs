@@ -42,6 +42,8 @@ pub struct CountRow {
     pub rule: Option<String>,
     /// `denied`, or the status of the outcome.
     pub outcome: Option<String>,
+    /// `ran`, `did_not_run` or `may_have_run`; empty for a denied call.
+    pub execution: Option<String>,
     /// The number of calls.
     pub count: u64,
     /// How many of them were denied for now, and sent for approval.
@@ -89,6 +91,9 @@ pub struct LiveCall {
     pub rule: String,
     /// `denied`, or the status of the outcome.
     pub outcome: String,
+    /// `ran`, `did_not_run` or `may_have_run`; empty for a denied call.
+    #[serde(default)]
+    pub execution: String,
     /// Whether it was denied for now, and sent for approval.
     #[serde(default)]
     pub is_asked: bool,

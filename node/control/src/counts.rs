@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use tollbook_audit::dir::Records;
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::record::NOT_REPORTED_CAUSE;
 use tollbook_audit::{Head, Micros};
@@ -26,7 +27,7 @@ use tollbook_state::command::GrantId;
 
 use self::decisions::{LoggedDecision, LoggedDecisions};
 use self::fields::CountedFields;
-use self::table::{CountKey, CountTable, CountedCall, KEPT_US};
+use self::table::{CountKey, CountTable, CountedCall, KEPT_US, execution_name};
 use crate::audit_log::AuditLog;
 use crate::background;
 use crate::dir::write_atomically;
@@ -108,6 +109,7 @@ impl Counts {
                 tool: record.tool.into(),
                 rule: record.rule.into(),
                 outcome: SmolStr::default(),
+                execution: SmolStr::default(),
                 is_asked: record.is_asked,
             };
             if key.rule.is_empty() {
@@ -117,6 +119,7 @@ impl Counts {
         };
         let not_reported = record.cause.as_deref().filter(|cause| *cause == NOT_REPORTED_CAUSE);
         key.outcome = not_reported.or(record.status.as_deref()).unwrap_or("denied").into();
+        key.execution = execution_name(&key.outcome, record.cause.as_deref()).into();
         let call = CountedCall { index, t: record.t, key };
         if not_reported.is_some() {
             self.table.add(&call, None, None);
@@ -141,6 +144,7 @@ impl Counts {
             && self.table.subtract(&call).is_some()
         {
             call.key.outcome = outcome.status.unwrap_or_default().into();
+            call.key.execution = execution_name(&call.key.outcome, outcome.cause.as_deref()).into();
             self.table.add(&call, None, None);
             if let Some(recent) = self.recent.iter_mut().find(|it| it.index == call.index) {
                 *recent = call;
@@ -150,7 +154,7 @@ impl Counts {
 
     fn follow_streak(&mut self, call: &CountedCall, cause: Option<&str>) {
         let (server, status) = (&*call.key.server, &*call.key.outcome);
-        if is_server_failure(status, cause) {
+        if is_server_failure(status, cause.and_then(OutcomeCause::parse)) {
             let streak = self.failing.entry(server.to_owned()).or_default();
             streak.calls += 1;
             streak.last = (call.t, cause.unwrap_or(status).to_owned());

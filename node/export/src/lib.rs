@@ -16,6 +16,7 @@ pub mod witness;
 use jiff::Timestamp;
 
 use tollbook_audit::Micros;
+use tollbook_audit::execution::OutcomeCause;
 
 /// The producer version in events and spans.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -31,17 +32,19 @@ fn iso_time(time: Micros) -> String {
 /// Whether a call's outcome shows that its server does not work. An error that the server itself
 /// returned for one call does not, and neither does anything that the client did.
 #[must_use]
-pub fn is_server_failure(status: &str, cause: Option<&str>) -> bool {
-    const CAUSES: [&str; 8] = [
-        "http_401",
-        "no_connection",
-        "no_credential",
-        "no_signing_key",
-        "no_stream",
-        "program",
-        "redirected",
-        "reply_unreadable",
-    ];
+pub fn is_server_failure(status: &str, cause: Option<OutcomeCause>) -> bool {
     matches!(status, "timeout" | "upstream_down")
-        || cause.is_some_and(|cause| cause.starts_with("http_5") || CAUSES.contains(&cause))
+        || matches!(
+            cause,
+            Some(
+                OutcomeCause::Http(401 | 500..=599)
+                    | OutcomeCause::NoConnection
+                    | OutcomeCause::NoCredential
+                    | OutcomeCause::NoSigningKey
+                    | OutcomeCause::NoStream
+                    | OutcomeCause::Redirected
+                    | OutcomeCause::ReplyUnreadable
+                    | OutcomeCause::Stdio
+            )
+        )
 }

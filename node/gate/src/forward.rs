@@ -42,7 +42,6 @@ use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
-use crate::metrics;
 use crate::record::ledger::{Admitted, CallOutcome};
 use crate::sessions::hello::ClientHello;
 use crate::sessions::resumable::ResumableCall;
@@ -80,8 +79,8 @@ fn count_outcome(
     (answer, after_us): (&mut ResponseSender, u64),
 ) {
     let (status, duration_us) = (outcome.status, outcome.duration_us);
-    gateway.metrics.ended(grant.server, status, outcome.cause.as_deref(), duration_us);
-    answer.upstream = Some(TracedUpstream { after_us, duration_us, status: metrics::word(status) });
+    gateway.metrics.ended(grant.server, status, outcome.cause, duration_us);
+    answer.upstream = Some(TracedUpstream { after_us, duration_us, status: status.name() });
 }
 
 /// Sends an admitted call once, and follows it to its end.
@@ -138,7 +137,6 @@ pub(crate) async fn forward(
     }
     let outcome = CallOutcome {
         status: classified.status,
-        never_reached: classified.never_reached,
         cause: classified.cause,
         bytes,
         duration_us: gateway.clock.moment().micros_since(began),
@@ -288,7 +286,7 @@ async fn tell(
             Ok(Reply::empty(StatusCode::ACCEPTED))
         }
         // Report a lost handshake, which breaks the session, and a session that no longer exists.
-        Err(classified) if !is_message || classified.never_reached && begins => {
+        Err(classified) if !is_message || classified.is_unsent() && begins => {
             Err(unrecorded(classified.refusal()))
         }
         Err(classified) => {

@@ -8,6 +8,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_export::is_server_failure;
 use tollbook_export::metrics::{Scrape, table};
 use tollbook_export::traces::TraceQueue;
@@ -129,8 +130,15 @@ impl Metrics {
     }
 
     /// Counts an outcome.
-    pub(crate) fn ended(&self, server: ServerId, status: Status, cause: Option<&str>, micros: u64) {
-        let (status, seconds) = (word(status), seconds(micros));
+    pub(crate) fn ended(
+        &self,
+        server: ServerId,
+        status: Status,
+        cause: Option<OutcomeCause>,
+        micros: u64,
+    ) {
+        let status = status.name();
+        let seconds = seconds(micros);
         self.outcomes.get_or_create(&StatusLabel { status }).inc();
         self.call_seconds.observe(seconds);
         self.of_server(server, |server| {
@@ -161,21 +169,6 @@ impl Metrics {
         if servers.len() >= LABELLED_SERVERS_MAX {
             self.other_servers.scrape("(other)", scrape);
         }
-    }
-}
-
-/// An outcome's status as records spell it.
-pub(crate) const fn word(status: Status) -> &'static str {
-    match status {
-        Status::Cancelled => "cancelled",
-        Status::Detached => "detached",
-        Status::NotSent => "not_sent",
-        Status::Ok => "ok",
-        Status::RpcError => "rpc_error",
-        Status::Timeout => "timeout",
-        Status::ToolError => "tool_error",
-        Status::Unknown => "unknown",
-        Status::UpstreamDown => "upstream_down",
     }
 }
 

@@ -3,6 +3,7 @@
 use serde_json::value::RawValue;
 
 use tollbook_audit::Micros;
+use tollbook_audit::execution::Execution;
 use tollbook_audit::record::NOT_REPORTED_CAUSE;
 use tollbook_base::text::escape_line;
 use tollbook_base::times::time;
@@ -57,6 +58,7 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
     lines.extend(row.check_reasons.iter().map(|text| ("check said", text.clone())));
     lines.extend(approvals(row).into_iter().map(|text| ("approval", text)));
     lines.push(("outcome", outcome(row)));
+    lines.extend(execution(row).map(|text| ("execution", text)));
     if row.outcome_index.is_some() {
         let result = payload(&row.result_status, row.result.as_deref());
         lines.push(("result", result));
@@ -119,6 +121,15 @@ fn outcome(row: &CallRow) -> String {
         (row.inspected.as_ref()).map(|how| format!("{how} before it reached the client")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+fn execution(row: &CallRow) -> Option<String> {
+    let execution = Execution::of(row.outcome.as_deref()?, row.cause.as_deref());
+    let advice = match execution {
+        Execution::MayHaveRun => "; check its effect before you repeat it",
+        Execution::Ran | Execution::DidNotRun => "",
+    };
+    Some(format!("the call {}{advice}", execution.words()))
 }
 
 /// What the hook of a coding agent has said about its call.

@@ -7,6 +7,7 @@ mod listing;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
+use tollbook_audit::execution::Execution;
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, DECISIONS, OUTCOMES, SearchEnd};
 use tollbook_report::EvidenceQuery;
 
@@ -40,6 +41,9 @@ pub struct CallListArgs {
     /// How an allowed call ended; `open` if it has no outcome yet
     #[arg(long, value_parser = PossibleValuesParser::new(OUTCOMES))]
     outcome: Option<String>,
+    /// Whether an allowed call ran
+    #[arg(long, value_parser = PossibleValuesParser::new(Execution::NAMES))]
+    execution: Option<String>,
     /// Rule that denied the call, as the denial names it
     #[arg(long, value_name = "RULE")]
     rule: Option<String>,
@@ -76,6 +80,7 @@ impl CallListArgs {
                 tool: self.tool,
                 decision: self.decision,
                 outcome: self.outcome,
+                execution: self.execution,
                 rule: self.rule,
                 conversation: self.conversation,
                 subject: self.subject,

@@ -48,7 +48,6 @@ pub use self::audit::destinations::Destination;
 pub use self::audit::entry::EntryMeta;
 pub use self::audit::payloads::PayloadFile;
 
-pub use self::calls::tasks::TASK_CAUSE;
 pub use self::checks::ExternalCheck;
 pub use self::cluster::keys::LogKeyChange;
 pub use self::dispatch::console::{TOKEN_ACTOR, link_actor};

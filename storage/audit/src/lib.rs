@@ -21,6 +21,7 @@ pub mod disclosure;
 mod encode;
 pub mod escape;
 pub mod examine;
+pub mod execution;
 pub mod frame;
 pub mod head;
 pub mod key_change;

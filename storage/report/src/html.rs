@@ -7,6 +7,8 @@ mod summary;
 
 use std::io::{self, Write};
 
+use tollbook_audit::execution::Execution;
+
 use super::events::EventGroup;
 use super::row::{EvidenceRow, IntentFields, RowContent};
 use super::show::{clean, count, plural, span};
@@ -25,7 +27,8 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     out.write_all(b"<div class=\"names\">\n")?;
     chart::names(out, "Calls by tool", &evidence.tally.tools)?;
     chart::names(out, "Denied by rule", &evidence.tally.rules)?;
-    chart::names(out, "Allowed calls by outcome", &evidence.tally.ends)?;
+    chart::names(out, "Allowed calls by outcome", &evidence.tally.ends.statuses)?;
+    chart::names(out, "Allowed calls by execution", &evidence.tally.ends.executions)?;
     out.write_all(b"</div>\n")?;
     events(evidence, out)?;
     facts(evidence, out)?;
@@ -219,6 +222,7 @@ fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -
         None if row.is_open() => out.write_all(b"<span class=\"o\">none in the log</span>")?,
         None => out.write_all(b"not forwarded")?,
     }
+    small(out, row.execution().map(Execution::words))?;
     out.write_all(b"</td>")
 }
 

@@ -30,7 +30,8 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     head.raw("events", &tally.oversight.events.to_json(&tally.actors));
     head.raw("tools", &names(&tally.tools));
     head.raw("rules", &names(&tally.rules));
-    head.raw("outcomes", &names(&tally.ends));
+    head.raw("outcomes", &names(&tally.ends.statuses));
+    head.raw("executions", &names(&tally.ends.executions));
     head.integer("row_count", tally.rows);
     let head = head.finish();
     let open = head.strip_suffix('}').unwrap_or(&head);

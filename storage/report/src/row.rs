@@ -6,12 +6,13 @@ use super::actors::{ActorNames, ActorType};
 use super::events::NotableEvent;
 use super::show;
 use super::tally::CountedDecision;
+use tollbook_audit::execution::Execution;
 use tollbook_audit::read::fields::Fields;
 use tollbook_audit::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use tollbook_audit::record::{HOOK_CAUSE, Micros, NOT_REPORTED_CAUSE};
 
 /// Columns of a table of rows, in order.
-pub(super) const COLUMNS: [&str; 33] = [
+pub(super) const COLUMNS: [&str; 34] = [
     "entry",
     "time",
     "record",
@@ -45,6 +46,7 @@ pub(super) const COLUMNS: [&str; 33] = [
     "request",
     "approver",
     "actor_type",
+    "execution",
 ];
 
 /// The actions with which an approver decides on a proposed change.
@@ -105,6 +107,7 @@ pub(super) struct OutcomeFields {
     pub(super) index: u64,
     pub(super) status: String,
     pub(super) cause: Option<String>,
+    pub(super) execution: Execution,
     pub(super) bytes: u64,
     pub(super) duration_us: u64,
 }
@@ -122,12 +125,16 @@ impl OutcomeFields {
     pub(super) fn read(index: u64, record: &str) -> Self {
         let fields = Fields::of(record);
         let text = |name| fields.text(name).map(|text| text.decode().into_owned());
-        let mut cause = text("cause").or_else(|| text("inspected"));
+        let status = text("status").unwrap_or_default();
+        let cause = text("cause");
+        let execution = Execution::of(&status, cause.as_deref());
+        let mut cause = cause.or_else(|| text("inspected"));
         let not_reported = cause.take_if(|cause| cause == NOT_REPORTED_CAUSE);
         Self {
             index,
-            status: not_reported.or_else(|| text("status")).unwrap_or_default(),
+            status: not_reported.unwrap_or(status),
             cause,
+            execution,
             bytes: fields.integer("bytes").unwrap_or(0),
             duration_us: fields.integer("duration_us").unwrap_or(0),
         }
@@ -237,6 +244,12 @@ impl<'a> EvidenceRow<'a> {
         }
     }
 
+    /// Whether the call ran. `None` unless the row is an allowed call or an outcome.
+    pub(super) fn execution(&self) -> Option<Execution> {
+        let ended = self.end.as_ref().map(|end| end.execution);
+        ended.or_else(|| self.is_open().then_some(Execution::MayHaveRun))
+    }
+
     /// The cells that have a value, with their column names.
     pub(super) fn cells(&self) -> Vec<(&'static str, Cell<'_>)> {
         let entry = match &self.what {
@@ -281,6 +294,7 @@ impl<'a> EvidenceRow<'a> {
             ("request", text(self.request.as_ref())),
             ("approver", approvers),
             ("actor_type", actor_type),
+            ("execution", self.execution().map(|execution| Cell::Text(execution.name().into()))),
         ]));
         cells
     }

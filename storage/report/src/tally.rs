@@ -13,6 +13,7 @@ use super::row::OutcomeFields;
 use super::scope::EvidenceScope;
 use super::show::{count, plural};
 use super::summary::OversightTotals;
+use tollbook_audit::execution::Execution;
 use tollbook_audit::read::fields::Fields;
 use tollbook_audit::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use tollbook_audit::record::Micros;
@@ -69,6 +70,13 @@ pub(super) struct GrantTotals {
     pub(super) refused: u64,
 }
 
+/// How the allowed calls ended.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OutcomeTotals {
+    pub(super) statuses: CallsByName,
+    pub(super) executions: CallsByName,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct EvidenceTotals {
     /// By ID, as written in records.
@@ -76,7 +84,7 @@ pub(super) struct EvidenceTotals {
     pub(super) servers: CallsByName,
     pub(super) tools: CallsByName,
     pub(super) rules: CallsByName,
-    pub(super) ends: CallsByName,
+    pub(super) ends: OutcomeTotals,
     pub(super) timeline: Timeline,
     pub(super) oversight: OversightTotals,
     pub(super) actors: ActorNames,
@@ -253,8 +261,9 @@ impl EvidenceTotals {
 
     fn stop_waiting(&mut self, open: UnendedIntent) {
         if let Some(ended) = &open.not_reported {
-            self.ends.add(ended.status.clone(), CountedDecision::Allow);
+            self.ends.statuses.add(ended.status.clone(), CountedDecision::Allow);
         }
+        self.ends.executions.add(Execution::MayHaveRun.name().into(), CountedDecision::Allow);
         self.far.insert(open.index, open.not_reported);
     }
 
@@ -290,7 +299,8 @@ impl EvidenceTotals {
             open.not_reported = Some(ended);
             return true;
         }
-        self.ends.add(ended.status.clone(), CountedDecision::Allow);
+        self.ends.statuses.add(ended.status.clone(), CountedDecision::Allow);
+        self.ends.executions.add(ended.execution.name().into(), CountedDecision::Allow);
         if self.bytes - open.bytes > WAITING_BYTES_MAX {
             self.far.insert(open.index, Some(ended));
         }

@@ -26,7 +26,8 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     }
     names(out, "calls by tool", &tally.tools)?;
     names(out, "denied by rule", &tally.rules)?;
-    names(out, "allowed by outcome", &tally.ends)?;
+    names(out, "allowed by outcome", &tally.ends.statuses)?;
+    names(out, "allowed by execution", &tally.ends.executions)?;
     for group in EventGroup::ALL {
         let lines = tally.oversight.events.details(group, &tally.actors);
         if !lines.is_empty() {
@@ -128,6 +129,7 @@ fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
             }
         }
     }
+    facts.extend(row.execution().map(|execution| execution.words().into()));
     facts.extend(row.call.as_ref().map(|call| std::format!("call {call}")));
     if let Some(grant) = &row.grant {
         facts.push(std::format!("grant {grant}"));

@@ -25,7 +25,7 @@ use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, QueryParams};
 
-const NAMES: [&str; 6] = ["grant", "server", "tool", "rule", "outcome", "user"];
+const NAMES: [&str; 7] = ["grant", "server", "tool", "rule", "outcome", "execution", "user"];
 /// The maximum number of rows in a response. Those with the fewest calls are left out.
 const ROWS_MAX: usize = 2000;
 const LINE_EVERY: Duration = Duration::from_secs(1);
@@ -42,6 +42,7 @@ pub(crate) struct CountsParams {
     tool: Option<String>,
     rule: Option<String>,
     outcome: Option<String>,
+    execution: Option<String>,
 }
 
 pub(crate) async fn counts(
@@ -127,15 +128,18 @@ fn grouped(
     step: Option<u64>,
 ) -> (Vec<CountRow>, u64) {
     let by = NAMES.map(|name| asked.by.split(',').any(|one| one == name));
-    let wanted = [&asked.grant, &asked.server, &asked.tool, &asked.rule, &asked.outcome];
+    let wanted =
+        [&asked.grant, &asked.server, &asked.tool, &asked.rule, &asked.outcome, &asked.execution];
     let unknown = CountedUser::default();
     let mut groups = BTreeMap::<_, CallSum>::new();
     let is_visible =
         |key: &CountKey| servers.is_none_or(|names| names.iter().any(|name| key.server == *name));
     for (start, key, sum) in counts.table.rows(since).filter(|(_, key, _)| is_visible(key)) {
         let (user, user_id) = owners.get(key).unwrap_or(&unknown);
+        let execution = key.execution(sum.cause.as_deref());
         let mut names =
-            [&*key.grant, &key.server, &key.tool, &key.rule, &key.outcome, user].map(Some);
+            [&*key.grant, &key.server, &key.tool, &key.rule, &key.outcome, execution, user]
+                .map(Some);
         if wanted
             .iter()
             .zip(names)
@@ -153,7 +157,8 @@ fn grouped(
     groups.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.count));
     groups.truncate(ROWS_MAX);
     let rows = groups.into_iter().map(|((t, names, id), sum)| {
-        let [grant, server, tool, rule, outcome, user] = names.map(|name| name.map(str::to_owned));
+        let [grant, server, tool, rule, outcome, execution, user] =
+            names.map(|name| name.map(str::to_owned));
         CountRow {
             t,
             user,
@@ -163,6 +168,7 @@ fn grouped(
             tool,
             rule,
             outcome,
+            execution,
             count: sum.count,
             asked: sum.asked,
             first: sum.first,
@@ -213,12 +219,16 @@ fn news(counts: &Counts, after: Option<u64>) -> LiveCalls {
     let new = after.map(|after| counts.calls.saturating_sub(after));
     let shown = counts.recent.iter().zip(0..new.unwrap_or(u64::MAX));
     let calls: Vec<_> = shown
-        .map(|(call, _)| {
-            let CountKey { grant, server, tool, rule, outcome, is_asked, grant_id: _ } =
-                call.key.clone();
-            let [grant, server, tool, rule, outcome] =
-                [grant, server, tool, rule, outcome].map(String::from);
-            LiveCall { index: call.index, t: call.t, grant, server, tool, rule, outcome, is_asked }
+        .map(|(call, _)| LiveCall {
+            index: call.index,
+            t: call.t,
+            grant: call.key.grant.to_string(),
+            server: call.key.server.to_string(),
+            tool: call.key.tool.to_string(),
+            rule: call.key.rule.to_string(),
+            outcome: call.key.outcome.to_string(),
+            execution: call.key.execution.to_string(),
+            is_asked: call.key.is_asked,
         })
         .collect();
     LiveCalls { after: counts.calls, skipped: new.map_or(0, |new| new - calls.len() as u64), calls }

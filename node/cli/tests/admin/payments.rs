@@ -1,6 +1,7 @@
 //! Marks on the calls of a running cluster.
 
 mod checks;
+mod execution;
 
 use std::path::Path;
 use std::thread;

@@ -51,7 +51,8 @@ async fn a_servers_401_or_403_is_not_passed_to_the_client() {
         let why = format!(
             "it rejected the gateway's request (status {status}); contact the gateway's operator"
         );
-        assert_upstream(&response, &why);
+        let doubt = if status == 403 { "; a tool call may have run" } else { "" };
+        assert_upstream(&response, &(why + doubt));
         assert_eq!(response.header("www-authenticate"), None);
         assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "[POLICY DENIED] Spent.");
         assert_eq!(server.heard().len(), 1);

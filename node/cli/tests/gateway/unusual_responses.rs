@@ -73,8 +73,8 @@ async fn the_final_event_has_the_reply_limit_and_other_large_events_are_dropped(
     let opened = gateway.ask(&RawRequest::new(&grant, body)).await;
     assert!(opened.seen().contains("`limits.reply_bytes`"));
     let told = last(&ask_legacy(&gateway, &grant).await);
-    let said =
-        "the server responded with more than 64 KiB (`limits.reply_bytes`); the call has run";
+    let said = "the server responded with more than 64 KiB (`limits.reply_bytes`); the call may \
+                have run; do not repeat it";
     assert_eq!(told["error"], json!({ "code": -31007, "message": said }));
     let outcome = gateway.records("outcome").pop().unwrap();
     let found = [&outcome["status"], &outcome["cause"]];
@@ -188,7 +188,7 @@ async fn a_server_that_has_moved_is_named_and_the_call_costs_nothing_if_it_did_n
         (308, "/mcp/", "the call did not run"),
         (301, "/mcp/", "the call may have run; do not repeat it"),
         (302, "/$(id)", "the call may have run; do not repeat it"),
-        (303, "/mcp/?key=hush", "the call has run"),
+        (303, "/mcp/?key=hush", "the call may have run; do not repeat it"),
     ] {
         let head = format!("Location: {path}\r\n");
         let server =

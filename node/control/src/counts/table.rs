@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use tollbook_audit::execution::Execution;
+
 pub const MINUTE_US: u64 = 60_000_000;
 const HOUR_US: u64 = 60 * MINUTE_US;
 const DAY_US: u64 = 24 * HOUR_US;
@@ -29,12 +31,29 @@ pub struct CountKey {
     pub rule: SmolStr,
     /// `denied`, `not_reported`, or the status of the outcome.
     pub outcome: SmolStr,
+    /// Empty for a denied call, and in the counts that an earlier release has saved.
+    #[serde(default)]
+    pub execution: SmolStr,
     /// The call was denied, and sent for approval.
     #[serde(default)]
     pub is_asked: bool,
 }
 
+/// Whether a call with this outcome ran. Empty for a denied call.
+pub(super) fn execution_name(outcome: &str, cause: Option<&str>) -> &'static str {
+    if outcome == "denied" { "" } else { Execution::of(outcome, cause).name() }
+}
+
 impl CountKey {
+    /// Whether the calls ran. For the counts of an earlier release, the last call's cause decides.
+    pub fn execution(&self, last_cause: Option<&str>) -> &str {
+        if self.execution.is_empty() {
+            execution_name(&self.outcome, last_cause)
+        } else {
+            &self.execution
+        }
+    }
+
     fn without_grant(&self) -> Self {
         Self { grant: SmolStr::default(), grant_id: SmolStr::default(), ..self.clone() }
     }

@@ -47,6 +47,7 @@ pub(super) struct RecordedCall {
     clear: Vec<(String, String)>,
     resumes: Option<String>,
     status: Option<String>,
+    cause: Option<String>,
     payload_missing: Option<String>,
     pub(super) method: String,
     reason: Option<String>,

@@ -5,6 +5,7 @@ use std::ops::{Range, RangeInclusive};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::execution::Execution;
 use tollbook_audit::users::SelectedUser;
 
 use super::argument::{ArgumentFilter, ArgumentTest};
@@ -59,6 +60,9 @@ pub struct CallFilter {
     pub decision: Option<String>,
     /// An outcome's status, `not_reported` or `open`.
     pub outcome: Option<String>,
+    /// Whether an allowed call ran: `ran`, `did_not_run` or `may_have_run`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub execution: Option<String>,
     /// The rule that denied the call.
     pub rule: Option<String>,
     /// The ID of a conversation.
@@ -112,6 +116,7 @@ impl CallQuery {
         for (name, value, known) in [
             ("decision", &filter.decision, &DECISIONS[..]),
             ("outcome", &filter.outcome, &OUTCOMES),
+            ("execution", &filter.execution, &Execution::NAMES),
         ] {
             if let Some(value) = value.as_deref().filter(|value| !known.contains(value)) {
                 let known = known.join(", ");
@@ -150,6 +155,7 @@ impl CallQuery {
             ("tool", filter.tool.clone()),
             ("decision", filter.decision.clone()),
             ("outcome", filter.outcome.clone()),
+            ("execution", filter.execution.clone()),
             ("rule", filter.rule.clone()),
             ("conversation", filter.conversation.clone()),
             ("subject", filter.subject.clone()),
@@ -201,7 +207,8 @@ impl CallFilter {
         };
         let owned = self.selected_user.as_ref().map(|user| Vec::from_iter(user.grants.clone()));
         let decision = self.decision.as_ref().map(|it| it.replace("ask", "deny"));
-        let all: [(&[SummaryColumn], &[String]); 7] = [
+        let outcomes = self.outcomes_of_execution();
+        let all: [(&[SummaryColumn], &[String]); 8] = [
             (&[Grant, GrantId], &self.grants),
             (&[Server, ServerId], self.server.as_slice()),
             (&[Tool], self.tool.as_slice()),
@@ -209,6 +216,7 @@ impl CallFilter {
             (&[Conversation], self.conversation.as_slice()),
             (&[Decision], decision.as_slice()),
             (&[Outcome], self.outcome.as_slice()),
+            (&[Outcome], &outcomes),
         ];
         let set = all.into_iter().filter(|(_, values)| !values.is_empty());
         let of_user = owned.as_deref().map(|grants| ([GrantId].as_slice(), grants));
@@ -222,6 +230,20 @@ impl CallFilter {
             .chain(visible)
             .map(|(columns, values)| columns.iter().map(|it| hashed(*it, values)).collect())
             .collect()
+    }
+
+    /// Summaries have no causes. But a search for calls that did not run, or may have, can skip
+    /// the successful ones, which are nearly all.
+    fn outcomes_of_execution(&self) -> Vec<String> {
+        if self.execution.as_deref().is_none_or(|wanted| wanted == Execution::Ran.name()) {
+            return Vec::new();
+        }
+        OUTCOMES.into_iter().filter(|status| *status != "ok").map(String::from).collect()
+    }
+
+    pub(super) fn matches_outcome(&self, row: &CallRow) -> bool {
+        (self.outcome.is_none() || self.outcome == row.outcome)
+            && (self.execution.is_none() || self.execution == row.execution)
     }
 
     /// Whether a call passes every filter that its intent can decide, except the call ID filter.

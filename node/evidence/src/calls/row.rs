@@ -5,6 +5,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use tollbook_audit::execution::Execution;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::record::NOT_REPORTED_CAUSE;
 
@@ -168,6 +169,8 @@ pub struct CallRow {
     pub outcome_index: Option<u64>,
     /// What caused that status.
     pub cause: Option<String>,
+    /// `ran`, `did_not_run` or `may_have_run`. A denied call has none.
+    pub execution: Option<String>,
     /// The outcome replaces an `unknown` or `detached` one.
     pub late: bool,
     /// How long the server took.
@@ -450,6 +453,7 @@ impl CallRow {
             method: intent.method,
             tool: intent.tool,
             outcome: (intent.verdict == "allow").then(|| OPEN.to_owned()),
+            execution: (intent.verdict == "allow").then(|| Execution::MayHaveRun.name().to_owned()),
             decision: intent.verdict,
             policy: intent.policy,
             rule: intent.rule,
@@ -488,6 +492,8 @@ impl CallRow {
     pub(super) fn add_outcome(&mut self, index: u64, record: &[u8]) -> Option<()> {
         let outcome: RecordedRowOutcome = parse(record)?;
         self.outcome_index = Some(index);
+        let execution = Execution::of(&outcome.status, outcome.cause.as_deref());
+        self.execution = Some(execution.name().to_owned());
         if outcome.cause.as_deref() == Some(NOT_REPORTED_CAUSE) {
             self.outcome = outcome.cause;
             return Some(());

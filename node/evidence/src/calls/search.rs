@@ -294,8 +294,7 @@ impl<'f> CallScan<'f> {
             }
         }
         add_strays(log, block, &mut calls, progress)?;
-        let outcome = &self.filter.outcome;
-        calls.retain(|call| outcome.is_none() || *outcome == call.row.outcome);
+        calls.retain(|call| self.filter.matches_outcome(&call.row));
         Ok(calls)
     }
 

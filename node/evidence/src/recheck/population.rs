@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use tollbook_audit::execution::Execution;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::Report;
 use tollbook_report::{FindingCall, PaperFinding, WorkingPaper};
@@ -45,6 +46,8 @@ impl Population {
 #[derive(Debug, Default)]
 pub(crate) struct CallSurvey {
     unsent: HashSet<Box<str>>,
+    /// The calls that their server rejected without running them.
+    turned_away: HashSet<Box<str>>,
     /// The input rounds that a later call continues.
     continued: HashSet<Box<str>>,
     last_time: u64,
@@ -55,8 +58,10 @@ impl CallSurvey {
         if RecordKind::Outcome.is_of(record) {
             let outcome: CheckedOutcome<'_> = parse(index, record)?;
             self.last_time = outcome.t;
-            if outcome.is_unsent() {
-                self.unsent.insert(Box::from(&*outcome.call));
+            if outcome.execution() == Execution::DidNotRun {
+                let calls =
+                    if outcome.may_be_unsent() { &mut self.unsent } else { &mut self.turned_away };
+                calls.insert(Box::from(&*outcome.call));
             }
         } else if RecordKind::Intent.is_of(record) {
             let intent: CheckedIntent<'_> = parse(index, record)?;
@@ -145,6 +150,9 @@ impl<'a> PaperDraft<'a> {
             Some(tool) if !is_chosen(tool) => "calls of other tools",
             Some(_) if !intent.is_allowed() => "calls that the gateway denied",
             Some(_) if self.survey.unsent.contains(&*intent.call) => "calls that were never sent",
+            Some(_) if self.survey.turned_away.contains(&*intent.call) => {
+                "calls that the server turned away"
+            }
             Some(tool) => return Some(tool),
         };
         let is_in_period = self.population.period().contains(&intent.t);

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use tollbook_audit::execution::{Execution, OutcomeCause, frees_approval_and_marks};
 use tollbook_audit::unhex;
 
 use crate::borrowed_text::BorrowedText;
@@ -148,28 +149,27 @@ pub(crate) struct CheckedOutcome<'a> {
 }
 
 impl CheckedOutcome<'_> {
-    /// Whether the call may not have reached the server. Only then can quota be refunded.
-    pub(crate) fn may_be_unsent(&self) -> bool {
-        let was_sent = matches!(self.cause.as_deref(), Some("reply_cut" | "no_reply"));
-        &*self.status == "not_sent" || (&*self.status == "upstream_down" && !was_sent)
+    pub(crate) fn execution(&self) -> Execution {
+        Execution::of(&self.status, self.cause.as_deref())
     }
 
-    /// Whether the call provably did not reach the server.
-    pub(crate) fn is_unsent(&self) -> bool {
-        let is_unreached = matches!(
-            self.cause.as_deref(),
-            Some("no_connection" | "no_credential" | "no_signing_key" | "no_token" | "no_stream")
-        );
-        &*self.status == "not_sent" || (self.may_be_unsent() && is_unreached)
+    /// Whether the call may not have reached the server. Only then can quota be refunded.
+    pub(crate) fn may_be_unsent(&self) -> bool {
+        match &*self.status {
+            "rpc_error" => false,
+            // The first cluster versions recorded no causes.
+            "upstream_down" if self.cause.is_none() => true,
+            _ => self.execution() == Execution::DidNotRun,
+        }
     }
 
     pub(crate) fn has_succeeded(&self) -> bool {
         &*self.status == "ok"
     }
 
-    /// Whether the server has reported an error. With a cause, its response was not understood.
+    /// Whether the server has reported an error.
     pub(crate) fn has_failed(&self) -> bool {
-        &*self.status == "tool_error" || (&*self.status == "rpc_error" && self.cause.is_none())
+        self.execution() == Execution::Ran && !self.has_succeeded()
     }
 
     /// Whether the gateway has passed a server's result on to the client.
@@ -182,7 +182,9 @@ impl CheckedOutcome<'_> {
     /// Whether the call's approval may serve another attempt.
     pub(crate) fn frees_approval(&self) -> bool {
         let cause = self.cause.as_deref();
-        self.may_be_unsent() || matches!(cause, Some("http_401" | "http_404" | "http_407"))
+        // Before 1.2.0, an unknown session was recorded like any other 404.
+        let is_not_found = cause.and_then(OutcomeCause::parse) == Some(OutcomeCause::Http(404));
+        frees_approval_and_marks(&self.status, cause) || self.may_be_unsent() || is_not_found
     }
 }
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use tollbook_audit::Micros;
+use tollbook_audit::execution::Execution;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::record::{HOOK_CAUSE, NOT_REPORTED_CAUSE};
 
@@ -66,6 +67,9 @@ impl<'a> FlatEvent<'a> {
         let repeated: &[&str] = intent.map_or(&[], |_| &["call", "grant", "node"]);
         event.add_record(record, repeated)?;
         event.describe_hook_outcome();
+        if let Some(execution) = event.execution() {
+            event.push("execution", quoted(execution.name()));
+        }
         if let Some((index, time)) = started {
             event.push("start_time", quoted(&iso_time(time)));
             event.push("intent_index", index.to_string());
@@ -154,6 +158,11 @@ impl<'a> FlatEvent<'a> {
     /// Like `json`, but without a string's quotes. Escapes remain.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.json(name).map(unquoted)
+    }
+
+    /// Whether the call ran, if the event has an outcome.
+    pub(super) fn execution(&self) -> Option<Execution> {
+        Some(Execution::of(self.text("outcome")?, self.text("cause")))
     }
 
     /// Whether something was refused, or a control was overridden.

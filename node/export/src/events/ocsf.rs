@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 
+use tollbook_audit::execution::Execution;
+
 use super::flat::FlatEvent;
 use crate::VERSION;
 
@@ -90,10 +92,7 @@ fn api_activity<'a>(event: &FlatEvent<'a>, fields: &mut UnmappedFields) -> OcsfP
     let (status, status_name) = match event.text("outcome") {
         Some("ok") => (1, "Success"),
         None if !is_denied => (1, "Success"),
-        // The call may have run, so it must not count as failed.
-        Some(
-            "cancelled" | "detached" | "not_reported" | "timeout" | "unknown" | "upstream_down",
-        ) => (0, "Unknown"),
+        Some(_) if event.execution() == Some(Execution::MayHaveRun) => (0, "Unknown"),
         Some(_) | None => (2, "Failure"),
     };
     let address = event.text("client_address");

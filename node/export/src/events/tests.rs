@@ -59,17 +59,17 @@ fn a_call_is_one_event_and_so_is_its_late_outcome() {
     let records = [intent("pay", "allow"), outcome("unknown"), outcome("ok")];
     let lines = events(EventFormat::Flat, EventFraming::Lines, &records);
     let all: Vec<Value> = lines.lines().map(|it| serde_json::from_str(it).unwrap()).collect();
-    let expected = |index: u64, outcome: &str| {
+    let expected = |index: u64, outcome: &str, execution: &str| {
         json!({
             "time": "1970-01-01T00:00:02.500000Z", "event": "call", "index": index, "log": "log",
             "call_id": CALL, "node": 1, "grant_id": "G", "grant": "bot", "user": "ann",
             "server": "shop", "method": "tools/call", "tool": "pay", "decision": "allow",
             "policy": "p", "policy_revision": 3, "client_address": "10.0.0.1", "outcome": outcome,
-            "response_bytes": 9, "duration_ms": 7.058,
+            "response_bytes": 9, "duration_ms": 7.058, "execution": execution,
             "start_time": "1970-01-01T00:00:01.000000Z", "intent_index": 0,
         })
     };
-    assert_eq!(all, [expected(1, "unknown"), expected(2, "ok")]);
+    assert_eq!(all, [expected(1, "unknown", "may_have_run"), expected(2, "ok", "ran")]);
 }
 
 #[test]
@@ -119,6 +119,20 @@ fn a_call_that_may_have_run_is_no_failure_in_ocsf() {
         let line = events(EventFormat::Ocsf, EventFraming::Splunk, &records);
         let event: Value = serde_json::from_str(&line).unwrap();
         assert_eq!((&event["time"], &event["event"]["status_id"]), (&json!(2.5), &json!(id)));
+    }
+}
+
+#[test]
+fn an_event_says_whether_its_call_ran() {
+    for (status, cause, execution, id) in [
+        ("rpc_error", "http_502", "may_have_run", 0),
+        ("upstream_down", "no_connection", "did_not_run", 2),
+    ] {
+        let records = [intent("pay", "allow"), outcome(&format!(r#"{status}","cause":"{cause}"#))];
+        let line = events(EventFormat::Ocsf, EventFraming::Splunk, &records);
+        let event: Value = serde_json::from_str(&line).unwrap();
+        assert_eq!(event["event"]["status_id"], id);
+        assert_eq!(event["event"]["unmapped"]["execution"], execution);
     }
 }
 

@@ -4,6 +4,7 @@
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};
 
+use tollbook_audit::execution::Execution;
 use tollbook_mcp::headers::HeaderFault;
 use tollbook_mcp::{Era, Id, Malformed, reply};
 use tollbook_upstream::broker::NoToken;
@@ -12,7 +13,7 @@ use tollbook_upstream::headers::EVENTS;
 use crate::answer::denial;
 use crate::answer::position::Position;
 use crate::answer::reply::Reply;
-use crate::answer::upstream_error::{ExecutionCertainty, UpstreamFailure};
+use crate::answer::upstream_error::UpstreamFailure;
 
 pub(crate) use super::unauthenticated::Unauthenticated;
 
@@ -325,13 +326,7 @@ impl Refusal {
             },
             Self::UpstreamBroken(trouble) => broken(asker, trouble),
             Self::UpstreamDown => upstream(id, "it cannot be reached; nothing was sent to it"),
-            Self::UpstreamRefused { status } => upstream(
-                id,
-                &format!(
-                    "it rejected the gateway's request (status {status}); contact the gateway's \
-                     operator"
-                ),
-            ),
+            Self::UpstreamRefused { status } => refused(id, *status),
             Self::VersionUnsupported => {
                 Reply::text(StatusCode::HTTP_VERSION_NOT_SUPPORTED, VERSION_UNSUPPORTED)
             }
@@ -444,13 +439,24 @@ fn denied(era: Era, id: &Id, texts: [&str; 2], position: Option<&Position>) -> R
 
 /// The error response for a call that was sent to the server.
 fn unanswered(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
-    let code = match trouble.ran() {
-        ExecutionCertainty::No => reply::UPSTREAM,
-        ExecutionCertainty::Perhaps | ExecutionCertainty::Yes => reply::UNANSWERED,
+    let code = match trouble.execution() {
+        Execution::DidNotRun => reply::UPSTREAM,
+        Execution::MayHaveRun | Execution::Ran => reply::UNANSWERED,
     };
     // Without an ID, the client does not read the JSON-RPC error, so use the status.
     let status = if asker.id.is_some() { 200 } else { 504 };
     told(asker, trouble, status, (code, &trouble.of_call()))
+}
+
+/// The error response for a request whose credential the server has rejected.
+fn refused(id: Option<&Id>, status: u16) -> Reply {
+    let failure = UpstreamFailure::Failed { status, retry_after_s: None };
+    let doubt = match failure.execution() {
+        Execution::DidNotRun => "",
+        Execution::MayHaveRun | Execution::Ran => "; a tool call may have run",
+    };
+    let advice = "contact the gateway's operator";
+    upstream(id, &format!("it rejected the gateway's request (status {status}); {advice}{doubt}"))
 }
 
 /// Like `unanswered`, for a request that is safe to retry.

@@ -5,13 +5,12 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
+use tollbook_audit::execution::{Execution, OutcomeCause};
 use tollbook_base::units::{write_duration, write_size};
 use tollbook_state::command::Status;
 
 /// HTTP 429, Too Many Requests.
 const TOO_MANY: u16 = 429;
-/// The setting that limits how far progress notifications can extend a call.
-pub(crate) const CALL_MAX: &str = "deadlines.call_max";
 /// The most characters of a server-supplied value that are shown.
 const WORD_CHARS_MAX: usize = 40;
 
@@ -37,8 +36,8 @@ pub(crate) enum UpstreamFailure {
     Late {
         /// The timeout that expired.
         after: Duration,
-        /// The name of the setting for that timeout.
-        setting: &'static str,
+        /// Which timeout that is.
+        cause: OutcomeCause,
     },
     /// A redirect. It is not followed, because the policy allowed the call for this server only.
     Moved {
@@ -69,22 +68,10 @@ pub(crate) enum UpstreamFailure {
     },
 }
 
-/// Whether the server has run the request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExecutionCertainty {
-    /// The server says that it has not.
-    No,
-    /// Unknown.
-    Perhaps,
-    /// The server responded, so it has.
-    Yes,
-}
-
 impl UpstreamFailure {
     /// The `call` timeout expired.
     pub(crate) fn late(after: Duration) -> Self {
-        let setting = "deadlines.call";
-        Self::Late { after, setting }
+        Self::Late { after, cause: OutcomeCause::CallTimeout }
     }
 
     /// The response exceeds `limits.reply_bytes`.
@@ -98,24 +85,8 @@ impl UpstreamFailure {
     }
 
     /// Whether the server ran the request.
-    pub(crate) fn ran(&self) -> ExecutionCertainty {
-        match self {
-            // RFC 9110, 15.4.8 and 15.4.9: the same request is to be sent elsewhere. With 303, the
-            // request has run and its response is elsewhere.
-            Self::Moved { status: 307 | 308, .. } => ExecutionCertainty::No,
-            // This is only the server's claim, so it is no reason to refund quota.
-            Self::Failed { status: TOO_MANY, .. } => ExecutionCertainty::No,
-            Self::Moved { status: 303, .. } | Self::SessionId { .. } | Self::TooLarge { .. } => {
-                ExecutionCertainty::Yes
-            }
-            Self::Cut
-            | Self::Encoded { .. }
-            | Self::Ended
-            | Self::Failed { .. }
-            | Self::Late { .. }
-            | Self::Moved { .. }
-            | Self::Unreadable { .. } => ExecutionCertainty::Perhaps,
-        }
+    pub(crate) fn execution(&self) -> Execution {
+        Execution::of(self.status().name(), Some(&self.cause().name()))
     }
 
     /// The outcome's status in the audit log.
@@ -123,7 +94,8 @@ impl UpstreamFailure {
         match self {
             Self::Cut | Self::Ended => Status::UpstreamDown,
             Self::Late { .. } => Status::Timeout,
-            Self::Moved { .. } if self.ran() == ExecutionCertainty::No => Status::NotSent,
+            // RFC 9110, 15.4.8 and 15.4.9: the same request is to be sent elsewhere.
+            Self::Moved { status: 307 | 308, .. } => Status::NotSent,
             Self::Encoded { .. }
             | Self::Failed { .. }
             | Self::Moved { .. }
@@ -134,18 +106,18 @@ impl UpstreamFailure {
     }
 
     /// The outcome's `cause` in the audit log.
-    pub(crate) fn cause(&self) -> Cow<'static, str> {
-        Cow::Borrowed(match self {
-            Self::Cut => "reply_cut",
-            Self::Encoded { .. } => "reply_compressed",
-            Self::Ended => "no_reply",
-            Self::Failed { status, .. } => return http(*status),
-            Self::Late { setting, .. } => *setting,
-            Self::Moved { .. } => "redirected",
-            Self::SessionId { .. } => "session_id_too_large",
-            Self::TooLarge { .. } => "reply_too_large",
-            Self::Unreadable { .. } => "reply_unreadable",
-        })
+    pub(crate) fn cause(&self) -> OutcomeCause {
+        match self {
+            Self::Cut => OutcomeCause::ReplyCut,
+            Self::Encoded { .. } => OutcomeCause::ReplyCompressed,
+            Self::Ended => OutcomeCause::NoReply,
+            Self::Failed { status, .. } => OutcomeCause::Http(*status),
+            Self::Late { cause, .. } => *cause,
+            Self::Moved { .. } => OutcomeCause::Redirected,
+            Self::SessionId { .. } => OutcomeCause::SessionIdTooLarge,
+            Self::TooLarge { .. } => OutcomeCause::ReplyTooLarge,
+            Self::Unreadable { .. } => OutcomeCause::ReplyUnreadable,
+        }
     }
 
     /// The size of the response, as far as it is known.
@@ -175,12 +147,9 @@ impl UpstreamFailure {
 
     /// The message for the client of a recorded call: what happened, and whether the call ran.
     pub(crate) fn of_call(&self) -> String {
-        let ran = match self.ran() {
-            ExecutionCertainty::No => "the call did not run",
-            ExecutionCertainty::Perhaps => "the call may have run; do not repeat it",
-            ExecutionCertainty::Yes => "the call has run",
-        };
-        format!("{self}; {ran}")
+        let execution = self.execution();
+        let advice = if execution == Execution::DidNotRun { "" } else { "; do not repeat it" };
+        format!("{self}; the call {}{advice}", execution.words())
     }
 }
 
@@ -188,11 +157,6 @@ impl UpstreamFailure {
 pub(crate) fn word(text: &str) -> String {
     let plain = |c: &char| c.is_ascii_alphanumeric() || "/+-._".contains(*c);
     text.chars().filter(plain).take(WORD_CHARS_MAX).collect()
-}
-
-/// The outcome's `cause` for an error status.
-pub(crate) fn http(status: u16) -> Cow<'static, str> {
-    Cow::Owned(format!("http_{status}"))
 }
 
 impl fmt::Display for UpstreamFailure {
@@ -219,7 +183,7 @@ impl fmt::Display for UpstreamFailure {
                 f,
                 "or a proxy in front of it responded with status {status} and no MCP message"
             ),
-            Self::Late { after, setting: CALL_MAX } => {
+            Self::Late { after, cause: OutcomeCause::CallMaxTimeout } => {
                 let after = write_duration(*after);
                 write!(f, "timed out: no response within {after} (`timeouts.call_max`)")
             }

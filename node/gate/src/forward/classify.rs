@@ -1,24 +1,23 @@
 //! Classifies an upstream response: the outcome to record, and what to send to the client.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use tollbook_audit::execution::{Execution, OutcomeCause};
 use tollbook_mcp::inspect::{InvalidServerMessage, RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::{Era, Id, sse};
 use tollbook_state::command::Status;
 use tollbook_upstream::headers::{AcceptedFormats, EVENTS};
 use tollbook_upstream::http_time::retry_after;
 
-use super::exchange::{Exchange, LOCKED, SHUTDOWN};
+use super::exchange::Exchange;
 use super::stream::Ending;
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, Reply};
-use crate::answer::upstream_error::{self, UpstreamFailure};
+use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::ReplyEvidence;
 use crate::inspect::read_reply;
 use crate::record::ledger::IssuedHandles;
@@ -30,10 +29,8 @@ pub(super) const MISMATCHED_RESPONSE: &str = "a response to a different request"
 /// The end of a call: the outcome for the audit log, and the response for the client.
 pub(super) struct ClassifiedResponse {
     pub(super) status: Status,
-    /// The server provably did nothing.
-    pub(super) never_reached: bool,
     /// A cause for the audit log that is more specific than the status.
-    pub(super) cause: Option<Cow<'static, str>>,
+    pub(super) cause: Option<OutcomeCause>,
     /// The size of the response, as far as it is known.
     pub(super) bytes: u64,
     /// The handles that the server issued, which the client may present later.
@@ -48,7 +45,6 @@ impl ClassifiedResponse {
     pub(super) fn new(status: Status, reply: Result<Reply, Refusal>) -> Self {
         Self {
             status,
-            never_reached: false,
             cause: None,
             bytes: 0,
             handed: IssuedHandles::default(),
@@ -66,7 +62,7 @@ impl ClassifiedResponse {
     /// A lock interrupted the call.
     pub(super) fn locked() -> Self {
         Self {
-            cause: Some(Cow::Borrowed(LOCKED)),
+            cause: Some(OutcomeCause::Locked),
             ..Self::new(Status::Cancelled, Err(Refusal::LockedInFlight))
         }
     }
@@ -74,18 +70,21 @@ impl ClassifiedResponse {
     /// The node's shutdown interrupted the call.
     pub(super) fn cut() -> Self {
         Self {
-            cause: Some(Cow::Borrowed(SHUTDOWN)),
+            cause: Some(OutcomeCause::Shutdown),
             ..Self::new(Status::Unknown, Err(Refusal::Unsettled))
         }
     }
 
     /// Nothing was sent.
-    pub(super) fn unsent(status: Status, cause: &'static str, refusal: Refusal) -> Self {
-        Self {
-            never_reached: true,
-            cause: Some(Cow::Borrowed(cause)),
-            ..Self::new(status, Err(refusal))
-        }
+    pub(super) fn unsent(status: Status, cause: OutcomeCause, refusal: Refusal) -> Self {
+        Self { cause: Some(cause), ..Self::new(status, Err(refusal)) }
+    }
+
+    /// Whether the request did not run for another reason than the server's rejection.
+    pub(super) fn is_unsent(&self) -> bool {
+        let cause = self.cause.map(OutcomeCause::name);
+        self.status != Status::RpcError
+            && Execution::of(self.status.name(), cause.as_deref()) == Execution::DidNotRun
     }
 
     /// The error to return for an unrecorded request.
@@ -154,6 +153,8 @@ fn classify_rejected(
     } else {
         StatusCode::OK
     };
+    let cause =
+        if is_forgotten { OutcomeCause::SessionUnknown } else { OutcomeCause::Http(status) };
     let Some((answer, body)) = refusing(id, body) else {
         let pause = retry_after(&head.headers, exchange.gateway.clock.wall());
         let retry_after_s = pause.and_then(|pause| pause.as_secs().try_into().ok());
@@ -161,7 +162,7 @@ fn classify_rejected(
         let classified = ClassifiedResponse::from(trouble);
         return if is_forgotten {
             ClassifiedResponse {
-                never_reached: exchange.is_of_call,
+                cause: Some(cause),
                 reply: Err(Refusal::SessionUnknown),
                 ..classified
             }
@@ -174,8 +175,7 @@ fn classify_rejected(
     let head = Reply { status: shown, ..head };
     let head = head.with(CONTENT_TYPE, JSON);
     ClassifiedResponse {
-        never_reached: is_forgotten && exchange.is_of_call,
-        cause: Some(upstream_error::http(status)),
+        cause: Some(cause),
         reply: classified.reply.map(|reply| head.body(reply.body)),
         ..classified
     }
@@ -252,7 +252,7 @@ pub(super) fn classify_ending(ending: Ending) -> ClassifiedResponse {
         Ending::Resumable => ClassifiedResponse::new(Status::Detached, Err(Refusal::Unsettled)),
         Ending::Trouble(trouble) => trouble.into(),
         Ending::Untaken => ClassifiedResponse {
-            cause: Some(Cow::Borrowed("client_takes_nothing")),
+            cause: Some(OutcomeCause::ClientNotReading),
             ..ClassifiedResponse::new(Status::Timeout, Err(Refusal::Unsettled))
         },
     }

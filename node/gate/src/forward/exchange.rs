@@ -18,6 +18,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::decode::negotiated;
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::inspect::RpcResponse;
 use tollbook_mcp::{Era, Id, reply};
@@ -39,7 +40,7 @@ use super::stream::Ending;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{JSON, Reply, ResponseSender};
-use crate::answer::upstream_error::{self, ExecutionCertainty, UpstreamFailure};
+use crate::answer::upstream_error::UpstreamFailure;
 use crate::call::{Call, CallKind};
 use crate::commitments::{Committer, ReplyEvidence};
 use crate::gateway::Gateway;
@@ -54,10 +55,6 @@ use crate::sessions::session::{COOKIE_BYTES_MAX, Session};
 
 /// How long to wait for the response to a request that its client has cancelled.
 const CANCEL_WAIT: Duration = Duration::from_secs(2);
-/// The audit log's `cause` for an in-flight call that a shutdown interrupts.
-pub(super) const SHUTDOWN: &str = "shutdown";
-/// The audit log's `cause` for an admitted call that a lock stops.
-pub(super) const LOCKED: &str = "locked";
 
 /// One in-flight request, with the context that is needed to check its response.
 pub(super) struct Exchange<'a> {
@@ -263,10 +260,18 @@ impl<'a> Exchange<'a> {
         answer: &ResponseSender,
     ) -> Result<ReceivedResponse, ClassifiedResponse> {
         if self.grant.is_locked(&self.gateway.replica, self.sent.tool.as_deref()) {
-            return Err(ClassifiedResponse::unsent(Status::NotSent, LOCKED, Refusal::Locked));
+            return Err(ClassifiedResponse::unsent(
+                Status::NotSent,
+                OutcomeCause::Locked,
+                Refusal::Locked,
+            ));
         }
         if let Some(refusal) = call.unsendable.take() {
-            return Err(ClassifiedResponse::unsent(Status::UpstreamDown, "no_session", *refusal));
+            return Err(ClassifiedResponse::unsent(
+                Status::UpstreamDown,
+                OutcomeCause::NoSession,
+                *refusal,
+            ));
         }
         let hangs_up = self.asker.era == Era::Modern || call.is_get();
         let headers = self.headers(&mut call);
@@ -319,7 +324,11 @@ impl<'a> Exchange<'a> {
     ) -> Result<ReceivedResponse, ClassifiedResponse> {
         let route = route(self.gateway, self.grant).map_err(|error| {
             tracing::error!(%error, server = self.server(), "cannot call a server");
-            ClassifiedResponse::unsent(Status::NotSent, "definition", Refusal::UpstreamDown)
+            ClassifiedResponse::unsent(
+                Status::NotSent,
+                OutcomeCause::Definition,
+                Refusal::UpstreamDown,
+            )
         })?;
         let is_get = outgoing.method == Method::GET;
         let response = if self.grant.is_connected {
@@ -411,9 +420,7 @@ impl<'a> Exchange<'a> {
                     "a server rejected the gateway's credential"
                 );
                 Some(ClassifiedResponse {
-                    // A 403 may come from the tool itself, after it has partly run.
-                    never_reached: status != 403 && self.is_of_call,
-                    cause: Some(upstream_error::http(status)),
+                    cause: Some(OutcomeCause::Http(status)),
                     ..ClassifiedResponse::new(
                         Status::RpcError,
                         Err(Refusal::UpstreamRefused { status }),
@@ -432,11 +439,7 @@ impl<'a> Exchange<'a> {
 
     fn fault(&self, trouble: UpstreamFailure) -> ClassifiedResponse {
         let trouble = self.note(trouble);
-        ClassifiedResponse {
-            never_reached: trouble.ran() == ExecutionCertainty::No,
-            bytes: trouble.bytes(),
-            ..trouble.into()
-        }
+        ClassifiedResponse { bytes: trouble.bytes(), ..trouble.into() }
     }
 
     /// Converts a transport error that interrupted a response.
@@ -481,28 +484,30 @@ impl<'a> Exchange<'a> {
         let not_sent = |cause, refusal| ClassifiedResponse::unsent(Status::NotSent, cause, refusal);
         let lacks = |cause, why| not_sent(cause, Refusal::Unsent { why });
         match reason {
-            NotSent::Closed => not_sent(SHUTDOWN, Refusal::Draining),
-            NotSent::DeadlinePassed => not_sent("deadlines.admit", Refusal::PastAdmit),
+            NotSent::Closed => not_sent(OutcomeCause::Shutdown, Refusal::Draining),
+            NotSent::DeadlinePassed => not_sent(OutcomeCause::AdmitTimeout, Refusal::PastAdmit),
             NotSent::PoolFull { .. } | NotSent::TooManyOrigins { .. } => {
-                not_sent("limits.upstream_connections", Refusal::Busy)
+                not_sent(OutcomeCause::ConnectionLimit, Refusal::Busy)
             }
-            NotSent::NoSession => not_sent("no_session", Refusal::SessionUnknown),
+            NotSent::NoSession => not_sent(OutcomeCause::NoSession, Refusal::SessionUnknown),
             NotSent::Refused { status, text } => {
                 let (status, text) = (*status, *text);
-                not_sent("no_session", Refusal::Unheard { status, text })
+                not_sent(OutcomeCause::NoSession, Refusal::Unheard { status, text })
             }
             NotSent::Connect(_) => ClassifiedResponse::unsent(
                 Status::UpstreamDown,
-                "no_connection",
+                OutcomeCause::NoConnection,
                 Refusal::UpstreamDown,
             ),
-            NotSent::HandedBack { .. } => lacks("no_connection", "it closes every connection"),
-            NotSent::NoSigningKey => not_sent("no_signing_key", Refusal::NoSigningKey),
-            NotSent::NoStream => lacks("no_stream", "it does not open an event stream"),
-            NotSent::NoToken(why) => not_sent("no_token", Refusal::NoToken(why.clone())),
-            NotSent::Stdio(_) => not_sent("program", Refusal::UpstreamDown),
+            NotSent::HandedBack { .. } => {
+                lacks(OutcomeCause::NoConnection, "it closes every connection")
+            }
+            NotSent::NoSigningKey => not_sent(OutcomeCause::NoSigningKey, Refusal::NoSigningKey),
+            NotSent::NoStream => lacks(OutcomeCause::NoStream, "it does not open an event stream"),
+            NotSent::NoToken(why) => not_sent(OutcomeCause::NoToken, Refusal::NoToken(why.clone())),
+            NotSent::Stdio(_) => not_sent(OutcomeCause::Stdio, Refusal::UpstreamDown),
             NotSent::Secret(_) => {
-                lacks("no_credential", "the gateway is missing a credential for it")
+                lacks(OutcomeCause::NoCredential, "the gateway is missing a credential for it")
             }
         }
     }

@@ -67,25 +67,21 @@ pub(crate) async fn open<'a>(
     }
     let sent = exchange.send(call, send_by, answer).await;
     let credentials = exchange.sent.credentials.lock().clone();
-    let (status, never_reached, cause, came) = match sent {
-        Err(classified) => (
-            classified.status,
-            classified.never_reached,
-            classified.cause,
-            StreamOrReply::Not(classified.reply),
-        ),
+    let (status, cause, came) = match sent {
+        Err(classified) => {
+            (classified.status, classified.cause, StreamOrReply::Not(classified.reply))
+        }
         Ok(ReceivedResponse::Whole { head, body }) => {
             let classified = classify_buffered(&exchange, head.reply, &body);
-            (classified.status, false, classified.cause, StreamOrReply::Not(classified.reply))
+            (classified.status, classified.cause, StreamOrReply::Not(classified.reply))
         }
         Ok(ReceivedResponse::Stream { head, body }) => {
             let stream = StreamOrReply::Stream(Box::new(exchange), head, body);
-            (Status::Ok, false, None, stream)
+            (Status::Ok, None, stream)
         }
     };
     let outcome = CallOutcome {
         status,
-        never_reached,
         cause,
         bytes: 0,
         duration_us: gateway.clock.moment().micros_since(began),
@@ -306,7 +302,6 @@ async fn late(
         classify_ending(as_event(ending));
     let mut ended = CallOutcome {
         status,
-        never_reached: false,
         cause,
         bytes,
         duration_us: gateway.clock.moment().micros_since(debt.began),

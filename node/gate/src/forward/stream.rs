@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use http_body_util::BodyExt;
 
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::Era;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
@@ -16,7 +17,7 @@ use super::classify::{MISMATCHED_RESPONSE, what};
 use super::exchange::Exchange;
 use super::tasks;
 use crate::answer::reply::{Reply, ResponseSender};
-use crate::answer::upstream_error::{CALL_MAX, UpstreamFailure};
+use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::ReplyEvidence;
 
 /// The notification by which a server reports progress.
@@ -280,8 +281,8 @@ async fn next(
 fn late(exchange: &Exchange<'_>, until: Moment) -> UpstreamFailure {
     let deadlines = &exchange.gateway.deadlines();
     if until == exchange.deadline_max && until != exchange.deadline {
-        let (after, setting) = (deadlines.call_max, CALL_MAX);
-        return UpstreamFailure::Late { after, setting };
+        let cause = OutcomeCause::CallMaxTimeout;
+        return UpstreamFailure::Late { after: deadlines.call_max, cause };
     }
     UpstreamFailure::late(deadlines.call)
 }

@@ -59,7 +59,6 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
     let given = inspected(gateway, &admitted, event).await;
     let mut outcome = CallOutcome {
         status: Status::Ok,
-        never_reached: false,
         cause: None,
         bytes: u64::try_from(message.len()).unwrap_or(u64::MAX),
         duration_us: gateway.clock.moment().micros_since(began),

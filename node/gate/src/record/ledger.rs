@@ -9,7 +9,6 @@ mod hooks;
 mod intents;
 mod outcomes;
 
-use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
@@ -17,6 +16,7 @@ use smol_str::SmolStr;
 use tokio_util::task::TaskTracker;
 
 use tollbook_audit::commitment::{CHECK_REASON, CLAIMS};
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::{Clock, Moment};
 use tollbook_base::timeout::timeout;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, TaskState};
@@ -104,10 +104,7 @@ impl From<AdmissionError> for Refusal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CallOutcome {
     pub(crate) status: Status,
-    /// The server provably did nothing. If it was sent nothing, the reservation is refunded.
-    pub(crate) never_reached: bool,
-    /// A label for the cause of the status.
-    pub(crate) cause: Option<Cow<'static, str>>,
+    pub(crate) cause: Option<OutcomeCause>,
     /// The size of the response body.
     pub(crate) bytes: u64,
     /// From the first attempt to send until the end of the response.
@@ -122,11 +119,10 @@ pub(crate) struct CallOutcome {
 
 impl CallOutcome {
     /// The outcome of an admitted call that the gateway does not send itself.
-    pub(crate) fn new(status: Status, cause: &'static str) -> Self {
+    pub(crate) fn new(status: Status, cause: OutcomeCause) -> Self {
         Self {
             status,
-            never_reached: status == Status::NotSent,
-            cause: Some(cause.into()),
+            cause: Some(cause),
             bytes: 0,
             duration_us: 0,
             handed: IssuedHandles::default(),

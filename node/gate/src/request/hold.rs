@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_state::command::{CallId, Micros, Status};
 use tollbook_state::{ApprovalStatus, DenialHint, DeniedBy, State};
 use tollbook_upstream::headers::AcceptedFormats;
@@ -227,7 +228,7 @@ impl<'a> HeldCall<'a> {
             return Ok((grant, super::only(all)?));
         };
         if let Ok((grant, all)) = admitted {
-            let mut outcome = CallOutcome::new(Status::NotSent, "wait_ended");
+            let mut outcome = CallOutcome::new(Status::NotSent, OutcomeCause::WaitEnded);
             let recorded = gateway.ledger.record_outcome(&grant, super::only(all)?, &mut outcome);
             // Nothing was sent, whether or not that can be recorded.
             drop(recorded.await);

@@ -17,8 +17,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The maximum column width. Longer values overflow their column.
 const WIDTH_MAX: usize = 60;
 
-const TABLE_HEADS: [&str; 9] =
-    ["TIME", "CALL", "USER", "GRANT", "SERVER", "TOOL", "DECISION", "OUTCOME", "RULE"];
+const TABLE_HEADS: [&str; 10] =
+    ["TIME", "CALL", "USER", "GRANT", "SERVER", "TOOL", "DECISION", "OUTCOME", "RULE", "EXECUTION"];
 const CSV_HEADS: &str = "time,call,index,user,grant,client,server,method,tool,decision,policy,\
                          rule,reason,message,request,outcome,cause,duration_us,bytes";
 
@@ -107,7 +107,7 @@ impl CallListing {
             }
             ListFormat::Csv => {
                 let more: String = names.map(|name| format!(",{name}_status,{name}")).collect();
-                self.text = format!("{CSV_HEADS}{more}\r\n");
+                self.text = format!("{CSV_HEADS}{more},execution\r\n");
             }
             ListFormat::Json => self.text.push('['),
             ListFormat::Jsonl => {}
@@ -133,6 +133,7 @@ impl CallListing {
             row.shown_decision(),
             row.outcome.as_deref().unwrap_or("-"),
             row.rule.as_deref().unwrap_or("-"),
+            row.execution.as_deref().unwrap_or("-"),
         ];
         let payloads = self.wanted(payloads(row)).map(|(status, value)| match value {
             Some(value) => Cow::Borrowed(value),
@@ -169,7 +170,9 @@ impl CallListing {
         ];
         let payloads = self.wanted(payloads(row));
         let payloads = payloads.flat_map(|(status, value)| [Some(status), value]);
-        for (at, cell) in cells.into_iter().chain(payloads).enumerate() {
+        // Scripts may read columns by position, so this one follows the optional ones.
+        let cells = cells.into_iter().chain(payloads).chain([row.execution.as_deref()]);
+        for (at, cell) in cells.enumerate() {
             if at > 0 {
                 self.text.push(',');
             }

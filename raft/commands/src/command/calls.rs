@@ -175,6 +175,24 @@ pub enum Status {
     Unknown,
 }
 
+impl Status {
+    /// The status as records spell it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::ToolError => "tool_error",
+            Self::RpcError => "rpc_error",
+            Self::Timeout => "timeout",
+            Self::UpstreamDown => "upstream_down",
+            Self::NotSent => "not_sent",
+            Self::Cancelled => "cancelled",
+            Self::Detached => "detached",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
 /// A filtered `tools/list`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct List {

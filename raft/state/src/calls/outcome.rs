@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_audit::{self as audit, Record};
 
 use super::admit::reservations;
@@ -21,17 +22,6 @@ use crate::effects::CommandResult;
 use crate::planted::{self, Bug};
 use crate::rows::{OpenCall, QuotaReservation, Row, SettledCall};
 use crate::{State, limits};
-
-/// Why a call is closed without a reported outcome.
-#[derive(Clone, Copy, Debug)]
-enum CloseReason {
-    /// The call's node has restarted.
-    NodeStart,
-    /// The leader closes the call after its timeout.
-    Settle,
-    /// The call's node is shutting down.
-    Shutdown,
-}
 
 /// One outcome as it is recorded.
 struct OutcomeToRecord<'a> {
@@ -145,20 +135,20 @@ impl State {
         let more = calls.len() > limits::SETTLE_CALLS;
         calls.truncate(limits::SETTLE_CALLS);
         let closed = u64::try_from(calls.len()).expect("a length fits 64 bits");
-        self.close(entry, calls, CloseReason::Settle);
+        self.close(entry, calls, OutcomeCause::Settle);
         CommandResult::Settled { closed, more }
     }
 
     /// Closes the calls that earlier boots of this node left open.
     pub(crate) fn close_earlier_boots(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot != by.boot);
-        self.close(entry, calls, CloseReason::NodeStart);
+        self.close(entry, calls, OutcomeCause::NodeStart);
     }
 
     /// Closes the calls that this boot still has open.
     pub(crate) fn close_boot(&mut self, entry: &mut Entry, by: BatchProposer) {
         let calls = self.open_where(|open| open.node == by.node && open.boot == by.boot);
-        self.close(entry, calls, CloseReason::Shutdown);
+        self.close(entry, calls, OutcomeCause::Shutdown);
     }
 
     /// Open calls in the order of their intent records.
@@ -173,12 +163,8 @@ impl State {
         calls
     }
 
-    fn close(&mut self, entry: &mut Entry, calls: Vec<(u64, CallId)>, closer: CloseReason) {
-        let cause = match closer {
-            CloseReason::NodeStart => "node_start",
-            CloseReason::Settle => "settle",
-            CloseReason::Shutdown => "shutdown",
-        };
+    fn close(&mut self, entry: &mut Entry, calls: Vec<(u64, CallId)>, cause: OutcomeCause) {
+        let cause = cause.name();
         for (_, call) in calls {
             let open = self.open_remove(entry, &call).expect("it was open when it was listed");
             self.request_settle(entry, &open, true);
@@ -187,7 +173,7 @@ impl State {
                 call,
                 grant: open.grant,
                 status: Status::Unknown,
-                cause: Some(cause),
+                cause: Some(&cause),
                 bytes: 0,
                 duration_us: entry.t.0.saturating_sub(open.admitted.0),
                 refunds: &[],
@@ -222,7 +208,7 @@ impl State {
         let record = Record::Outcome(audit::record::OutcomeRecord {
             gs,
             grant: &text::grant(&ending.grant),
-            status: status_text(ending.status),
+            status: ending.status.name(),
             cause: ending.cause,
             bytes: ending.bytes,
             duration_us: ending.duration_us,
@@ -330,18 +316,4 @@ fn is_refunded(outcome: &Outcome) -> bool {
         | Status::Unknown => false,
     };
     possible && outcome.never_reached
-}
-
-fn status_text(status: Status) -> &'static str {
-    match status {
-        Status::Ok => "ok",
-        Status::ToolError => "tool_error",
-        Status::RpcError => "rpc_error",
-        Status::Timeout => "timeout",
-        Status::UpstreamDown => "upstream_down",
-        Status::NotSent => "not_sent",
-        Status::Cancelled => "cancelled",
-        Status::Detached => "detached",
-        Status::Unknown => "unknown",
-    }
 }

@@ -5,6 +5,8 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::execution::OutcomeCause;
+
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::entry::Entry;
 
@@ -19,9 +21,6 @@ use crate::rows::Row;
 use crate::rows::tools::{TaskPolicy, ToolRow};
 use crate::times::micros;
 use crate::{State, limits};
-
-/// The `cause` of an outcome that is about a task.
-pub const TASK_CAUSE: &str = "task";
 
 /// The call that started a task. It is stored as long as the task's handle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,7 +142,8 @@ impl State {
                     duration_us: entry.t.0.saturating_sub(task.admitted.0),
                     result_commitment: None,
                 };
-                let said = OutcomeParts::new([OutcomeField::Cause(TASK_CAUSE.into())]);
+                let said =
+                    OutcomeParts::new([OutcomeField::Cause(OutcomeCause::Task.name().into())]);
                 self.late_outcome(entry, &outcome, &said);
             }
             (TaskReport::Started(tool), _) if self.owns_handle(&grant, &handle) => {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use tollbook_kit::{Node, assert_has, code, eventually, http, run, stdout};
+use tollbook_kit::{Node, assert_has, code, eventually, http, mock, run, stdout};
 
 use super::Archiving;
 use crate::oauth::fixture::{CALLBACK, SsoFixture, listener};
@@ -291,4 +291,35 @@ fn an_sso_grant_that_is_newer_than_the_state_keeps_its_quota() {
     sso.nodes[0] = builder.create(sso.home.path().join("new"), &restore);
     sso.admin(&["lock", "remove", sso.admin(&["lock", "list"])[0]["id"].as_str().unwrap()]);
     assert_eq!([is_limited(&mut sso), is_limited(&mut sso)], [false, true]);
+}
+
+#[test]
+fn a_restore_keeps_only_the_marks_of_calls_that_may_have_run() {
+    let mut archiving = Archiving::of(1);
+    let fixture = &archiving.fixture;
+    let server = fixture.server("bank", &[json!([tool("pay", "")])]);
+    let policy = json!({
+        "version": "1",
+        "marks": {"paid": {"kinds": ["text"], "expires": "1d"}},
+        "tools": {"pay": {
+            "mark": [{"name": "paid", "values": ["args.to"]}],
+            "deny_if": [{"marked": {"name": "paid", "values": ["args.to"], "by": "anyone"}}],
+        }},
+    });
+    fixture.run(&format!("policy apply bank {}", fixture.file("bank.json", &policy)), 0);
+    let agent = fixture.granted("bank --server bank --policy bank --user ann");
+    let pay = |node: &Node, to: &str| agent.at(node).call("pay", &json!({"to": to}));
+    // The first payment creates the marks' key, which the archived state must have.
+    pay(&fixture.nodes[0], "first");
+    archiving.archive_state();
+    for status in [401, 502] {
+        server.lock().answer = mock::response(status, "", "");
+        let to = status.to_string();
+        assert_has(&pay(&archiving.fixture.nodes[0], &to), &format!("status {status}"));
+    }
+    archiving.wait_for(0);
+    archiving.fixture.nodes[0].kill();
+    let (node, _) = archiving.restore();
+    assert_has(&pay(&node, "401"), "status 502");
+    assert_has(&pay(&node, "502"), "[POLICY DENIED]");
 }

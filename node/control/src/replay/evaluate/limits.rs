@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use tollbook_audit::execution::Execution;
 use tollbook_audit::namespaces::Namespace;
 use tollbook_policy::{Charge, LimitRow, Policy, Scope, Window};
 use tollbook_state::command::{self, Micros};
@@ -142,13 +143,16 @@ impl<'p> LimitReplay<'p> {
         let Some(status) = record.status.as_deref() else {
             return;
         };
-        // A server that was down may or may not have been reached. Only recorded refunds tell.
-        let is_refunded = status == "not_sent" || !record.refunds.is_empty();
+        let execution = Execution::of(status, record.cause.as_deref());
+        // A call that its server has turned away still costs quota.
+        let is_unsent = execution == Execution::DidNotRun && status != "rpc_error";
+        let is_refunded = is_unsent || !record.refunds.is_empty();
         for (name, amount) in self.open.remove(&record.call).into_iter().flatten() {
             let Some(used) = self.counters.get_mut(&name) else {
                 continue;
             };
-            if is_refunded || status == "upstream_down" {
+            // Without a cause, a server that was down may or may not have been reached.
+            if is_refunded || (status == "upstream_down" && record.cause.is_none()) {
                 used.least = used.least.saturating_sub(amount.least);
             }
             if is_refunded {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use serde::Deserialize;
 use uuid::Uuid;
 
+use tollbook_audit::execution::frees_approval_and_marks;
 use tollbook_audit::namespaces::guardrail_in;
 use tollbook_audit::unhex_all;
 use tollbook_evidence::history::RecordedChange;
@@ -57,6 +58,7 @@ pub(super) struct ReplayedOutcome {
     t: u64,
     grant: String,
     status: String,
+    cause: Option<String>,
     #[serde(default)]
     refunds: Vec<ReplayedAmount>,
     #[serde(default)]
@@ -121,7 +123,7 @@ impl StateReplay<'_> {
     /// A refund of what the state has already counted is left out, which errs on the safe side.
     pub(super) fn outcome(&mut self, outcome: ReplayedOutcome) -> Result<(), ReplayError> {
         self.advance_to(outcome.t)?;
-        if outcome.status == "not_sent" {
+        if frees_approval_and_marks(&outcome.status, outcome.cause.as_deref()) {
             self.usage.marks.remove(&outcome.call);
         }
         let held = self.usage.open.remove(&outcome.call).filter(|_| !outcome.refunds.is_empty());

@@ -30,6 +30,8 @@ fn facts_count_only_where_the_log_or_the_auditor_proves_them() {
     let mut s = Scenario::new();
     s.run(call("pay", r#"{"to":"a"}"#));
     s.end(call("pay", r#"{"to":"b"}"#), "not_sent", &[]);
+    s.log.fail(call("pay", r#"{"to":"b"}"#), "upstream_down", "no_session");
+    s.log.fail(call("pay", r#"{"to":"b"}"#), "rpc_error", "session_unknown");
     s.browse(5);
     let second = s.run(call("pay", r#"{"to":"b"}"#));
     s.run(TestCall { grant: CARL, ..call("pay", r#"{"to":"A"}"#) });

@@ -314,6 +314,12 @@ impl SignedLog {
         self.push(Some(call), &Record::Outcome(outcome));
     }
 
+    pub(crate) fn fail(&mut self, call: TestCall<'_>, status: &str, cause: &str) {
+        let id = self.intent(call);
+        let outcome = OutcomeRecord { status, cause: Some(cause), ..self.success(call.grant) };
+        self.push(Some(&id), &Record::Outcome(outcome));
+    }
+
     /// Ends the newest call with a captured result.
     pub(crate) fn result(&mut self, (grant, call): (&str, &str), result: &str) {
         let index = self.head.size() + self.pending.len() as u64;

@@ -8,6 +8,7 @@
 use http::header::WWW_AUTHENTICATE;
 use http::{Response, StatusCode};
 
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
 use tollbook_state::command::Status;
 use tollbook_upstream::headers::challenge_parameter;
@@ -17,7 +18,6 @@ use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError};
 
 use super::Exchange;
 use crate::answer::refusal::Refusal;
-use crate::answer::upstream_error;
 use crate::forward::classify::ClassifiedResponse;
 use crate::forward::send::{authorize, send};
 
@@ -94,7 +94,7 @@ impl Exchange<'_> {
                         self.attempt(route, outgoing, send_by, bearer.as_ref()).await
                     };
                     match again.await {
-                        Err(classified) if classified.never_reached => classified.refusal(),
+                        Err(classified) if classified.is_unsent() => classified.refusal(),
                         ended => return ended,
                     }
                 }
@@ -103,7 +103,7 @@ impl Exchange<'_> {
             };
         // The server has seen the call once, so the audit log must not say that it was never sent.
         Err(ClassifiedResponse {
-            cause: Some(upstream_error::http(401)),
+            cause: Some(OutcomeCause::Http(401)),
             ..ClassifiedResponse::new(Status::RpcError, Err(refusal))
         })
     }

@@ -1,8 +1,8 @@
 //! Records the ends of calls that AI clients run themselves, and what links their hook requests.
 
 use tollbook_audit::commitment::commit;
+use tollbook_audit::execution::OutcomeCause;
 use tollbook_audit::hex;
-use tollbook_audit::record::{HOOK_CAUSE, NOT_REPORTED_CAUSE};
 use tollbook_mcp::ToolCall;
 use tollbook_policy::PolicyStack;
 use tollbook_state::command::{
@@ -76,7 +76,7 @@ impl Ledger {
         admitted: Admitted,
         HookCallIdentity { key, arguments }: HookCallIdentity,
     ) -> Result<(), Refusal> {
-        let mut outcome = CallOutcome::new(Status::Detached, NOT_REPORTED_CAUSE);
+        let mut outcome = CallOutcome::new(Status::Detached, OutcomeCause::NotReported);
         let stored = self.put_fact(key, Some(HookFact::Call(admitted.call, arguments)));
         let (stored, recorded) =
             tokio::join!(stored, self.record_outcome(grant, admitted, &mut outcome));
@@ -114,7 +114,7 @@ impl Ledger {
             bytes,
             duration_us: self.replica.now().0.saturating_sub(since.0),
             evidence: ReplyEvidence::of(committer.as_ref(), result.as_bytes()),
-            ..CallOutcome::new(status, HOOK_CAUSE)
+            ..CallOutcome::new(status, OutcomeCause::Hook)
         };
         let seen = InspectionSummary { labels, text_bytes: bytes, ..InspectionSummary::default() };
         let recorded = self.record_ending(

@@ -1,6 +1,7 @@
 //! Records a call's outcome, and what the server issued to the grant. Both are committed on a
 //! quorum before the client receives them.
 
+use tollbook_audit::execution::{OutcomeCause, frees_approval_and_marks};
 use tollbook_base::timeout::timeout;
 use tollbook_raft::Replica;
 use tollbook_state::command::CheckReport;
@@ -8,7 +9,7 @@ use tollbook_state::command::{
     CLIENT_VIEWS, CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, Status,
     TaskOrigin, ToolCommand,
 };
-use tollbook_state::{CommandResult, State, TASK_CAUSE};
+use tollbook_state::{CommandResult, State};
 
 use super::{Admitted, CallOutcome, Ledger};
 use crate::answer::refusal::Refusal;
@@ -86,10 +87,11 @@ impl Ledger {
         if let Some(why) = ended.evidence.payload.as_ref().and_then(why_missing) {
             self.uncaptured.add(why, self.clock.wall());
         }
+        let cause = ended.cause.map(OutcomeCause::name);
         let outcome = Outcome {
             call,
             status: ended.status,
-            never_reached: ended.never_reached,
+            never_reached: frees_approval_and_marks(ended.status.name(), cause.as_deref()),
             bytes: ended.bytes,
             duration_us: ended.duration_us,
             result_commitment: ended.evidence.commitment,
@@ -185,8 +187,8 @@ impl Ledger {
 fn follow_task(admitted: &Admitted, ended: &mut CallOutcome) -> Option<OutcomeField> {
     match (admitted.task, ended.handed.task) {
         (None, Some((task, end))) => {
-            (ended.status, ended.cause) =
-                (end.unwrap_or(Status::Detached), Some(TASK_CAUSE.into()));
+            ended.status = end.unwrap_or(Status::Detached);
+            ended.cause = Some(OutcomeCause::Task);
             let tool = admitted.tool.as_deref().map(str::to_owned);
             end.is_none().then_some(OutcomeField::TaskStarted(task, tool))
         }
@@ -213,7 +215,7 @@ fn fields(
 ) -> Vec<OutcomeField> {
     let credentials = Some(&ended.credentials).filter(|sent| !sent.is_empty());
     let fields = [
-        ended.cause.as_ref().map(|cause| OutcomeField::Cause(cause.to_string())),
+        ended.cause.map(|cause| OutcomeField::Cause(cause.name().into())),
         credentials.cloned().map(OutcomeField::Credentials),
         inspector.map(|inspector| OutcomeField::Inspected(inspector.take_found())),
         ended.evidence.payload.take().map(OutcomeField::Payload),
