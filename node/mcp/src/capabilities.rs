@@ -16,6 +16,9 @@ pub(crate) fn can_pass(extension: &str) -> bool {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientCapabilities(u8);
 
+/// The bit of a client that takes URLs and no forms. One that names neither mode takes forms.
+const ONLY_URLS: u8 = 1 << KNOWN.len();
+
 /// Each capability's place, in the order of its bit, with a value that declares it.
 const KNOWN: [(&[&str], &str); 7] = [
     (&["extensions", APPS], r#"{"mimeTypes":["text/html;profile=mcp-app"]}"#),
@@ -39,7 +42,9 @@ impl ClientCapabilities {
         let has = |path: &[&str]| {
             path.iter().try_fold(&all, |at, key| at.get(key)).is_some_and(Value::is_object)
         };
-        Self(KNOWN.iter().rev().fold(0, |bits, (path, _)| bits << 1 | u8::from(has(path))))
+        let bits = KNOWN.iter().rev().fold(0, |bits, (path, _)| bits << 1 | u8::from(has(path)));
+        let has_only_urls = has(&["elicitation", "url"]) && !has(&["elicitation", "form"]);
+        Self(if has_only_urls { bits | ONLY_URLS } else { bits })
     }
 
     /// A `capabilities` object that declares this set.
@@ -48,12 +53,15 @@ impl ClientCapabilities {
         for (_, (path, value)) in (0..).zip(KNOWN).filter(|(bit, _)| self.0 >> bit & 1 == 1) {
             *path.iter().fold(&mut all, |at, key| &mut at[key]) = value.parse().unwrap_or_default();
         }
+        if let Some(modes) = all.get_mut("elicitation").filter(|_| !self.has_form_elicitation()) {
+            *modes = json!({"url": {}});
+        }
         all
     }
 
-    /// Whether the client can ask its user. One that takes no forms responds with an error.
-    pub const fn has_elicitation(self) -> bool {
-        self.0 >> 1 & 1 == 1
+    /// Whether the client can show its user a form.
+    pub const fn has_form_elicitation(self) -> bool {
+        self.0 >> 1 & 1 == 1 && self.0 & ONLY_URLS == 0
     }
 
     /// Whether the client can send its user to a URL.

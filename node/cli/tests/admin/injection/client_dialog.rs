@@ -52,9 +52,14 @@ fn a_session_continues_the_call_only_after_the_users_choice() {
     let (fixture, token) = with_sso(&asks_in_client(), false);
     for (path, tool) in ENDPOINTS {
         let url = format!("{}/{path}", fixture.nodes[0].address("data"));
-        let without_forms = session(&url, &token, &json!({}));
-        let response = http::send("POST", &url, &without_forms, &call(tool, path).to_string());
-        assert_has(&response.body, PENDING);
+        // Long capabilities are stored in a shorter form.
+        let long = json!({"elicitation": {"url": {}}, "experimental": {"x".repeat(2000): {}}});
+        for capabilities in [json!({}), json!({"elicitation": {"url": {}}}), long] {
+            let without_forms = session(&url, &token, &capabilities);
+            let response = http::send("POST", &url, &without_forms, &call(tool, path).to_string());
+            assert_has(&response.body, PENDING);
+            assert!(!response.body.contains("requestedSchema"));
+        }
 
         let headers = session(&url, &token, &json!({"elicitation": {}}));
         for (answer, result) in answers() {

@@ -45,7 +45,7 @@ impl WaitNotices {
         let hello = call.hello.clone().or_else(|| call.message().map(ClientHello::of));
         let capabilities = hello.map(|it| it.capabilities());
         let takes_urls = capabilities.is_some_and(ClientCapabilities::has_url_elicitation);
-        let takes_forms = capabilities.is_some_and(ClientCapabilities::has_elicitation);
+        let takes_forms = capabilities.is_some_and(ClientCapabilities::has_form_elicitation);
         let dialog = ClientDialog::of(call, denied).filter(|_| takes_forms);
         let (dialog, form) = dialog.map(|it| (it.id, it.params)).unzip();
         let message = match link {
