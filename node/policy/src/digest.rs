@@ -28,6 +28,8 @@ pub(crate) enum DocumentPart {
     /// A call's `params`, or a value in them. Numbers are hashed as written.
     Call,
     InCall,
+    /// A call's `params` without the input that its server has asked for.
+    CallWithoutInput,
     /// A tool's definition.
     Definition,
     /// A definition's `_meta`, of which only the client directives count.
@@ -54,6 +56,7 @@ impl DocumentPart {
             Self::Methods => &["allow", "deny"],
             Self::Call
             | Self::InCall
+            | Self::CallWithoutInput
             | Self::Definition
             | Self::Directives
             | Self::Shape
@@ -72,6 +75,7 @@ impl DocumentPart {
         matches!(
             (self, key),
             (Self::Call, "_meta")
+                | (Self::CallWithoutInput, "_meta" | "inputResponses" | "requestState")
                 | (Self::Definition | Self::Shape, "_meta" | "icons")
                 | (Self::Shape | Self::Schema, "title" | "description")
         ) || (self == Self::Directives && !is_directive(key))
@@ -99,7 +103,7 @@ impl DocumentPart {
             (Self::Document, "tools") => Self::Tools,
             (Self::Tools, _) => Self::Tool,
             (Self::Tool, "deny_if") => Self::Rules,
-            (Self::Call | Self::InCall, _) => Self::InCall,
+            (Self::Call | Self::CallWithoutInput | Self::InCall, _) => Self::InCall,
             (Self::Shape, "inputSchema" | "outputSchema") | (Self::Schemas, _) => Self::Schema,
             (Self::Schema, _) => match holds(key) {
                 Some(SubschemaForm::Directly) => Self::Schema,
@@ -126,6 +130,11 @@ pub(crate) fn digest(value: Value<'_>) -> [u8; 32] {
 /// it.
 pub fn call_digest(params: Value<'_>) -> [u8; 32] {
     digest_of(DocumentPart::Call, params)
+}
+
+/// The [`call_digest`] that all input rounds of a call have without their input.
+pub fn call_digest_without_input(params: Value<'_>) -> [u8; 32] {
+    digest_of(DocumentPart::CallWithoutInput, params)
 }
 
 /// Digest of a validated document or a part of one. It must have no duplicate keys.

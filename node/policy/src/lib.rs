@@ -66,7 +66,7 @@ pub use self::decide::Truth;
 pub use self::definition::ToolDefinition;
 pub use self::detect::Detector;
 pub use self::diff::{Change, Direction, diff, is_stricter, only_restricts};
-pub use self::digest::call_digest;
+pub use self::digest::{call_digest, call_digest_without_input};
 pub use self::effects::CallEffects;
 pub use self::explain::{Explanation, LimitCause, without_policy};
 pub use self::external::CheckQuestion;

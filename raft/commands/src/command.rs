@@ -66,7 +66,7 @@ pub use export::{
     DeliveryPosition, DestinationKind, DestinationSettings, EventFormat, ExportCommand, LegalHold,
     NotificationKind,
 };
-pub use fields::{CallContext, IntentField, OutcomeField};
+pub use fields::{CallContext, ContinuationDigests, IntentField, OutcomeField};
 pub use fields::{IntentParts, OutcomeParts, TaskReport};
 pub use grants::{GrantOption, GrantPut, GrantRotate, RequestedAccess};
 pub use hooks::{ClaimedStage, HookDetails, HookFact, HookFactKind, HookKey};

@@ -10,9 +10,10 @@ use tollbook_audit::hex;
 
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::entry::Entry;
-use crate::command::{CallId, Command, Mark, Micros, SetHolder, ValueHash};
+use crate::command::{CallId, Command, Mark, Micros, RELEASE_1_2, SetHolder, ValueHash};
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
+use crate::rows::tools::ApprovalRequest;
 use crate::{State, limits};
 
 /// As many marks as fit in one field of a record.
@@ -123,12 +124,15 @@ impl State {
         found.filter(|(_, until)| self.now() < **until).map(|((.., call), _)| *call)
     }
 
-    /// Whether anyone who has had this name has left one of these marks.
-    pub(crate) fn has_marked(&self, user: &str, hashes: &[ValueHash]) -> bool {
-        hashes.iter().any(|hash| {
+    /// Whether anyone who has had this name has left a mark that bars them from approving.
+    pub(crate) fn is_barred(&self, user: &str, request: &ApprovalRequest) -> bool {
+        // Otherwise a call's first round would void its owner's confirmation.
+        let own = request.used_by().filter(|_| self.version() >= RELEASE_1_2);
+        request.barred.iter().any(|hash| {
             let mut holders =
                 self.users_ever_named(user).into_iter().map(|it| SetHolder::User(it.id));
-            holders.any(|holder| self.calls_marking(*hash, Some(holder)).next().is_some())
+            holders
+                .any(|holder| self.calls_marking(*hash, Some(holder)).any(|call| Some(call) != own))
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod checks;
 mod execution;
+mod several_requests;
 
 use std::path::Path;
 use std::thread;

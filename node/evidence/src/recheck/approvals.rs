@@ -76,6 +76,8 @@ struct TrackedRequest {
     approvals: Vec<GivenApproval>,
     rejected_by: Option<String>,
     used_by: Option<String>,
+    /// That call has ended with a result, and a later input round resumes it.
+    is_paused: bool,
 }
 
 /// The approval that an allowed call requires.
@@ -145,7 +147,8 @@ impl ApprovalLedger {
                 let last = request.approvals.last();
                 last.is_some_and(|last| intent.t.saturating_sub(last.t) < 4 * GRACE_US)
             };
-            self.requests.retain(|_, request| is_live(request) || is_recent(request));
+            self.requests
+                .retain(|_, request| is_live(request) || is_recent(request) || request.is_paused);
             self.left = self.requests.len();
         }
         if !self.requests.get(&key).is_some_and(is_live) {
@@ -159,6 +162,7 @@ impl ApprovalLedger {
                 approvals: Vec::new(),
                 rejected_by: None,
                 used_by: None,
+                is_paused: false,
             };
             self.requests.insert(key, request);
         }
@@ -243,7 +247,9 @@ impl ApprovalLedger {
                 .and_then(|_| history.users().holder_at(&given.user, given.index));
             user.is_some_and(|user| need.barred.contains(&user.id))
         });
-        if let Some(call) = &request.used_by {
+        if let Some(call) = &request.used_by
+            && !request.carries_into(intent)
+        {
             fault(format!("was already used by call {call}"));
         } else if let Some(user) = &request.rejected_by {
             fault(format!("was rejected by `{user}`"));
@@ -289,9 +295,19 @@ impl ApprovalLedger {
     }
 
     /// Marks the approval as used by an allowed call, whether or not it could be checked.
-    pub(super) fn used(&mut self, key: &ApprovalKey, call: &str) {
+    pub(super) fn used(&mut self, key: &ApprovalKey, intent: &CheckedIntent<'_>) {
+        if let Some(request) = self.requests.get_mut(key)
+            && (request.used_by.is_none() || request.carries_into(intent))
+        {
+            request.used_by = Some((*intent.call).to_owned());
+            request.is_paused = false;
+        }
+    }
+
+    /// Lets the approval carry into one round that resumes this call.
+    pub(super) fn paused(&mut self, key: &ApprovalKey, call: &str) {
         if let Some(request) = self.requests.get_mut(key) {
-            request.used_by.get_or_insert_with(|| call.to_owned());
+            request.is_paused |= request.used_by.as_deref() == Some(call);
         }
     }
 
@@ -345,6 +361,10 @@ impl ValidApprovals<'_> {
 }
 
 impl TrackedRequest {
+    fn carries_into(&self, intent: &CheckedIntent<'_>) -> bool {
+        self.is_paused && self.used_by.as_deref() == intent.resumes.as_deref()
+    }
+
     /// Counts different approvers who decided in time: other users who have the role at this index
     /// and time, and the owner if `ask` accepts their confirmation.
     fn approvers(

@@ -216,7 +216,7 @@ impl<'h> CallChecker<'h> {
             self.labels_unknown_until = intent.t.saturating_add(LABEL_SPAN_US);
         }
         if let Some(key) = &call.request {
-            self.approvals.used(key, &intent.call);
+            self.approvals.used(key, intent);
         }
         self.marks.add(intent, grant.holder.as_deref());
         self.totals.with_decisions +=
@@ -410,8 +410,12 @@ impl<'h> CallChecker<'h> {
                     format!("its result was delivered, and the check `{check}` had not allowed it");
                 violations.push(Violation { reason, ..violation.clone() });
             }
-            if let Some(key) = call.request.filter(|_| outcome.frees_approval()) {
-                self.approvals.freed(&key, &outcome.call);
+            if let Some(key) = &call.request {
+                if outcome.frees_approval() {
+                    self.approvals.freed(key, &outcome.call);
+                } else if outcome.has_succeeded() && self.quotas.is_resumed(&outcome.call) {
+                    self.approvals.paused(key, &outcome.call);
+                }
             }
             if outcome.may_be_unsent()
                 && let Some(account) = &self.grant(&outcome.grant, index).account

@@ -113,8 +113,14 @@ impl MarkLedger {
         }
     }
 
-    fn active(&self, hash: &ShortHash, t: u64) -> impl Iterator<Item = &RecordedMark> + use<'_> {
-        self.marks.get(hash).into_iter().flatten().filter(move |mark| t < mark.until)
+    /// The marks that count for a call. Those of the round that it resumes are its own.
+    fn active(
+        &self,
+        hash: &ShortHash,
+        intent: &CheckedIntent<'_>,
+    ) -> impl Iterator<Item = &RecordedMark> {
+        let all = self.marks.get(hash).into_iter().flatten();
+        all.filter(|mark| intent.t < mark.until && Some(&*mark.call) != intent.resumes.as_deref())
     }
 
     /// Whether one of the test's marks existed.
@@ -131,8 +137,7 @@ impl MarkLedger {
         };
         let own = left_by(intent);
         for hash in &tested {
-            let others = self.active(hash, intent.t);
-            let mut others = others.filter(|mark| Some(&*mark.call) != intent.resumes.as_deref());
+            let mut others = self.active(hash, intent);
             let counts = |mark: &RecordedMark| {
                 is_exact &= !test.is_own || mark.holder.is_some();
                 !test.is_own || (mark.holder.is_some() && mark.holder.as_deref() == call.holder)
@@ -150,7 +155,7 @@ impl MarkLedger {
     /// The IDs of the users who have left one of the test's marks.
     pub(super) fn authors(&self, call: MarkingCall<'_>, test: &MarkTest) -> Vec<String> {
         let tested = call.key.map(|key| hashes(key, &test.marks)).unwrap_or_default();
-        let marks = tested.iter().flat_map(|hash| self.active(hash, call.intent.t));
+        let marks = tested.iter().flat_map(|hash| self.active(hash, call.intent));
         marks.filter_map(|mark| mark.holder.clone()).collect()
     }
 }

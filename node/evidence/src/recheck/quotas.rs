@@ -191,6 +191,11 @@ impl QuotaLedger {
         }
     }
 
+    /// Whether a later input round resumes this call.
+    pub(super) fn is_resumed(&self, call: &str) -> bool {
+        self.resumed.0.contains_key(call)
+    }
+
     /// Takes the holds of an earlier round, so that they pay for only one further round.
     fn take_round(&mut self, call: &str) -> Option<Vec<QuotaHold>> {
         let mut holds = self.resumed.0.get_mut(call)?.as_mut().map(std::mem::take)?;

@@ -244,6 +244,31 @@ fn an_input_round_pays_for_one_further_round_only() {
 }
 
 #[test]
+fn an_approval_carries_into_one_continuation_of_each_round() {
+    let mut s = Scenario::new();
+    let large = s.approved(&["ben", "dora"]);
+    let first = s.run(large);
+    let second = s.run(TestCall { resumes: Some(&first), ..large });
+    s.run(TestCall { resumes: Some(&second), ..large });
+    let id = s.run(TestCall { resumes: Some(&second), ..large });
+    s.assert_finds(&id, ViolationKind::Approval, "already used");
+}
+
+#[test]
+fn an_approval_carries_neither_into_other_arguments_nor_past_a_timeout() {
+    for (status, arguments, reason) in [
+        ("ok", r#"{"order":"B","amount":500}"#, "other arguments"),
+        ("timeout", LARGE, "already used"),
+    ] {
+        let mut s = Scenario::new();
+        let large = s.approved(&["ben", "dora"]);
+        let first = s.end(large, status, &[]);
+        let id = s.run(TestCall { resumes: Some(&first), arguments, ..large });
+        s.assert_finds(&id, ViolationKind::Approval, reason);
+    }
+}
+
+#[test]
 fn a_shared_quota_needs_the_whole_export() {
     let mut s = Scenario::new();
     let reservations = &s.hourly("posts", "server", 1);

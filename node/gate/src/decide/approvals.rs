@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use tollbook_mcp::Message;
-use tollbook_policy::call_digest;
 use tollbook_policy::json::Value;
+use tollbook_policy::{call_digest, call_digest_without_input};
 use tollbook_raft::Replica;
 use tollbook_state::State;
-use tollbook_state::command::{CallId, ExactCall};
+use tollbook_state::command::{CallId, ContinuationDigests, ExactCall, RELEASE_1_2};
 use tollbook_upstream::mask::is_secret_name;
 use tollbook_upstream::vault::{VALUE_BYTES_MAX, VaultError};
 
@@ -60,6 +60,9 @@ impl Approvals {
         rulings: &mut [CallDecision],
     ) -> Result<(), Refusal> {
         for (call, ruled) in calls.iter().zip(rulings) {
+            if ruled.controls.is_some() && call.tool().is_some() {
+                ruled.continuation = self.continuation(grant, call).map(Box::new);
+            }
             let may_ask = ruled
                 .controls
                 .as_ref()
@@ -91,8 +94,26 @@ impl Approvals {
 
     /// The digest that ties an approval to its call. A call in a batch has none.
     pub(super) fn digest(&self, grant: &Grant, call: &Call) -> Option<[u8; 32]> {
+        self.keyed_digest(grant, call, call_digest)
+    }
+
+    /// The digests with which a call that supplies input takes over its last round's approval.
+    fn continuation(&self, grant: &Grant, call: &Call) -> Option<ContinuationDigests> {
+        call.resumes().filter(|_| self.replica.read(State::version) >= RELEASE_1_2)?;
+        Some(ContinuationDigests {
+            exact: self.digest(grant, call)?,
+            without_input: self.keyed_digest(grant, call, call_digest_without_input)?,
+        })
+    }
+
+    fn keyed_digest(
+        &self,
+        grant: &Grant,
+        call: &Call,
+        digest: fn(Value<'_>) -> [u8; 32],
+    ) -> Option<[u8; 32]> {
         let params = call.message()?.params().filter(|_| !call.is_in_batch)?;
-        let mut named = [&grant.id.0[..], &call_digest(params)].concat();
+        let mut named = [&grant.id.0[..], &digest(params)].concat();
         for (name, value) in passed_headers(grant, call) {
             named.extend([name.as_bytes(), b":", value, b"\n"].concat());
         }

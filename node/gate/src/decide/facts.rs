@@ -37,9 +37,11 @@ impl Policies {
     ) {
         let replica = &self.keys.replica;
         let rulings = &decided.rulings;
+        let resumes = calls.first().and_then(|call| call.resumes());
         if rulings.iter().all(|ruled| ruled.questions().is_empty())
             || grant.has_locked_call(replica, calls)
-            || replica.read(|state| rulings.iter().any(|it| it.is_denied_in(state, &grant.id)))
+            || replica
+                .read(|state| rulings.iter().any(|it| it.is_denied_in(state, &grant.id, resumes)))
         {
             return;
         }

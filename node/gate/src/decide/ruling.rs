@@ -15,9 +15,9 @@ use tollbook_policy::{
 };
 use tollbook_state::ApprovalRequest;
 use tollbook_state::command::{
-    AdmissionControls, AutoLockRule, CallId, Cause, Charge, Decision, DeferredRule,
-    DenialThreshold, GrantId, IntentField, Micros, NamedApprovers, NotCaptured, OwnerProof,
-    RuleOptions, ValueUse,
+    AdmissionControls, AutoLockRule, CallId, Cause, Charge, ContinuationDigests, Decision,
+    DeferredRule, DenialThreshold, GrantId, Handle, IntentField, Micros, NamedApprovers,
+    NotCaptured, OwnerProof, RuleOptions, ValueUse,
 };
 use tollbook_state::{ApprovalStatus, State};
 
@@ -39,6 +39,8 @@ pub struct CallDecision {
     details: Option<Box<RuleDetails>>,
     /// `None` unless the call has marks or checks.
     pub(crate) facts: Option<Box<PendingFacts>>,
+    /// Set if the call supplies input, and an approval may carry into it.
+    pub(crate) continuation: Option<Box<ContinuationDigests>>,
     /// The policy that denies the call, if one does.
     pub(crate) denied_by: StackLayer,
 }
@@ -206,7 +208,7 @@ impl CallDecision {
 
     /// The unknown values of the rules that ask for approval in this state. `None` if none asks.
     pub fn asks(&self, state: &State, grant: &GrantId) -> Option<Vec<NewValue>> {
-        let mut matching = self.matching(state, grant);
+        let mut matching = self.matching(state, grant, None);
         matching.retain(|rule| rule.ask.is_some());
         matching.first()?;
         let tests =
@@ -214,13 +216,19 @@ impl CallDecision {
         Some(tests.flat_map(|(_, test)| NewValue::all_of(test)).collect())
     }
 
-    /// The deferred rules that match in this state.
-    fn matching(&self, state: &State, grant: &GrantId) -> Vec<&DeferredRule> {
+    /// The deferred rules that match in this state, without the marks of the round in `resumes`.
+    fn matching(
+        &self,
+        state: &State,
+        grant: &GrantId,
+        resumes: Option<Handle>,
+    ) -> Vec<&DeferredRule> {
         let open = self.controls.as_ref().map_or(&[][..], |controls| &controls.open);
         let mut matching = state.matching_rules(grant, open, &[]);
         let facts = self.facts.as_deref().map(|facts| &facts.found);
-        matching
-            .retain(|rule| facts.is_none_or(|facts| state.facts_match(grant, facts, rule.rule)));
+        matching.retain(|rule| {
+            facts.is_none_or(|facts| state.facts_match(grant, facts, rule.rule, resumes))
+        });
         matching.retain(|rule| {
             let limit = self.options().find(|it| it.rule == rule.rule).and_then(|it| it.limit);
             limit
@@ -233,7 +241,7 @@ impl CallDecision {
     /// Drops the rules that match, and returns their rows, if the client may confirm all of them.
     /// Only a recorded approval lets a call exceed a limit. Admission still checks the other rules.
     pub(crate) fn leave_to_prompt(&mut self, state: &State, grant: &GrantId) -> Option<Vec<u32>> {
-        let matching = self.matching(state, grant);
+        let matching = self.matching(state, grant, None);
         let is_confirmable = |rule: &&DeferredRule| {
             let options = self.options().find(|it| it.rule == rule.rule);
             !rule.indeterminate
@@ -263,6 +271,7 @@ impl CallDecision {
             .map(move |options| IntentField::Rule(call, *options))
             .chain(named)
             .chain(facts)
+            .chain(self.continuation.clone().map(IntentField::Continuation))
     }
 
     pub(crate) fn deny(cause: policy::Cause) -> Self {
@@ -334,6 +343,7 @@ impl CallDecision {
             unrecorded: None,
             details: None,
             facts: None,
+            continuation: None,
             denied_by: StackLayer::OWN,
         }
     }

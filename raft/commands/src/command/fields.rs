@@ -13,8 +13,8 @@ use super::{
     AdmissionControls, AutoLockRule, CLIENT_VIEWS, CallId, Captured, Command, DecisionInputs,
     EVIDENCE, GARBAGE_COLLECTION, Handle, HookDetails, IDENTITY, InspectionSummary, IntentFrom,
     IssuerProof, KNOWN_VALUES, LOCKS, NamedApprovers, OAUTH, Outcome, PAYLOADS, RELEASE_1_1,
-    RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status, TOOL_CONTROL,
-    VAULT, ValueUse,
+    RELEASE_1_2, RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status,
+    TOOL_CONTROL, VAULT, ValueUse,
 };
 use super::{CheckReport, RuleFacts};
 
@@ -52,6 +52,17 @@ pub enum IntentField {
     Stack(Box<AppliedStack>),
     /// The marks and the decisions of one call. At most one for each.
     Facts(CallId, Box<RuleFacts>),
+    /// For a call that supplies input, and is the only call of its intent.
+    Continuation(Box<ContinuationDigests>),
+}
+
+/// Ties a request that supplies input to an approval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContinuationDigests {
+    /// Of the request as it is.
+    pub exact: [u8; 32],
+    /// Without `requestState` and `inputResponses`, and so equal in all rounds of a call.
+    pub without_input: [u8; 32],
 }
 
 /// The conversation and the task that a call belongs to. The IDs are the client's own statement.
@@ -105,6 +116,7 @@ impl IntentField {
             Self::Rule(..) | Self::Values(_) => KNOWN_VALUES,
             Self::Inputs(..) | Self::Issuer(_) => IDENTITY,
             Self::Approvers(..) | Self::Hook(_) | Self::Stack(_) | Self::Facts(..) => RELEASE_1_1,
+            Self::Continuation(_) => RELEASE_1_2,
         }
     }
 }
@@ -144,6 +156,7 @@ pub struct IntentParts {
     pub hook: HookDetails,
     pub stack: Option<Box<AppliedStack>>,
     pub facts: Vec<(CallId, Box<RuleFacts>)>,
+    pub continuation: Option<Box<ContinuationDigests>>,
 }
 
 impl IntentParts {
@@ -174,6 +187,7 @@ impl IntentParts {
             hook: HookDetails::default(),
             stack: None,
             facts: Vec::new(),
+            continuation: None,
         };
         for field in fields {
             match field {
@@ -197,6 +211,7 @@ impl IntentParts {
                 IntentField::Hook(details) => parts.hook = details,
                 IntentField::Stack(stack) => parts.stack = Some(stack),
                 IntentField::Facts(call, facts) => parts.facts.push((call, facts)),
+                IntentField::Continuation(digests) => parts.continuation = Some(digests),
             }
         }
         parts

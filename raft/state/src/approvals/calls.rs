@@ -13,7 +13,8 @@ use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::audit::{describe, text};
 use crate::command::{
-    CallId, CallReview, CredentialId, GrantId, Micros, OwnerProof, Resealed, ValueSource,
+    CallId, CallReview, ContinuationDigests, CredentialId, GrantId, Micros, OwnerProof, Resealed,
+    ValueSource,
 };
 use crate::dispatch::tools::ToolTables;
 use crate::effects::{ApprovalFailure, CommandResult};
@@ -34,10 +35,14 @@ impl ApprovalRequest {
         !self.parts.is_empty() && day_of(self.asked) == day
     }
 
-    /// Whether an in-flight call is using this approval.
+    /// Whether a call is using this approval, in flight or between two input rounds.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
-        self.terms.as_ref().is_some_and(|of| of.used_by.is_some())
+        self.used_by().is_some()
+    }
+
+    pub(crate) fn used_by(&self) -> Option<CallId> {
+        self.terms.as_ref()?.used_by
     }
 
     /// Extends the expiry so that a late approval can still be used, by no more than the rule's own
@@ -123,14 +128,34 @@ impl State {
     }
 
     /// Assigns the approval to a call. No other call can use it while that call is open.
-    pub(crate) fn request_use(&mut self, entry: &mut Entry, id: String, call: CallId) {
+    pub(crate) fn request_use(
+        &mut self,
+        entry: &mut Entry,
+        id: String,
+        call: CallId,
+        continuation: Option<&ContinuationDigests>,
+    ) {
         if let Some(mut request) = self.request(&id).cloned()
             && let Some(terms) = &mut request.terms
         {
             terms.used_by = Some(call);
+            if let Some(digests) = continuation {
+                // If this round does not run, only the same round may get the approval back. The
+                // earlier ones have run.
+                request.digest = digests.exact;
+                request.digest_without_input = Some(digests.without_input);
+            }
             return self.request_put(entry, request);
         }
         self.request_remove(entry, id);
+    }
+
+    /// The approval that this call is using.
+    pub(crate) fn request_used_by(&self, grant: GrantId, call: CallId) -> Option<&ApprovalRequest> {
+        if self.tools.requests.is_empty() {
+            return None;
+        }
+        self.requests_of(grant).find(|request| request.used_by() == Some(call))
     }
 
     /// The call has ended. Its approval is used up, unless the call provably did not run.
@@ -140,13 +165,7 @@ impl State {
         open: &OpenCall,
         may_have_run: bool,
     ) {
-        if self.tools.requests.is_empty() {
-            return;
-        }
-        let is_of_call = |request: &&ApprovalRequest| {
-            request.terms.as_ref().and_then(|terms| terms.used_by) == Some(open.call)
-        };
-        let Some(mut request) = self.requests_of(open.grant).find(is_of_call).cloned() else {
+        let Some(mut request) = self.request_used_by(open.grant, open.call).cloned() else {
             return;
         };
         match &mut request.terms {
@@ -158,7 +177,7 @@ impl State {
         }
     }
 
-    pub(super) fn request_remove(&mut self, entry: &mut Entry, id: String) {
+    pub(crate) fn request_remove(&mut self, entry: &mut Entry, id: String) {
         self.tools.remove_request(&id);
         entry.touch(Row::Tools(ToolRow::Request(id)));
     }
@@ -277,7 +296,7 @@ impl State {
             ApprovalFailure::Void
         } else if uses_role && owner.is_some_and(is_user) {
             ApprovalFailure::Owner
-        } else if approves && self.has_marked(user, &request.barred) {
+        } else if approves && self.is_barred(user, request) {
             ApprovalFailure::Marked
         } else if uses_role && approves && is_unnamed {
             ApprovalFailure::NotNamed

@@ -50,7 +50,7 @@ impl State {
     pub(crate) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
         let may_approve = |name: &String| {
             (self.is_confirmer(name, request) || self.may_decide_for(name, &grant.id))
-                && !self.has_marked(name, &request.barred)
+                && !self.is_barred(name, request)
         };
         request.terms.as_ref().is_none_or(|terms| {
             terms.target == self.call_target(grant)

@@ -365,7 +365,7 @@ impl State {
             let verdict = (Verdict::Allow, request.as_deref());
             let index = self.intent_record(entry, recorded, element, verdict, (&new, false));
             if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
-                self.request_use(entry, id, element.call);
+                self.request_use(entry, id, element.call, recorded.parts.continuation.as_deref());
             }
             let (call, t) = (element.call, entry.t);
             self.open_insert(OpenCall {

@@ -1,11 +1,12 @@
 //! Calls for which the server asked for more input. The client repeats the call with the input, and
-//! all rounds count as one call for quotas: each round's reservation is kept until the next round
-//! takes it over.
+//! all rounds count as one call: each round's reservations, marks and approval are kept until the
+//! next round takes them over.
 
 use alloc::vec::Vec;
 
 use crate::audit::entry::Entry;
-use crate::command::{GrantId, Handle, IntentFrom};
+use crate::command::{GrantId, Handle, IntentFrom, IntentParts};
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
 use crate::rows::{InputRound, OpenCall, Row};
 use crate::{RoundKey, State, limits};
 
@@ -16,6 +17,19 @@ impl State {
         self.rounds.get(&(asked.intent.grant, asks))
     }
 
+    /// The approval of the previous round, if it is still valid and only the input has changed.
+    pub(crate) fn carried_approval(&self, parts: &IntentParts) -> Option<&ApprovalRequest> {
+        let digests = parts.continuation.as_deref()?;
+        let round = self.round(&parts.asked)?;
+        self.request_used_by(round.grant, round.call).filter(|request| {
+            parts.asked.intent.elements.len() == 1
+                && request.digest_without_input.unwrap_or(request.digest) == digests.without_input
+                && self.status_now(request) == ApprovalStatus::Approved
+                && self.now() < request.until
+                && self.is_current(request)
+        })
+    }
+
     /// Removes the resumed round. A round can be resumed only once: sending the same input again
     /// starts a new call.
     pub(crate) fn consume_round(&mut self, entry: &mut Entry, asked: &IntentFrom) {
@@ -24,10 +38,13 @@ impl State {
         }
     }
 
-    /// Stores the call's reservations for its next round. A call without reservations or marks
-    /// needs no row.
+    /// Stores the call's reservations for its next round. A call without reservations, marks or an
+    /// approval needs no row.
     pub(crate) fn keep_round(&mut self, entry: &mut Entry, open: OpenCall, asks: Handle) {
-        if open.held.is_empty() && self.marks.of_call(open.call).next().is_none() {
+        if open.held.is_empty()
+            && self.marks.of_call(open.call).next().is_none()
+            && self.request_used_by(open.grant, open.call).is_none()
+        {
             return;
         }
         let key = (open.grant, asks);
@@ -77,6 +94,10 @@ impl State {
     fn forget_round(&mut self, entry: &mut Entry, key: RoundKey) {
         if let Some(round) = self.rounds.remove(&key) {
             self.round_order.remove(&(round.asked, key));
+            // An approval that no further round has taken over is used up.
+            if let Some(request) = self.request_used_by(round.grant, round.call) {
+                self.request_remove(entry, request.id.clone());
+            }
             entry.touch(Row::Round(key.0, key.1));
         }
     }

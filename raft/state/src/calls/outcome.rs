@@ -16,7 +16,7 @@ use crate::audit::text;
 use crate::command::CheckReport;
 use crate::command::{
     CallId, Captured, FilteringExtent, GrantId, InspectionSummary, Micros, Outcome, OutcomeParts,
-    STDIO_SERVERS, Status,
+    RELEASE_1_2, STDIO_SERVERS, Status,
 };
 use crate::effects::CommandResult;
 use crate::planted::{self, Bug};
@@ -54,7 +54,11 @@ impl State {
         // its approval, and leaves no marks.
         let is_turned_away = outcome.status == Status::RpcError && outcome.never_reached;
         let may_have_run = !is_refunded(outcome) && !is_turned_away;
-        self.request_settle(entry, &open, may_have_run);
+        // The approval of a call that waits for input stays with its round.
+        let is_paused = may_have_run && said.asks.is_some() && self.version() >= RELEASE_1_2;
+        if !is_paused {
+            self.request_settle(entry, &open, may_have_run);
+        }
         if !may_have_run {
             self.marks.remove_of_call(entry, open.call);
         }

@@ -57,6 +57,10 @@ pub struct ApprovalRequest {
     /// exist.
     #[serde(skip)]
     pub barred: Vec<ValueHash>,
+    /// Set once a request with input has used the approval; `digest` is then that request's. In the
+    /// row it follows `barred`.
+    #[serde(skip)]
+    pub digest_without_input: Option<[u8; 32]>,
 }
 
 /// The fields of an approval request from [`crate::command::KNOWN_VALUES`] on.
@@ -82,7 +86,7 @@ pub struct NamedVotes {
 pub struct ApprovalTerms {
     /// Digest of where, and as whom, the call would run.
     pub target: [u8; 32],
-    /// The in-flight call that is using the approval.
+    /// The call that is using the approval. It is in flight, or its server has asked for input.
     pub used_by: Option<CallId>,
     /// The message for the agent from the approver who rejected the request.
     pub message: Option<String>,
@@ -91,6 +95,9 @@ pub struct ApprovalTerms {
 impl ApprovalRequest {
     pub(crate) fn to_row(&self) -> Vec<u8> {
         match &self.terms {
+            Some(terms) if let Some(digest) = self.digest_without_input => {
+                encode(&(self, terms, self.options, &self.named, &self.barred, digest))
+            }
             Some(terms) if !self.barred.is_empty() => {
                 encode(&(self, terms, self.options, &self.named, &self.barred))
             }
@@ -110,11 +117,14 @@ impl ApprovalRequest {
         let with_options = |(rest, options)| Self { options, ..with_terms(rest) };
         let with_named = |(rest, named)| Self { named, ..with_options(rest) };
         let with_barred = |(rest, barred)| Self { barred, ..with_named(rest) };
+        let with_digest =
+            |(rest, digest)| Self { digest_without_input: Some(digest), ..with_barred(rest) };
         decode(row)
             .or_else(|_trailing| decode(row).map(with_terms))
             .or_else(|_trailing| decode(row).map(with_options))
             .or_else(|_trailing| decode(row).map(with_named))
             .or_else(|_trailing| decode(row).map(with_barred))
+            .or_else(|_trailing| decode(row).map(with_digest))
     }
 }
 

@@ -3,14 +3,17 @@
 use smallvec::smallvec;
 
 use tollbook_state::command::{
-    APPROVAL_TERMS, AdmissionControls, Command, DeferredRule, ExactCall, Intent, Micros, PAYLOADS,
-    RoleAssignment, SERVER_OPTIONS, ServerPut, StaffRole, Status, TokenHash, ToolCommand, Upstream,
-    VaultCommand,
+    APPROVAL_TERMS, AdmissionControls, Command, ContinuationDigests, DeferredRule, ExactCall,
+    Handle, Intent, IntentField, IntentFrom, Micros, OutcomeField, PAYLOADS, RELEASE_1_1,
+    RELEASE_1_2, RoleAssignment, SERVER_OPTIONS, ServerPut, StaffRole, Status, TokenHash,
+    ToolCommand, Upstream, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult, Denial, ElementResult};
 
 use crate::vault;
-use crate::world::{HOUR, SECOND, SERVER, START, World, allow, call, intent, outcome, server_put};
+use crate::world::{
+    HOUR, SECOND, SERVER, START, World, allow, call, ended, intent, outcome, server_put,
+};
 
 /// A server with a stored credential, and Bob, who is an approver for a day.
 fn office(version: u16) -> World {
@@ -47,9 +50,8 @@ impl World {
         }));
     }
 
-    /// Makes call `id` under a rule whose approval requests last `hours`. Returns `None` if the
-    /// call is admitted.
-    fn attempt(&mut self, id: u8, arguments: u8, hours: u32) -> Option<Denial> {
+    /// Call `id` under a rule whose approval requests last `hours`.
+    fn asking(&self, id: u8, arguments: u8, hours: u32) -> (IntentFrom, Vec<AdmissionControls>) {
         let controls = AdmissionControls {
             open: smallvec![DeferredRule {
                 rule: 0,
@@ -64,7 +66,13 @@ impl World {
             server_revision: self.state.server(&SERVER).unwrap().revision,
             ..intent(vec![allow(id, vec![])])
         };
-        let result = self.one(Command::IntentControlled(intent.into(), None, vec![controls]));
+        (intent.into(), vec![controls])
+    }
+
+    /// Returns `None` if the call is admitted.
+    fn attempt(&mut self, id: u8, arguments: u8, hours: u32) -> Option<Denial> {
+        let (intent, controls) = self.asking(id, arguments, hours);
+        let result = self.one(Command::IntentControlled(intent, None, controls));
         let CommandResult::Denied(mut all) = result else {
             assert!(matches!(result, CommandResult::Admitted(_)), "{result:?}");
             return None;
@@ -195,4 +203,104 @@ fn a_suspended_approvers_vote_counts_again_after_the_suspension() {
     assert_eq!(world.attempt(2, 1, 1).unwrap().reason, Some("ask"));
     world.provision(2, "bob", true);
     assert_eq!(world.attempt(3, 1, 1), None);
+}
+
+const ROUND: Handle = Handle([7; 16]);
+
+/// The server of the approved call 2 has asked for input.
+fn paused(version: u16) -> World {
+    let mut world = office(version);
+    let request = world.request_for(1, 1);
+    world.approve(&request);
+    assert!(world.attempt(2, 1, 1).is_none());
+    world.ask_for_input(2);
+    world
+}
+
+impl World {
+    fn ask_for_input(&mut self, id: u8) {
+        self.one(Command::OutcomeWith(
+            ended(call(id), Status::Ok),
+            vec![OutcomeField::Asks(ROUND)],
+        ));
+    }
+
+    fn continuation(&self, id: u8, arguments: u8, input: u8) -> Command {
+        let exact = arguments + input;
+        let (intent, controls) = self.asking(id, exact, 1);
+        let digests = ContinuationDigests { exact: [exact; 32], without_input: [arguments; 32] };
+        let fields =
+            vec![IntentField::Controls(controls), IntentField::Continuation(digests.into())];
+        Command::IntentWith(IntentFrom { resumes: Some(ROUND), ..intent }, fields)
+    }
+
+    fn continues(&mut self, id: u8, arguments: u8, input: u8) -> bool {
+        matches!(self.one(self.continuation(id, arguments, input)), CommandResult::Admitted(_))
+    }
+}
+
+pub(crate) fn commands() -> [(&'static str, Command); 1] {
+    [("intent_with_continuation", office(RELEASE_1_2).continuation(3, 1, 10))]
+}
+
+pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
+    let mut world = paused(RELEASE_1_2);
+    assert!(world.continues(3, 1, 10));
+    let id = &world.state.requests().next().unwrap().id;
+    let row = world.state.stored().find(|(key, _)| key.ends_with(id.as_bytes())).unwrap();
+    [("continued_request", row)].into_iter()
+}
+
+#[test]
+fn an_approval_carries_into_one_continuation_of_each_input_round() {
+    let mut world = paused(RELEASE_1_2);
+    assert!(world.attempt(3, 1, 1).is_some(), "the call cannot begin again");
+    assert!(!world.continues(4, 2, 10), "other arguments");
+    assert!(world.continues(5, 1, 10));
+    assert!(!world.continues(6, 1, 10), "the round is taken");
+    world.ask_for_input(5);
+    assert!(world.continues(7, 1, 20));
+    world.one(outcome(call(7), Status::Ok, false));
+    assert!(!world.continues(8, 1, 20));
+    assert!(world.state.requests().all(|request| request.status == ApprovalStatus::Waiting));
+}
+
+#[test]
+fn an_approval_expires_and_becomes_void_between_input_rounds() {
+    let changes: [fn(&mut World); 3] = [
+        |world| world.wait(HOUR),
+        |world| world.set_key("key", 1),
+        |world| {
+            world.move_server("https://live.example/");
+            world.move_server("https://test.example/");
+        },
+    ];
+    for change in changes {
+        let mut world = paused(RELEASE_1_2);
+        change(&mut world);
+        assert!(!world.continues(3, 1, 10));
+    }
+}
+
+#[test]
+fn an_unsent_continuation_frees_its_approval_only_for_itself() {
+    let mut world = paused(RELEASE_1_2);
+    assert!(world.continues(3, 1, 10));
+    world.one(outcome(call(3), Status::NotSent, true));
+    assert!(world.attempt(4, 1, 1).is_some());
+    assert!(!world.continues(5, 1, 20));
+    assert!(world.continues(6, 1, 10));
+}
+
+#[test]
+fn an_approval_covers_no_input_that_the_server_has_not_asked_for() {
+    let mut world = office(RELEASE_1_2);
+    let request = world.request_for(1, 1);
+    world.approve(&request);
+    assert!(!world.continues(2, 1, 10));
+}
+
+#[test]
+fn an_earlier_cluster_version_uses_an_approval_up_in_the_first_round() {
+    assert_eq!(paused(RELEASE_1_1).state.requests().count(), 0);
 }

@@ -354,6 +354,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::eviction::commands())
         .chain(crate::teams::commands())
         .chain(crate::marks::commands())
+        .chain(crate::approvals::commands())
         .chain([("refused_workloads", Command::RefusedWorkloads(vec![refused_workload()]))])
 }
 
@@ -593,6 +594,7 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::issuers::rows())
         .chain(crate::teams::rows())
         .chain(crate::marks::rows())
+        .chain(crate::approvals::rows())
         .chain(crate::change_sets::annotation_rows())
     {
         let length = u8::try_from(key.len()).unwrap();

@@ -5,7 +5,8 @@ use tollbook_audit::limits::CHECKS_MAX;
 use tollbook_policy::{CallMarks, CheckQuestion, Deferred, MarkTest, Permit};
 use tollbook_state::State;
 use tollbook_state::command::{
-    CheckAnswer, CheckDecision, GrantId, LeftMarks, MarkUse, RuleFacts, TestedMarks, ValueHash,
+    CheckAnswer, CheckDecision, GrantId, Handle, LeftMarks, MarkUse, RuleFacts, TestedMarks,
+    ValueHash,
 };
 
 use super::{CallDecision, decided_request};
@@ -88,10 +89,15 @@ impl CallDecision {
     }
 
     /// Whether the call is denied in this state, whatever checks and approvers say.
-    pub(crate) fn is_denied_in(&self, state: &State, grant: &GrantId) -> bool {
+    pub(crate) fn is_denied_in(
+        &self,
+        state: &State,
+        grant: &GrantId,
+        resumes: Option<Handle>,
+    ) -> bool {
         !self.allows()
             || self
-                .matching(state, grant)
+                .matching(state, grant, resumes)
                 .iter()
                 .any(|rule| rule.ask.is_none() || rule.indeterminate)
     }

@@ -44,6 +44,12 @@ struct MatchingRules<'a> {
 }
 
 impl MatchingRules<'_> {
+    /// Fewer rules can match a later input round, such as after a limit was charged. But one that
+    /// the approvers have not seen needs a new request, and a failed check denies.
+    fn are_covered_by(&self, request: &ApprovalRequest) -> bool {
+        self.rules.iter().all(|rule| !rule.indeterminate && request.rules.contains(&rule.rule))
+    }
+
     fn named_for(&self, call: CallId) -> Vec<NamedVotes> {
         let mut all: Vec<NamedVotes> = Vec::new();
         for (of, row, list) in self.named {
@@ -126,7 +132,12 @@ impl State {
                 named: &parts.named_approvers,
                 barred: barring_marks(parts.facts_of(element.call), &own.open),
             };
-            let clearance = self.clear(parties, element, &asking, exact)?;
+            let clearance = match self.carried_approval(parts) {
+                Some(request) if asking.are_covered_by(request) => {
+                    Clearance::Cleared(Some(request.id.clone()))
+                }
+                Some(_) | None => self.clear(parties, element, &asking, exact)?,
+            };
             if matches!(clearance, Clearance::Cleared(Some(_))) {
                 tally.waived.extend(matching.iter().filter_map(limit));
             }
@@ -268,6 +279,7 @@ impl State {
             options: asking.options,
             named: asking.named_for(element.call),
             barred: asking.barred.clone(),
+            digest_without_input: None,
         }
     }
 

@@ -13,7 +13,7 @@ use super::{DenialDetails, EvaluatedElement};
 use crate::apply_helpers::within;
 use crate::audit::entry::Entry;
 use crate::command::{
-    CallId, Cause, CheckAnswer, DeferredRule, GrantId, IntentParts, Mark, MarkUse, Micros,
+    CallId, Cause, CheckAnswer, DeferredRule, GrantId, Handle, IntentParts, Mark, MarkUse, Micros,
     RuleFacts, SetHolder, ValueHash,
 };
 use crate::effects::{Bound, CommandResult, DeniedBy};
@@ -95,8 +95,15 @@ impl State {
 
     /// Whether the marks and the decision let a deferred rule of a single call match.
     #[must_use]
-    pub fn facts_match(&self, grant: &GrantId, facts: &RuleFacts, rule: u32) -> bool {
-        self.facts_match_after(grant, facts, rule, (None, &[]))
+    pub fn facts_match(
+        &self,
+        grant: &GrantId,
+        facts: &RuleFacts,
+        rule: u32,
+        resumes: Option<Handle>,
+    ) -> bool {
+        let resumed = resumes.and_then(|asks| Some(self.rounds.get(&(*grant, asks))?.call));
+        self.facts_match_after(grant, facts, rule, (resumed, &[]))
     }
 
     /// As [`Self::facts_match`], for a call of an intent.
