@@ -320,6 +320,7 @@ fn a_restore_keeps_only_the_marks_of_calls_that_may_have_run() {
     archiving.wait_for(0);
     archiving.fixture.nodes[0].kill();
     let (node, _) = archiving.restore();
+    node.json(&["lock", "remove", "00000000"]);
     assert_has(&pay(&node, "401"), "status 502");
     assert_has(&pay(&node, "502"), "[POLICY DENIED]");
 }
