@@ -18,6 +18,9 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     head.optional("warning", evidence.warning());
     head.optional("grant", wanted.grant.as_deref());
     head.optional("user", wanted.user.as_deref());
+    if let Some(execution) = wanted.execution {
+        head.text("execution", execution.name());
+    }
     head.optional("from", wanted.from.map(time::shown).as_deref());
     head.optional("before", wanted.until.map(time::shown).as_deref());
     head.integer("signed_records", evidence.signed);

@@ -41,6 +41,7 @@ use self::scope::EvidenceScope;
 use self::tally::EvidenceTotals;
 use tollbook_audit::check::Check;
 use tollbook_audit::dir::{self, PartialRecords, Records, VerifyOptions};
+use tollbook_audit::execution::Execution;
 use tollbook_audit::layout::SEGMENTS;
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::read::RecordView;
@@ -69,11 +70,15 @@ pub struct EvidenceQuery {
     pub from: Option<Micros>,
     /// Exclusive.
     pub until: Option<Micros>,
+    /// Lists only the calls with this answer. The totals still cover all calls.
+    execution: Option<Execution>,
 }
 
 /// Why a query is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EvidenceQueryError {
+    /// Not one of [`Execution::NAMES`].
+    Execution,
     /// The period ends before it begins.
     Order,
     /// A time cannot be parsed.
@@ -83,6 +88,9 @@ pub enum EvidenceQueryError {
 impl fmt::Display for EvidenceQueryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Execution => {
+                write!(f, "the execution must be one of: {}", Execution::NAMES.join(", "))
+            }
             Self::Order => f.write_str("the time range ends before it begins"),
             Self::Time(error) => error.fmt(f),
         }
@@ -106,7 +114,7 @@ impl EvidenceQuery {
         if from.zip(until).is_some_and(|(from, until)| from >= until) {
             return Err(EvidenceQueryError::Order);
         }
-        Ok(Self { grant: grant.map(ToOwned::to_owned), user: None, from, until })
+        Ok(Self { grant: grant.map(ToOwned::to_owned), user: None, from, until, execution: None })
     }
 
     /// Restricts the query to the grants of one user, given by ID or by a present or former name.
@@ -114,6 +122,14 @@ impl EvidenceQuery {
     pub fn of_user(self, user: Option<&str>) -> Self {
         let user = user.map(ToOwned::to_owned);
         Self { user, ..self }
+    }
+
+    /// Restricts the listed calls to those that ran, did not run, or may have run.
+    pub fn of_execution(self, name: Option<&str>) -> Result<Self, EvidenceQueryError> {
+        let all = [Execution::Ran, Execution::DidNotRun, Execution::MayHaveRun];
+        let find = |name| all.into_iter().find(|execution| execution.name() == name);
+        let execution = name.map(|name| find(name).ok_or(EvidenceQueryError::Execution));
+        Ok(Self { execution: execution.transpose()?, ..self })
     }
 
     /// Whether it leaves out some grants.
@@ -129,6 +145,7 @@ impl EvidenceQuery {
             user: self.user.clone().or_else(|| selection.user.clone()),
             from: self.from.max(selection.from),
             until: self.until.into_iter().chain(selection.until).min(),
+            execution: self.execution,
         }
     }
 }

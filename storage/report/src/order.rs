@@ -20,6 +20,10 @@ pub(super) type Sink<'s> = dyn FnMut(&EvidenceRow<'_>) -> io::Result<()> + 's;
 
 /// Passes all rows of a report to `sink`.
 pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
+    let sink = &mut |row: &EvidenceRow<'_>| match evidence.wanted.execution {
+        Some(wanted) if row.execution() != Some(wanted) => Ok(()),
+        Some(_) | None => sink(row),
+    };
     let range = evidence.tally.range.clone();
     let mut order = RowQueue {
         evidence,

@@ -292,11 +292,15 @@ fn events(evidence: &Evidence, group: EventGroup) -> Vec<String> {
 
 fn covers(evidence: &Evidence) -> String {
     let named = |name: &Option<String>| name.as_deref().map(short_name);
-    match (named(&evidence.wanted.grant), named(&evidence.wanted.user)) {
+    let whom = match (named(&evidence.wanted.grant), named(&evidence.wanted.user)) {
         (None, None) => "All grants and users".to_owned(),
         (Some(grant), None) => format!("The grant {grant}"),
         (None, Some(user)) => format!("The grants of {user}"),
         (Some(grant), Some(user)) => format!("The grant {grant} of {user}"),
+    };
+    match evidence.wanted.execution {
+        Some(execution) => format!("{whom}; only the calls that {} are listed", execution.words()),
+        None => whom,
     }
 }
 

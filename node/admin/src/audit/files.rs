@@ -230,6 +230,8 @@ pub(crate) struct ReportParams {
     grant: Option<String>,
     from: Option<String>,
     to: Option<String>,
+    /// Lists only these calls: `ran`, `did_not_run` or `may_have_run`.
+    execution: Option<String>,
     format: Option<String>,
 }
 
@@ -246,6 +248,7 @@ pub(crate) async fn report(
         asked.from.as_deref(),
         asked.to.as_deref(),
     )
+    .and_then(|wanted| wanted.of_execution(asked.execution.as_deref()))
     .map_err(|error| wrong(&error))?;
     let format = tollbook_report::Format::parse(asked.format.as_deref().unwrap_or("html"))
         .ok_or_else(|| wrong(&"`format` must be html, csv, json or text"))?;

@@ -49,4 +49,9 @@ fn only_a_payment_that_is_shown_as_not_run_can_be_repeated() {
     let report = fixture.run(&format!("audit report {}", backup.display()), 0);
     assert_has(&report, "may_have_run: 4");
     assert_eq!(report.matches("; did not run;").count(), 2, "{report}");
+    let only = format!("audit report {} --execution did_not_run", backup.display());
+    assert_has(&fixture.run(&only, 0), "only the calls that did not run are listed");
+    let rows = fixture.run(&format!("{only} --format csv"), 0);
+    assert_eq!(rows.matches("did_not_run").count(), 2, "{rows}");
+    assert!(!rows.contains("may_have_run") && !rows.contains("\"ran\""), "{rows}");
 }

@@ -29,6 +29,9 @@ pub(in crate::commands) struct AuditReportArgs {
     dir: PathBuf,
     #[command(flatten)]
     of: EvidenceFilterArgs,
+    /// List only the calls with this answer: `ran`, `did_not_run` or `may_have_run`
+    #[arg(long)]
+    execution: Option<String>,
     /// Report format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     format: EvidenceFormat,
@@ -100,6 +103,8 @@ impl EvidenceFilterArgs {
 
 pub(super) fn report(args: &AuditReportArgs) -> Result<Exit, Failure> {
     let (wanted, options) = args.of.read()?;
+    let wanted = wanted.of_execution(args.execution.as_deref());
+    let wanted = wanted.map_err(|error| failure(Exit::Usage, error))?;
     let folder = args.of.log.open(&args.dir)?;
     let evidence = report::prepare(&folder, &wanted, &options, args.identity.as_deref())?;
     if let Some(error) = evidence.ambiguity() {

@@ -219,9 +219,11 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
     let (mut dir, mut out) = (None::<PathBuf>, None::<PathBuf>);
     let (mut identity, mut log) = (None::<PathBuf>, LogChoiceArgs::default());
     let [mut grant, mut user, mut from, mut to, mut format] = [const { None::<String> }; 5];
+    let mut execution = None::<String>;
     while let Some(arg) = args.next()? {
         match arg {
             Short('h') | Long("help") => return Ok(Task::Help),
+            Long("execution") if is_report => once(&mut execution, args.value()?.string()?)?,
             Long("format") if is_report => once(&mut format, args.value()?.string()?)?,
             Long("since" | "from") => once(&mut from, args.value()?.string()?)?,
             Long("grant") => once(&mut grant, args.value()?.string()?)?,
@@ -237,6 +239,7 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
         }
     }
     let wanted = EvidenceQuery::new(grant.as_deref(), from.as_deref(), to.as_deref());
+    let wanted = wanted.and_then(|wanted| wanted.of_execution(execution.as_deref()));
     let wanted = wanted.map_err(|error| error.to_string())?;
     let wanted = wanted.of_user(user.as_deref());
     let format = Format::parse(format.as_deref().unwrap_or("text"));

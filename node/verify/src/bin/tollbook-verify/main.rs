@@ -33,7 +33,7 @@ Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--stri
        tollbook-verify recheck DIR [--identity FILE] [--trust FILE] [--against POLICY] ...
        tollbook-verify reconcile DIR FILE --tool T --match COLUMN=PATH [--identity FILE] ...
        tollbook-verify report DIR [--grant G] [--user U] [--since T] [--until T] [--format F]
-                       [--identity FILE] [--trust FILE] [--known CHECKPOINT]
+                       [--execution E] [--identity FILE] [--trust FILE] [--known CHECKPOINT]
        tollbook-verify export DIR OUT [--grant G] [--user U] [--since T] [--until T]
                        [--trust FILE] [--known CHECKPOINT]
        tollbook-verify prove DIR --call ID | --index N
@@ -77,6 +77,7 @@ Otherwise it has the whole log, and the period applies to the report.
   --user U      only the grants of this user, by ID or by a present or former name
   --since T     start of the period: a duration such as 30d, a date, or 2026-04-01T12:00:00+02:00
   --until T     end of the period, in the same forms; a date includes the whole day
+  --execution E in a report, list only these calls: ran, did_not_run or may_have_run
   --format F    text, csv, json or html; default: text
   --identity FILE
                 the age key that decrypts an export's payloads, for the report's recheck
