@@ -65,3 +65,12 @@ test("the form sets, keeps and removes a stdio server's limits", async () => {
   for (const text of ["No network", "Shared by all users", "--home-per-user"])
     await sees(page, text);
 });
+
+test("the page sets a server's state, shows its last exit, and restarts it", async () => {
+  await edit({ "State between calls": "stateful" });
+  const server = JSON.parse(await fixture.command("server show local --output json"));
+  assert.equal(server.state, "stateful");
+  await sees(page, "The server exited with code");
+  await submit(page, "Restart", {});
+  await sees(page, "Processes ended: 0.");
+});

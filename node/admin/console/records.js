@@ -44,6 +44,7 @@ const ACTIONS = new Map(
   Object.entries({
     server_put: "Saved server",
     server_remove: "Removed server",
+    process_restart: "Restarted server",
     policy_put: "Applied policy",
     policy_remove: "Removed policy",
     grant_put: "Saved grant",

@@ -11,6 +11,11 @@ const TRANSPORTS = {
   stdio: "stdio (each node runs a program)",
   hooks: "Hooks (the built-in tools of AI clients)",
 };
+const STATES = {
+  unknown: "Unknown: keep a used process while its client listens",
+  stateless: "Stateless: stop any idle process",
+  stateful: "Stateful: also refuse the first call after a restart",
+};
 const ON_CHANGE = {
   hold: "Quarantine it",
   text: "Quarantine it, unless only its wording changed",
@@ -66,6 +71,12 @@ export function serverFields(server) {
       value: asLines(stdio?.environment, "="),
     }),
     sandboxFields(server?.sandbox),
+    choice(
+      "State between calls",
+      Object.keys(STATES),
+      { name: "state", value: server?.state ?? "unknown" },
+      STATES,
+    ),
   );
   const pinning = choice(
     "When a tool changes",
@@ -122,6 +133,7 @@ export function serverWords({ name, transport, url, secret, on_change, ...texts 
     ...all.map((one) => `--${flag}=${one.name}: ${one.from}`),
     ...(isLocal
       ? [
+          ...(texts.state === "unknown" ? flags({ without: server?.state }) : [`--${texts.state}`]),
           ...sandboxWords(sandboxOf(texts), server?.sandbox),
           "--stdio",
           "--",
@@ -166,6 +178,7 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
     connection = {
       program: { ...server?.program, command, environment: references(texts.environment, "=") },
       sandbox: sandboxOf(texts),
+      state: texts.state,
     };
   } else {
     const headers = references(texts.headers, ":").filter(

@@ -24,6 +24,7 @@ import { lockButton } from "./locks.js";
 import { healthOf, outcomeBadge } from "./outcomes.js";
 import { connectionsSection, fetchVersions, versionsSection } from "./server-evidence.js";
 import { saveServer, serverFields, serverWords } from "./server-form.js";
+import { processesCard } from "./server-processes.js";
 import { sandboxFacts } from "./server-sandbox.js";
 import { dataTable } from "./table.js";
 
@@ -65,6 +66,7 @@ export async function page({ query, me }) {
     "OAuth expires": server.oauth?.expires && time(server.oauth.expires),
     "Signed requests": server.sign_requests && "On",
     ...sandboxFacts(server),
+    State: server.state,
   });
   return [
     title(
@@ -120,6 +122,7 @@ export async function page({ query, me }) {
           : "The server has not listed any tools.",
       ),
     ),
+    await processesCard(server, me),
     !hooks && versionsSection(server, versions),
     connectionsSection(server),
   ];

@@ -8,6 +8,7 @@ pub(crate) mod hooks;
 pub(crate) mod oauth;
 pub(crate) mod operations;
 pub(crate) mod plan;
+mod processes;
 pub(crate) mod sandbox;
 mod sbom;
 pub(crate) mod secrets;
@@ -15,7 +16,7 @@ mod software;
 pub(crate) mod tools;
 
 use tollbook_api as api;
-use tollbook_state::command::Permission::{Administer, Read};
+use tollbook_state::command::Permission::{Administer, Read, ReadPayloads};
 
 use crate::web::route::{AdminRoute, delete, get, post, put};
 
@@ -57,6 +58,29 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             "List a server's pinned and quarantined tools",
         )
         .returns::<api::ServerTools>()
+        .for_teams(),
+        get(
+            "servers/{name}/exits",
+            Read,
+            processes::exits,
+            "Get a server's last exit on each node",
+        )
+        .returns::<api::ServerExits>()
+        .for_teams(),
+        post(
+            "servers/{name}/stderr",
+            ReadPayloads,
+            processes::stderr,
+            "Get a server's last exits with their stderr, and record that",
+        )
+        .returns::<api::ServerExits>(),
+        post(
+            "servers/{name}/restart",
+            Administer,
+            processes::restart,
+            "End a server's processes on every node",
+        )
+        .returns::<api::ServerRestart>()
         .for_teams(),
         post("servers/{name}/accept", Administer, tools::accept, "Accept tool definitions")
             .returns::<api::ServerTools>()

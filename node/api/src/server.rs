@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::enum_schemas::OnChangeWord;
 use crate::nullable::or_empty;
-use crate::{OAuthConnection, OnChange, StdioSandbox};
+use crate::{OAuthConnection, OnChange, StdioSandbox, StdioState};
 
 /// An upstream server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -30,6 +30,9 @@ pub struct Server {
     /// personal credentials.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate_homes: bool,
+    /// Whether a stdio server remembers anything from one call to the next.
+    #[serde(default, skip_serializing_if = "StdioState::is_unknown")]
+    pub state: StdioState,
     /// Whether it is a hooks server, which stands for the built-in tools of AI clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hooks: bool,
@@ -108,6 +111,9 @@ pub struct ServerNew {
     /// All sandbox options of a stdio server. Absent: as before. Empty: none is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sandbox: Option<StdioSandbox>,
+    /// Whether a stdio server remembers anything from one call to the next. Absent: as before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<StdioState>,
     /// Whether it is a hooks server, which has no other settings. This cannot change later.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hooks: bool,
@@ -179,6 +185,9 @@ pub struct ServerConfig {
     /// The sandbox options of a stdio server.
     #[serde(skip_serializing_if = "StdioSandbox::is_unset")]
     pub sandbox: StdioSandbox,
+    /// Whether a stdio server remembers anything from one call to the next.
+    #[serde(skip_serializing_if = "StdioState::is_unknown")]
+    pub state: StdioState,
     /// Whether it is a hooks server, which stands for the built-in tools of AI clients and has no
     /// other settings.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -26,6 +26,7 @@ pub mod reload;
 pub mod replay;
 mod seal_plugin;
 pub mod secret_files;
+pub mod server_processes;
 pub mod software;
 pub mod stdio_homes;
 pub mod vault;

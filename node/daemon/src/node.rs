@@ -41,6 +41,7 @@ use tollbook_control::monitoring::{self, Senders};
 use tollbook_control::payload::setup::CaptureSetup;
 use tollbook_control::reload::Reloader;
 use tollbook_control::replay::arguments::{self, LegacyArgumentStore};
+use tollbook_control::server_processes;
 use tollbook_control::software;
 use tollbook_control::vault::{self, Vault};
 use tollbook_control::version;
@@ -263,6 +264,7 @@ impl Node {
         asks.bind(vault::ASK, vault::hook(Arc::clone(&vault)));
         asks.bind(session_routing::ASK, session_routing::answers(Arc::clone(&gateway)));
         asks.bind(arguments::ASK, Arc::clone(&arguments).hook());
+        asks.bind(server_processes::ASK, server_processes::hook(Arc::clone(&gateway)));
         asks.bind_connect(listen::peers(Arc::clone(&gateway)));
         let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
         let log_keys = log_key::hook(Arc::clone(&identity), members.clone());

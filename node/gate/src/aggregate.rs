@@ -181,6 +181,7 @@ pub(crate) async fn end_idle_sessions(gateway: Arc<Gateway>) {
         let now = gateway.clock.moment();
         gateway.sessions.merged.sweep(now);
         gateway.sessions.catalog.sweep(now);
+        gateway.replica.read(|state| gateway.sessions.eras.retain(|id| state.server(id).is_some()));
         gateway.health.stopping.run_until_cancelled(servers::end_all(&gateway)).await;
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod position;
 pub(crate) mod receipt;
 pub(crate) mod refusal;
 pub(crate) mod reply;
+pub(crate) mod stdio;
 pub(crate) mod timing;
 mod unauthenticated;
 pub(crate) mod upstream_error;

@@ -20,6 +20,7 @@ use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
 use tollbook_state::command::{
     CallContext, CallId, ClaimedStage, Decision, Element, Handle, HookDetails, HookKey,
 };
+use tollbook_upstream::stdio::SessionGuard;
 
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -64,6 +65,8 @@ pub(crate) struct Call {
     pub(crate) keeps_status: bool,
     /// Why the server's session did not open. The call is evaluated and recorded, but not sent.
     pub(crate) unsendable: Option<Box<Refusal>>,
+    /// Keeps the process of the call's session running until the call is sent.
+    pub(crate) claim: Option<Box<SessionGuard>>,
     /// Set if its client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
     /// Set if the response reports how long the call's steps took.
@@ -143,6 +146,7 @@ impl Call {
             takes_requests: true,
             keeps_status: false,
             unsendable: None,
+            claim: None,
             receipt: None,
             timing: None,
             hook: None,

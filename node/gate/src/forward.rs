@@ -22,7 +22,7 @@ use http::{HeaderValue, StatusCode};
 pub(crate) use self::list_changed::opens_notices;
 pub(crate) use self::listen::open;
 pub(crate) use self::listing::list;
-pub(crate) use self::reopen::reopen;
+pub(crate) use self::reopen::{claim, reopen};
 pub(crate) use self::send::{credentials_for, get_credentials};
 use tollbook_base::clock::Moment;
 use tollbook_export::traces::TracedUpstream;
@@ -228,7 +228,10 @@ pub(crate) async fn pass(
             classify_buffered(&exchange, reply, &body).reply.map_err(unrecorded)
         }
         Ok(ReceivedResponse::Stream { head, body }) if opens_session => {
-            let gathered = stream::gather(&exchange, body).await;
+            let gathered = tokio::select! {
+                gathered = stream::gather(&exchange, body) => gathered,
+                () = answer.gone() => return Err(Refusal::Cancelled),
+            };
             let BufferedStream { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
             let data = last.data.as_deref().unwrap_or_default();
             let reply = seal(&exchange, head, data, hello)?;

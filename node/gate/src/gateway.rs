@@ -183,6 +183,14 @@ impl CallSlots {
 }
 
 impl Gateway {
+    /// Ends a server's processes on this node, and returns their number. Its command may start
+    /// another version now, so its era and its tools are fetched again.
+    pub fn restart_server(&self, server: tollbook_state::command::ServerId) -> usize {
+        self.sessions.eras.retain(|other| *other != server);
+        self.sessions.catalog.outdate(server);
+        self.servers.restart(server)
+    }
+
     /// The keys of the sets of known values.
     pub fn value_keys(&self) -> &ValueKeys {
         &self.policies.keys

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tollbook_state::command::{GrantId, Micros, ServerId};
 use tollbook_state::{PROVIDER_TOKENS, Server, State, server_tokens};
-use tollbook_upstream::stdio::ProcessOwner;
+use tollbook_upstream::stdio::{ProcessLimit, ProcessOwner};
 use tollbook_upstream::tls::certificate_validity;
 use tollbook_upstream::{ConnectFailure, NotSent, StdioFailure, with_causes};
 
@@ -100,6 +100,11 @@ fn outage_of(error: &NotSent) -> Option<ServerOutage> {
         NotSent::Secret(cause) | NotSent::Stdio(StdioFailure::Credential(cause)) => {
             (NO_CREDENTIAL, cause)
         }
+        NotSent::Stdio(
+            StdioFailure::Ended
+            | StdioFailure::StateLost
+            | StdioFailure::Full(ProcessLimit::Grant(_) | ProcessLimit::Requests(_)),
+        ) => return None,
         NotSent::Stdio(cause) => ("program", cause),
         NotSent::Connect(
             cause @ (ConnectFailure::AddressForbidden { .. }
@@ -113,7 +118,6 @@ fn outage_of(error: &NotSent) -> Option<ServerOutage> {
         | NotSent::Connect(_)
         | NotSent::DeadlinePassed
         | NotSent::HandedBack { .. }
-        | NotSent::NoSession
         | NotSent::NoStream
         | NotSent::PoolFull { .. }
         | NotSent::Refused { .. } => return None,

@@ -7,6 +7,7 @@ mod enter;
 mod hold;
 mod hook;
 mod list;
+mod session;
 mod stream;
 
 use std::sync::Arc;
@@ -17,13 +18,14 @@ pub use self::enter::gateway;
 
 use tollbook_base::timeout::timeout;
 
+use self::session::prepare_session;
 use crate::answer::receipt::{RECEIPT, ReceiptDraft};
 use crate::answer::refusal::{Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::answer::timing::{CallStep, CallTiming};
 use crate::call::{Call, CallKind};
 use crate::client_dialog;
-use crate::forward::{self, opens_notices, reopen};
+use crate::forward::{self, opens_notices};
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 use crate::inbound::Inbound;
@@ -144,17 +146,6 @@ async fn respond(
     // Boxed, because the future of the whole pipeline is large.
     let reply = boxed::in_place(|| carry_out(gateway, grant, call, answer)).await;
     conclude(gateway, grant, &asker, trace, reply, answer)
-}
-
-/// Starts the server of a session again if it runs on this node, and has ended.
-async fn prepare_session(gateway: &Arc<Gateway>, grant: &Grant, call: &mut Call) {
-    if call.session().is_some_and(|session| session.owner.is_some())
-        && call.kind() != CallKind::Dropped
-        && call.method() != "initialize"
-        && let Err(refusal) = Box::pin(reopen(gateway, grant, call)).await
-    {
-        call.unsendable = Some(Box::new(refusal));
-    }
 }
 
 /// Takes a message through the steps that its kind needs.

@@ -1,6 +1,7 @@
 //! Node-local state of MCP sessions, beyond what their encrypted session IDs contain.
 
 pub(crate) mod catalog;
+pub(crate) mod eras;
 pub mod handshakes;
 pub(crate) mod hello;
 pub(crate) mod merged;
@@ -18,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tollbook_state::command::GrantId;
 
 use crate::sessions::catalog::Catalog;
+use crate::sessions::eras::ServerEras;
 use crate::sessions::handshakes::Handshakes;
 use crate::sessions::merged::MergedSessions;
 use crate::sessions::pending::{PENDING_REQUESTS_MAX, RecentRequests, RequestKey};
@@ -58,6 +60,7 @@ pub struct Sessions {
     pub(crate) merged: MergedSessions,
     /// The servers' lists, for those sessions and for clients without one.
     pub(crate) catalog: Catalog,
+    pub(crate) eras: ServerEras,
     pub handshakes: Handshakes,
 }
 
@@ -74,6 +77,7 @@ impl Sessions {
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),
             merged: MergedSessions::default(),
             catalog: Catalog::default(),
+            eras: ServerEras::default(),
             handshakes: Handshakes::default(),
         }
     }

@@ -1,5 +1,6 @@
 //! Polls each server with `tools/list`, to detect changed tools even if no client lists them.
 
+mod era;
 mod failure;
 
 use std::collections::{BTreeMap, HashSet};
@@ -21,9 +22,13 @@ use tollbook_mcp::{ClientCapabilities, Era, FollowedCursors, Id, Message, Versio
 use tollbook_state::State;
 use tollbook_state::command::{GrantId, ServerId, TOOL_CONTROL};
 use tollbook_upstream::headers::PROTOCOL_VERSION;
+use tollbook_upstream::routes::Route;
+use tollbook_upstream::stdio::SessionGuard;
 
+pub(crate) use self::era::era_of;
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, Reply, ResponseSender};
+use crate::answer::stdio::StdioRefusal;
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::call::{Call, CallContent, CallKind, Sender};
 use crate::forward;
@@ -32,6 +37,7 @@ use crate::grants::{self, Grant};
 use crate::inbound::SESSION_ID;
 use crate::inventory::{self, ListedTool, PageExtent};
 use crate::own_requests::{own_id, own_info};
+use crate::sessions::eras::FoundEra;
 use crate::sessions::session::Session;
 
 /// The timeout for all pages of a list, which may include starting a stdio server.
@@ -51,6 +57,10 @@ struct ToolPoller<'g> {
     era: Era,
     version: Option<HeaderValue>,
     session: Option<Session>,
+    /// Keeps the session's process between two requests.
+    claim: Option<SessionGuard>,
+    has_sessions: bool,
+    began: Moment,
     sent: u64,
     /// The first JSON-RPC error that the server returned.
     error: Option<(i64, String)>,
@@ -131,17 +141,7 @@ pub(crate) async fn fetch(
     let (server, revision) = (terms.grant.server, terms.grant.server_revision);
     let (caller, is_own, has_apps) =
         (terms.caller, terms.grant.is_own(), terms.capabilities.has_apps());
-    let mut surveyor = ToolPoller {
-        gateway,
-        terms,
-        era: Era::Legacy,
-        version: None,
-        session: None,
-        sent: 0,
-        error: None,
-        left_out: Vec::new(),
-        greeting: Bytes::new(),
-    };
+    let mut surveyor = ToolPoller::new(gateway, terms);
     let warn = |why: &String| {
         if is_own {
             gateway.health.set_list_failure(server, Some((revision, why.clone())));
@@ -154,11 +154,16 @@ pub(crate) async fn fetch(
     let listed = gateway.health.stopping.run_until_cancelled(Box::pin(surveyor.list_and_end()));
     let listed = listed.await.ok_or_else(|| stopped("draining"))?;
     let listed = listed.inspect_err(|failure| warn(&failure.cause))?;
+    if surveyor.era == Era::Modern {
+        // The server speaks nothing older, whatever an earlier version of it has said.
+        let found = FoundEra { era: Era::Modern, is_final: false, revision, at: surveyor.began };
+        gateway.sessions.eras.put(server, found);
+    }
     let mut surveyed = PolledToolList {
         tools: Vec::new(),
         greeting: surveyor.greeting,
         era: surveyor.era,
-        has_sessions: surveyor.session.is_some(),
+        has_sessions: surveyor.has_sessions,
         is_whole: true,
     };
     let Some((definitions, extent)) = listed else {
@@ -248,7 +253,24 @@ fn particulars(answer: &Bytes) -> ResultMetadata {
     serde_json::from_slice(answer).map(|read: Envelope| read.result).unwrap_or_default()
 }
 
-impl ToolPoller<'_> {
+impl<'g> ToolPoller<'g> {
+    fn new(gateway: &'g Arc<Gateway>, terms: ToolPollOptions) -> Self {
+        Self {
+            gateway,
+            has_sessions: terms.session.is_some(),
+            terms,
+            era: Era::Legacy,
+            version: None,
+            session: None,
+            claim: None,
+            began: gateway.clock.moment(),
+            sent: 0,
+            error: None,
+            left_out: Vec::new(),
+            greeting: Bytes::new(),
+        }
+    }
+
     /// Lists the tools and ends the session. `None` for a server without tools.
     async fn list_and_end(&mut self) -> Result<Option<(Vec<String>, PageExtent)>, ToolPollFailure> {
         let listed = tokio::time::timeout(LIST_WITHIN, Box::pin(self.list())).await;
@@ -256,11 +278,7 @@ impl ToolPoller<'_> {
         if !self.terms.wants_greeting {
             self.gateway.sessions.handshakes.flush().await;
         }
-        if self.session.is_some() && self.terms.session.is_none() {
-            // A failure is harmless, because the server expires the session by itself.
-            let ended = self.send(CallContent::EndSession);
-            drop(tokio::time::timeout(self.gateway.deadlines().admit, ended).await);
-        }
+        self.end_session().await;
         match listed {
             Ok(Ok(list)) => Ok(Some(list)),
             Ok(Err(_)) if self.has_no_tools() => Ok(None),
@@ -278,6 +296,17 @@ impl ToolPoller<'_> {
         }
     }
 
+    /// Ends the session, unless it is a client's.
+    async fn end_session(&mut self) {
+        if self.session.is_some() && self.terms.session.is_none() {
+            // A failure is harmless, because the server expires the session by itself.
+            let ended = self.send(CallContent::EndSession);
+            drop(tokio::time::timeout(self.gateway.deadlines().admit, ended).await);
+        }
+        self.session = None;
+        self.claim = None;
+    }
+
     /// A server may have only resources or prompts.
     fn has_no_tools(&self) -> bool {
         self.era == Era::Legacy
@@ -289,11 +318,27 @@ impl ToolPoller<'_> {
         if let (Refusal::ListUnreadable, Some((code, message))) = (refusal, &self.error) {
             return format!("it responded with error {code}: {message}");
         }
-        let is_stdio = self.terms.grant.upstream.url().is_none();
-        if is_stdio
-            && let Some(fault) = self.gateway.servers.stdio_fault(self.terms.grant.holder()).await
+        let grant = &self.terms.grant;
+        let route = self.gateway.servers.route(grant.holder(), &grant.upstream);
+        if let Ok(Route::Stdio(stdio)) = route.as_deref()
+            && let Err(forbidden) = self.gateway.servers.stdio_settings().check(stdio)
         {
-            return format!("{fault}; check its command and environment variables");
+            return forbidden.to_string();
+        }
+        let has_ended = matches!(
+            refusal,
+            Refusal::UpstreamBroken(UpstreamFailure::Ended)
+                | Refusal::Stdio(
+                    StdioRefusal::Ended | StdioRefusal::Paused { .. } | StdioRefusal::NotStarted
+                )
+        );
+        if has_ended
+            && grant.is_served_here()
+            && let Some(fault) = self.gateway.servers.failed_start(grant.holder(), self.began).await
+        {
+            let settings =
+                grant.upstream.url().map_or("command and environment variables", |_| "URL");
+            return format!("{fault}; check its {settings}");
         }
         failure::explained(refusal)
     }
@@ -336,6 +381,35 @@ impl ToolPoller<'_> {
             (self.session, self.version) = (Some(session), version);
             return Ok(serde_json::Map::new());
         }
+        if self.initialize().await? {
+            return Ok(serde_json::Map::new());
+        }
+        let params = self.enter_modern_era();
+        if self.terms.wants_greeting
+            && let Ok((_, reply)) = self.ask("server/discover", params.clone().into()).await
+        {
+            self.greeting = reply.body;
+        }
+        Ok(params)
+    }
+
+    /// Returns the parameters that each request needs from now on.
+    fn enter_modern_era(&mut self) -> serde_json::Map<String, Value> {
+        let version = Version::V2026_07_28.name();
+        self.era = Era::Modern;
+        self.version = Some(HeaderValue::from_static(version));
+        let meta = json!({
+            "io.modelcontextprotocol/protocolVersion": version,
+            "io.modelcontextprotocol/clientCapabilities": self.terms.capabilities.json(),
+            "io.modelcontextprotocol/clientInfo": own_info(),
+        });
+        serde_json::Map::from_iter([("_meta".to_owned(), meta)])
+    }
+
+    /// Performs the handshake of the legacy era. Returns false if the server rejects it.
+    async fn initialize(&mut self) -> Result<bool, Refusal> {
+        self.era = Era::Legacy;
+        self.version = None;
         let hello = json!({
             "protocolVersion": Version::V2025_11_25.name(),
             "capabilities": self.terms.capabilities.json(),
@@ -347,31 +421,22 @@ impl ToolPoller<'_> {
             Err(refusal) => return Err(refusal),
         };
         let Some((version, reply)) = begun else {
-            let version = Version::V2026_07_28.name();
-            (self.era, self.version) = (Era::Modern, Some(HeaderValue::from_static(version)));
-            let meta = json!({
-                "io.modelcontextprotocol/protocolVersion": version,
-                "io.modelcontextprotocol/clientCapabilities": self.terms.capabilities.json(),
-                "io.modelcontextprotocol/clientInfo": own_info(),
-            });
-            let params = serde_json::Map::from_iter([("_meta".to_owned(), meta)]);
-            if self.terms.wants_greeting
-                && let Ok((_, reply)) = self.ask("server/discover", params.clone().into()).await
-            {
-                self.greeting = reply.body;
-            }
-            return Ok(params);
+            return Ok(false);
         };
         self.greeting = reply.body.clone();
         let sealed = reply.headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
         self.session = sealed.and_then(|id| {
             self.gateway.sessions.key.open(id, self.terms.grant.id, self.terms.grant.server)
         });
+        if let Some(session) = &self.session {
+            self.has_sessions = true;
+            self.claim = forward::claim(self.gateway, &self.terms.grant, session);
+        }
         self.version = HeaderValue::try_from(version).ok();
         let begins =
             self.message(&json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }))?;
         self.send(CallContent::Message(begins)).await?;
-        Ok(serde_json::Map::new())
+        Ok(true)
     }
 
     async fn ask(&mut self, method: &str, params: Value) -> Result<(Id, Reply), Refusal> {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use tollbook_base::signals::StopSignal;
+use tollbook_control::config::{LogConfig, LogFormat};
 use tollbook_control::dir::{read_secret, write_atomically};
 use tollbook_daemon::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
@@ -14,6 +15,7 @@ use tollbook_state::command::TwoPersonMode;
 
 use crate::dev_gateway::{DevGateway, DevGatewayError, DevGrant, DevPorts};
 use crate::sample_workload::SampleWorkload;
+use crate::serve::log::ProcessLog;
 
 /// The policy of the development grant, and its name.
 const POLICY: &str = include_str!("../../../deploy/policies/refund-over-100-unsafe.json");
@@ -21,6 +23,8 @@ const NAME: &str = "refund-over-100";
 
 /// The file in the directory that holds [`LastStart`].
 const LAST_START: &str = "dev.json";
+/// Only problems and restarts of servers, so that the instructions stay on the screen.
+const LOG_LEVEL: &str = "warn,tollbook_upstream::stdio=info";
 
 const LOCKED_NOTICE: &str = "The two-person mode is `everything`, so no sample data is added and \
     the grant is not renewed.\nIf it has expired, request `tollbook grant extend dev`.\n";
@@ -66,7 +70,12 @@ pub async fn run(
     let last = last.unwrap_or_default();
     let start = StartOptions { is_dev: true, ..StartOptions::default() };
     let trial = DevGateway::start_with(&home.path(), (port, last.ports), start).await?;
-    let served = Box::pin(serve(&trial, (&home, &last), has_sample_data, stop, show)).await;
+    let log =
+        ProcessLog::start(&LogConfig { level: LOG_LEVEL.to_owned(), format: LogFormat::Text });
+    let served = tokio::select! {
+        served = Box::pin(serve(&trial, (&home, &last), has_sample_data, stop, show)) => served,
+        () = log.summarise_regularly() => Ok(()),
+    };
     // Also after an error: a node must not outlive its runtime.
     trial.stop().await;
     Ok(served?)

@@ -122,7 +122,7 @@ pub async fn run(dir: &Path, serve: Serve) -> Result<(), ServeError> {
         () = stopping.cancelled() => {}
         () = node.cluster.ended() => {}
         () = others.handle(&node.reloader, &log) => {}
-        () = log.repeats.summarise_regularly() => {}
+        () = log.summarise_regularly() => {}
         () = systemd::feed_watchdog(&node) => {}
     }
     systemd::stopping();

@@ -77,9 +77,6 @@ pub enum NotSent {
         /// The number of connections that were tried.
         connections: u32,
     },
-    /// The session's process or stream has ended, or never existed.
-    #[error("the session's server is no longer running")]
-    NoSession,
     /// The server did not open the event stream that protocol 2024-11-05 requires.
     #[error("the server did not open an event stream that names its endpoint")]
     NoStream,
@@ -222,6 +219,9 @@ pub enum ResponseReadError {
     /// The body is not encoded as its `Content-Encoding` says.
     #[error("cannot decompress the server's response")]
     Undecodable(#[source] io::Error),
+    /// A stdio or HTTP+SSE server's response to this request is malformed or ambiguous.
+    #[error("the server's response is not a valid JSON-RPC message")]
+    Unreadable(tollbook_mcp::inspect::InvalidServerMessage),
     /// The server switched to another protocol, which was not asked for.
     #[error("the server switched protocols unexpectedly")]
     Upgraded,

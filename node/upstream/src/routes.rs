@@ -19,8 +19,9 @@ use crate::secret::{
     Template,
 };
 use crate::stdio::{
-    self, Backend, Children, ConnectionCounts, Events, GATEWAY_GRANT, Handled, ProcessOwner,
-    ServerRequestFilter, StdioError, StdioFolders, StdioServer, StdioSettings, UpstreamResources,
+    self, Backend, ChildExit, Children, ConnectionCounts, Events, GATEWAY_GRANT, Handled,
+    ProcessOwner, SessionGuard, SessionRequest, StdioError, StdioFolders, StdioServer,
+    StdioSettings, UpstreamResources,
 };
 use crate::tls::{ClientIdentity, PrivateCa, TlsFileFault};
 use crate::{
@@ -196,14 +197,6 @@ impl Route {
             && fixed.iter().all(|header| header.value().is_old())
             && environment.iter().all(|(_, value)| value.is_old())
     }
-
-    /// Whether this node holds a process or a stream for each session.
-    pub fn is_kept(&self) -> bool {
-        match self {
-            Self::Http { .. } => false,
-            Self::Events(_) | Self::Stdio(_) => true,
-        }
-    }
 }
 
 fn client_certificate(
@@ -288,12 +281,13 @@ impl Servers {
     }
 
     /// Sends a request for `holder`. Nothing is sent if the first byte cannot go out before
-    /// `send_by`. `may_ask` says which requests a per-session server may make while no client
-    /// listens. The stored credentials that are sent are added to `carried`.
-    pub async fn send(
+    /// `send_by`. `context` is called only for a per-session server.
+    /// The stored credentials that are sent are added to `carried`.
+    pub async fn send<F: Future<Output = SessionRequest>>(
         &self,
         route: &Route,
-        (holder, may_ask): (ProcessOwner, ServerRequestFilter),
+        holder: ProcessOwner,
+        context: impl FnOnce() -> F,
         mut outgoing: Outgoing,
         send_by: Moment,
         carried: &mut SentCredentials,
@@ -315,7 +309,9 @@ impl Servers {
             Route::Events(events) => Backend::Events(events),
             Route::Stdio(stdio) => Backend::Stdio(stdio),
         };
-        let told = self.children.send(kept, (holder, may_ask), outgoing, send_by, carried);
+        let told = async move {
+            self.children.send(kept, holder, context().await, outgoing, send_by, carried).await
+        };
         // Boxed, like all rare paths, so that it does not enlarge the future of every HTTP call.
         let told = Box::pin(told);
         Ok(match told.await? {
@@ -409,23 +405,35 @@ impl Servers {
         self.children.process_ids(holder)
     }
 
-    /// Why a stdio server has just failed to start, or has ended, with its last lines on stderr.
-    pub async fn stdio_fault(&self, holder: ProcessOwner) -> Option<String> {
-        self.children.faults.take(holder).await
+    /// Why the holder's process or stream has failed to start since that time, with its stderr.
+    pub async fn failed_start(&self, holder: ProcessOwner, since: Moment) -> Option<String> {
+        self.children.exits.failed_start(holder, since).await
     }
 
-    /// Whether this node has the process or the stream of a session. An HTTP server has its
-    /// sessions itself.
-    pub fn has_session(&self, route: &Route, holder: ProcessOwner, session: &str) -> bool {
-        match route {
-            Route::Http { .. } => true,
-            Route::Events(events) => {
-                self.children.has_session(Backend::Events(events), holder, session)
-            }
-            Route::Stdio(stdio) => {
-                self.children.has_session(Backend::Stdio(stdio), holder, session)
-            }
-        }
+    /// The last unexpected end of one of a server's processes or streams on this node.
+    pub fn last_exit(&self, server: ServerId) -> Option<ChildExit> {
+        self.children.exits.last_of(server)
+    }
+
+    /// Ends a server's processes and streams at once, and returns their number.
+    pub fn restart(&self, server: ServerId) -> usize {
+        self.children.restart(server)
+    }
+
+    /// Keeps a session's process or stream for a request that is on its way. `None` for an HTTP
+    /// server, which has its sessions itself, and if a credential is missing.
+    pub fn claim_session(
+        &self,
+        route: &Route,
+        holder: ProcessOwner,
+        session: &str,
+    ) -> Option<SessionGuard> {
+        let backend = match route {
+            Route::Http { .. } => return None,
+            Route::Events(events) => Backend::Events(events),
+            Route::Stdio(stdio) => Backend::Stdio(stdio),
+        };
+        self.children.claim(backend, holder, session)
     }
 
     /// Stops unused processes and streams. See [`Children::look_after`].

@@ -9,40 +9,46 @@
 //! because they also send all responses on one stream.
 
 mod child;
-mod child_table;
 mod children;
 mod egress;
-mod faults;
+mod envelope;
+mod exits;
 mod folders;
 mod install;
 mod launch;
 mod legacy_sse;
+mod lifecycle;
+mod output;
 mod process;
+mod request;
 mod request_ids;
 mod routing;
 mod sandbox;
 mod settings;
+mod table;
 mod transport;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_commands::command::{GrantId, ServerId, StdioDefinition, UserId};
+use tollbook_commands::command::{GrantId, ServerId, Statefulness, StdioDefinition, UserId};
 
-pub use self::child::SentMessage;
 pub(crate) use self::children::{Backend, Children, Handled};
-pub use self::children::{IDLE_CHECK_EVERY, UpstreamResources};
+pub use self::children::{IDLE_CHECK_EVERY, SessionRequest, UpstreamResources};
 pub use self::egress::{ConnectionCounts, HostListError};
+pub use self::exits::ChildExit;
 pub use self::folders::{FolderPurpose, ServerFolder, StdioFolders, package_folder_name};
 pub use self::install::InstallError;
 pub use self::launch::SecretFiles;
 pub use self::legacy_sse::Events;
+pub use self::request::SentMessage;
 pub use self::sandbox::{
     LimitExceeded, NetworkSpec, SandboxError, SandboxSpec, SandboxTask, check_landlock, sandbox,
     sandbox_gap,
 };
 pub use self::settings::{StdioMode, StdioSettings};
+pub use self::table::SessionGuard;
 
 use self::egress::HostList;
 use self::install::{PackageCommand, is_runner};
@@ -63,6 +69,7 @@ pub struct StdioServer {
     /// The hosts that it may reach, if that is limited.
     network: Option<HostList>,
     home_per_user: bool,
+    statefulness: Option<Statefulness>,
 }
 
 type Allows = dyn Fn(&str) -> bool + Send + Sync;
@@ -94,7 +101,7 @@ impl ServerRequestFilter {
 }
 
 /// The grant and server that a process runs for. No other owner's messages reach it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessOwner {
     pub grant: GrantId,
     pub server: ServerId,
@@ -108,6 +115,11 @@ impl ProcessOwner {
     /// `None` if the process runs for the gateway itself.
     fn client_grant(self) -> Option<GrantId> {
         Some(self.grant).filter(|grant| *grant != GATEWAY_GRANT)
+    }
+
+    /// The ID of the client's grant.
+    pub fn grant_text(self) -> Option<String> {
+        self.client_grant().map(|grant| String::from_utf8_lossy(&grant.0).into_owned())
     }
 
     /// The gateway itself, at the same server.
@@ -139,6 +151,28 @@ pub enum StdioError {
     Variable { name: String },
 }
 
+/// A limit that is reached, with its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProcessLimit {
+    #[error(
+        "all {0} stdio processes of this node are in use (`stdio.processes`); an administrator can \
+         raise that limit, or mark the servers that keep no state with `tollbook server set NAME \
+         --stateless`"
+    )]
+    Node(usize),
+    #[error(
+        "this grant has reached its limit of {0} sessions in use at one server; close a client"
+    )]
+    Grant(usize),
+    #[error(
+        "all {0} event streams to the server are in use (half of `limits.upstream_connections`); \
+         an administrator can raise that limit"
+    )]
+    Streams(usize),
+    #[error("this session has reached its limit of {0} open requests; wait for their responses")]
+    Requests(usize),
+}
+
 /// Why a stdio server cannot accept a message.
 #[derive(Debug, thiserror::Error)]
 pub enum StdioFailure {
@@ -156,12 +190,15 @@ pub enum StdioFailure {
         /// The time until the next attempt.
         left: Duration,
     },
-    /// The process limit is reached.
-    #[error("all stdio server processes are busy (the limit is {processes})")]
-    Full {
-        /// `[stdio] processes`.
-        processes: usize,
-    },
+    /// The session has no process, so it must be reopened.
+    #[error("the session's process has ended")]
+    Ended,
+    /// No process can be spared.
+    #[error(transparent)]
+    Full(ProcessLimit),
+    /// The server is `--stateful`, and the call may rely on a process that has ended.
+    #[error("the server was restarted, and has lost its state")]
+    StateLost,
     /// The node's configuration disables stdio servers.
     #[error("stdio servers are disabled on this node; see `[stdio] mode`")]
     Off,
@@ -241,6 +278,7 @@ impl StdioServer {
             reads: reads.map(folders).transpose()?,
             network: definition.network().map(HostList::parse).transpose()?,
             home_per_user: definition.home_per_user(),
+            statefulness: definition.statefulness(),
         })
     }
 }

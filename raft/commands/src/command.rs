@@ -104,7 +104,8 @@ pub use scim::{
 pub use senders::signing_start;
 pub use senders::{SenderBinding, SenderCommand, SenderEvidence, UsedProof, signing_key_name};
 pub use servers::{
-    NetworkLimit, ServerOption, ServerPut, StdioDefinition, StdioOption, Transport, Upstream,
+    NetworkLimit, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, Transport,
+    Upstream,
 };
 pub use shadow::{ShadowCommand, ShadowRule, ShadowRuling};
 pub use software::{
@@ -534,6 +535,8 @@ pub enum Command {
     Check(Box<CheckCommand>),
     /// Restores marks from a backup or an archive; at most `limits::MARKS_PUT`.
     MarksRestore { actor: String, marks: Vec<Mark> },
+    /// Records that an administrator ends a server's processes. It changes no row.
+    ProcessRestart { actor: String, server: ServerId },
 }
 
 impl From<CheckCommand> for Command {
@@ -693,6 +696,7 @@ impl Command {
             | Self::GrantPutWith(..)
             | Self::Check(_)
             | Self::MarksRestore { .. } => RELEASE_1_1,
+            Self::ProcessRestart { .. } => RELEASE_1_2,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

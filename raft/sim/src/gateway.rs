@@ -442,6 +442,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::GrantPut(_) | Command::GrantPutWith(..) => "grant_put",
         Command::Team(_) => "team",
         Command::Check(_) => "check",
+        Command::ProcessRestart { .. } => "process_restart",
         Command::MarksRestore { .. } => "marks_restore",
         Command::GrantRevoke { .. } => "grant_revoke",
         Command::Intent(_) => "intent",

@@ -150,6 +150,9 @@ impl State {
             Command::ServerRemove { actor, server, expected } => {
                 self.server_remove(entry, &actor, server, expected)
             }
+            Command::ProcessRestart { actor, server } => {
+                self.process_restart(entry, &actor, server)
+            }
             Command::PolicyPut(put) => self.policy_put(entry, put),
             Command::Admin(command) => self.admin_command(entry, *command),
             Command::Export(command) => self.export_command(entry, *command),

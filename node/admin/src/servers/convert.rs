@@ -4,18 +4,22 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use tollbook_api::{self as api, HeaderReference, ServerConfig, StdioOptions, StdioSandbox};
+use tollbook_api::{
+    self as api, HeaderReference, ServerConfig, StdioOptions, StdioSandbox, StdioState,
+};
 use tollbook_base::times;
 use tollbook_control::config::StdioMode;
 use tollbook_control::oauth_expiry::connection_expiry;
 use tollbook_control::stdio_homes::shared_home_warning;
 use tollbook_identity::oauth::broker;
-use tollbook_state::command::{Connector, OnChange, ServerId, ServerOption, Transport, Upstream};
+use tollbook_state::command::{
+    Connector, OnChange, ServerId, ServerOption, Statefulness, StdioOption, Transport, Upstream,
+};
 use tollbook_state::{Server, State, server_tokens};
 use tollbook_upstream::routes::RouteError;
 use tollbook_upstream::tls::PrivateCa;
 
-use super::sandbox::SandboxConflict;
+use super::sandbox::StdioConflict;
 use super::{hooks, sandbox};
 use crate::AdminContext;
 use crate::web::problem::AdminApiError;
@@ -40,6 +44,9 @@ pub(super) fn upstream(
     if old.is_some_and(|old| old.is_hooks() != new.hooks) {
         return Err(AdminApiError::ServerKind);
     }
+    if new.stdio.is_none() && new.state.is_some_and(|state| !state.is_unknown()) {
+        return Err(StdioConflict::StateWithoutStdio.into());
+    }
     if new.hooks {
         let has_address = new.url.is_some() || new.stdio.is_some() || has_sandbox;
         if has_address || !is_plain || !new.headers.is_empty() || new.on_change.is_some() {
@@ -48,7 +55,7 @@ pub(super) fn upstream(
         return Ok(Upstream::Hooks);
     }
     Ok(match (new.url, new.stdio) {
-        (Some(_), None) if has_sandbox => return Err(SandboxConflict::NotStdio.into()),
+        (Some(_), None) if has_sandbox => return Err(StdioConflict::NotStdio.into()),
         (Some(url), None) if !options.is_empty() => Upstream::Extended {
             url,
             headers: pairs(new.headers),
@@ -76,7 +83,7 @@ pub(super) fn upstream(
             return Err(AdminApiError::StdioOff);
         }
         (None, Some(stdio)) if new.headers.is_empty() && is_plain => {
-            stdio_upstream(stdio, new.sandbox, old)?
+            stdio_upstream(stdio, new.sandbox, new.state, old)?
         }
         (Some(_), Some(_)) | (None, _) => return Err(AdminApiError::ServerShape),
     })
@@ -86,20 +93,34 @@ fn pairs(list: Vec<HeaderReference>) -> Vec<(String, String)> {
     list.into_iter().map(|of| (of.name, of.from)).collect()
 }
 
-/// An older client does not send `sandbox`, and must not remove a limit by that.
+/// An older client does not send `sandbox` or `state`, and must not remove a limit by that.
 fn stdio_upstream(
     stdio: StdioOptions,
     wanted: Option<StdioSandbox>,
+    state: Option<StdioState>,
     old: Option<&Upstream>,
-) -> Result<Upstream, SandboxConflict> {
+) -> Result<Upstream, StdioConflict> {
     let wanted = wanted.or_else(|| old.map(sandbox::shown));
-    let options = sandbox::stored(wanted.unwrap_or_default())?;
+    let mut options = sandbox::stored(wanted.unwrap_or_default())?;
+    match state.or_else(|| old.map(stdio_state)).unwrap_or_default() {
+        StdioState::Unknown => {}
+        StdioState::Stateless => options.push(StdioOption::State(Statefulness::Stateless)),
+        StdioState::Stateful => options.push(StdioOption::State(Statefulness::Stateful)),
+    }
     let (command, environment, writes) = (stdio.command, pairs(stdio.environment), stdio.writes);
     Ok(if options.is_empty() {
         Upstream::Stdio { command, environment, writes }
     } else {
         Upstream::Sandboxed { command, environment, writes, options }
     })
+}
+
+fn stdio_state(upstream: &Upstream) -> StdioState {
+    match upstream.stdio().and_then(|stdio| stdio.statefulness()) {
+        None => StdioState::Unknown,
+        Some(Statefulness::Stateless) => StdioState::Stateless,
+        Some(Statefulness::Stateful) => StdioState::Stateful,
+    }
 }
 
 /// The options of `new`. An older client does not send them, so one that is absent keeps its value.
@@ -150,6 +171,7 @@ pub(super) fn request(
         url: wanted.url.clone(),
         stdio,
         sandbox: Some(wanted.sandbox.clone()),
+        state: Some(wanted.state),
         hooks: wanted.hooks,
         headers: references(&wanted.headers),
         transport: wanted.transport,
@@ -172,6 +194,7 @@ pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
         pass_headers: upstream.passed().to_vec(),
         networks: upstream.networks().to_vec(),
         sandbox: sandbox::shown(upstream),
+        state: stdio_state(upstream),
         hooks: upstream.is_hooks(),
         on_change: (!upstream.is_hooks()).then_some(on_change),
         ..ServerConfig::default()
@@ -223,6 +246,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         url: upstream.url().map(str::to_owned),
         stdio,
         sandbox: sandbox::shown(upstream),
+        state: stdio_state(upstream),
         separate_homes: sandbox::has_separate_homes(upstream),
         hooks: upstream.is_hooks(),
         endpoint: respond::endpoint(context, state, server.id),

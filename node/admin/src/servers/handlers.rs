@@ -16,7 +16,7 @@ use tollbook_state::{CommandResult, Server, State as ClusterState, limits};
 
 use super::convert::{held, shown};
 use super::operations::{PlannedServer, find, unknown};
-use super::{describe, operations};
+use super::{describe, operations, processes};
 use crate::change::submit;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
@@ -160,6 +160,7 @@ async fn tested(
                 .into_iter()
                 .chain(problem.or_else(|| context.gateway.health.list_failure(server)))
                 .chain(shared_home_warning(state, server))
+                .chain(processes::stateful_hint(state, server))
                 .chain(tool_warnings(state, server))
                 .collect(),
             ..shown(context, state, server)

@@ -6,11 +6,15 @@ use tollbook_api::StdioSandbox;
 use tollbook_state::command::{NetworkLimit, StdioOption, Upstream};
 use tollbook_upstream::routes::Route;
 
-/// Why sandbox options contradict each other. `Route::new` checks their values.
+/// Why a request does not fit a stdio server, or needs one. `Route::new` checks their values.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SandboxConflict {
+pub(crate) enum StdioConflict {
     #[error("only a stdio server has sandbox options; remove them")]
     NotStdio,
+    #[error("only a stdio server can be stateless or stateful; remove that setting")]
+    StateWithoutStdio,
+    #[error("the gateway runs no process for server `{0}`; restart the server where it runs")]
+    NoProcesses(String),
     #[error(
         "`{0}` is a network, but a stdio server's limit lists hosts; list the hosts, and allow \
          their addresses with `--private-network` (`private_networks` in a file)"
@@ -25,24 +29,24 @@ pub(crate) enum SandboxConflict {
 }
 
 /// The options to store, in a fixed order, so that equal options compare as equal.
-pub(super) fn stored(sandbox: StdioSandbox) -> Result<Vec<StdioOption>, SandboxConflict> {
+pub(super) fn stored(sandbox: StdioSandbox) -> Result<Vec<StdioOption>, StdioConflict> {
     let StdioSandbox { network, observe, private_networks, reads, home_per_user } = sandbox;
     let is_offline = network.as_ref().is_some_and(Vec::is_empty);
     let hosts = network.unwrap_or_default();
     let mut values = hosts.iter().chain(reads.iter().flatten());
     if (is_offline && observe) || values.any(|value| value == StdioSandbox::NONE) {
-        return Err(SandboxConflict::NoneWithOthers);
+        return Err(StdioConflict::NoneWithOthers);
     }
     if hosts.iter().any(|host| host == StdioSandbox::OBSERVE) {
-        return Err(SandboxConflict::ObserveAsHost);
+        return Err(StdioConflict::ObserveAsHost);
     }
     if let Some(network) = hosts.iter().find(|host| is_cidr(host)) {
-        return Err(SandboxConflict::NetworkAsHost(network.clone()));
+        return Err(StdioConflict::NetworkAsHost(network.clone()));
     }
     // Even without hosts, the installer of the server's package may need a private mirror.
     let is_limited = is_offline || observe || !hosts.is_empty();
     if !is_limited && !private_networks.is_empty() {
-        return Err(SandboxConflict::PrivateWithoutLimit);
+        return Err(StdioConflict::PrivateWithoutLimit);
     }
     let network = NetworkLimit { hosts, private_networks, observe };
     let options = [
@@ -73,6 +77,8 @@ pub(super) fn shown(upstream: &Upstream) -> StdioSandbox {
                 sandbox.observe = *observe;
             }
             StdioOption::Reads(folders) => sandbox.reads = Some(folders.clone()),
+            // It is shown beside the sandbox, as `state`.
+            StdioOption::State(_) => {}
         }
     }
     sandbox

@@ -26,7 +26,7 @@ use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::stdio::StdioFailure;
 use tollbook_upstream::vault::VaultError;
 
-use crate::servers::sandbox::SandboxConflict;
+use crate::servers::sandbox::StdioConflict;
 
 /// Why an admin request is rejected.
 #[derive(Debug, Error)]
@@ -279,7 +279,7 @@ pub(crate) enum AdminApiError {
     #[error("the server definition is invalid")]
     ServerInvalid(#[source] RouteError),
     #[error(transparent)]
-    ServerSandbox(#[from] SandboxConflict),
+    ServerSandbox(#[from] StdioConflict),
     #[error("another server is named `{name}`; choose another name")]
     ServerNameTaken { name: String },
     #[error("a server needs either `url` (with optional `headers`), `program` or `hooks`")]

@@ -33,6 +33,7 @@ mod sandbox;
 mod servers;
 mod sessions;
 mod sse_transport;
+mod stdio_lifecycle;
 mod stdio_servers;
 mod streams;
 mod tasks;

@@ -56,7 +56,7 @@ struct AdminFields {
 
 impl RecordedChange {
     /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 34] = [
+    pub const OBJECTS: [&'static str; 35] = [
         "capture",
         "check",
         "cluster",
@@ -75,6 +75,7 @@ impl RecordedChange {
         "oauth",
         "pinning",
         "policy",
+        "process",
         "proposal",
         "retention",
         "review",
@@ -233,6 +234,7 @@ fn object_of(action: &str) -> &'static str {
         (_, "policy") => "policy",
         (_, "role") => "role",
         (_, "scim") => "scim",
+        (_, "process") => "process",
         (_, "server") => "server",
         (_, "set") => "set",
         (_, "shadow") => "shadow",

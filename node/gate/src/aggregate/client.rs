@@ -105,6 +105,7 @@ impl AggregateClient {
             let session = ClientSession::new(grant, own.clone(), greeting, now);
             // The tools may have changed meanwhile, so the client is told to list them again.
             session.state.lock().listed = Some(0);
+            session.state.lock().has_lost_servers = true;
             Some(sessions.merged.insert(session))
         });
         Ok(())

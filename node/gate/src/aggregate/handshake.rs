@@ -88,8 +88,9 @@ async fn prefers_sessions(client: &AggregateClient) -> Result<bool, Refusal> {
                 && timeout(SERVERS_WAIT, servers::speaks_modern(client, part)).await != Ok(true)
         }
         None => {
-            let (catalog, grant) = (&client.gateway.sessions.catalog, &part.grant);
-            catalog.era(grant.server, grant.server_revision) != Some(Era::Modern)
+            let grant = &part.grant;
+            client.gateway.sessions.eras.of(grant.server, grant.server_revision)
+                != Some(Era::Modern)
         }
     });
     Ok(join_all(Vec::from_iter(are_older)).await.contains(&true))

@@ -11,6 +11,7 @@ use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use tollbook_audit::hex;
 use tollbook_base::clock::Moment;
@@ -33,11 +34,10 @@ use crate::own_requests::{notification, own_id, own_info, own_request};
 use crate::read::{self, RequestFacts};
 use crate::sessions::merged::{ClientSession, MergedStream, OpenedSession, ServerSession};
 use crate::sessions::session::Session;
+use crate::tool_poll::era_of;
 
 /// The timeout for opening a server session, which may include starting a stdio server.
 const OPEN_WITHIN: Duration = Duration::from_secs(30);
-/// The timeout for `server/discover`. Some servers older than 2026-07-28 never respond to it.
-const DISCOVER_WITHIN: Duration = Duration::from_secs(5);
 /// How long a call waits for the server's stream, on which it may trigger a request.
 const STREAM_WITHIN: Duration = Duration::from_secs(2);
 const ENDED_AT_ONCE: usize = 16;
@@ -48,7 +48,7 @@ const META: &str = "io.modelcontextprotocol/";
 const SHARED_VERSION: Version = Version::V2025_06_18;
 
 /// The `_meta` of the gateway's own requests in the modern era.
-pub(super) fn own_meta() -> Value {
+fn own_meta() -> Value {
     json!({
         format!("{META}protocolVersion"): Version::V2026_07_28.name(),
         format!("{META}clientCapabilities"): {},
@@ -225,12 +225,10 @@ async fn pass(
     opened: Option<&OpenedSession>,
 ) -> Result<Reply, Refusal> {
     let (gateway, mut headers) = (&client.gateway, Cow::Owned(own_headers(client, method)));
-    let era = if method == "server/discover" { Era::Modern } else { Era::Legacy };
-    if era == Era::Legacy {
-        set_version(&mut headers, opened.and_then(|it| it.version.as_ref()));
-    }
+    set_version(&mut headers, opened.and_then(|it| it.version.as_ref()));
     let message = (body, opened.and_then(|it| it.session.clone()));
-    let mut call = read::rewritten(gateway, grant, client.facts(&headers, era), message).await?;
+    let mut call =
+        read::rewritten(gateway, grant, client.facts(&headers, Era::Legacy), message).await?;
     call.keeps_status = method == "ping";
     gateway.health.check_quorum()?;
     let (grant, (mut answer, _pending)) =
@@ -283,7 +281,14 @@ async fn initialize(
     grant: &Grant,
 ) -> Result<OpenedSession, Refusal> {
     let request = ("initialize", own_request("initialize", &session.greeting));
-    let reply = pass(client, grant, request, None).await?;
+    // An `initialize` within a session tells the lifecycle that the new process replaces another.
+    let is_restart = grant.is_served_here() && session.state.lock().has_lost_servers;
+    let former = is_restart.then(|| OpenedSession {
+        session: Some(Session { upstream_id: Uuid::new_v4().to_string(), ..session.own.clone() }),
+        version: None,
+        has_logging: false,
+    });
+    let reply = pass(client, grant, request, former.as_ref()).await?;
     let text = str::from_utf8(&reply.body).unwrap_or_default();
     let rejected = Refusal::Unsent { why: "it does not accept this client's protocol version" };
     let version = edit::string(text, &["result", "protocolVersion"]).ok_or(rejected)?;
@@ -305,34 +310,7 @@ async fn initialize(
 
 /// Whether to call the server in the modern era. True if it is unreachable: the call reports that.
 pub(super) async fn speaks_modern(client: &AggregateClient, part: &GrantPart) -> bool {
-    let (catalog, grant) = (&client.gateway.sessions.catalog, &part.grant);
-    let era = match catalog.era(grant.server, grant.server_revision) {
-        Some(era) => Some(era),
-        None => Box::pin(find_era(client, part)).await.inspect(|era| {
-            catalog.put_era(
-                grant.server,
-                grant.server_revision,
-                *era,
-                client.gateway.clock.moment(),
-            );
-        }),
-    };
-    era != Some(Era::Legacy)
-}
-
-async fn find_era(client: &AggregateClient, part: &GrantPart) -> Option<Era> {
-    let params = json!({"_meta": own_meta()}).to_string();
-    let request = ("server/discover", own_request("server/discover", &params));
-    let discovered =
-        tokio::time::timeout(DISCOVER_WITHIN, pass(client, &part.grant, request, None));
-    if let Ok(Ok(reply)) = discovered.await
-        && str::from_utf8(&reply.body).is_ok_and(|text| edit::field(text, &["result"]).is_some())
-    {
-        return Some(Era::Modern);
-    }
-    let session = shared_session(client, part);
-    let server = session.server(part, client.gateway.clock.moment());
-    open(client, part, &session, &server).await.ok().map(|()| Era::Legacy)
+    era_of(&client.gateway, &part.grant, || client.passed(part)).await != Some(Era::Legacy)
 }
 
 fn shared_id(client: &AggregateClient, part: &GrantPart) -> String {

@@ -21,13 +21,13 @@ use crate::answer::refusal::Refusal;
 use crate::decide::policies::own_digest;
 use crate::gateway::Gateway;
 use crate::grants::{self, GrantPart};
-use crate::inventory;
 use crate::record::ledger::Listed;
 use crate::sessions::catalog::{
     CatalogKey, CatalogTool, KnownList, ListFailure, ServerList, ToolText,
 };
 use crate::sessions::session::Session;
 use crate::tool_poll::{self, PolledToolList, ToolPollOptions};
+use crate::{forward, inventory};
 
 /// What a node knows of one server's tools.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(super) fn key(client: &AggregateClient, part: &GrantPart) -> CatalogKey {
         || client.gateway.replica.read(|state| inventory::is_personal(state, grant.server));
     let caller = is_personal.then(|| (grant.id, client.passed_hash(part)));
     // An older server cannot send requests to a client of 2026-07-28.
-    let era = client.gateway.sessions.catalog.era(grant.server, grant.server_revision);
+    let era = client.gateway.sessions.eras.of(grant.server, grant.server_revision);
     let is_bridged = client.era() == Era::Modern && era == Some(Era::Legacy);
     let capabilities =
         if is_bridged { ClientCapabilities::default() } else { client.capabilities() };
@@ -72,6 +72,11 @@ fn own_list(
     let server = servers::known_session(client, part)?.known_server(part)?;
     let opened = server.opened.get().filter(|_| server.has_own_list.load(Ordering::Relaxed))?;
     let session = opened.session.clone()?;
+    // The session's own tools have ended with its process.
+    let claim = forward::claim(&client.gateway, &part.grant, &session);
+    if claim.is_some_and(|claim| !claim.has_process()) {
+        return None;
+    }
     let caller = Some((
         part.grant.id,
         Sha256::new_with_prefix("session:").chain_update(&session.upstream_id).finalize().into(),

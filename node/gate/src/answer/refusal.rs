@@ -15,6 +15,7 @@ use crate::answer::position::Position;
 use crate::answer::reply::Reply;
 use crate::answer::upstream_error::UpstreamFailure;
 
+use super::stdio::StdioRefusal;
 pub(crate) use super::unauthenticated::Unauthenticated;
 
 const NOT_RUN: &str = "not run: another call in the batch was denied";
@@ -138,6 +139,8 @@ pub(crate) enum Refusal {
     Unsettled,
     /// Like `Unanswered`, for a request that runs nothing and is safe to retry.
     UpstreamBroken(UpstreamFailure),
+    /// The server's process cannot take the request; nothing was sent.
+    Stdio(StdioRefusal),
     /// The upstream was not reached; nothing was sent.
     UpstreamDown,
     /// The upstream server rejected the gateway's own credential or address.
@@ -325,6 +328,7 @@ impl Refusal {
                 None => plain(StatusCode::GATEWAY_TIMEOUT),
             },
             Self::UpstreamBroken(trouble) => broken(asker, trouble),
+            Self::Stdio(refusal) => upstream(id, &refusal.to_string()),
             Self::UpstreamDown => upstream(id, "it cannot be reached; nothing was sent to it"),
             Self::UpstreamRefused { status } => refused(id, *status),
             Self::VersionUnsupported => {
@@ -392,7 +396,7 @@ impl Refusal {
             Self::Unsent { .. } => "unsent",
             Self::Unsettled => "unsettled",
             Self::UpstreamBroken(_) => "upstream_broken",
-            Self::UpstreamDown => "upstream_down",
+            Self::Stdio(_) | Self::UpstreamDown => "upstream_down",
             Self::UpstreamRefused { .. } => "upstream_refused",
             Self::VersionUnsupported => "version_unsupported",
         }

@@ -34,12 +34,13 @@ use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError, with_ca
 
 use self::decode::{encoding, without_mark};
 use self::sent::SentParts;
-use super::classify::ClassifiedResponse;
-use super::send::route;
+use super::classify::{ClassifiedResponse, what};
+use super::send::{route, server_name};
 use super::stream::Ending;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{JSON, Reply, ResponseSender};
+use crate::answer::stdio::StdioRefusal;
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::call::{Call, CallKind};
 use crate::commitments::{Committer, ReplyEvidence};
@@ -267,13 +268,16 @@ impl<'a> Exchange<'a> {
             ));
         }
         if let Some(refusal) = call.unsendable.take() {
-            return Err(ClassifiedResponse::unsent(
-                Status::UpstreamDown,
-                OutcomeCause::NoSession,
-                *refusal,
-            ));
+            let cause = if let Refusal::Stdio(refusal) = &*refusal {
+                refusal.cause()
+            } else {
+                OutcomeCause::NoSession
+            };
+            return Err(ClassifiedResponse::unsent(Status::UpstreamDown, cause, *refusal));
         }
-        let hangs_up = self.asker.era == Era::Modern || call.is_get();
+        let _claim = call.claim.take();
+        // No client could use the session of an abandoned handshake.
+        let hangs_up = self.asker.era == Era::Modern || call.is_get() || self.sent.is_handshake;
         let headers = self.headers(&mut call);
         let (method, body) = self.sent.take_body(call, &self.gateway.readers);
         let outgoing = Outgoing { method, headers, body };
@@ -463,6 +467,7 @@ impl<'a> Exchange<'a> {
             ResponseReadError::Undecodable(_) => {
                 UpstreamFailure::unreadable("corrupt compressed data")
             }
+            ResponseReadError::Unreadable(fault) => UpstreamFailure::unreadable(what(*fault)),
             ResponseReadError::Upgraded => {
                 UpstreamFailure::unreadable("a switch to another protocol")
             }
@@ -471,10 +476,7 @@ impl<'a> Exchange<'a> {
 
     /// The server's name, or its ID if it no longer exists.
     pub(super) fn server(&self) -> String {
-        let id = self.grant.server;
-        let name = |state: &State| state.server(&id).map(|server| server.name.clone());
-        let name = self.gateway.replica.read(name);
-        name.unwrap_or_else(|| uuid::Uuid::from_bytes(id.0).to_string())
+        server_name(self.gateway, self.grant)
     }
 
     fn not_sent(&self, reason: &NotSent) -> ClassifiedResponse {
@@ -489,7 +491,6 @@ impl<'a> Exchange<'a> {
             NotSent::PoolFull { .. } | NotSent::TooManyOrigins { .. } => {
                 not_sent(OutcomeCause::ConnectionLimit, Refusal::Busy)
             }
-            NotSent::NoSession => not_sent(OutcomeCause::NoSession, Refusal::SessionUnknown),
             NotSent::Refused { status, text } => {
                 let (status, text) = (*status, *text);
                 not_sent(OutcomeCause::NoSession, Refusal::Unheard { status, text })
@@ -505,7 +506,10 @@ impl<'a> Exchange<'a> {
             NotSent::NoSigningKey => not_sent(OutcomeCause::NoSigningKey, Refusal::NoSigningKey),
             NotSent::NoStream => lacks(OutcomeCause::NoStream, "it does not open an event stream"),
             NotSent::NoToken(why) => not_sent(OutcomeCause::NoToken, Refusal::NoToken(why.clone())),
-            NotSent::Stdio(_) => not_sent(OutcomeCause::Stdio, Refusal::UpstreamDown),
+            NotSent::Stdio(failure) => {
+                let refusal = StdioRefusal::from(failure);
+                not_sent(refusal.cause(), Refusal::Stdio(refusal))
+            }
             NotSent::Secret(_) => {
                 lacks(OutcomeCause::NoCredential, "the gateway is missing a credential for it")
             }

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use http::Method;
 use http::header::{ACCEPT, CONTENT_TYPE};
 
 use tollbook_mcp::Era;
 use tollbook_upstream::headers::LAST_EVENT_ID;
+use tollbook_upstream::stdio::SessionGuard;
 
 use super::exchange::negotiated;
 use super::send::route;
@@ -17,31 +17,57 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, ResponseSender};
 use crate::call::Call;
 use crate::gateway::Gateway;
-use crate::grants::Grant;
+use crate::grants::{self, Grant};
 use crate::own_requests::{notification, own_request};
 use crate::read::{self, RequestFacts};
 use crate::sessions::session::Session;
 
-/// Makes sure that the server of the call's session runs. This happens before the call is sent, so
-/// no call is ever sent twice.
+/// Makes sure that the server of the call's session runs, if the call needs it, and returns the
+/// claim that keeps it running. This happens before the call is sent, so none is ever sent twice.
 pub(crate) async fn reopen(
     gateway: &Arc<Gateway>,
     grant: &Grant,
     call: &Call,
-) -> Result<(), Refusal> {
-    let (Some(session), Ok(route)) = (call.session(), route(gateway, grant)) else {
-        return Ok(());
+) -> Result<Option<SessionGuard>, Refusal> {
+    let Some(session) = call.session() else {
+        return Ok(None);
     };
     let held = gateway.sessions.hold(grant.id, session);
-    held.is_deleted.fetch_or(call.ends_session(), Ordering::Relaxed);
     let _turn = held.reopening.lock().await;
-    if held.is_deleted.load(Ordering::Relaxed) {
-        return Ok(());
+    if held.is_deleted.fetch_or(call.ends_session(), Ordering::Relaxed) {
+        return Err(Refusal::SessionUnknown);
     }
-    if gateway.servers.has_session(&route, grant.holder(), &session.upstream_id) {
-        return Ok(());
+    // Streams, notifications and pings do without a process.
+    if call.asker().id.is_none() || call.method() == "ping" {
+        return Ok(None);
     }
-    gateway.health.check_quorum()?;
+    // The server may have changed while the call waited. Admission rejects a grant that has ended.
+    let Ok(grant) = &grants::refresh(&gateway.replica, grant) else {
+        return Ok(None);
+    };
+    let Some(claim) = claim(gateway, grant, session) else {
+        return Ok(None);
+    };
+    if !claim.has_process() {
+        gateway.health.check_quorum()?;
+        // A process that is not initialized would reject all further calls.
+        initialize(gateway, grant, call, session).await.inspect_err(|_| claim.discard_process())?;
+    }
+    Ok(Some(claim))
+}
+
+/// `None` for an HTTP server, and for a server whose requests will be rejected anyway.
+pub(crate) fn claim(gateway: &Gateway, grant: &Grant, session: &Session) -> Option<SessionGuard> {
+    let route = route(gateway, grant).ok()?;
+    gateway.servers.claim_session(&route, grant.holder(), &session.upstream_id)
+}
+
+async fn initialize(
+    gateway: &Arc<Gateway>,
+    grant: &Grant,
+    call: &Call,
+    session: &Session,
+) -> Result<(), Refusal> {
     let mut headers = call.headers().clone();
     headers.remove(LAST_EVENT_ID);
     headers.insert(ACCEPT, JSON);
@@ -52,29 +78,13 @@ pub(crate) async fn reopen(
         from: call.from(),
         received: call.received(),
     };
-    let hello = call.hello.clone().filter(|_| call.takes_requests).unwrap_or_default();
-    let begun =
-        initialize(gateway, grant, facts, (session, hello.greeting(&session.protocol))).await;
-    if begun.is_err() {
-        // A process that is not initialized would reject all further calls.
-        let end = read::bodiless(gateway, grant, facts, (&Method::DELETE, Some(session.clone())))?;
-        drop(pass(gateway, grant, end, &mut ResponseSender::pair().0).await);
-    }
-    begun
-}
-
-async fn initialize(
-    gateway: &Arc<Gateway>,
-    grant: &Grant,
-    facts: RequestFacts<'_>,
-    (session, greeting): (&Session, String),
-) -> Result<(), Refusal> {
     let send = async |body: String| {
         let call = read::rewritten(gateway, grant, facts, (body, Some(session.clone()))).await?;
         let (mut answer, _pending) = ResponseSender::pair();
         Box::pin(pass(gateway, grant, call, &mut answer)).await
     };
-    let reply = send(own_request("initialize", &greeting)).await?;
+    let hello = call.hello.clone().filter(|_| call.takes_requests).unwrap_or_default();
+    let reply = send(own_request("initialize", &hello.greeting(&session.protocol))).await?;
     negotiated(&reply.body).ok_or(Refusal::SessionUnknown)?;
     send(notification(BEGINS)).await.map(drop)
 }

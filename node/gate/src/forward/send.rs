@@ -13,13 +13,24 @@ use tollbook_state::command::CallId;
 use tollbook_upstream::assertion::Assertion;
 use tollbook_upstream::routes::{InFlightRequest, Route, RouteError};
 use tollbook_upstream::secret::{SentCredentials, StoredCredential};
-use tollbook_upstream::stdio::ServerRequestFilter;
+use tollbook_upstream::stdio::{ServerRequestFilter, SessionRequest};
 use tollbook_upstream::{NotSent, Outgoing};
 
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
+
+/// The record and the times of one request.
+#[derive(Clone, Copy)]
+pub(super) struct SendTerms {
+    /// The call's ID and the index of its intent record.
+    pub(super) record: Option<(CallId, u64)>,
+    pub(super) received: Moment,
+    /// The deadlines for its first byte, and for its response.
+    pub(super) send_by: Moment,
+    pub(super) deadline: Moment,
+}
 
 pub(super) fn route(gateway: &Gateway, grant: &Grant) -> Result<Arc<Route>, RouteError> {
     gateway.servers.route(grant.holder(), &grant.upstream)
@@ -73,24 +84,32 @@ pub(super) async fn send(
     gateway: &Gateway,
     grant: &Grant,
     route: &Route,
-    (mut outgoing, record): (Outgoing, Option<(CallId, u64)>),
-    send_by: Moment,
+    mut outgoing: Outgoing,
+    terms: SendTerms,
     carried: &mut SentCredentials,
 ) -> Result<InFlightRequest, NotSent> {
     if grant.upstream.signs_requests() {
-        let signed = Box::pin(sign(gateway, grant, &mut outgoing, record)).await;
+        let signed = Box::pin(sign(gateway, grant, &mut outgoing, terms.record)).await;
         signed.ok_or(NotSent::NoSigningKey)?;
     }
-    let may_ask = if route.is_kept() {
+    let context = || async {
         // Use the current policy. Without one that compiles, the server may request nothing.
         let policy = gateway.policies.active_policy(grant).await.ok().flatten();
-        policy.map_or_else(ServerRequestFilter::nothing, may_ask)
-    } else {
-        ServerRequestFilter::nothing()
+        SessionRequest {
+            server_name: server_name(gateway, grant),
+            may_ask: policy.map_or_else(ServerRequestFilter::nothing, may_ask),
+            call: terms.record.map(|(call, _)| call),
+            received: terms.received,
+            deadline: terms.deadline,
+        }
     };
-    let holder = (grant.holder(), may_ask);
-    let sent = gateway.servers.send(route, holder, outgoing, send_by, carried);
-    sent.await
+    gateway.servers.send(route, grant.holder(), context, outgoing, terms.send_by, carried).await
+}
+
+/// The server's name, or its ID if it no longer exists.
+pub(super) fn server_name(gateway: &Gateway, grant: &Grant) -> String {
+    let name = gateway.replica.read(|state| Some(state.server(&grant.server)?.name.clone()));
+    name.unwrap_or_else(|| Uuid::from_bytes(grant.server.0).to_string())
 }
 
 /// Rejects a call whose server needs a credential or a token that is not available. Returns the

@@ -182,8 +182,6 @@ pub(crate) struct Catalog {
     entries: Mutex<BTreeMap<CatalogKey, CatalogEntry>>,
     /// By grant and method, with the bytes that were put in since it was last emptied.
     names: Mutex<(NamesByList, usize)>,
-    /// The newest era that each server speaks, with its revision and when it was found.
-    eras: Mutex<HashMap<ServerId, (u64, Era, Moment)>>,
     left_out: Mutex<BTreeMap<(ServerId, &'static str), u64>>,
 }
 
@@ -249,7 +247,8 @@ impl Catalog {
                 entry.pause = Duration::ZERO;
             }
             Err(failure) => {
-                if !failure.needs_account() {
+                // The pool and the lifecycle pace their own attempts to reach a server.
+                if !failure.needs_account() && failure.label != "upstream_down" {
                     entry.pause = (entry.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
                     entry.next_attempt = now.after(entry.pause);
                 }
@@ -338,15 +337,6 @@ impl Catalog {
         all.insert(key, ListedNames { names, fetched: now, skipped_until });
     }
 
-    pub(crate) fn era(&self, server: ServerId, revision: u64) -> Option<Era> {
-        let found = self.eras.lock().get(&server).copied();
-        found.filter(|(of, ..)| *of == revision).map(|(_, era, _)| era)
-    }
-
-    pub(crate) fn put_era(&self, server: ServerId, revision: u64, era: Era, now: Moment) {
-        self.eras.lock().insert(server, (revision, era, now));
-    }
-
     /// Counts a merged list that lacks a server.
     pub(crate) fn count_left_out(&self, server: ServerId, reason: &'static str) {
         let mut counts = self.left_out.lock();
@@ -355,12 +345,11 @@ impl Catalog {
         }
     }
 
-    /// Drops unused entries. Eras expire too, because a server may have been upgraded.
+    /// Drops unused entries.
     pub(crate) fn sweep(&self, now: Moment) {
         let is_recent = |at: Moment| now < at.after(UNUSED_FOR);
         self.entries.lock().retain(|_, it| is_recent(it.used) || it.attempt.is_some());
         self.names.lock().0.retain(|_, names| is_recent(names.fetched));
-        self.eras.lock().retain(|_, (.., at)| now < at.after(UNUSED_FOR / 6));
     }
 
     pub(crate) fn scrape(&self, state: &State, now: Moment, scrape: &mut Scrape) {

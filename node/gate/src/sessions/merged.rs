@@ -51,6 +51,8 @@ pub(crate) struct ClientState {
     pub(crate) listed: Option<u64>,
     /// The resources that it has subscribed to by a qualified URI.
     pub(crate) qualified: BTreeSet<String>,
+    /// It may have had server sessions that are forgotten, so a new process is a restart.
+    pub(crate) has_lost_servers: bool,
 }
 
 /// The stream into which the events of several servers are merged.
@@ -95,6 +97,7 @@ impl ClientSession {
             listener: None,
             listed: None,
             qualified: BTreeSet::new(),
+            has_lost_servers: false,
         });
         Arc::new(Self { grant, own, greeting, state })
     }
@@ -136,7 +139,9 @@ impl ClientSession {
 
     /// Drops a session that its server has ended, so that the next call opens another.
     pub(crate) fn forget(&self, server: &Arc<ServerSession>) {
-        self.state.lock().servers.retain(|_, it| !Arc::ptr_eq(it, server));
+        let mut state = self.state.lock();
+        state.servers.retain(|_, it| !Arc::ptr_eq(it, server));
+        state.has_lost_servers |= server.part.grant.is_served_here();
     }
 }
 
@@ -204,14 +209,16 @@ impl MergedSessions {
     }
 
     /// Ends idle sessions. A server session with an in-flight call or an open stream has other
-    /// references, and stays.
+    /// references, and stays. So does one with a process on this node, which has its own lifecycle.
     pub(crate) fn sweep(&self, now: Moment) {
         let mut table = self.0.lock();
         let all: Vec<_> = table.by_grant.values().flat_map(BTreeMap::values).cloned().collect();
         for session in all {
             let mut state = session.state.lock();
             let is_idle = |_: &GrantId, it: &mut Arc<ServerSession>| {
-                Arc::strong_count(it) == 1 && it.used.lock().after(SERVER_IDLE_MAX) < now
+                Arc::strong_count(it) == 1
+                    && !it.part.grant.is_served_here()
+                    && it.used.lock().after(SERVER_IDLE_MAX) < now
             };
             table.ending.extend(state.servers.extract_if(.., is_idle).map(|(_, it)| it));
             let is_listening = state.listener.as_ref().is_some_and(|it| !it.ended.is_cancelled());

@@ -75,7 +75,7 @@ pub(super) fn run(given: SandboxArgs) -> Result<Exit, Failure> {
         SandboxTaskArgs { .. } => SandboxTask::Run,
     };
     let (relay, ports) = (given.relay, given.ports);
-    let succeeded = sandbox(&SandboxSpec {
+    let code = sandbox(&SandboxSpec {
         own: given.own,
         private: given.private,
         secrets: given.secrets,
@@ -87,10 +87,11 @@ pub(super) fn run(given: SandboxArgs) -> Result<Exit, Failure> {
         task,
         command: given.command,
     });
-    let succeeded = succeeded.map_err(|error| Failure::Node {
+    let code = code.map_err(|error| Failure::Node {
         code: "TB-PROGRAM",
         exit: Exit::Failed,
         source: error.into(),
     })?;
-    Ok(if succeeded { Exit::Done } else { Exit::Failed })
+    #[expect(clippy::exit, reason = "the node reports the server's own code, which is no `Exit`")]
+    std::process::exit(code.into())
 }

@@ -9,6 +9,7 @@ use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew, StdioSandb
 use tollbook_authoring::library::LibraryEntry;
 
 use self::options::ServerOptionArgs;
+use self::processes::StdioStateArgs;
 use self::sandbox::StdioSandboxArgs;
 use self::versions::CurrentVersions;
 use super::{Exit, Failure, NodeArgs, Output, note, one_of, out, warn};
@@ -17,6 +18,7 @@ mod connections;
 mod inventory;
 mod oauth;
 pub(super) mod options;
+mod processes;
 mod sandbox;
 mod set;
 mod tools;
@@ -45,10 +47,16 @@ pub(super) enum ServerCommand {
     #[command(after_help = "Example:\n  tollbook server list")]
     #[command(alias = "ls")]
     List(ServerListArgs),
-    /// Show a server and its endpoint
+    /// Show a server, its endpoint, and why its process last ended
     #[command(after_help = "Example:\n  tollbook server show github")]
     #[command(alias = "get")]
-    Show(ServerNameArgs),
+    Show(ServerShowArgs),
+    /// End the processes of a stdio server, or the streams of an HTTP+SSE server, on every node
+    ///
+    /// Calls in flight are interrupted. Each session gets a new process with its next request.
+    /// Exits with 75 if a node did not respond.
+    #[command(after_help = "Example:\n  tollbook server restart files")]
+    Restart(ServerNameArgs),
     /// List a server's pinned and quarantined tools, and the hash of that list
     #[command(after_help = "Example:\n  tollbook server tools github --diff")]
     Tools(tools::ListTools),
@@ -140,7 +148,7 @@ pub(super) struct Add {
     /// Add a hooks server, which stands for the built-in tools of AI clients and has no settings
     #[arg(long, conflicts_with_all = ["url", "headers", "pass_headers", "transport", "networks",
         "ServerOptionArgs", "on_change", "stdio", "environment", "writes", "StdioSandboxArgs",
-        "command"])]
+        "StdioStateArgs", "command"])]
     hooks: bool,
     /// Run the command after `--` as a stdio server on each node
     #[arg(long, requires = "command")]
@@ -154,6 +162,8 @@ pub(super) struct Add {
     writes: Vec<String>,
     #[command(flatten)]
     sandbox: StdioSandboxArgs,
+    #[command(flatten)]
+    state: StdioStateArgs,
     /// Command and arguments of the stdio server; no shell is used
     #[arg(last = true, value_name = "COMMAND", requires = "stdio")]
     command: Vec<String>,
@@ -173,6 +183,25 @@ pub(super) struct ServerNameArgs {
     name: String,
     #[command(flatten)]
     node: NodeArgs,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct ServerShowArgs {
+    /// Also show the stderr of a process that had received a call; needs the role `auditor`, and is
+    /// recorded
+    #[arg(long)]
+    stderr: bool,
+    #[command(flatten)]
+    server: ServerNameArgs,
+}
+
+/// The JSON output of `server show`.
+#[derive(Serialize)]
+struct ServerWithExits {
+    #[serde(flatten)]
+    server: api::Server,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    exits: Vec<api::ServerExit>,
 }
 
 /// The output of `server add`.
@@ -211,12 +240,9 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
                 ]
             })?;
         }
-        ServerCommand::Show(ServerNameArgs { name, node }) => {
-            let client = node.client()?;
-            let server: api::Server = client.get(&["servers", &name])?;
-            server.warnings.iter().for_each(|warning| warn(warning));
-            let version = CurrentVersions::fetch(&client, output)?.long(&server);
-            show_with(&server, Some(version), output)?;
+        ServerCommand::Show(args) => show_with_exits(args, output)?,
+        ServerCommand::Restart(ServerNameArgs { name, node }) => {
+            return processes::restart(&node.client()?, &name, output);
         }
         ServerCommand::Remove(ServerNameArgs { name, node }) => {
             let server: api::Server = node.client()?.delete(&["servers", &name])?;
@@ -249,6 +275,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         url: add.url,
         stdio,
         sandbox: add.sandbox.request(hosts, &[], &StdioSandbox::default()),
+        state: add.state.request(&[], api::StdioState::Unknown),
         hooks: add.hooks,
         headers: add.headers,
         transport: add.transport.into(),
@@ -274,6 +301,19 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         ("endpoint", shown),
     ];
     out::object(output, &added, &rows)
+}
+
+fn show_with_exits(args: ServerShowArgs, output: Output) -> Result<(), Failure> {
+    let client = args.server.node.client()?;
+    let server: api::Server = client.get(&["servers", &args.server.name])?;
+    server.warnings.iter().for_each(|warning| warn(warning));
+    let last = processes::last_exits(&client, &server, args.stderr)?;
+    if output != Output::Table {
+        return out::json(&ServerWithExits { server, exits: last.exits });
+    }
+    let version = CurrentVersions::fetch(&client, output)?.long(&server);
+    show_with(&server, Some(version), output)?;
+    processes::print_exits(&server.name, &last)
 }
 
 fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
@@ -315,6 +355,7 @@ fn show_with(server: &api::Server, version: Option<String>, output: Output) -> R
     rows.extend(version.map(|version| ("version", version)));
     rows.extend(options::rows(server));
     rows.extend(sandbox::rows(server));
+    rows.extend(processes::state_row(server));
     rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
     if let Some(oauth) = &server.oauth {
         let said = format!("{} at {} for [{}]", oauth.status, oauth.issuer, oauth.scopes.join(" "));

@@ -25,7 +25,7 @@ static IS_JSON: AtomicBool = AtomicBool::new(false);
 
 /// The process log, once it is started.
 #[derive(Debug)]
-pub(super) struct ProcessLog {
+pub(crate) struct ProcessLog {
     level: reload::Handle<EnvFilter, Registry>,
     pub(super) repeats: RepeatFilter,
 }
@@ -50,7 +50,7 @@ pub(crate) fn say(level: Level, message: &str) {
 
 impl ProcessLog {
     /// Starts the log: to stderr, and to the memory that support bundles read.
-    pub(super) fn start(config: &LogConfig) -> Self {
+    pub(crate) fn start(config: &LogConfig) -> Self {
         if config.format == LogFormat::Json {
             IS_JSON.store(true, Ordering::Relaxed);
             std::panic::set_hook(Box::new(|panic| say(Level::ERROR, &panic.to_string())));
@@ -76,6 +76,11 @@ impl ProcessLog {
             say(Level::WARN, "a log writer is already installed and stays in use");
         }
         Self { level, repeats }
+    }
+
+    /// Summarises the repeated lines. Never returns.
+    pub(crate) async fn summarise_regularly(&self) {
+        self.repeats.summarise_regularly().await;
     }
 
     pub(super) fn set(&self, level: &str) {

@@ -25,7 +25,10 @@ const BODY_DRAINED_WITHIN: Duration = Duration::from_secs(1);
 /// The messages of a stdio server or an HTTP+SSE stream, as a response body.
 pub(crate) trait Messages: std::fmt::Debug + Send + Sync {
     /// The next bytes of the body. `None` if it has ended, possibly without the JSON-RPC response.
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>>;
+    fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Option<Bytes>, ResponseReadError>>;
 
     /// Whether nothing more can come.
     fn is_done(&self) -> bool;
@@ -170,7 +173,7 @@ impl Body for ReplyBody {
             BodySource::Ended => Ok(None),
             BodySource::Broken => Err(ResponseReadError::Closed),
             BodySource::Filtered(filtered) => ready!(filtered.poll_next(cx)),
-            BodySource::Stdio(messages) => Ok(ready!(messages.poll_next(cx))),
+            BodySource::Stdio(messages) => ready!(messages.poll_next(cx)),
         };
         Poll::Ready(next.map(|data| data.map(Frame::data)).transpose())
     }

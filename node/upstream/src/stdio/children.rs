@@ -1,35 +1,37 @@
-//! Manages this node's per-session servers: assigns them to sessions, limits their number, and
-//! stops them.
+//! The entry to this node's per-session servers: turns an HTTP request into a message, and launches
+//! the processes and streams that the lifecycle asks for.
 
-use std::cmp::Reverse;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response, StatusCode};
-use parking_lot::{Mutex, MutexGuard};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use tollbook_base::clock::{Clock, Moment};
-use tollbook_mcp::inspect::{ServerMessage, inspect};
+use tollbook_commands::command::{CallId, ServerId};
 use tollbook_mcp::{Era, Version};
 
-use super::child::{Child, ChildStart, SentMessage, plain};
-use super::child_table::{ChildTable, Failing};
 use super::egress::RelayResources;
-use super::faults::StdioFaults;
-use super::launch::{Launcher, SecretFiles, ServerVariables};
+use super::exits::ChildExits;
+use super::launch::{Launcher, SecretFiles, ServerVariables, pid};
 use super::legacy_sse::Events;
-use super::process::pid;
+use super::lifecycle::{
+    Demand, LifecycleLimits, RequestPurpose, SessionInterest, SessionName, Tenant,
+};
+use super::output::HiddenValues;
+use super::process::ProcessRun;
+use super::request::{SentMessage, plain, stream};
+use super::routing::{ClientRequest, pong};
 use super::sandbox::descendants;
-use super::transport::{InputChannel, SseMessageEndpoint};
+use super::table::{AssignedChild, ChildSlot, ChildTable, SessionGuard};
+use super::transport::SseMessageEndpoint;
 use super::{ProcessOwner, ServerRequestFilter, StdioFailure, StdioServer};
 use crate::headers::{PROTOCOL_VERSION, SESSION_ID};
-use crate::mask::SecretMask;
-use crate::secret::{Reference, SecretError, SecretValue, Secrets, SentCredentials};
+use crate::secret::{Reference, SecretError, Secrets, SentCredentials};
 use crate::stdio::{ConnectionCounts, StdioFolders, StdioSettings};
 use crate::{NotSent, Outgoing, Pool, ReplyBody};
 
@@ -38,6 +40,11 @@ const UNINITIALIZED: &str = "Bad Request: Server not initialized";
 /// The timeout for opening a server's event stream, which may involve starting the server. It is as
 /// long as clients wait for `initialize`.
 const OPENS_WITHIN: Duration = Duration::from_secs(60);
+/// How long a handshake waits for a slot that is about to become free, and how often it asks.
+const SLOT_WAIT: Duration = Duration::from_secs(15);
+const SLOT_CHECK_EVERY: Duration = Duration::from_millis(50);
+/// How long a new process waits for the end of those before it.
+const PREDECESSOR_WAIT: Duration = Duration::from_secs(3);
 /// The interval between checks for idle processes.
 pub const IDLE_CHECK_EVERY: Duration = Duration::from_secs(5);
 
@@ -65,6 +72,21 @@ impl<'a> Backend<'a> {
             }
         }
     }
+}
+
+/// What a per-session server needs to know of a request, beyond its bytes.
+#[derive(Debug)]
+pub struct SessionRequest {
+    /// For the process log.
+    pub server_name: String,
+    /// The requests that the server may make while no client listens.
+    pub may_ask: ServerRequestFilter,
+    /// Its ID in the audit log.
+    pub call: Option<CallId>,
+    /// When the gateway received it.
+    pub received: Moment,
+    /// When its response is due.
+    pub deadline: Moment,
 }
 
 /// The result of sending a message to a per-session server.
@@ -100,8 +122,8 @@ pub(crate) struct Children {
     pool: Pool,
     clock: Clock,
     tasks: TaskTracker,
-    all: Mutex<ChildTable>,
-    pub(crate) faults: Arc<StdioFaults>,
+    table: Arc<ChildTable>,
+    pub(crate) exits: Arc<ChildExits>,
 }
 
 impl Children {
@@ -112,6 +134,12 @@ impl Children {
         means: UpstreamResources,
     ) -> Self {
         let UpstreamResources { secrets, secret_files, pool, clock, tasks } = means;
+        let limits = LifecycleLimits {
+            processes: settings.processes,
+            // Each stream holds a connection, so leave half of them for messages.
+            streams: pool.connections() / 2,
+            idle: settings.idle,
+        };
         let relays = RelayResources::new(pool.clone(), tasks.clone());
         Self {
             launcher: Launcher::new(settings, private, (relays, secret_files), tasks.clone()),
@@ -120,8 +148,8 @@ impl Children {
             pool,
             clock,
             tasks,
-            all: Mutex::default(),
-            faults: Arc::default(),
+            table: ChildTable::new(limits, clock),
+            exits: Arc::default(),
         }
     }
 
@@ -145,313 +173,254 @@ impl Children {
 
     /// The processes of the holder's newest stdio server, each after its parent. Blocks.
     pub(crate) fn process_ids(&self, holder: ProcessOwner) -> Vec<u32> {
-        let is_theirs = |child: &&Arc<Child>| child.holder == holder && !child.end.is_cancelled();
-        let newest = self.all().running.iter().rfind(is_theirs).map(Arc::clone);
+        let newest = self.table.newest_of_owner(holder);
         let supervisor = newest.and_then(|child| pid((*child.supervisor.get()?)?));
         let all = supervisor.map(descendants).unwrap_or_default();
         all.iter().map(|it| it.as_raw_pid().unsigned_abs()).collect()
     }
 
-    /// Sends a request to its per-session server, which may have to be started. `may_ask` reflects
-    /// the holder's current policy.
+    /// Sends a request to its per-session server, which may have to be started.
     pub(crate) async fn send(
         &self,
-        kept: Backend<'_>,
-        (holder, may_ask): (ProcessOwner, ServerRequestFilter),
+        backend: Backend<'_>,
+        owner: ProcessOwner,
+        context: SessionRequest,
         outgoing: Outgoing,
         by: Moment,
         carried: &mut SentCredentials,
     ) -> Result<Handled, NotSent> {
-        *carried = self.kept(kept, &holder).map_err(NotSent::Secret)?;
-        let Outgoing { method, headers, body } = outgoing;
-        let text = |name| headers.get(name)?.to_str().ok();
-        let session = text(SESSION_ID);
-        let version = text(PROTOCOL_VERSION).and_then(Version::of);
-        let era = version.map_or(Era::Legacy, Version::era);
-        if era == Era::Modern {
-            if method != Method::POST {
-                return Err(refused(StatusCode::METHOD_NOT_ALLOWED, ""));
-            }
-            return match kept {
-                // This makes a client of both eras fall back to the legacy one.
-                Backend::Events(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
-                Backend::Stdio(stdio) => self.ask_modern(stdio, holder, (&body, by), carried).await,
-            };
-        }
-        let running = session.and_then(|session| self.of_session(holder, session, carried));
-        // The gateway reopens a session by sending `initialize` with its ID.
-        if running.is_none()
-            && let ServerMessage::Request { id, method } = inspect(&body)
-            && method == "initialize"
-        {
-            let session = session.map_or_else(new_session, str::to_owned);
-            let (child, by) = self.begin(kept, (holder, session), &headers, by).await?;
-            child.begun_with(carried.clone());
-            child.set_request_filter(may_ask);
-            return child.ask(id, &method, &body, by).await.map(Handled::Sent);
-        }
-        let session = session.ok_or_else(|| refused(StatusCode::BAD_REQUEST, UNINITIALIZED))?;
-        let outdated = || {
-            self.find(|child| {
-                method == Method::DELETE && child.holder == holder && child.session == session
-            })
+        let mut request = ClientRequest::parse(&outgoing.body);
+        let session = session_of(backend, &outgoing, request.as_mut())?;
+        let tenant = self.tenant(backend, owner, session.as_deref()).map_err(NotSent::Secret)?;
+        carried.clone_from(&tenant.credentials);
+        let Some(mut request) = request else {
+            return self.handle_other(tenant, context, &outgoing, by).await.map(Handled::Answered);
         };
-        let child = running.or_else(outdated).ok_or(NotSent::NoSession)?;
-        child.set_request_filter(may_ask);
-        if method == Method::DELETE {
-            child.end.cancel();
-            return Ok(Handled::Answered(plain(StatusCode::NO_CONTENT, Bytes::new(), self.clock)));
+        request.call = context.call;
+        if let Backend::Stdio(stdio) = backend {
+            self.settings().check(stdio)?;
         }
-        if method == Method::GET {
-            return Ok(Handled::Answered(child.listen()));
-        }
-        match inspect(&body) {
-            ServerMessage::Request { id, method } => {
-                child.ask(id, &method, &body, by).await.map(Handled::Sent)
+
+        // A recorded request must go out by its deadline, or its decision could be stale. Any other
+        // gets back the time that it waits.
+        let is_recorded = request.call.is_some();
+        let arrived = self.clock.moment();
+        let wait_until = arrived.after(if is_recorded { by.left(arrived) / 2 } else { SLOT_WAIT });
+        let assigned = match self.assign(&tenant, request.purpose, &context, wait_until).await {
+            // A client that only checks its connection needs no process.
+            Err(NotSent::Stdio(StdioFailure::Ended)) if request.method == "ping" => {
+                let pong = plain(StatusCode::OK, pong(&request.id).into(), self.clock);
+                return Ok(Handled::Answered(pong));
             }
-            ServerMessage::Notification { .. }
-            | ServerMessage::Response(_)
-            | ServerMessage::Rubbish(_) => child.note(&body, by).await.map(Handled::Sent),
+            assigned => assigned?,
+        };
+        let AssignedChild { ticket, slot } = assigned;
+        ticket.child.routing.lock().set_request_filter(context.may_ask);
+        let mut ready_by = self.clock.moment();
+        match (slot, backend) {
+            (None, _) => {}
+            (Some(slot), Backend::Stdio(stdio)) => {
+                ready_by = ready_by.after(PREDECESSOR_WAIT).min(wait_until.max(ready_by));
+                self.launch(stdio, slot, ready_by).await?;
+            }
+            (Some(slot), Backend::Events(events)) => {
+                self.connect(events, slot, &outgoing.headers).await?;
+                ready_by = self.clock.moment();
+            }
         }
+        let by = if is_recorded { by } else { by.after(ready_by.left(arrived)) };
+        SentMessage::send(ticket, &request, by).await.map(Handled::Sent)
     }
 
-    /// Whether a server runs for this session.
-    pub(crate) fn has_session(
+    /// Handles all that is no JSON-RPC request. None of it starts a process.
+    async fn handle_other(
         &self,
-        kept: Backend<'_>,
-        holder: ProcessOwner,
-        session: &str,
-    ) -> bool {
-        let carried = self.kept(kept, &holder);
-        carried.is_ok_and(|carried| self.of_session(holder, session, &carried).is_some())
-    }
-
-    /// After a credential changes, a session needs a new server that uses it.
-    fn of_session(
-        &self,
-        holder: ProcessOwner,
-        session: &str,
-        carried: &[(String, u64)],
-    ) -> Option<Arc<Child>> {
-        self.find(|child| {
-            child.holder == holder && child.session == session && child.is_current(carried)
-        })
-    }
-
-    /// Begins a legacy session. Also returns the deadline for sending its first request.
-    async fn begin(
-        &self,
-        kept: Backend<'_>,
-        (holder, session): (ProcessOwner, String),
-        headers: &HeaderMap,
+        tenant: Tenant,
+        context: SessionRequest,
+        outgoing: &Outgoing,
         by: Moment,
-    ) -> Result<(Arc<Child>, Moment), NotSent> {
-        let events = match kept {
-            Backend::Events(events) => events,
-            Backend::Stdio(stdio) => {
-                return Ok((self.start(stdio, (holder, session), Era::Legacy).await?, by));
+    ) -> Result<Response<ReplyBody>, NotSent> {
+        // In the modern era, a client sends only requests over HTTP.
+        let child = self.table.newest(&tenant.session).filter(|_| !tenant.session.is_modern());
+        if let Some(child) = &child {
+            child.routing.lock().set_request_filter(context.may_ask);
+        }
+        if outgoing.method == Method::DELETE {
+            self.table.end_session(&tenant.session);
+            return Ok(plain(StatusCode::NO_CONTENT, Bytes::new(), self.clock));
+        }
+        if outgoing.method == Method::GET {
+            let messages = self.table.listen(&tenant);
+            let guard = self.table.hold(tenant, SessionInterest::Listener);
+            return Ok(stream(messages, guard, self.clock));
+        }
+        if let Some(child) = child.filter(|child| child.tenant.owner == tenant.owner) {
+            let notice = child.routing.lock().notice(&outgoing.body);
+            if let Some(notice) = notice {
+                child.input.notify(&notice, by, self.clock).await?;
             }
-        };
-        // No policy decision can go stale here, so extend the deadline. Only this client waits.
-        let now = self.clock.moment();
-        let secrets = (&self.secrets, &holder.grant);
-        let mut used = Vec::new();
-        let headers = events.headers(headers, secrets, &mut used).await?;
-        let child = self.open(events, (headers, used), (holder, session), now.after(OPENS_WITHIN));
-        Ok((child.await?, self.clock.moment().after(by.left(now))))
+        }
+        Ok(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock))
     }
 
-    /// The current versions of the server's stored credentials.
-    fn kept(
+    async fn assign(
         &self,
-        kept: Backend<'_>,
-        holder: &ProcessOwner,
-    ) -> Result<SentCredentials, SecretError> {
-        let references = kept.references().filter(|reference| reference.is_kept());
+        tenant: &Tenant,
+        purpose: RequestPurpose,
+        context: &SessionRequest,
+        wait_until: Moment,
+    ) -> Result<AssignedChild, NotSent> {
+        loop {
+            let demand = Demand {
+                purpose,
+                received: context.received,
+                deadline: context.deadline,
+                may_wait: self.clock.moment() < wait_until,
+            };
+            if let Some(assigned) = self.table.assign(tenant, demand, &context.server_name)? {
+                return Ok(assigned);
+            }
+            tokio::time::sleep(SLOT_CHECK_EVERY).await;
+        }
+    }
+
+    /// Keeps a session's process from being stopped as idle while a request is on its way.
+    pub(crate) fn claim(
+        &self,
+        backend: Backend<'_>,
+        owner: ProcessOwner,
+        session: &str,
+    ) -> Option<SessionGuard> {
+        let tenant = self.tenant(backend, owner, Some(session)).ok()?;
+        Some(self.table.hold(tenant, SessionInterest::Claim))
+    }
+
+    fn tenant(
+        &self,
+        backend: Backend<'_>,
+        owner: ProcessOwner,
+        session: Option<&str>,
+    ) -> Result<Tenant, SecretError> {
+        let references = backend.references().filter(|reference| reference.is_kept());
         let versions = references.map(|reference| {
-            let version = self.secrets.kept(&holder.grant, reference)?.version;
+            let version = self.secrets.kept(&owner.grant, reference)?.version;
             Ok((reference.name().to_owned(), version))
         });
-        versions.collect()
-    }
-
-    /// The modern era has no sessions, so use any of the holder's processes that has room.
-    async fn ask_modern(
-        &self,
-        stdio: &StdioServer,
-        holder: ProcessOwner,
-        (body, by): (&[u8], Moment),
-        carried: &[(String, u64)],
-    ) -> Result<Handled, NotSent> {
-        let ServerMessage::Request { id, method } = inspect(body) else {
-            // In this era, a client sends only requests over HTTP.
-            return Ok(Handled::Answered(plain(StatusCode::ACCEPTED, Bytes::new(), self.clock)));
-        };
-        let theirs = |child: &Child| child.holder == holder && child.era == Era::Modern;
-        let may_take = |child: &Child| theirs(child) && child.is_current(carried);
-        let child = match self.find(|child| may_take(child) && child.has_room()) {
-            Some(child) => child,
-            None => {
-                let child = self.start(stdio, (holder, new_session()), Era::Modern).await?;
-                child.begun_with(carried.to_vec());
-                child
-            }
-        };
-        child.ask(id, &method, body, by).await.map(Handled::Sent)
+        Ok(Tenant {
+            owner,
+            session: SessionName::new(owner, session),
+            credentials: versions.collect::<Result<_, SecretError>>()?,
+            statefulness: match backend {
+                Backend::Events(_) => None,
+                Backend::Stdio(stdio) => stdio.statefulness,
+            },
+            is_stream: matches!(backend, Backend::Events(_)),
+        })
     }
 
     /// Stops all servers, and starts no more.
     pub(crate) fn close(&self) {
         self.launcher.closed.cancel();
-        let mut all = self.all();
-        all.closed = true;
-        for child in all.running.drain(..) {
-            child.end.cancel();
-        }
+        self.table.close();
     }
 
-    /// Stops the servers that have been idle too long, and those whose grant has ended or whose
-    /// definition has changed.
+    /// Stops the servers that have no reason to run, and those whose owner is no longer live.
     pub(crate) fn look_after(&self, is_live: impl Fn(&ProcessOwner) -> bool) {
-        let now = self.clock.moment();
-        for child in &self.all().running {
-            let since = child.idle_since();
-            let is_over =
-                |since: Moment| child.is_outdated() || since.after(self.settings().idle) <= now;
-            let unused = since.is_some_and(is_over);
-            if unused || !is_live(&child.holder) {
-                child.end.cancel();
-            }
-        }
-        self.all().forget_ended(now);
+        self.table.tick(is_live);
     }
 
-    async fn start(
-        &self,
-        stdio: &StdioServer,
-        (holder, session): (ProcessOwner, String),
-        era: Era,
-    ) -> Result<Arc<Child>, NotSent> {
-        let started = self.spawn(stdio, (holder, session), era).await;
-        if let Err(NotSent::Stdio(failure)) = &started {
-            self.faults.note(holder, crate::with_causes(failure));
-        }
-        started
+    pub(crate) fn restart(&self, server: ServerId) -> usize {
+        self.table.restart(|owner| owner.server == server)
     }
 
-    async fn spawn(
+    async fn launch(
         &self,
         stdio: &StdioServer,
-        (holder, session): (ProcessOwner, String),
-        era: Era,
-    ) -> Result<Arc<Child>, NotSent> {
-        self.settings().check(stdio)?;
-        let mut credentials = Vec::with_capacity(stdio.environment.len());
+        slot: ChildSlot,
+        start_by: Moment,
+    ) -> Result<(), StdioFailure> {
+        let owner = slot.child.tenant.owner;
+        let failed = |failure: StdioFailure| {
+            let reason = format!("could not be started: {}", crate::with_causes(&failure));
+            self.exits.note(&slot.child, reason, String::new());
+            failure
+        };
+        let mut values = Vec::with_capacity(stdio.environment.len());
         let mut used = Vec::new();
         for (name, value) in &stdio.environment {
-            let value = self.secrets.variable(value, &holder.grant, &mut used).await;
-            credentials.push((name.as_str(), value.map_err(StdioFailure::Credential)?));
+            let value = self.secrets.variable(value, &owner.grant, &mut used).await;
+            values.push((name.as_str(), value.map_err(StdioFailure::Credential).map_err(failed)?));
         }
-        let mut secrets: Vec<String> = used.iter().flat_map(SecretValue::pieces).collect();
-        // Longest first, or a short secret inside a longer one would leave the rest readable.
-        secrets.sort_by_key(|secret| Reverse(secret.len()));
-
-        // Checked first, so that a failing package is not installed again at every request.
-        self.check_backoff(holder)?;
-        let variables = ServerVariables { values: &credentials, secrets: &secrets };
-        let supervisor = self.launcher.prepare(stdio, holder, variables);
-        let supervisor = supervisor.map_err(StdioFailure::Start)?;
-        let mut all = self.all();
-        if all.closed {
-            return Err(NotSent::Closed);
-        }
-        let is_process = |child: &Child| child.is_process();
-        all.make_room(holder, is_process, self.settings().processes)?;
-        let child = Child::start(ChildStart {
-            supervisor,
-            session,
-            holder,
-            era,
-            clock: self.clock,
-            line_bytes: self.line_bytes,
-            secrets,
-            mask: SecretMask::of(&used),
-            tasks: &self.tasks,
-            faults: Arc::clone(&self.faults),
-        });
-        let child = child.map_err(StdioFailure::Start)?;
-        all.running.push(Arc::clone(&child));
-        Ok(child)
+        let hidden = HiddenValues::of(&used);
+        let variables = ServerVariables { values: &values, secrets: &hidden.secrets };
+        let supervisor = self.launcher.prepare(stdio, owner, variables);
+        let supervisor = supervisor.map_err(StdioFailure::Start).map_err(failed)?;
+        let exits = Arc::clone(&self.exits);
+        let process = ProcessRun { slot, start_by, line_bytes: self.line_bytes, hidden, exits };
+        self.tasks.spawn(process.run(supervisor));
+        Ok(())
     }
 
-    /// Opens a stream for a session.
-    async fn open(
+    /// Opens the event stream of a session, given the headers of its first request.
+    async fn connect(
         &self,
         events: &Events,
-        (headers, mut used): (HeaderMap, Vec<SecretValue>),
-        (holder, session): (ProcessOwner, String),
-        by: Moment,
-    ) -> Result<Arc<Child>, NotSent> {
-        let clock = self.clock;
-        let noted = (&mut Vec::new(), &mut used);
-        let target = events.target.filled(&self.secrets, &holder.grant, noted);
+        slot: ChildSlot,
+        first: &HeaderMap,
+    ) -> Result<(), NotSent> {
+        let grant = &slot.child.tenant.owner.grant;
+        let by = self.clock.moment().after(OPENS_WITHIN);
+        let mut used = Vec::new();
+        let headers = events.headers(first, (&self.secrets, grant), &mut used).await?;
+        let target = events.target.filled(&self.secrets, grant, (&mut Vec::new(), &mut used));
         let target = target.map_err(NotSent::Secret)?;
-        let way = (&self.pool, &*target);
-        let opened = events.open(way, headers, self.line_bytes, clock, by);
+        let opened = events.open((&self.pool, &target), headers, self.line_bytes, self.clock, by);
         let opened = opened.await?;
-        let end = CancellationToken::new();
-        let way = InputChannel::Posts(Arc::new(SseMessageEndpoint {
+        let (rejections, rejected) = mpsc::channel(1);
+        slot.child.input.connect(SseMessageEndpoint {
             pool: self.pool.clone(),
             target: opened.endpoint,
             headers: opened.headers,
-            clock,
+            clock: self.clock,
             tasks: self.tasks.clone(),
-            end: end.clone(),
-        }));
-
-        let child =
-            Child::new(session, holder, Era::Legacy, end, (way, SecretMask::of(&used)), clock);
-        let mut all = self.all();
-        all.forget_ended(clock.moment());
-        if all.closed {
-            return Err(NotSent::Closed);
-        }
-        // Each stream holds a connection, so leave half of them for messages.
-        let of_server = |child: &Child| !child.is_process() && child.holder.server == holder.server;
-        all.make_room(holder, of_server, self.pool.connections() / 2)?;
-        all.running.push(Arc::clone(&child));
-        drop(all);
-        self.tasks.spawn(opened.stream.follow(Arc::clone(&child)));
-        Ok(child)
-    }
-
-    fn check_backoff(&self, holder: ProcessOwner) -> Result<(), StdioFailure> {
-        let now = self.clock.moment();
-        let mut all = self.all();
-        all.forget_ended(now);
-        match all.failing.get(&(holder.server, holder.revision)) {
-            Some(&Failing { times, until }) if until > now => {
-                let left = until.left(now);
-                Err(StdioFailure::Fails { times, left })
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    fn find(&self, wanted: impl Fn(&Child) -> bool) -> Option<Arc<Child>> {
-        let all = self.all();
-        let mut running = all.running.iter();
-        let found = running.find(|child| !child.end.is_cancelled() && wanted(child));
-        found.map(Arc::clone)
-    }
-
-    fn all(&self) -> MutexGuard<'_, ChildTable> {
-        self.all.lock()
+            stopped: slot.child.stopped.clone(),
+            rejections,
+        });
+        let hidden = HiddenValues::of(&used);
+        let exits = Arc::clone(&self.exits);
+        self.tasks.spawn(async move { opened.stream.follow(slot, hidden, rejected, &exits).await });
+        Ok(())
     }
 }
 
-fn new_session() -> String {
-    Uuid::new_v4().simple().to_string()
+/// The ID of the message's session, which is new for an `initialize`. `None` in the modern era.
+fn session_of(
+    backend: Backend<'_>,
+    outgoing: &Outgoing,
+    request: Option<&mut ClientRequest<'_>>,
+) -> Result<Option<String>, NotSent> {
+    let header = |name| outgoing.headers.get(name)?.to_str().ok();
+    if header(PROTOCOL_VERSION).and_then(Version::of).map(Version::era) == Some(Era::Modern) {
+        return match backend {
+            _ if outgoing.method != Method::POST => {
+                Err(refused(StatusCode::METHOD_NOT_ALLOWED, ""))
+            }
+            // This makes a client of both eras fall back to the legacy one.
+            Backend::Events(_) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
+            Backend::Stdio(_) => Ok(None),
+        };
+    }
+    let handshake = request.filter(|request| request.purpose == RequestPurpose::Open);
+    match (header(SESSION_ID), handshake) {
+        // The gateway reopens a session by sending `initialize` with its ID.
+        (Some(session), Some(handshake)) => {
+            handshake.purpose = RequestPurpose::Reopen;
+            Ok(Some(session.to_owned()))
+        }
+        (Some(session), None) => Ok(Some(session.to_owned())),
+        (None, Some(_)) => Ok(Some(Uuid::new_v4().simple().to_string())),
+        (None, None) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
+    }
 }
 
 /// The error that an HTTP server would return, in the standard wording that clients recognize.

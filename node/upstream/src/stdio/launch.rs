@@ -9,6 +9,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -16,7 +17,7 @@ use tokio_util::task::TaskTracker;
 use super::egress::{PendingRelay, RelayResources};
 use super::folders::{StdioFolders, TEMPORARY, create_home};
 use super::install::{Installation, PackageCommand, find_executable};
-use super::process::{last_lines, terminate};
+use super::output::last_lines;
 use super::sandbox::{NetworkSpec, SandboxSpec, SandboxTask, VARIABLE_PREFIX, shared_folder};
 use super::{ProcessOwner, StdioMode, StdioServer, StdioSettings, is_installer_setting};
 use crate::secret::Reference;
@@ -76,6 +77,17 @@ impl Supervisor {
         }
         Ok(process)
     }
+}
+
+/// Asks a supervisor to end. Not `SIGKILL`: it must live to stop the server's descendants.
+pub(super) fn terminate(supervisor: &tokio::process::Child) {
+    if let Some(pid) = supervisor.id().and_then(pid) {
+        kill_process(pid, Signal::TERM).unwrap_or_default();
+    }
+}
+
+pub(super) fn pid(id: u32) -> Option<Pid> {
+    Pid::from_raw(i32::try_from(id).ok()?)
 }
 
 impl Launcher {

@@ -2,21 +2,22 @@
 //! event names the endpoint that accepts messages. The stream is equivalent to a stdio server's
 //! stdout, so everything but its setup is shared with stdio servers.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt as _;
+use tokio::sync::mpsc;
 
 use tollbook_base::clock::{Clock, Moment};
 use tollbook_commands::command::GrantId;
 use tollbook_mcp::sse::{Event, Splitter};
 
-use super::child::Child;
+use super::exits::ChildExits;
+use super::output::HiddenValues;
+use super::table::ChildSlot;
 use crate::headers::{JSON, add_fixed, is_event_stream};
 use crate::secret::{FixedHeader, SecretValue, Secrets};
-use crate::{NotSent, Outgoing, Pool, ReplyBody, Target};
+use crate::{NotSent, Outgoing, Pool, ReplyBody, ResponseReadError, Target};
 
 /// An HTTP+SSE server's address, and the headers that are sent with each request.
 #[derive(Debug)]
@@ -74,9 +75,15 @@ impl Events {
         headers.insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
         let outgoing =
             Outgoing { method: Method::GET, headers: headers.clone(), body: Bytes::new() };
-        let sent = pool.send(target, outgoing, by).await?;
-        let response = sent.response(by).await;
-        let response = response.map_err(|_broken| NotSent::NoStream)?;
+        let mut response = pool.send(target, outgoing.clone(), by).await?.response(by).await;
+        if response.as_ref().is_err_and(ResponseReadError::is_disconnect) {
+            response = pool.send(target, outgoing, by).await?.response(by).await;
+        }
+        let response = match response {
+            Ok(response) => response,
+            Err(ResponseReadError::HandshakeRejected(why)) => return Err(NotSent::Connect(*why)),
+            Err(_broken) => return Err(NotSent::NoStream),
+        };
         let kind = response.headers().get(CONTENT_TYPE);
         if response.status() != StatusCode::OK || !kind.is_some_and(is_event_stream) {
             return Err(NotSent::NoStream);
@@ -114,15 +121,28 @@ impl EventReader {
     }
 
     /// Routes each message to its recipient, until the stream or the session ends.
-    pub(super) async fn follow(mut self, child: Arc<Child>) {
-        loop {
+    pub(super) async fn follow(
+        mut self,
+        slot: ChildSlot,
+        hidden: HiddenValues,
+        mut rejections: mpsc::Receiver<String>,
+        exits: &ChildExits,
+    ) {
+        let reason = loop {
             let next = tokio::select! {
                 next = self.next() => next,
-                () = child.end.cancelled() => break,
+                Some(reason) = rejections.recv() => break hidden.hide_in(reason),
+                () = slot.child.stopped.cancelled() => return,
             };
-            let Some((message, _)) = next else { break };
-            child.hear(message.into());
-        }
-        child.is_over();
+            let Some((message, _)) = next else {
+                break "ended its event stream, or sent an event that is too large".to_owned();
+            };
+            slot.hear(match &hidden.mask {
+                Some(mask) => mask.message(message.into()),
+                None => message.into(),
+            });
+        };
+        slot.exit();
+        exits.note(&slot.child, reason, String::new());
     }
 }

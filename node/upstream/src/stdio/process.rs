@@ -1,104 +1,185 @@
-//! Reads the output of a supervisor's process, and stops it.
+//! Runs one stdio process, from its start until nothing is left of it.
 
-use std::collections::VecDeque;
+use std::io;
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::AsyncRead;
-use tokio_util::codec::{AnyDelimiterCodec, AnyDelimiterCodecError, FramedRead};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::process::{ChildStdin, ChildStdout};
+use tokio_util::sync::CancellationToken;
 
-use crate::mask::SecretMask;
+use tollbook_base::clock::Moment;
 
-/// How many of the last stderr lines are retained, and the size limit for one.
-const LAST_WORDS: usize = 8;
-const WORDS_BYTES_MAX: usize = 1024;
-/// A longer line is skipped. It cannot be cut while it is read, because that could cut a credential
-/// in two before it is hidden.
-const READ_LINE_BYTES_MAX: usize = 256 << 10;
-/// Replaces a credential in a server's stderr.
-const HIDDEN: &str = "***";
+use super::envelope::EnvelopeScanner;
+use super::exits::ChildExits;
+use super::launch::{Supervisor, terminate};
+use super::lifecycle::StopReason;
+use super::output::{HiddenValues, OutputLine, OutputLines, StderrTail};
+use super::sandbox::SIGNAL_EXIT_BASE;
+use super::table::ChildSlot;
+use crate::ResponseReadError;
 
-/// Asks a supervisor to end. Not `SIGKILL`: it must live to stop the server's descendants.
-pub(super) fn terminate(supervisor: &tokio::process::Child) {
-    if let Some(pid) = supervisor.id().and_then(pid) {
-        kill_process(pid, Signal::TERM).unwrap_or_default();
+/// How long a process gets to exit after its stdin is closed, before it is sent `SIGTERM`.
+const ENDS_WITHIN: Duration = Duration::from_secs(1);
+/// How long to keep reading stderr after the process has exited.
+const LAST_WORDS_WAIT: Duration = Duration::from_millis(500);
+/// .NET and PowerShell can begin their output with this.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// A process that the lifecycle has decided to start.
+pub(super) struct ProcessRun {
+    pub(super) slot: ChildSlot,
+    /// It starts at this time, even if its predecessors are not gone.
+    pub(super) start_by: Moment,
+    /// The size limit for a line of stdout.
+    pub(super) line_bytes: usize,
+    pub(super) hidden: HiddenValues,
+    pub(super) exits: Arc<ChildExits>,
+}
+
+impl ProcessRun {
+    pub(super) async fn run(mut self, supervisor: Supervisor) {
+        let predecessors = std::mem::take(&mut self.slot.predecessors);
+        let gone = predecessors.into_iter().map(|other| other.gone.clone().cancelled_owned());
+        let child = &self.slot.child;
+        let turn = child.clock.within(self.start_by, join_all(Vec::from_iter(gone)));
+        if child.stopped.run_until_cancelled(turn).await.is_none() {
+            return;
+        }
+        let mut stderr = StderrTail::default();
+        let status = self.supervise(supervisor, &mut stderr).await;
+        self.slot.exit();
+        let reason = match (child.stop_reason.get(), status) {
+            (_, Err(error)) => format!("could not be started: {error}"),
+            (Some(StopReason::Exited), Ok(status)) => describe(status),
+            (Some(StopReason::Hung), Ok(_)) => "stopped responding, and was ended".to_owned(),
+            (_, Ok(_)) => return,
+        };
+        self.exits.note(child, reason, stderr.into_text());
     }
-}
 
-pub(super) fn pid(id: u32) -> Option<Pid> {
-    Pid::from_raw(i32::try_from(id).ok()?)
-}
-
-/// Reads stderr to its end, and returns its last lines as one, without credentials.
-pub(super) async fn last_lines(stderr: impl AsyncRead + Unpin, secrets: &[String]) -> String {
-    let mut lines = VecDeque::new();
-    retain_last_lines(stderr, (None, secrets), &mut lines).await;
-    join_lines(lines)
-}
-
-pub(super) fn join_lines(lines: VecDeque<String>) -> String {
-    Vec::from(lines).join(" | ")
-}
-
-/// Retains the last lines of stderr, without credentials. Here short values are hidden too, since
-/// nothing depends on this text.
-pub(super) async fn retain_last_lines(
-    stderr: impl AsyncRead + Unpin,
-    (mask, secrets): (Option<&SecretMask>, &[String]),
-    words: &mut VecDeque<String>,
-) {
-    let mut lines = split(stderr, READ_LINE_BYTES_MAX);
-    loop {
-        match lines.next().await {
-            Some(Ok(line)) => {
-                let mut line = String::from_utf8_lossy(&line).into_owned();
-                for secret in secrets {
-                    line = line.replace(secret, HIDDEN);
-                }
-                if let Some(mask) = mask {
-                    line = String::from_utf8_lossy(&mask.message(line.into())).into_owned();
-                }
-                if words.len() >= LAST_WORDS {
-                    words.pop_front();
-                }
-                words.push_back(shortened(line));
+    async fn supervise(
+        &self,
+        supervisor: Supervisor,
+        tail: &mut StderrTail,
+    ) -> io::Result<ExitStatus> {
+        let exited = CancellationToken::new();
+        let is_running = exited.clone().drop_guard();
+        let mut process = supervisor.spawn(&exited)?;
+        let stdin = process.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let stdout = process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let stderr = process.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        self.slot.child.supervisor.get_or_init(|| process.id());
+        let mut startup_line = None;
+        let served = async {
+            self.exchange(stdin, stdout, &mut startup_line).await;
+            if tokio::time::timeout(ENDS_WITHIN, process.wait()).await.is_err() {
+                terminate(&process);
             }
-            Some(Err(AnyDelimiterCodecError::MaxChunkLengthExceeded)) => {
-                drop(lines.next().await);
+            let status = process.wait().await;
+            drop(is_running);
+            status
+        };
+        let heard = async {
+            let late = async {
+                exited.cancelled().await;
+                tokio::time::sleep(LAST_WORDS_WAIT).await;
+            };
+            let server = &self.slot.child.server_name;
+            // Support bundles leave out the field `words`.
+            let log = |words: &str| tracing::debug!(server, words, "stderr of a stdio server");
+            tokio::select! {
+                () = tail.read(stderr, &self.hidden, log) => {}
+                () = late => {}
             }
-            Some(Err(AnyDelimiterCodecError::Io(_))) | None => return,
+        };
+        let (status, ()) = tokio::join!(served, heard);
+        // Some servers say on stdout why they cannot start.
+        if let Some(line) = startup_line {
+            tail.push(&[b"stdout: ", &*line].concat(), &self.hidden);
+        }
+        status
+    }
+
+    /// Exchanges messages until the process ends or is stopped. Closing stdin then asks it to exit.
+    async fn exchange(
+        &self,
+        stdin: ChildStdin,
+        stdout: ChildStdout,
+        startup_line: &mut Option<Bytes>,
+    ) {
+        let child = &self.slot.child;
+        let written = async {
+            child.input.write_to(stdin, child.clock).await;
+            // Its last responses may still be in the pipe.
+            tokio::time::sleep(ENDS_WITHIN).await;
+        };
+        tokio::select! {
+            biased;
+            () = child.stopped.cancelled() => {}
+            () = written => self.slot.exit(),
+            () = self.read(stdout, startup_line) => self.slot.exit(),
+        }
+    }
+
+    /// `startup_line` is the last line of a process that has not responded to anything.
+    async fn read(&self, stdout: ChildStdout, startup_line: &mut Option<Bytes>) {
+        let mut lines = OutputLines::new(stdout, self.line_bytes);
+        let mut oversized = EnvelopeScanner::default();
+        let mut oversized_bytes = 0_usize;
+        let mut has_responded = false;
+        while let Some(line) = lines.next().await {
+            match line {
+                OutputLine::Whole(line) => {
+                    let length = line.len();
+                    let line = self.cleaned(line.into());
+                    if !has_responded && !line.is_empty() {
+                        *startup_line = Some(line.clone());
+                    }
+                    if self.slot.hear(line) {
+                        has_responded = true;
+                        *startup_line = None;
+                    } else {
+                        lines.count_noise(length).await;
+                    }
+                }
+                OutputLine::Piece { bytes, is_first } => {
+                    if is_first {
+                        oversized = EnvelopeScanner::default();
+                        oversized_bytes = 0;
+                    }
+                    oversized.push(&bytes);
+                    oversized_bytes = oversized_bytes.saturating_add(bytes.len());
+                    let bytes = u64::try_from(oversized_bytes).unwrap_or(u64::MAX);
+                    let error = ResponseReadError::TooLarge { limit: self.line_bytes, bytes };
+                    self.slot.child.routing.lock().fail(&oversized, error);
+                }
+            }
+        }
+    }
+
+    fn cleaned(&self, mut line: Bytes) -> Bytes {
+        if line.starts_with(BYTE_ORDER_MARK) {
+            line = line.slice(BYTE_ORDER_MARK.len()..);
+        }
+        line.truncate(line.trim_ascii_end().len());
+        match &self.hidden.mask {
+            Some(mask) => mask.message(line),
+            None => line,
         }
     }
 }
 
-/// Leaves out the middle of a long line. Programs name the cause at its start or at its end.
-fn shortened(mut line: String) -> String {
-    if line.len() > WORDS_BYTES_MAX {
-        let start = line.floor_char_boundary(WORDS_BYTES_MAX / 2);
-        let end = line.ceil_char_boundary(line.len() - WORDS_BYTES_MAX / 2);
-        line.replace_range(start..end, " … ");
-    }
-    line
-}
-
-pub(super) fn split<R: AsyncRead + Unpin>(
-    from: R,
-    bytes: usize,
-) -> FramedRead<R, AnyDelimiterCodec> {
-    let codec = AnyDelimiterCodec::new_with_max_length(b"\n".to_vec(), b"\n".to_vec(), bytes);
-    FramedRead::new(from, codec)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_long_line_keeps_its_ends_and_no_part_of_a_credential() {
-        let secret = "s3cret".repeat(20);
-        let line = format!("cause {}{secret}{} advice", "é".repeat(240), "é".repeat(5000));
-        let shown = last_lines(line.as_bytes(), &[secret]).await;
-        assert!(shown.starts_with("cause é") && shown.ends_with("é advice"), "{shown}");
-        assert!(shown.len() < 2 * WORDS_BYTES_MAX && !shown.contains("s3"), "{shown}");
+/// The supervisor exits with its server's code.
+fn describe(status: ExitStatus) -> String {
+    let base = i32::from(SIGNAL_EXIT_BASE);
+    match status.code() {
+        Some(code) if (base + 1..base + 32).contains(&code) => {
+            format!("exited with code {code} (signal {})", code - base)
+        }
+        Some(code) => format!("exited with code {code}"),
+        None => format!("was killed ({status})"),
     }
 }

@@ -5,46 +5,112 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::mpsc::error::TrySendError;
+use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use tollbook_commands::command::CallId;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
-use tollbook_mcp::methods::TOOLS_LIST;
-use tollbook_mcp::{Era, Id, reply};
+use tollbook_mcp::methods::{LISTEN, TOOLS_CALL, TOOLS_LIST};
+use tollbook_mcp::{Era, Id, Version, edit, reply};
 
 use super::ServerRequestFilter;
+use super::envelope::EnvelopeScanner;
+use super::lifecycle::RequestPurpose;
 use super::request_ids::{IdPositions, number, reworded};
+use crate::ResponseReadError;
 
-/// The most concurrent requests to one process.
-pub(super) const OPEN_MAX: usize = 256;
 /// The most progress tokens to remember. They outlive the response, because a task continues.
-const PROGRESS_MAX: usize = 2 * OPEN_MAX;
-/// The most messages to buffer while they have no recipient. The oldest is dropped first.
+const PROGRESS_MAX: usize = 512;
+/// The most messages to buffer while they have no recipient.
 const KEPT_MAX: usize = 64;
 /// The most queued messages of one request, and the most queued KiB of one process. Further
 /// messages are dropped, so that one slow client cannot delay the others, nor a server fill the
 /// node's memory. A response has a reserved slot.
-const WAITING_MAX: usize = 256;
-const WAITING_KIB_MAX: usize = 16 << 10;
+const WAITING_MAX: usize = 384;
+const WAITING_KIB_MAX: usize = 24 << 10;
+/// How much of both is reserved for each higher [`MessageRank`].
+const RESERVED_MESSAGES: usize = 64;
+const RESERVED_KIB: usize = 4 << 10;
+/// The most unanswered calls that an exit names.
+const UNANSWERED_MAX: usize = 8;
+
+const PROGRESS: &str = "notifications/progress";
+const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
 
 /// A message from the server.
 #[derive(Debug)]
 pub(super) enum StdioMessage {
     /// A message other than the response, with its share of the queue's memory budget.
     Event(Bytes, OwnedSemaphorePermit),
-    /// The response.
-    Last(Bytes),
+    /// The response, or why it cannot be forwarded.
+    Last(Result<ServerAnswer, ResponseReadError>),
+}
+
+#[derive(Debug)]
+pub(super) struct ServerAnswer {
+    pub(super) message: Bytes,
+    /// False for a JSON-RPC error.
+    pub(super) is_result: bool,
 }
 
 /// The result of routing a line from the server.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum LineRoute {
+    /// It has ended an open request.
+    Response { is_result: bool },
+    /// It is a late response or a report of progress, so the server is not hung.
+    Alive,
     /// The gateway must send this response itself, because no client will.
     Answered(Vec<u8>),
-    /// The line is not a message, or is a response to no open request.
-    Nothing,
-    /// The message was routed to a client, or buffered for the next listener.
+    /// Another message, for a client or the next listener.
     Placed,
+    /// The line is not a message.
+    Skipped,
+}
+
+/// In a burst, the messages of a lower rank are dropped first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum MessageRank {
+    /// Progress and log messages.
+    Report,
+    Notification,
+    Request,
+}
+
+/// A message that waits for a listener.
+#[derive(Debug)]
+struct KeptMessage {
+    rank: MessageRank,
+    event: StdioMessage,
+}
+
+/// A client's request.
+#[derive(Debug)]
+pub(super) struct ClientRequest<'b> {
+    pub(super) id: Id,
+    pub(super) method: String,
+    pub(super) purpose: RequestPurpose,
+    /// Its ID in the audit log.
+    pub(super) call: Option<CallId>,
+    body: &'b [u8],
+}
+
+/// What a process was asked, for the report of its exit.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RequestHistory {
+    pub(super) was_only_probed: bool,
+    pub(super) has_seen_arguments: bool,
+    /// The calls that were abandoned since its last response, or were open at its end.
+    pub(super) unanswered: Vec<CallId>,
+}
+
+/// The streams of a session that outlive its process.
+#[derive(Debug, Default)]
+pub(super) struct SessionStreams {
+    /// The GET stream of the legacy era.
+    stream: Option<mpsc::Sender<StdioMessage>>,
+    /// The modern era's subscriptions to changes of lists.
+    subscriptions: Vec<PendingRequest>,
 }
 
 /// A request that the server has not responded to.
@@ -60,6 +126,10 @@ struct PendingRequest {
     /// The gateway also sends this method itself in a client's session, and then reads only the
     /// response. Other messages go to such a request only if nothing else can take them.
     is_last_resort: bool,
+    call: Option<CallId>,
+    /// The text of a subscription that another process can continue.
+    repeatable: Option<Bytes>,
+    is_acknowledged: bool,
     events: mpsc::Sender<StdioMessage>,
     last: mpsc::OwnedPermit<StdioMessage>,
 }
@@ -90,11 +160,69 @@ pub(super) struct Routing {
     may_ask: ServerRequestFilter,
     /// Receives the messages that belong to no request.
     listener: Option<mpsc::Sender<StdioMessage>>,
-    kept: VecDeque<(Bytes, OwnedSemaphorePermit)>,
+    kept: VecDeque<KeptMessage>,
     room: Arc<Semaphore>,
-    /// The server has returned a successful response, so it works.
-    pub(super) has_answered: bool,
+    pub(super) history: RequestHistory,
     ended: bool,
+}
+
+impl<'b> ClientRequest<'b> {
+    /// `None` for a notification or a response.
+    pub(super) fn parse(body: &'b [u8]) -> Option<Self> {
+        let ServerMessage::Request { id, method } = inspect(body) else {
+            return None;
+        };
+        let names_any = |key| {
+            let list = edit::field(str::from_utf8(body).ok()?, &["params", "notifications", key])?;
+            edit::elements(list).filter(|names| !names.is_empty())
+        };
+        let purpose = match &*method {
+            "initialize" => RequestPurpose::Open,
+            "server/discover" => RequestPurpose::Probe,
+            TOOLS_CALL => RequestPurpose::Call,
+            LISTEN
+                if names_any("resourceSubscriptions")
+                    .or_else(|| names_any("taskIds"))
+                    .is_none() =>
+            {
+                RequestPurpose::Listen
+            }
+            LISTEN | "resources/subscribe" => RequestPurpose::Subscribe,
+            "ping" | "logging/setLevel" => RequestPurpose::Routine,
+            list if list.ends_with("/list") => RequestPurpose::Routine,
+            _ => RequestPurpose::Work,
+        };
+        Some(Self { id, method, purpose, call: None, body })
+    }
+}
+
+impl RequestHistory {
+    fn note_unanswered(&mut self, request: &PendingRequest) {
+        if self.unanswered.len() < UNANSWERED_MAX {
+            self.unanswered.extend(request.call);
+        }
+    }
+}
+
+impl SessionStreams {
+    /// Opens the stream for messages that belong to no request. The previous one ends.
+    pub(super) fn open_stream(&mut self) -> mpsc::Receiver<StdioMessage> {
+        let (events, messages) = mpsc::channel(WAITING_MAX);
+        self.stream = Some(events);
+        messages
+    }
+
+    /// Forgets the streams whose client has gone, and returns whether any is left.
+    pub(super) fn any_left(&mut self) -> bool {
+        self.stream.take_if(|stream| stream.is_closed());
+        self.subscriptions.retain(|request| !request.events.is_closed());
+        self.stream.is_some() || !self.subscriptions.is_empty()
+    }
+}
+
+/// The response to a ping.
+pub(super) fn pong(id: &Id) -> Vec<u8> {
+    format!(r#"{{"jsonrpc":"2.0","id":{},"result":{{}}}}"#, id.token()).into()
 }
 
 impl Routing {
@@ -109,19 +237,9 @@ impl Routing {
             listener: None,
             kept: VecDeque::new(),
             room: Arc::new(Semaphore::new(WAITING_KIB_MAX)),
-            has_answered: false,
+            history: RequestHistory::default(),
             ended: false,
         }
-    }
-
-    /// Whether another request can be opened.
-    pub(super) fn has_room(&self) -> bool {
-        !self.ended && self.open.len() < OPEN_MAX
-    }
-
-    /// Whether no request is open and no client listens.
-    pub(super) fn is_idle(&self) -> bool {
-        self.open.is_empty() && self.listener().is_none()
     }
 
     /// Sets which server requests may be buffered from now on.
@@ -129,11 +247,36 @@ impl Routing {
         self.may_ask = may_ask;
     }
 
-    /// Registers a request that is about to be written. `None` if there is no room.
-    pub(crate) fn ask(&mut self, id: Id, method: &str, body: &[u8]) -> Option<RegisteredRequest> {
-        if !self.has_room() {
+    /// Registers a request that is about to be written. `None` if the server has ended.
+    pub(super) fn ask(&mut self, request: &ClientRequest<'_>) -> Option<RegisteredRequest> {
+        if self.ended {
             return None;
         }
+        let purpose = request.purpose;
+        let history = &mut self.history;
+        history.has_seen_arguments |= purpose.is_work();
+        history.was_only_probed =
+            purpose == RequestPurpose::Probe && (history.was_only_probed || self.count == 0);
+        let (number, body) = self.numbered(request.body);
+        let (events, messages) = mpsc::channel(WAITING_MAX);
+        let last = events.clone().try_reserve_owned().ok()?;
+        let is_repeatable = purpose == RequestPurpose::Listen && self.era == Era::Modern;
+        self.open.push(PendingRequest {
+            number,
+            id: request.id.clone(),
+            may_ask: self.era == Era::Legacy && request.method != TOOLS_LIST,
+            is_last_resort: purpose == RequestPurpose::Routine,
+            call: request.call,
+            repeatable: is_repeatable.then(|| Bytes::copy_from_slice(request.body)),
+            is_acknowledged: false,
+            events,
+            last,
+        });
+        Some(RegisteredRequest { number, body, messages })
+    }
+
+    /// Puts the next number in place of a request's ID and progress token.
+    fn numbered(&mut self, body: &[u8]) -> (u64, Bytes) {
         self.count += 1;
         let number = self.count;
         let word = number.to_string();
@@ -147,19 +290,21 @@ impl Routing {
             }
             self.progress.push_back((number, token.get().to_owned()));
         }
-        let (events, messages) = mpsc::channel(WAITING_MAX);
-        let last = events.clone().try_reserve_owned();
-        let last = last.expect("a channel that nobody has used has room");
-        self.open.push(PendingRequest {
-            number,
-            id,
-            may_ask: self.era == Era::Legacy && method != TOOLS_LIST,
-            is_last_resort: method.ends_with("/list")
-                || matches!(method, "ping" | "logging/setLevel"),
-            events,
-            last,
+        (number, asked)
+    }
+
+    /// A request without effects, whose response goes to no client. The modern era has no `ping`.
+    pub(super) fn ping(&mut self) -> String {
+        self.count += 1;
+        let meta = json!({
+            "io.modelcontextprotocol/protocolVersion": Version::V2026_07_28.name(),
+            "io.modelcontextprotocol/clientCapabilities": {},
         });
-        Some(RegisteredRequest { number, body: asked, messages })
+        let (method, params) = match self.era {
+            Era::Legacy => ("ping", json!({})),
+            Era::Modern => ("server/discover", json!({"_meta": meta})),
+        };
+        json!({"jsonrpc": "2.0", "id": self.count, "method": method, "params": params}).to_string()
     }
 
     /// Translates the request ID in a client's notification. `None` if the notification cancels a
@@ -174,65 +319,120 @@ impl Routing {
         Some(reworded(body, &mut [(part, &word)]))
     }
 
-    /// Forgets a request that was not written. Returns whether it was open.
-    pub(super) fn take_back(&mut self, number: u64) -> bool {
-        let before = self.open.len();
-        self.open.retain(|open| open.number != number);
-        self.open.len() < before
+    fn close(&mut self, number: u64) -> Option<PendingRequest> {
+        let at = self.open.iter().position(|open| open.number == number)?;
+        Some(self.open.remove(at))
+    }
+
+    /// Forgets a request that was not written.
+    pub(super) fn take_back(&mut self, number: u64) {
+        self.close(number);
     }
 
     /// Abandons a request that was written. Returns whether it was open.
     pub(super) fn give_up(&mut self, number: u64) -> bool {
-        let was_open = self.take_back(number);
-        self.gave_up |= was_open;
-        was_open
+        let Some(request) = self.close(number) else {
+            return false;
+        };
+        self.gave_up = true;
+        self.history.note_unanswered(&request);
+        true
     }
 
-    /// Opens the stream for messages that belong to no request, starting with the buffered ones.
-    /// The previous listener's stream ends.
-    pub(super) fn listen(&mut self) -> mpsc::Receiver<StdioMessage> {
-        let (events, messages) = mpsc::channel(WAITING_MAX);
-        for (line, room) in self.kept.drain(..) {
-            // The channel has room for all buffered messages.
-            drop(events.try_send(StdioMessage::Event(line, room)));
+    /// Moves out the streams that another process can continue.
+    pub(super) fn hand_over(&mut self, listeners: &mut SessionStreams) {
+        if let Some(stream) = self.listener.take() {
+            listeners.stream = Some(stream);
         }
-        if !self.ended {
-            self.listener = Some(events);
+        let goes_on = |open: &mut PendingRequest| open.repeatable.is_some() && open.is_acknowledged;
+        listeners.subscriptions.extend(self.open.extract_if(.., goes_on));
+    }
+
+    /// Continues these streams. Returns the requests that the server must get again.
+    pub(super) fn adopt(&mut self, listeners: SessionStreams) -> Vec<Bytes> {
+        if let Some(stream) = listeners.stream {
+            for kept in self.kept.drain(..) {
+                // A new stream has room for all buffered messages.
+                drop(stream.try_send(kept.event));
+            }
+            self.listener = Some(stream);
         }
-        messages
+        let mut requests = Vec::new();
+        for request in listeners.subscriptions {
+            let (number, body) = self.numbered(request.repeatable.as_deref().unwrap_or_default());
+            self.open.push(PendingRequest { number, ..request });
+            requests.push(body);
+        }
+        requests
+    }
+
+    /// Returns the numbers to cancel. The client of an adopted subscription knows only the old one.
+    pub(super) fn drop_deserted_subscriptions(&mut self) -> Vec<u64> {
+        self.open.extract_if(.., |open| open.events.is_closed()).map(|open| open.number).collect()
     }
 
     /// Closes all streams, because the server has ended.
     pub(super) fn end(&mut self) {
         self.ended = true;
-        self.open.clear();
+        for request in self.open.drain(..) {
+            self.history.note_unanswered(&request);
+        }
         self.listener = None;
         self.kept.clear();
     }
 
     /// Routes a line from the server.
     pub(super) fn take(&mut self, line: Bytes) -> LineRoute {
+        let envelope = EnvelopeScanner::of(&line);
+        if !envelope.is_message() {
+            return LineRoute::Skipped;
+        }
         match inspect(&line) {
             ServerMessage::Response(answer) => self.answer(&answer, &line),
-            ServerMessage::Notification { .. } => {
-                self.place(line, false);
-                LineRoute::Placed
-            }
+            ServerMessage::Notification { method } => self.notify(&method, line),
             // The gateway can respond to a ping itself, without delay.
             ServerMessage::Request { id, method } if method == "ping" => {
-                let id = id.token();
-                let alive = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{}}}}"#);
-                LineRoute::Answered(alive.into())
+                LineRoute::Answered(pong(&id))
             }
             ServerMessage::Request { id, method } => {
                 if self.recipient(true).is_none() && !self.lets_through(&method) {
                     return LineRoute::Answered(reply::method_denied(&id, &method).body);
                 }
-                self.place(line, true);
-                LineRoute::Placed
+                if self.place(line, MessageRank::Request) {
+                    return LineRoute::Placed;
+                }
+                let text = "the client has too many unread requests; try again later";
+                LineRoute::Answered(
+                    reply::error(200, Some(&id), reply::UNAVAILABLE, text, None).body,
+                )
             }
-            ServerMessage::Rubbish(_) => LineRoute::Nothing,
+            ServerMessage::Rubbish(fault) => {
+                self.fail(&envelope, ResponseReadError::Unreadable(fault))
+            }
         }
+    }
+
+    /// Ends the request whose response cannot be forwarded.
+    pub(super) fn fail(&mut self, line: &EnvelopeScanner, error: ResponseReadError) -> LineRoute {
+        let Some(request) = line.responds_to().and_then(|number| self.close(number)) else {
+            return LineRoute::Skipped;
+        };
+        request.last.send(StdioMessage::Last(Err(error)));
+        LineRoute::Response { is_result: false }
+    }
+
+    fn notify(&mut self, method: &str, line: Bytes) -> LineRoute {
+        if method == ACKNOWLEDGED
+            && let Some(named) = IdPositions::of(&line).subscription.and_then(|id| number(id.get()))
+            && let Some(request) = self.open.iter_mut().find(|open| open.number == named)
+            && std::mem::replace(&mut request.is_acknowledged, true)
+        {
+            // The client has had the acknowledgment of an earlier process.
+            return LineRoute::Alive;
+        }
+        let is_report = matches!(method, PROGRESS | "notifications/message");
+        self.place(line, if is_report { MessageRank::Report } else { MessageRank::Notification });
+        if method == PROGRESS { LineRoute::Alive } else { LineRoute::Placed }
     }
 
     fn lets_through(&self, method: &str) -> bool {
@@ -254,54 +454,57 @@ impl Routing {
     }
 
     fn answer(&mut self, answer: &RpcResponse, line: &Bytes) -> LineRoute {
-        let at = match &answer.id {
-            Some(id) => {
-                let number = number(id.token());
-                let is_it = |open: &PendingRequest| Some(open.number) == number;
-                self.open.iter().position(is_it)
-            }
+        self.history.unanswered.clear();
+        let named = match (&answer.id, &*self.open) {
+            (Some(id), _) => number(id.token()),
             // A parse error has no ID. It can be attributed only if exactly one request is open.
-            None => (self.open.len() == 1 && !self.gave_up).then_some(0),
+            (None, [only]) if !self.gave_up => Some(only.number),
+            (None, _) => None,
         };
-        let Some(at) = at else {
-            return LineRoute::Nothing;
+        let Some(request) = named.and_then(|number| self.close(number)) else {
+            return LineRoute::Alive;
         };
-        self.has_answered |= answer.class != ResponseClass::RpcError;
-        let question = self.open.remove(at);
-        let answer = match IdPositions::of(line).id {
-            Some(part) => reworded(line, &mut [(part, question.id.token())]),
+        let is_result = answer.class != ResponseClass::RpcError;
+        let message = match IdPositions::of(line).id {
+            Some(part) => reworded(line, &mut [(part, request.id.token())]),
             None => line.clone(),
         };
-        question.last.send(StdioMessage::Last(answer));
-        LineRoute::Placed
+        request.last.send(StdioMessage::Last(Ok(ServerAnswer { message, is_result })));
+        LineRoute::Response { is_result }
     }
 
     /// Routes a message that is not a response: to the request that it names, or else to its
-    /// [recipient](Self::recipient). Otherwise it is buffered.
-    fn place(&mut self, line: Bytes, asks: bool) {
+    /// [recipient](Self::recipient). Otherwise it is buffered. Returns whether there was room.
+    fn place(&mut self, line: Bytes, rank: MessageRank) -> bool {
         let (named, line) = self.in_clients_words(line);
         let whose = match named {
             Some(number) => {
                 let open = self.open.iter().find(|open| open.number == number);
                 open.map(|open| &open.events).or_else(|| self.listener())
             }
-            None => self.recipient(asks),
+            None => self.recipient(rank == MessageRank::Request),
+        };
+        let higher_ranks = match rank {
+            MessageRank::Report => 2,
+            MessageRank::Notification => 1,
+            MessageRank::Request => 0,
         };
         let kib = u32::try_from(line.len() >> 10).unwrap_or(u32::MAX).saturating_add(1);
-        let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(kib) else {
-            tracing::warn!(
-                "a client is reading more slowly than its server writes; dropping messages"
+        let room = Arc::clone(&self.room).try_acquire_many_owned(kib).ok();
+        let leaves_reserve = self.room.available_permits() >= higher_ranks * RESERVED_KIB
+            && whose.is_none_or(|events| events.capacity() > higher_ranks * RESERVED_MESSAGES);
+        let Some(room) = room.filter(|_| leaves_reserve) else {
+            tracing::debug!(
+                "a client reads more slowly than its server writes; dropping a message"
             );
-            return;
+            return false;
         };
-        let Some(events) = whose else {
-            return self.keep(line, room);
+        let event = StdioMessage::Event(line, room);
+        let unsent = match whose {
+            Some(events) => events.try_send(event).err().map(|closed| closed.into_inner()),
+            None => Some(event),
         };
-        if let Err(TrySendError::Closed(StdioMessage::Event(line, room))) =
-            events.try_send(StdioMessage::Event(line, room))
-        {
-            self.keep(line, room);
-        }
+        unsent.is_none_or(|event| self.keep(KeptMessage { rank, event }))
     }
 
     /// The request that a message names, and the message with that client's own ID or token.
@@ -328,250 +531,20 @@ impl Routing {
         }
     }
 
-    fn keep(&mut self, line: Bytes, room: OwnedSemaphorePermit) {
+    /// A full buffer drops its oldest message of the lowest rank, but never a request.
+    fn keep(&mut self, message: KeptMessage) -> bool {
         if self.kept.len() >= KEPT_MAX {
-            self.kept.pop_front();
+            let lowest = self.kept.iter().enumerate().min_by_key(|(_, kept)| kept.rank);
+            let droppable = message.rank.min(MessageRank::Notification);
+            let Some((at, _)) = lowest.filter(|(_, kept)| kept.rank <= droppable) else {
+                return false;
+            };
+            self.kept.remove(at);
         }
-        self.kept.push_back((line, room));
+        self.kept.push_back(message);
+        true
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn id(text: &str) -> Id {
-        let ServerMessage::Request { id, .. } =
-            inspect(format!(r#"{{"id":{text},"method":"x"}}"#).as_bytes())
-        else {
-            panic!("{text} is an id");
-        };
-        id
-    }
-
-    fn asked(routing: &mut Routing, method: &str, body: &str) -> RegisteredRequest {
-        let asked = routing.ask(id("1"), method, body.as_bytes());
-        asked.expect("room")
-    }
-
-    fn call(routing: &mut Routing, of: &str, token: &str) -> RegisteredRequest {
-        let meta = format!(r#"{{"_meta":{{"progressToken":{token}}}}}"#);
-        let body = format!(r#"{{"id":{of},"method":"tools/call","params":{meta}}}"#);
-        let asked = routing.ask(id(of), "tools/call", body.as_bytes());
-        asked.expect("room")
-    }
-
-    fn say(routing: &mut Routing, line: &str) -> LineRoute {
-        routing.take(Bytes::copy_from_slice(line.as_bytes()))
-    }
-
-    fn result(number: u64) -> String {
-        format!(r#"{{"id":{number},"result":{{}}}}"#)
-    }
-
-    /// The next message that is not a response.
-    fn event(messages: &mut mpsc::Receiver<StdioMessage>) -> Option<Bytes> {
-        match messages.try_recv() {
-            Ok(StdioMessage::Event(line, _room)) => Some(line),
-            Ok(StdioMessage::Last(_)) | Err(_) => None,
-        }
-    }
-
-    fn last(messages: &mut mpsc::Receiver<StdioMessage>) -> Option<Bytes> {
-        match messages.try_recv() {
-            Ok(StdioMessage::Last(line)) => Some(line),
-            Ok(StdioMessage::Event(..)) | Err(_) => None,
-        }
-    }
-
-    /// Two clients of one grant use the same IDs, and share a process.
-    #[test]
-    fn a_response_reaches_its_request_with_the_clients_own_id() {
-        let mut routing = Routing::new(Era::Legacy);
-        let mut one = call(&mut routing, "1", "1");
-        let mut two = call(&mut routing, "1", "1");
-        let mut text = call(&mut routing, r#""é""#, "1");
-        assert!(one.body != two.body);
-        assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Placed);
-        assert_eq!(last(&mut text.messages).expect("its answer"), r#"{"id":"é","result":{}}"#);
-        assert_eq!(say(&mut routing, &result(text.number)), LineRoute::Nothing);
-        assert_eq!(say(&mut routing, &result(99)), LineRoute::Nothing);
-        assert_eq!(say(&mut routing, "Server running on stdio"), LineRoute::Nothing);
-        // Some servers turn all IDs into strings.
-        let answer = format!(r#"{{"result":{{}},"id":"{}"}}"#, two.number);
-        assert_eq!(say(&mut routing, &answer), LineRoute::Placed);
-        assert_eq!(last(&mut two.messages).expect("its answer"), r#"{"result":{},"id":1}"#);
-        // An error without an ID can only be for the one open request.
-        assert!(one.messages.try_recv().is_err());
-        let error = r#"{"id":null,"error":{"code":-32700}}"#;
-        assert_eq!(say(&mut routing, error), LineRoute::Placed);
-        assert!(last(&mut one.messages).is_some());
-        assert!(routing.is_idle());
-    }
-
-    #[test]
-    fn progress_is_routed_by_its_token_even_after_the_response() {
-        let mut routing = Routing::new(Era::Legacy);
-        let mut one = call(&mut routing, "1", r#""a""#);
-        let mut two = call(&mut routing, "2", r#""a""#);
-        let told = |token: &str| {
-            format!(r#"{{"method":"notifications/progress","params":{{"progressToken":{token}}}}}"#)
-        };
-        let of_one = told(&one.number.to_string());
-        say(&mut routing, &of_one);
-        assert_eq!(event(&mut one.messages).expect("told"), told(r#""a""#));
-        say(&mut routing, &result(one.number));
-        assert!(last(&mut one.messages).is_some());
-        // The call started a task, whose progress goes to the listener.
-        let mut listener = routing.listen();
-        say(&mut routing, &of_one);
-        assert_eq!(event(&mut listener).expect("told"), told(r#""a""#));
-        assert!(two.messages.try_recv().is_err());
-    }
-
-    #[test]
-    fn a_notification_has_the_clients_own_subscription_id() {
-        let mut routing = Routing::new(Era::Legacy);
-        let mut one = call(&mut routing, "7", "1");
-        let note = |word: &str| {
-            let meta = format!(r#"{{"io.modelcontextprotocol/subscriptionId":{word}}}"#);
-            format!(r#"{{"method":"notifications/x","params":{{"_meta":{meta}}}}}"#)
-        };
-        for (word, theirs) in
-            [(format!("{}", one.number), "7"), (format!("\"{}\"", one.number), "\"7\"")]
-        {
-            say(&mut routing, &note(&word));
-            assert_eq!(event(&mut one.messages).expect("told"), note(theirs));
-        }
-    }
-
-    #[test]
-    fn a_server_request_is_routed_to_a_client_that_can_respond() {
-        let mut routing = Routing::new(Era::Legacy);
-        routing.set_request_filter(ServerRequestFilter::by(|method| method == "roots/list"));
-        let ask = r#"{"id":7,"method":"roots/list"}"#;
-        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
-        let mut listener = routing.listen();
-        assert_eq!(event(&mut listener).expect("kept until now"), ask);
-        let mut one = call(&mut routing, "1", "1");
-        let mut list = asked(&mut routing, TOOLS_LIST, r#"{"id":2,"method":"tools/list"}"#);
-        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
-        assert_eq!(event(&mut one.messages).expect("the call's"), ask);
-        assert!(list.messages.try_recv().is_err());
-        assert!(listener.try_recv().is_err());
-    }
-
-    #[test]
-    fn a_list_or_a_ping_takes_no_notification_from_a_call_or_the_listener() {
-        let changed = r#"{"method":"notifications/resources/list_changed"}"#;
-        for method in [TOOLS_LIST, "resources/templates/list", "ping", "logging/setLevel"] {
-            let mut routing = Routing::new(Era::Legacy);
-            let mut listener = routing.listen();
-            let mut older = call(&mut routing, "1", "1");
-            let mut newer = asked(&mut routing, method, r#"{"id":1}"#);
-            say(&mut routing, changed);
-            assert_eq!(event(&mut older.messages).expect(method), changed);
-            say(&mut routing, &result(older.number));
-            say(&mut routing, changed);
-            assert_eq!(event(&mut listener).expect(method), changed);
-            assert!(newer.messages.try_recv().is_err());
-            drop(listener);
-            say(&mut routing, changed);
-            assert_eq!(event(&mut newer.messages).expect(method), changed);
-        }
-    }
-
-    #[test]
-    fn pings_and_undeliverable_requests_get_an_immediate_response() {
-        let mut routing = Routing::new(Era::Legacy);
-        let alive = br#"{"jsonrpc":"2.0","id":"p","result":{}}"#.to_vec();
-        let ping = r#"{"id":"p","method":"ping"}"#;
-        assert_eq!(say(&mut routing, ping), LineRoute::Answered(alive.clone()));
-        let ask = r#"{"id":7,"method":"roots/list"}"#;
-        let denied = |taken| match taken {
-            LineRoute::Answered(answer) => String::from_utf8_lossy(&answer).contains("-31001"),
-            LineRoute::Nothing | LineRoute::Placed => false,
-        };
-        assert!(denied(say(&mut routing, ask)), "nothing is let through");
-        // While a list is being read, its client cannot respond to requests.
-        let list = r#"{"id":2,"method":"tools/list"}"#;
-        let mut list = asked(&mut routing, TOOLS_LIST, list);
-        assert!(denied(say(&mut routing, ask)));
-        // With a listener, the policy is checked on the listener's stream.
-        drop(routing.listen());
-        assert!(denied(say(&mut routing, ask)), "who listened has gone");
-        let mut listener = routing.listen();
-        assert_eq!(say(&mut routing, ask), LineRoute::Placed);
-        assert_eq!(event(&mut listener).expect("heard"), ask);
-        assert_eq!(say(&mut routing, ping), LineRoute::Answered(alive));
-        assert!(list.messages.try_recv().is_err());
-    }
-
-    /// No client could respond, because the modern protocol has no server requests.
-    #[test]
-    fn a_request_from_a_modern_server_is_denied_immediately() {
-        let mut routing = Routing::new(Era::Modern);
-        routing.set_request_filter(ServerRequestFilter::by(|method| method == "roots/list"));
-        let mut one = call(&mut routing, "1", "1");
-        let taken = say(&mut routing, r#"{"id":7,"method":"roots/list"}"#);
-        assert!(matches!(taken, LineRoute::Answered(_)), "{taken:?}");
-        assert!(one.messages.try_recv().is_err());
-    }
-
-    #[test]
-    fn an_abandoned_request_frees_its_slot_and_its_response_is_dropped() {
-        let mut routing = Routing::new(Era::Legacy);
-        for _ in 0..2 * OPEN_MAX {
-            let gone = call(&mut routing, "1", "1");
-            assert!(routing.give_up(gone.number));
-            assert!(!routing.give_up(gone.number));
-        }
-        let mut next = call(&mut routing, "1", "1");
-        assert_eq!(say(&mut routing, &result(1)), LineRoute::Nothing);
-        let error = r#"{"id":null,"error":{"code":-32700}}"#;
-        assert_eq!(say(&mut routing, error), LineRoute::Nothing, "whose is it?");
-        assert!(next.messages.try_recv().is_err());
-        for _ in 1..OPEN_MAX {
-            call(&mut routing, "1", "1");
-        }
-        assert!(!routing.has_room());
-        assert!(routing.ask(id("1"), "ping", b"{}").is_none());
-        assert!(routing.take_back(next.number));
-        assert!(routing.has_room());
-        routing.end();
-        assert!(!routing.has_room());
-    }
-
-    #[test]
-    fn a_client_cancels_its_own_request_and_no_other() {
-        let mut routing = Routing::new(Era::Legacy);
-        let notice = |id: &str| {
-            format!(r#"{{"method":"notifications/cancelled","params":{{"requestId":{id}}}}}"#)
-        };
-        let first = call(&mut routing, "\"a\"", "1");
-        let cancelled = routing.notice(notice("\"a\"").as_bytes());
-        assert_eq!(cancelled.expect("open"), notice(&first.number.to_string()));
-        let number = notice(&first.number.to_string());
-        assert_eq!(routing.notice(number.as_bytes()), None);
-        let other = br#"{"method":"notifications/initialized"}"#;
-        assert_eq!(routing.notice(other).expect("passes"), &other[..]);
-    }
-
-    #[test]
-    fn a_stalled_client_still_gets_its_response_and_blocks_no_other() {
-        let mut routing = Routing::new(Era::Legacy);
-        let mut slow = call(&mut routing, "1", "1");
-        let note = r#"{"method":"notifications/message"}"#;
-        for _ in 0..2 * WAITING_MAX {
-            assert_eq!(say(&mut routing, note), LineRoute::Placed);
-        }
-        assert_eq!(say(&mut routing, &result(slow.number)), LineRoute::Placed);
-        let mut all = Vec::new();
-        while let Ok(message) = slow.messages.try_recv() {
-            all.push(message);
-        }
-        assert_eq!(all.len(), WAITING_MAX);
-        assert_eq!(routing.room.available_permits(), WAITING_KIB_MAX - all.len() + 1);
-        assert!(matches!(all.last(), Some(StdioMessage::Last(_))));
-    }
-}
+mod tests;

@@ -27,7 +27,7 @@ use rustix::process::{Pid, Resource, Rlimit, getpid, getppid, set_child_subreape
 
 pub(super) use self::files::shared_folder;
 pub use self::supervise::LimitExceeded;
-pub(super) use self::supervise::descendants;
+pub(super) use self::supervise::{SIGNAL_EXIT_BASE, descendants};
 
 use self::files::FileAccess;
 use self::scratch::ScratchSpace;
@@ -156,8 +156,8 @@ struct SandboxedCommand {
     package: Option<PathBuf>,
 }
 
-/// Runs and supervises the server until it ends. Returns whether it exited successfully.
-pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
+/// Runs and supervises the server until it ends. Returns its exit code.
+pub fn sandbox(spec: &SandboxSpec) -> Result<u8, SandboxError> {
     let node = getppid();
     let mut command = server_command(spec)?;
     set_child_subreaper(Some(getpid())).map_err(io::Error::from)?;
@@ -172,7 +172,7 @@ pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
         SandboxTask::Run => restrict(spec, &command)?,
         SandboxTask::RunUnconfined => ScratchSpace::without_mounts(),
         SandboxTask::Check | SandboxTask::CheckHiding => {
-            return restrict(spec, &command).map(|_| true);
+            return restrict(spec, &command).map(|_| 0);
         }
     };
     adapt_environment(spec, scratch.temporary, &mut command.environment);
@@ -185,11 +185,11 @@ pub fn sandbox(spec: &SandboxSpec) -> Result<bool, SandboxError> {
         child.map_err(|source| SandboxError::Command { command: command.executable, source })?;
     let child = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let child = child.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
-    let succeeded = supervise::supervise(child, node, (spec.memory, &spec.own))?;
-    if !succeeded && spec.task == SandboxTask::Run && sandbox_gap().is_some() {
+    let code = supervise::supervise(child, node, (spec.memory, &spec.own))?;
+    if code != 0 && spec.task == SandboxTask::Run && sandbox_gap().is_some() {
         return Err(SandboxError::OldKernel);
     }
-    Ok(succeeded)
+    Ok(code)
 }
 
 /// Values that the server's definition sets stay as they are.

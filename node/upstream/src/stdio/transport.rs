@@ -1,33 +1,35 @@
 //! Sends messages to a per-session server: as lines on its stdin, or as HTTP requests for HTTP+SSE.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::ChildStdin;
+use parking_lot::Mutex;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::text_files::one_line;
 use tollbook_base::clock::{Clock, Moment};
 
-use crate::{NotSent, Outgoing, Pool, Target};
+use super::StdioFailure;
+use crate::text_files::one_line;
+use crate::{NotSent, Outgoing, Pool, Target, with_causes};
 
 /// The most lines that are queued for a server's stdin.
 const LINES_MAX: usize = 64;
-/// The timeout for a server to acknowledge a message. The response itself comes on the stream.
-const TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// The size limit for that acknowledgment.
-const TAKEN_BYTES_MAX: usize = 64 << 10;
+/// How long an acknowledgment is still read once nothing waits for it, to reuse its connection.
+const LATE_ACKNOWLEDGMENT_WAIT: Duration = Duration::from_secs(5);
+/// Stands for no timeout. The request's own deadline ends the wait.
+const UNLIMITED_WAIT: Duration = Duration::from_hours(24 * 365);
 
-/// The channel on which a per-session server receives messages.
+/// The channel on which a per-session server receives messages. It exists before the server runs,
+/// so that requests which arrive together can share one start.
 #[derive(Debug)]
 pub(super) enum InputChannel {
-    Lines(mpsc::Sender<StdinLine>),
-    Posts(Arc<SseMessageEndpoint>),
+    Lines { queue: mpsc::Sender<StdinLine>, unread: Mutex<Option<mpsc::Receiver<StdinLine>>> },
+    Posts(OnceLock<Arc<SseMessageEndpoint>>),
 }
 
 /// A message that is queued for stdin.
@@ -48,44 +50,80 @@ pub(super) struct SseMessageEndpoint {
     pub(super) headers: HeaderMap,
     pub(super) clock: Clock,
     pub(super) tasks: TaskTracker,
-    /// Cancelled when a message is not accepted, because its response would never arrive.
-    pub(super) end: CancellationToken,
+    /// Cancelled when the session's stream ends.
+    pub(super) stopped: CancellationToken,
+    /// Gets the reason when a message is not accepted, because its response would never arrive.
+    pub(super) rejections: mpsc::Sender<String>,
 }
 
 impl InputChannel {
-    /// A channel that writes to a process's stdin until `end` is cancelled.
-    pub(super) fn to(
-        stdin: ChildStdin,
-        end: CancellationToken,
-        clock: Clock,
-        tasks: &TaskTracker,
-    ) -> Self {
-        let (lines, waiting) = mpsc::channel(LINES_MAX);
-        tasks.spawn(write(stdin, waiting, end, clock));
-        Self::Lines(lines)
+    pub(super) fn new(is_stream: bool) -> Self {
+        if is_stream {
+            return Self::Posts(OnceLock::new());
+        }
+        let (queue, unread) = mpsc::channel(LINES_MAX);
+        Self::Lines { queue, unread: Mutex::new(Some(unread)) }
     }
 
-    /// Sends a message. Nothing is sent if the first byte cannot go out before `by`.
+    pub(super) fn connect(&self, endpoint: SseMessageEndpoint) {
+        if let Self::Posts(posts) = self {
+            posts.get_or_init(|| Arc::new(endpoint));
+        }
+    }
+
+    /// Fails the lines that wait for a process which will not start.
+    pub(super) fn close(&self) {
+        drop(self.take_unread());
+    }
+
+    fn take_unread(&self) -> Option<mpsc::Receiver<StdinLine>> {
+        match self {
+            Self::Lines { unread, .. } => unread.lock().take(),
+            Self::Posts(_) => None,
+        }
+    }
+
+    /// Writes complete lines in order, until the process closes its stdin.
+    pub(super) async fn write_to(&self, mut stdin: impl AsyncWrite + Unpin, clock: Clock) {
+        let Some(mut lines) = self.take_unread() else {
+            return;
+        };
+        while let Some(line) = lines.recv().await {
+            let is_unwanted = |begins: oneshot::Sender<()>| begins.send(()).is_err();
+            if clock.moment() >= line.by || line.begins.is_some_and(is_unwanted) {
+                continue;
+            }
+            if stdin.write_all(&line.bytes).await.is_err() || stdin.flush().await.is_err() {
+                break;
+            }
+        }
+    }
+
+    /// Sends a message. Nothing is sent if the first byte cannot go out before `by`. The caller
+    /// cancels `settled` when it no longer waits for a response.
     pub(super) async fn tell(
         &self,
         body: &[u8],
         by: Moment,
-        end: &CancellationToken,
+        settled: CancellationToken,
         clock: Clock,
     ) -> Result<(), NotSent> {
-        let lines = match self {
-            Self::Lines(lines) => lines,
-            Self::Posts(posts) => return posts.send(Bytes::copy_from_slice(body), by).await,
+        let queue = match self {
+            Self::Lines { queue, .. } => queue,
+            Self::Posts(posts) => {
+                let endpoint = posts.get().ok_or(StdioFailure::Ended)?;
+                return endpoint.send(Bytes::copy_from_slice(body), by, settled).await;
+            }
         };
         let (begins, mut begun) = oneshot::channel();
         let line = StdinLine { bytes: one_line(body), by, begins: Some(begins) };
         let queued = async {
-            lines.send(line).await.ok()?;
+            queue.send(line).await.ok()?;
             (&mut begun).await.ok()
         };
         match clock.within(by, queued).await {
             Ok(Some(())) => Ok(()),
-            Ok(None) if end.is_cancelled() => Err(NotSent::HandedBack { connections: 1 }),
+            Ok(None) if queue.is_closed() => Err(StdioFailure::Ended.into()),
             Ok(None) => Err(NotSent::DeadlinePassed),
             Err(_late) => {
                 // After `close` the write cannot begin. Check whether it began just before.
@@ -95,64 +133,74 @@ impl InputChannel {
         }
     }
 
+    /// Like `tell`, for a message that gets no response.
+    pub(super) async fn notify(
+        &self,
+        body: &[u8],
+        by: Moment,
+        clock: Clock,
+    ) -> Result<(), NotSent> {
+        self.tell(body, by, already_settled(), clock).await
+    }
+
     /// Sends a message if there is room, without waiting for it to be written.
     pub(super) fn mention(&self, body: &[u8], by: Moment) {
         match self {
-            Self::Lines(lines) => {
-                let line = StdinLine { bytes: one_line(body), by, begins: None };
-                drop(lines.try_send(line));
+            Self::Lines { queue, .. } => {
+                drop(queue.try_send(StdinLine { bytes: one_line(body), by, begins: None }));
             }
             Self::Posts(posts) => {
-                let (posts, body) = (Arc::clone(posts), Bytes::copy_from_slice(body));
-                let tasks = posts.tasks.clone();
-                tasks.spawn(async move { drop(posts.send(body, by).await) });
+                let Some(endpoint) = posts.get().cloned() else {
+                    return;
+                };
+                let body = Bytes::copy_from_slice(body);
+                let tasks = endpoint.tasks.clone();
+                tasks.spawn(async move { drop(endpoint.send(body, by, already_settled()).await) });
             }
         }
     }
+}
+
+fn already_settled() -> CancellationToken {
+    let settled = CancellationToken::new();
+    settled.cancel();
+    settled
 }
 
 impl SseMessageEndpoint {
-    async fn send(&self, body: Bytes, by: Moment) -> Result<(), NotSent> {
+    /// Some servers acknowledge a request only when its tool has finished, so the acknowledgment
+    /// has as much time as the response.
+    async fn send(
+        self: &Arc<Self>,
+        body: Bytes,
+        by: Moment,
+        settled: CancellationToken,
+    ) -> Result<(), NotSent> {
         let outgoing = Outgoing { method: Method::POST, headers: self.headers.clone(), body };
         let sent = self.pool.send(&self.target, outgoing, by).await?;
-        let deadline = self.clock.moment().after(TAKEN_WITHIN);
-        let end = self.end.clone();
+        let endpoint = Arc::clone(self);
         self.tasks.spawn(async move {
-            let taken = async {
-                let response = sent.response(deadline).await.ok()?;
-                let status = response.status();
-                response.into_body().whole(TAKEN_BYTES_MAX, deadline).await.ok()?;
-                status.is_success().then_some(())
+            let unwanted = async {
+                settled.cancelled().await;
+                tokio::time::sleep(LATE_ACKNOWLEDGMENT_WAIT).await;
             };
-            if taken.await.is_none() {
-                tracing::warn!("a server did not accept a message; ending its session");
-                end.cancel();
-            }
+            let response = tokio::select! {
+                response = sent.response(endpoint.clock.moment().after(UNLIMITED_WAIT)) => response,
+                () = unwanted => return,
+                () = endpoint.stopped.cancelled() => return,
+            };
+            let reason = match response {
+                Ok(response) if response.status().is_success() => {
+                    return response.into_body().read_on(&endpoint.tasks);
+                }
+                Ok(response) => format!("status {}", response.status().as_u16()),
+                Err(error) => with_causes(&error),
+            };
+            // Without the query, which has the session's ID.
+            let path = endpoint.target.path().path();
+            let reason = format!("did not accept a message at `{path}` ({reason})");
+            drop(endpoint.rejections.try_send(reason));
         });
         Ok(())
-    }
-}
-
-/// Writes complete lines in order, until `end` is cancelled.
-async fn write(
-    mut stdin: ChildStdin,
-    mut waiting: mpsc::Receiver<StdinLine>,
-    end: CancellationToken,
-    clock: Clock,
-) {
-    let lines = async {
-        while let Some(line) = waiting.recv().await {
-            let is_unwanted = |begins: oneshot::Sender<()>| begins.send(()).is_err();
-            if clock.moment() >= line.by || line.begins.is_some_and(is_unwanted) {
-                continue;
-            }
-            if stdin.write_all(&line.bytes).await.is_err() || stdin.flush().await.is_err() {
-                break;
-            }
-        }
-    };
-    tokio::select! {
-        () = lines => end.cancel(),
-        () = end.cancelled() => {}
     }
 }

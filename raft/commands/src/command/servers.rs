@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::{
-    ENDPOINTS, GARBAGE_COLLECTION, HOOKS, SANDBOX, SENDERS, SERVER_OPTIONS, STDIO_SERVERS, ServerId,
+    ENDPOINTS, GARBAGE_COLLECTION, HOOKS, RELEASE_1_2, SANDBOX, SENDERS, SERVER_OPTIONS,
+    STDIO_SERVERS, ServerId,
 };
 
 /// Creates or updates a server.
@@ -95,6 +96,14 @@ pub enum StdioOption {
     /// The only directories that the server may read, besides those that it may write to, its own
     /// code and the system's libraries.
     Reads(Vec<String>),
+    State(Statefulness),
+}
+
+/// Whether a stdio server's process remembers anything from one call to the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Statefulness {
+    Stateless,
+    Stateful,
 }
 
 /// The hosts that a stdio server can reach.
@@ -129,7 +138,7 @@ impl<'a> StdioDefinition<'a> {
     pub fn network(self) -> Option<&'a NetworkLimit> {
         self.options.iter().find_map(|option| match option {
             StdioOption::Network(limit) => Some(limit),
-            StdioOption::HomePerUser | StdioOption::Reads(_) => None,
+            StdioOption::HomePerUser | StdioOption::Reads(_) | StdioOption::State(_) => None,
         })
     }
 
@@ -138,7 +147,16 @@ impl<'a> StdioDefinition<'a> {
     pub fn reads(self) -> Option<&'a [String]> {
         self.options.iter().find_map(|option| match option {
             StdioOption::Reads(folders) => Some(folders.as_slice()),
-            StdioOption::HomePerUser | StdioOption::Network(_) => None,
+            StdioOption::HomePerUser | StdioOption::Network(_) | StdioOption::State(_) => None,
+        })
+    }
+
+    /// `None` if its administrator has not said.
+    #[must_use]
+    pub fn statefulness(self) -> Option<Statefulness> {
+        self.options.iter().find_map(|option| match option {
+            StdioOption::State(statefulness) => Some(*statefulness),
+            StdioOption::HomePerUser | StdioOption::Network(_) | StdioOption::Reads(_) => None,
         })
     }
 }
@@ -171,6 +189,11 @@ impl Upstream {
             }
             Self::Extended { .. } => SERVER_OPTIONS,
             Self::Hooks => HOOKS,
+            Self::Sandboxed { .. }
+                if self.stdio().and_then(StdioDefinition::statefulness).is_some() =>
+            {
+                RELEASE_1_2
+            }
             Self::Sandboxed { .. } => SANDBOX,
         }
     }

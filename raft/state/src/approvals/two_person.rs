@@ -247,6 +247,8 @@ pub(crate) fn is_routine(command: &Command) -> bool {
             | Command::Access { .. }
             | Command::ReviewDecide(_)
             | Command::ReviewTotals(_)
+            // It changes no setting, and an incident cannot wait for an approver.
+            | Command::ProcessRestart { .. }
             | Command::Census
             | Command::CensusOf { .. }
             | Command::Baseline

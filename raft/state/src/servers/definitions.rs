@@ -13,7 +13,9 @@ use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::cluster::genesis::too_large;
 use crate::command::{GuardrailScope, TeamObject};
-use crate::command::{ServerId, ServerOption, ServerPut, StdioDefinition, StdioOption, Transport};
+use crate::command::{
+    ServerId, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, Transport,
+};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::grants::lifecycle::AdminChange;
 use crate::rows::{Row, Server};
@@ -93,6 +95,29 @@ impl State {
         let act = AdminAction { actor, action: "server_remove", name: &name, revision };
         self.server_record(entry, id, before, act);
         CommandResult::Put { revision, changed: true }
+    }
+
+    /// The action does not begin with `server_`, which verifiers take for a new revision.
+    pub(crate) fn process_restart(
+        &self,
+        entry: &mut Entry,
+        actor: &str,
+        id: ServerId,
+    ) -> CommandResult {
+        if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
+            return CommandResult::Rejected(rejection);
+        }
+        let Some(server) = self.servers.get(&id) else {
+            return CommandResult::NotFound;
+        };
+        let name = describe::single("name", server.name.clone());
+        let target = text::server(&id);
+        self.described_record(
+            entry,
+            (actor, "process_restart"),
+            (&target, &server.name),
+            &(name.clone(), name),
+        )
     }
 
     fn server_record(
@@ -198,7 +223,8 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
 fn check_stdio(stdio: StdioDefinition<'_>) -> Result<(), Rejection> {
     let StdioDefinition { command, environment, writes, options } = stdio;
     let (network, reads) = (stdio.network(), stdio.reads());
-    let kinds = [stdio.home_per_user(), network.is_some(), reads.is_some()];
+    let kinds =
+        [stdio.home_per_user(), network.is_some(), reads.is_some(), stdio.statefulness().is_some()];
     let kinds = kinds.into_iter().filter(|is_set| *is_set).count();
     too_large("options", options.len(), kinds)?;
     let reads = reads.unwrap_or_default();
@@ -227,6 +253,7 @@ fn stdio_fields(stdio: StdioDefinition<'_>) -> DescribedFields {
         _ => list.join(", "),
     };
     let [mut home, mut hosts, mut private, mut observe, mut reads] = <[String; 5]>::default();
+    let mut state = "";
     for option in stdio.options {
         match option {
             StdioOption::HomePerUser => home = "true".into(),
@@ -236,6 +263,8 @@ fn stdio_fields(stdio: StdioDefinition<'_>) -> DescribedFields {
                 observe = if limit.observe { "true" } else { "" }.into();
             }
             StdioOption::Reads(folders) => reads = or_none(folders),
+            StdioOption::State(Statefulness::Stateless) => state = "stateless",
+            StdioOption::State(Statefulness::Stateful) => state = "stateful",
         }
     }
     DescribedFields::from([
@@ -248,6 +277,7 @@ fn stdio_fields(stdio: StdioDefinition<'_>) -> DescribedFields {
         ("private_networks", private),
         ("observe", observe),
         ("home_per_user", home),
+        ("state", state.into()),
     ])
 }
 

@@ -50,6 +50,7 @@ impl TeamCheck<'_> {
                 self.needs_central = true;
                 self.server(*server)
             }
+            Command::ProcessRestart { server, .. } => self.server(*server),
             Command::PolicyPut(put) => self.policy_put(put),
             Command::PolicyRemove { name, .. } => self.policy(name),
             Command::Shadow(inner) => {

@@ -346,6 +346,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::hooks::commands())
         .chain(crate::inputs::commands())
         .chain(crate::sandbox::commands())
+        .chain(crate::sandbox::process_commands())
         .chain(crate::software::commands())
         .chain(crate::scim::commands())
         .chain(crate::reviews::commands())
@@ -383,6 +384,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::Team(_)
             | Command::Check(_)
             | Command::MarksRestore { .. }
+            | Command::ProcessRestart { .. }
             | Command::GrantRevoke { .. }
             | Command::Intent(_)
             | Command::Outcome(_)

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use tollbook_state::command::{
     Command, ConnectionReport, ConnectionResult, GrantId, HOOKS, NetworkLimit, SANDBOX, ServerId,
-    ServerPut, StdioOption, Upstream,
+    ServerPut, Statefulness, StdioOption, Upstream,
 };
 use tollbook_state::{CommandResult, Rejection, limits};
 
@@ -60,6 +60,13 @@ fn each_result() -> Command {
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     vec![("server_put_sandboxed", sandboxed(0, all_options())), ("connections", each_result())]
+}
+
+pub(crate) fn process_commands() -> Vec<(&'static str, Command)> {
+    vec![
+        ("server_put_stateful", sandboxed(0, vec![StdioOption::State(Statefulness::Stateful)])),
+        ("process_restart", Command::ProcessRestart { actor: "admin".into(), server: SERVER }),
+    ]
 }
 
 fn too_large(what: &'static str, limit: usize) -> CommandResult {
@@ -181,4 +188,11 @@ fn connection_reports_over_a_limit_write_no_record() {
         [too_large("connections", 64), too_large("host", 253)]
     );
     assert!(world.of_kind("connection").is_empty());
+}
+
+#[test]
+fn a_servers_state_and_its_restart_need_release_1_2() {
+    for (name, command) in process_commands() {
+        assert_eq!(command.version(), tollbook_state::command::RELEASE_1_2, "{name}");
+    }
 }

@@ -54,7 +54,8 @@ POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/ce
 POST audit/exports
 POST backup/completed; POST approvals/x/give; POST approvals/x/refuse; POST session; POST login
 POST session/links; POST me/token; POST config/reload; POST cluster/drain; POST cluster/transfer
-POST destinations/d/test; POST checks/c/test; POST servers/s/test; POST policies/s/trace";
+POST destinations/d/test; POST checks/c/test; POST servers/s/test; POST policies/s/trace
+POST servers/s/restart; POST servers/s/stderr";
 
 pub(crate) fn requests(list: &str) -> impl Iterator<Item = [&str; 3]> {
     list.lines().flat_map(|line| line.split("; ")).map(|one| {

@@ -39,6 +39,7 @@ DELETE owners/NAME; GET owners/NAME; POST owners/NAME/allow; POST owners/NAME/re
 POST owners/NAME/review; GET process-log; GET scim; PUT scim; POST scim/token
 DELETE scim/users/NAME; GET seal; DELETE seal/recovery-key; POST seal/recovery-key
 POST seal/rotate; PUT second-person; DELETE servers/NAME/oauth; POST servers/NAME/oauth
+POST servers/NAME/stderr
 PUT servers/NAME/oauth; GET sign-ins; DELETE sign-ins/NAME; GET signing-keys
 POST signing-keys/rotate; GET status; POST supplied-values/reset; PUT teams/red
 DELETE teams/blue; POST team-moves; GET /metrics";
@@ -78,6 +79,7 @@ POST policies/red.s/trace {"policy":"{\"version\":\"1\"}","tool":"pay","server":
 GET servers/NAME; DELETE servers/NAME; PUT servers/NAME {"name":"NAME","url":"URL"}
 POST servers {"name":"NAME","url":"URL"}; POST servers/NAME/accept {"hash":"HASH"}
 POST servers/NAME/reject {"hash":"HASH"}; GET servers/NAME/recommendation; POST servers/NAME/test
+GET servers/NAME/exits; POST servers/NAME/restart
 GET servers/NAME/tools; GET sets/NAME; GET sets/ids?grant=NAME; GET sets?user=NAME
 POST sets/ids/remove {"values":["NAME"]}; POST sets/ids/add?grant=NAME {"values":["1"],"kind":"id"}
 POST access/decisions {"review":"red.q","decisions":[{"row":"grant:NAME","decision":"revoke"}]}

@@ -28,6 +28,8 @@ impl StateReplay<'_> {
             }
             // Only a restore records marks in this way, and the archive's first state is later.
             "mark" => ChangeResult::Done,
+            // A restart of processes changes nothing that is stored.
+            "process" => ChangeResult::Done,
             "credential" | "set" if change.index < self.secrets => ChangeResult::Done,
             "credential" => self.credential_change(change),
             "check" => self.check_change(change),

@@ -19,7 +19,7 @@ use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError};
 use super::Exchange;
 use crate::answer::refusal::Refusal;
 use crate::forward::classify::ClassifiedResponse;
-use crate::forward::send::{authorize, send};
+use crate::forward::send::{SendTerms, authorize, send};
 
 /// The name under which an outcome records the server's OAuth token.
 const CONNECTION: &str = "oauth:server";
@@ -37,12 +37,17 @@ impl Exchange<'_> {
         let may_repeat = self.sent.is_repeatable && matches!(route, Route::Http { .. });
         let mut copy = may_repeat.then(|| Box::new(outgoing.clone()));
         let mut first_failure = None;
+        let terms = SendTerms {
+            record: self.sent.record,
+            received: self.sent.received,
+            send_by,
+            deadline: self.deadline,
+        };
         let reason = loop {
             let mut carried =
                 Vec::from_iter(bearer.map(|sent| (CONNECTION.to_owned(), sent.version)));
-            let request = (outgoing, self.sent.record);
             let sent =
-                match send(self.gateway, self.grant, route, request, send_by, &mut carried).await {
+                match send(self.gateway, self.grant, route, outgoing, terms, &mut carried).await {
                     Ok(sent) => sent,
                     Err(reason) => break reason,
                 };

@@ -12,7 +12,7 @@ use tollbook_upstream::headers::{BOTH_FORMS, PROTOCOL_VERSION};
 
 use super::Exchange;
 use crate::answer::reply::JSON;
-use crate::forward::send::{authorize, route, send};
+use crate::forward::send::{SendTerms, authorize, route, send};
 
 impl Exchange<'_> {
     /// Responds to a server request that will not reach the client, so that the tool does not
@@ -58,13 +58,14 @@ impl Exchange<'_> {
         let (gateway, grant) = (Arc::clone(self.gateway), self.grant.clone());
         self.gateway.tasks.spawn(async move {
             let _place = place;
-            let send_by = gateway.clock.moment().after(gateway.deadlines().admit);
+            let received = gateway.clock.moment();
+            let send_by = received.after(gateway.deadlines().admit);
             let mut outgoing = Outgoing { method: Method::POST, headers, body };
             if authorize(&gateway, &grant, &mut outgoing).is_err() {
                 return;
             }
-            let (unrecorded, mut carried) = ((outgoing, None), Vec::new());
-            let sent = send(&gateway, &grant, &route, unrecorded, send_by, &mut carried).await;
+            let terms = SendTerms { record: None, received, send_by, deadline: send_by };
+            let sent = send(&gateway, &grant, &route, outgoing, terms, &mut Vec::new()).await;
             if let Ok(sent) = sent {
                 let answered = sent.response(send_by).await;
                 tracing::debug!(

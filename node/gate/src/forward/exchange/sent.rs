@@ -7,6 +7,7 @@ use http::Method;
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 
+use tollbook_base::clock::Moment;
 use tollbook_state::command::{CallId, Handle};
 use tollbook_upstream::headers::AcceptedFormats;
 use tollbook_upstream::secret::SentCredentials;
@@ -24,6 +25,7 @@ pub(in crate::forward) struct SentParts {
     identity: OnceLock<CallIdentity>,
     /// The call and the index of its intent record, if it has one.
     pub(super) record: Option<(CallId, u64)>,
+    pub(super) received: Moment,
     pub(super) forms: AcceptedFormats,
     pub(in crate::forward) keeps_status: bool,
     /// Whether the response declares the server's capabilities.
@@ -47,6 +49,7 @@ impl SentParts {
             credentials: Mutex::default(),
             identity: OnceLock::new(),
             record: call.record(),
+            received: call.received(),
             forms: AcceptedFormats::taken(call.headers()),
             keeps_status: call.keeps_status,
             is_handshake: matches!(call.method(), "initialize" | "server/discover"),

@@ -35,6 +35,8 @@ pub(super) enum ServerListSetting {
     PrivateNetwork,
     Read,
     SignRequests,
+    Stateful,
+    Stateless,
     Write,
 }
 

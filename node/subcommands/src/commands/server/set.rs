@@ -6,6 +6,7 @@ use http::Method;
 use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew, StdioOptions};
 
 use super::options::{ServerListSetting, ServerOptionArgs};
+use super::processes::StdioStateArgs;
 use super::sandbox::StdioSandboxArgs;
 use super::{Failure, NodeArgs, Output, Transport, header, one_of, show, warn};
 
@@ -57,6 +58,8 @@ struct ServerChanges {
     writes: Vec<String>,
     #[command(flatten)]
     sandbox: StdioSandboxArgs,
+    #[command(flatten)]
+    state: StdioStateArgs,
     /// Clear this setting; repeatable
     #[arg(long, value_enum, value_name = "SETTING")]
     without: Vec<ServerListSetting>,
@@ -119,6 +122,7 @@ fn changed(set: ServerChanges, options: ServerNew, mut server: api::Server) -> S
         hooks: server.hooks,
         stdio,
         sandbox: set.sandbox.request(hosts, &set.without, &server.sandbox),
+        state: set.state.request(&set.without, server.state),
         headers: instead(set.headers, server.headers, without(ServerListSetting::Header)),
         transport: set.transport.map_or(server.transport, Into::into),
         networks: instead(networks, server.networks, without(ServerListSetting::Network)),

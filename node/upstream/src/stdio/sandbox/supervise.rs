@@ -15,6 +15,10 @@ const USAGE_CHECK_EVERY: Duration = Duration::from_millis(250);
 const STDIO_ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// The most processes of one server, including itself.
 const PROCESSES_MAX: usize = 256;
+/// The exit code for a server that the supervisor has stopped.
+const STOPPED: u8 = 1;
+/// As in a shell, a server that a signal has killed has this exit code plus the signal's number.
+pub(in crate::stdio) const SIGNAL_EXIT_BASE: u8 = 128;
 
 /// Why the supervisor stopped a server.
 #[derive(Debug, thiserror::Error)]
@@ -36,13 +40,13 @@ pub enum LimitExceeded {
     System(#[from] std::io::Error),
 }
 
-/// Waits until the server exits or must stop, and ends its processes. Returns whether it exited
-/// successfully. `limits` are its memory limit and a folder on the disk that it must not fill.
+/// Waits until the server exits or must stop, and ends its processes. Returns its exit code.
+/// `limits` are its memory limit and a folder on the disk that it must not fill.
 pub(super) fn supervise(
     executable: Pid,
     node: Option<Pid>,
     limits: (usize, &Path),
-) -> Result<bool, LimitExceeded> {
+) -> Result<u8, LimitExceeded> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let ended = look_after(executable, node, limits).await;
@@ -56,13 +60,13 @@ async fn look_after(
     executable: Pid,
     node: Option<Pid>,
     (memory_max, own): (usize, &Path),
-) -> Result<bool, LimitExceeded> {
+) -> Result<u8, LimitExceeded> {
     let mut told = signal(SignalKind::terminate())?;
     let mut children = signal(SignalKind::child())?;
     let mut looks = tokio::time::interval(USAGE_CHECK_EVERY);
     loop {
         tokio::select! {
-            _ = told.recv() => return Ok(false),
+            _ = told.recv() => return Ok(STOPPED),
             _ = children.recv() => {}
             _ = looks.tick() => {
                 let all = family(executable);
@@ -78,11 +82,13 @@ async fn look_after(
             }
         }
         if let Some(status) = reap(executable) {
-            return Ok(status.exit_status() == Some(0));
+            let by_signal = status.terminating_signal().map(|it| it + i32::from(SIGNAL_EXIT_BASE));
+            let code = status.exit_status().or(by_signal);
+            return Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(STOPPED));
         }
         // A different parent means that the node is gone, so the server is no longer needed.
         if getppid() != node {
-            return Ok(false);
+            return Ok(STOPPED);
         }
     }
 }

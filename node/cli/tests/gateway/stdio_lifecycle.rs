@@ -1,0 +1,259 @@
+//! When stdio processes start and stop, and what clients and operators learn of it.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpStream;
+
+use serde_json::{Value, json};
+
+use tollbook_kit::http::{self, META, Message};
+use tollbook_kit::{Node, assert_has, eventually, repository, stderr, stdout, tollbook};
+
+const STDIO: &str = "\n[stdio]\nmode = \"confined\"\n";
+const RESTART: &str = "/result/_meta/tollbook~1restart";
+
+/// A client of the legacy era.
+struct Session {
+    path: &'static str,
+    headers: String,
+    hello: Value,
+}
+
+/// Adds the server `db` and the policy `all`, and returns the warnings.
+fn add_server(node: &Node, flags: &[&str], argument: &str) -> String {
+    let policy = node.dir.with_file_name("all.json");
+    fs::write(&policy, r#"{"version":"1","default":"allow"}"#).unwrap();
+    node.json(&["policy", "apply", "all", policy.to_str().unwrap()]);
+    let script = repository("node/cli/tests/gateway/data/lifecycle-server.sh");
+    let mut add = tollbook();
+    add.args(["server", "add", "db", "--stdio", "--on-change=note", "--dir"]).arg(&node.dir);
+    let added = add.args(flags).args(["--", "sh"]).arg(script).arg(argument).output().unwrap();
+    assert!(added.status.success(), "{added:?}");
+    stderr(&added)
+}
+
+fn start(settings: &str, flags: &[&str]) -> Node {
+    let node = Node::with(&format!("{STDIO}{settings}\n"));
+    add_server(&node, flags, "");
+    node
+}
+
+fn grant(node: &Node, user: &str) -> String {
+    let made =
+        node.json(&["grant", "create", user, "--owner", user, "--server=db", "--policy=all"]);
+    made["token"].as_str().unwrap().to_owned()
+}
+
+fn processes(node: &Node) -> usize {
+    let threads = fs::read_dir(format!("/proc/{}/task", node.pid().as_raw_nonzero())).unwrap();
+    let lists = threads.filter_map(|it| fs::read_to_string(it.ok()?.path().join("children")).ok());
+    lists.map(|list| list.split_whitespace().count()).sum()
+}
+
+fn records(node: &Node, kind: &str) -> String {
+    stdout(&node.run(&["audit", "search", "--kind", kind, "--output", "jsonl"]))
+}
+
+impl Session {
+    fn open(node: &Node, path: &'static str, token: &str) -> Self {
+        let mut session = Self { path, headers: http::mcp_headers(token), hello: Value::Null };
+        let client = json!({"name": "test", "version": "1"});
+        let params =
+            json!({"protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": client});
+        let response = session.ask(node, "initialize", &params);
+        if let Some(id) = response.find_header("mcp-session-id") {
+            session.headers += &format!("Mcp-Session-Id: {id}\r\n");
+        }
+        Self { hello: response.json(), ..session }
+    }
+
+    fn of(node: &Node, user: &str) -> Self {
+        Self::open(node, "/mcp/db/", &grant(node, user))
+    }
+
+    fn ask(&self, node: &Node, method: &str, params: &Value) -> Message {
+        let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+        let url = node.address("data") + self.path;
+        // A node that has just started may not have a quorum yet.
+        eventually(|| {
+            let response = http::send("POST", &url, &self.headers, &body.to_string());
+            (!response.body.contains("-31003")).then_some(response)
+        })
+    }
+
+    fn call(&self, node: &Node, tool: &str) -> Value {
+        let name = if self.path == "/mcp/" { format!("db_{tool}") } else { tool.to_owned() };
+        self.ask(node, "tools/call", &json!({"name": name, "arguments": {"to": "Zoe"}})).json()
+    }
+
+    /// The text of the result or of the error.
+    fn text(&self, node: &Node, tool: &str) -> String {
+        let response = self.call(node, tool);
+        let result = response["result"]["content"][0]["text"].as_str();
+        result.or_else(|| response["error"]["message"].as_str()).unwrap().to_owned()
+    }
+
+    fn listen(&self, node: &Node) -> BufReader<TcpStream> {
+        let url = node.address("data") + self.path;
+        let mut stream = BufReader::new(http::begin("GET", &url, &self.headers, ""));
+        assert_has(&(&mut stream).lines().next().unwrap().unwrap(), "200");
+        stream
+    }
+}
+
+#[test]
+fn a_listener_gives_up_its_process_and_keeps_its_stream() {
+    let node = start("processes = 1", &[]);
+    let editor = Session::of(&node, "ann");
+    let stream = editor.listen(&node);
+    let other = Session::of(&node, "bob");
+    assert_eq!(other.text(&node, "use_database"), "scratch");
+    assert_eq!(editor.ask(&node, "ping", &json!({})).json()["result"], json!({}));
+    assert_eq!(other.text(&node, "where"), "scratch", "a ping takes no process");
+
+    let noted = editor.call(&node, "announces");
+    assert_eq!(noted.pointer(RESTART), Some(&json!({"reason": "evicted", "stateLost": false})));
+    let mut lines = stream.lines();
+    assert!(lines.any(|line| line.unwrap().contains("list_changed")));
+    assert_eq!(editor.call(&node, "where").pointer(RESTART), None);
+
+    // The editor has now called a tool, and still listens.
+    let refused = other.text(&node, "where");
+    assert!(refused.contains("`stdio.processes`") && refused.contains("--stateless"), "{refused}");
+    assert_has(&records(&node, "outcome"), "process_limit");
+}
+
+#[test]
+fn a_stateless_server_is_stopped_under_a_listener() {
+    let node = start("idle = \"1s\"", &["--stateless"]);
+    let editor = Session::of(&node, "ann");
+    let _stream = editor.listen(&node);
+    assert_eq!(editor.text(&node, "where"), "main");
+    eventually(|| (processes(&node) == 0).then_some(()));
+    assert_eq!(editor.text(&node, "where"), "main");
+}
+
+#[test]
+fn a_stateful_server_refuses_one_call_after_every_kind_of_restart() {
+    let mut node = Node::with(STDIO);
+    assert_has(&add_server(&node, &[], ""), "server set db --stateful");
+    node.json(&["server", "set", "db", "--stateful"]);
+    let token = grant(&node, "ann");
+    let sessions = ["/mcp/db/", "/mcp/"].map(|path| Session::open(&node, path, &token));
+    for reason in ["exited", "administrator", "changed", "node"] {
+        for session in &sessions {
+            assert_eq!(session.text(&node, "use_database"), "scratch");
+        }
+        match reason {
+            "exited" => sessions.iter().for_each(|session| drop(session.call(&node, "crashes"))),
+            "administrator" => drop(node.json(&["server", "restart", "db"])),
+            "changed" => drop(node.json(&["server", "set", "db", "--env", "A: text:b"])),
+            _ => {
+                node = node.stop();
+                node.restart();
+            }
+        }
+        for session in &sessions {
+            assert_has(&session.text(&node, "where"), "lost its state; nothing was sent");
+            let note = json!({"reason": reason, "stateLost": true});
+            assert_eq!(session.call(&node, "where").pointer(RESTART), Some(&note));
+        }
+    }
+    assert_eq!(records(&node, "outcome").matches("state_lost").count(), 8);
+    assert_has(&node.next_log_line("restarting the server of a session"), "db");
+    assert_eq!(node.json(&["server", "show", "db"])["state"], "stateful");
+    assert_eq!(node.json(&["server", "set", "db", "--without", "stateful"]).get("state"), None);
+    let node = node.stop();
+    for check in ["verify", "recheck"] {
+        let checked = tollbook().args(["audit", check]).arg(&node.dir).output().unwrap();
+        assert!(checked.status.success(), "{checked:?}");
+    }
+}
+
+#[test]
+fn log_lines_and_broken_responses_cost_neither_a_result_nor_the_process() {
+    let node = start("[limits]\nreply_bytes = \"1MiB\"", &[]);
+    let session = Session::of(&node, "ann");
+    session.call(&node, "use_database");
+    assert_eq!(session.text(&node, "logs"), "paid");
+    assert_has(&session.text(&node, "latin"), "may have run");
+    assert_has(&session.text(&node, "large"), "`limits.reply_bytes`); the call may have run");
+    assert_eq!(session.text(&node, "where"), "scratch");
+}
+
+#[test]
+fn a_hung_process_is_replaced() {
+    let mut node = start("[timeouts]\ncall = \"4s\"", &[]);
+    let session = Session::of(&node, "ann");
+    assert_has(&session.text(&node, "hangs"), "may have run");
+    node.next_log_line("stopped responding");
+    assert_eq!(session.call(&node, "where").pointer(RESTART).unwrap()["reason"], "hung");
+}
+
+#[test]
+fn a_probe_of_an_older_server_leaves_no_process_and_no_backoff() {
+    for argument in ["", "strict"] {
+        let node = Node::with(STDIO);
+        add_server(&node, &[], argument);
+        let token = grant(&node, "ann");
+        let modern = "MCP-Protocol-Version: 2026-07-28\r\nMcp-Method: server/discover\r\n";
+        let probe =
+            format!(r#"{{"jsonrpc":"2.0","id":1,"method":"server/discover","params":{{{META}}}}}"#);
+        for path in ["/mcp/db/", "/mcp/"] {
+            let headers = http::mcp_headers(&token) + modern;
+            let response = http::send("POST", &(node.address("data") + path), &headers, &probe);
+            assert_has(&response.body, "send `initialize`");
+        }
+        eventually(|| (processes(&node) == 0).then_some(()));
+        assert_eq!(Session::open(&node, "/mcp/db/", &token).text(&node, "where"), "main");
+        assert_eq!(node.json(&["server", "show", "db"]).get("exits"), None);
+    }
+}
+
+#[test]
+fn an_exit_on_any_node_explains_itself_to_those_who_may_read_it() {
+    let builder = Node::builder().settings(STDIO);
+    let mut nodes = builder.cluster(builder.start(), 3);
+    let [first, second, third] = &mut nodes[..] else { panic!("three nodes") };
+    for (user, key) in [("ann", "good-made-up-key"), ("bob", "old-made-up-key")] {
+        let set =
+            first.run_with(&["credential", "set", "key", "--user", user, "--from=env:VALUE"], key);
+        assert!(set.status.success(), "{set:?}");
+    }
+    add_server(first, &["--env", "KEY: own:key"], "");
+    let role = |role: &str| {
+        let made = first.json(&["role", "add", role, "--role", role]);
+        format!("Authorization: Bearer {}\r\n", made["token"].as_str().unwrap())
+    };
+    let url = |route: &str| format!("{}/api/v1/servers/db/{route}", first.address("admin"));
+    let shown_with = |part: &str| {
+        eventually(|| {
+            Some(stdout(&first.run(&["server", "show", "db"]))).filter(|it| it.contains(part))
+        })
+    };
+
+    // One user's failed start does not pause another's.
+    assert!(Session::of(second, "bob").hello.get("error").is_some());
+    assert_has(&shown_with("exited with code 3"), "| the key *** has expired\n  | stdout: renew [");
+    let of_reader = http::send("GET", &url("exits"), &role("reader"), "");
+    assert!(of_reader.body.contains("code 3") && !of_reader.body.contains("expired"));
+    let session = Session::of(second, "ann");
+    assert_has(&session.text(second, "crashes"), "may have run");
+
+    assert!(!shown_with("exited with code 7").contains("Zoe"));
+    assert_eq!(first.run(&["server", "show", "db", "--stderr"]).status.code(), Some(5));
+    let exit = http::send("POST", &url("stderr"), &role("auditor"), "").json()["exits"][0].take();
+    let text = exit["stderr"].as_str().unwrap();
+    assert!(text.contains("Zoe") && text.ends_with("with ***"), "{text}");
+    assert_has(&records(first, "access"), "stderr=db");
+    let logged = second.next_log_line("code 7");
+    assert!(logged.contains("db") && !logged.contains('\x1b'), "{logged}");
+    assert_has(&logged, exit["calls"][0].as_str().unwrap());
+
+    assert_eq!(session.text(second, "use_database"), "scratch");
+    assert_eq!(first.json(&["server", "restart", "db"])["ended"], 1);
+    assert_eq!(session.text(second, "where"), "main");
+    assert_has(&records(first, "admin"), "process_restart");
+    third.kill();
+    assert_eq!(first.run(&["server", "restart", "db"]).status.code(), Some(75));
+}

@@ -1,0 +1,127 @@
+//! What the lifecycle knows of each process and each session.
+
+use tollbook_base::clock::Moment;
+use tollbook_commands::command::Statefulness;
+
+use super::terms::{ChildId, RestartNote, StopReason, Tenant};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ChildPhase {
+    Serving,
+    /// It gets no further requests, and stops after its open ones.
+    Retiring(StopReason),
+    /// It has been told to stop, and its slot is free.
+    Stopping,
+}
+
+/// The most that a process has done for its session, which decides how long it stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ChildUse {
+    Nothing,
+    /// It has only told its era.
+    Probed,
+    /// Another process would do just as well.
+    Connected,
+    /// It has a subscription, or may have state from a tool call.
+    Stateful,
+}
+
+#[derive(Debug)]
+pub(super) struct ChildRecord {
+    pub(super) tenant: Tenant,
+    pub(super) phase: ChildPhase,
+    pub(super) usage: ChildUse,
+    /// Whether it has returned a result, so that its exit is no failed start.
+    pub(super) has_worked: bool,
+    /// Its open requests, and how many of them a user asked for.
+    pub(super) open: usize,
+    pub(super) open_work: usize,
+    /// The start of its idle time.
+    pub(super) used: Moment,
+    /// The end of its last request, even of one that does not renew its idle time.
+    pub(super) touched: Moment,
+    /// The latest deadline of its requests.
+    pub(super) deadline: Moment,
+    /// It has been silent since a request was abandoned, and counts as hung from this time on.
+    pub(super) hung_at: Option<Moment>,
+}
+
+/// The loss of a session's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StateLoss {
+    Untold,
+    /// A call was refused at this time. Calls that had arrived by then also relied on the state.
+    Told(Moment),
+}
+
+#[derive(Debug)]
+pub(super) struct SessionRecord {
+    /// Its processes that are not stopping. Only in the modern era can several be serving.
+    pub(super) children: Vec<ChildId>,
+    pub(super) claims: usize,
+    pub(super) listeners: usize,
+    /// When it last lost a process, if this node knows of that.
+    pub(super) vacated: Option<Moment>,
+    pub(super) restart: Option<RestartNote>,
+    pub(super) loss: Option<StateLoss>,
+}
+
+impl ChildRecord {
+    pub(super) const fn new(tenant: Tenant, now: Moment) -> Self {
+        Self {
+            tenant,
+            phase: ChildPhase::Serving,
+            usage: ChildUse::Nothing,
+            has_worked: false,
+            open: 0,
+            open_work: 0,
+            used: now,
+            touched: now,
+            deadline: now,
+            hung_at: None,
+        }
+    }
+
+    pub(super) fn has_state(&self) -> bool {
+        self.usage == ChildUse::Stateful
+    }
+}
+
+impl SessionRecord {
+    pub(super) const EMPTY: Self = Self {
+        children: Vec::new(),
+        claims: 0,
+        listeners: 0,
+        vacated: None,
+        restart: None,
+        loss: None,
+    };
+
+    pub(super) const fn is_in_use(&self) -> bool {
+        !self.children.is_empty() || self.claims > 0 || self.listeners > 0
+    }
+
+    pub(super) fn lose_process(&mut self, note: RestartNote, now: Moment) {
+        self.vacated = Some(now);
+        // A harmless restart must not hide an earlier one that the client has not heard of.
+        self.restart = self.restart.filter(|earlier| earlier.is_state_lost).or(Some(note));
+        if note.is_state_lost {
+            self.loss = Some(StateLoss::Untold);
+        }
+    }
+
+    /// Whether to refuse a tool call because it may rely on state that is lost.
+    pub(super) fn refuses_call(&mut self, tenant: &Tenant, received: Moment, now: Moment) -> bool {
+        if tenant.statefulness != Some(Statefulness::Stateful) {
+            return false;
+        }
+        match self.loss {
+            None => false,
+            Some(StateLoss::Told(at)) => received <= at,
+            Some(StateLoss::Untold) => {
+                self.loss = Some(StateLoss::Told(now));
+                true
+            }
+        }
+    }
+}
