@@ -28,7 +28,7 @@ UPGRADE_FROM ?= 280aea7 8f446683 2846b456 0738102a
 PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
 .PHONY: help toolchain setup build programs install packages demo test workspace-tests doctests \
-	outside-data check lint peers bench comparison instructions \
+	outside-data working-day check lint peers bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
@@ -287,6 +287,10 @@ sandbox: toolchain #suite Attempts to leave the sandbox, and published stdio ser
 	$(call programs,tollbook)
 	bash tests/sandbox/run $(ONLY)
 
+working-day: toolchain #suite Sixty connected users of the official clients, with five published stdio servers each
+	$(call programs,tollbook)
+	bash tests/working-day/run $(ONLY)
+
 scim: toolchain #suite SCIM conformance with scim2-tester, and an initial sync under load
 	$(call programs,tollbook)
 	bash tests/scim/run
@@ -345,7 +349,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
