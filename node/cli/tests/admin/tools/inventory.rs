@@ -262,7 +262,7 @@ fn a_server_that_gives_no_list_is_reported_with_the_cause() {
         (
             "dies",
             format!("--stdio --env KEY:stored:key -- sh {script}"),
-            "its process exited; stderr: the key *** is wrong",
+            "it exited with code 7; stderr: the key *** is wrong",
         ),
         ("typo", "--stdio -- /not/there".into(), "No such file"),
         ("locked", http(401, ""), "with status 401"),
