@@ -25,6 +25,7 @@ POST policies/s/rehearsal {"version":"1"}; POST policies/s/proposals {"version":
 PUT policies/p {"version":"1"}; GET policies; GET policies/p; GET policies/p/revisions/1
 PUT policies/p/shadow {"version":"1","default":"allow"}; GET policies/p/shadow
 GET policies/p/shadow/report; DELETE policies/p/shadow; GET servers/s/recommendation
+GET servers/s/exits
 POST servers/s/test; GET grants/s/clients; GET configuration/managed; GET counts?by=user
 POST policies/s/trace {"policy":"{\"version\":\"1\"}","tool":"a","arguments":"{}"}
 POST signing-keys/rotate {}; GET signing-keys; GET inventory; GET inventory/sbom
@@ -167,8 +168,10 @@ fn real_responses_match_the_openapi_description() {
         }
         tried.insert(at);
     }
-    // These need SSO, an issuer, an auditor or a changed tool, or their response is not text.
-    let untried = Regex::new("/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/").unwrap();
+    // These need SSO, an issuer, an auditor, a changed tool or a stdio server, or their response is
+    // not text.
+    let untried = "/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/|/stderr$|/restart$";
+    let untried = Regex::new(untried).unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(tried.contains(&at) || untried.is_match(path), "{method} {path}");
     }
