@@ -43,7 +43,7 @@ pub(super) struct PartRelay {
     era: Era,
     /// The client session and the server session of the request.
     pub(super) sessions: Option<(Arc<ClientSession>, Arc<ServerSession>)>,
-    /// Set if the client has no session, so that its request goes into a shared one.
+    /// Set if the client speaks 2026-07-28 and the server does not.
     pub(super) bridged: Option<BridgedRequest>,
     /// Set if the events are merged with those of other servers.
     pub(super) merged: Option<MergedStream>,
@@ -253,8 +253,7 @@ impl PartRelay {
             let all =
                 [("resultType", r#""complete""#), ("ttlMs", "0"), ("cacheScope", r#""private""#)];
             let (members, _) = all.split_at(if bridged.is_cacheable { 3 } else { 1 });
-            let result = edit::field(text, &["result"]).filter(|_| self.era == Era::Modern);
-            result.inspect(|result| edits.add_missing(result, members));
+            edit::field(text, &["result"]).inspect(|result| edits.add_missing(result, members));
         }
     }
 

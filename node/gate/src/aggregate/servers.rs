@@ -107,11 +107,7 @@ pub(super) async fn prepare(
 ) -> Result<(Call, PartRelay), Refusal> {
     let (mut relay, mut era) = (PartRelay::new(client, part), client.era());
     let mut session = client.session.clone();
-    let shares_session = match era {
-        Era::Modern => !speaks_modern(client, part).await,
-        Era::Legacy => session.is_none() && Box::pin(may_need_session(client, part)).await,
-    };
-    if shares_session {
+    if era == Era::Modern && !speaks_modern(client, part).await {
         (body, relay.bridged) = for_older_server(&client.gateway, body)?;
         (session, era) = (Some(shared_session(client, part)), Era::Legacy);
         set_version(&mut headers, None);
@@ -142,18 +138,6 @@ pub(super) async fn prepare(
     (call.takes_requests, call.unsendable) = (relay.bridged.is_none(), unsendable.map(Box::new));
     call.hello.clone_from(&client.hello);
     Ok((call, relay))
-}
-
-/// Whether an HTTP server may reject the call of a client whose `initialize` was skipped or has
-/// failed. For other servers, the gateway rejects such a call itself.
-async fn may_need_session(client: &AggregateClient, part: &GrantPart) -> bool {
-    if part.grant.is_served_here() {
-        return false;
-    }
-    let session = shared_session(client, part);
-    let server = session.server(part, client.gateway.clock.moment());
-    open(client, part, &session, &server).await.is_err()
-        || server.opened.get().is_some_and(|opened| opened.session.is_some())
 }
 
 /// Whether a call must wait for the server's stream. Without the stream, the client would miss the

@@ -84,16 +84,6 @@ fn session_of(agent: &Agent) -> String {
 }
 
 #[test]
-fn the_call_of_a_client_without_a_session_reaches_its_server_in_a_shared_one() {
-    let fixture = fixture(1);
-    add_server(&fixture);
-    let agent = fixture.granted("ann --policy open --server desk").to(ALL);
-    let shared = session_of(&agent);
-    assert_has(&shared, "of tollbook");
-    assert_eq!(message_in(&agent.call("desk_x", &json!({}))), result(&content(&shared)));
-}
-
-#[test]
 fn two_clients_of_a_grant_have_their_own_sessions_and_lists() {
     let fixture = fixture(1);
     add_server(&fixture);

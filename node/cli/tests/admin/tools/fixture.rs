@@ -184,17 +184,6 @@ impl ClusterFixture {
 }
 
 impl ScriptedUpstream {
-    /// Scripts respond to the ID 1, which the gateway replaces in a shared session.
-    fn answer_for(&self, id: &Value) -> String {
-        let Some((head, body)) = self.answer.split_once("\r\n\r\n").filter(|_| id.is_string())
-        else {
-            return self.answer.clone();
-        };
-        let changed = body.replace(r#""id":1,"#, &format!(r#""id":{id},"#));
-        let length = |body: &str| format!("Content-Length: {}", body.len());
-        format!("{}\r\n\r\n{changed}", head.replace(&length(body), &length(&changed)))
-    }
-
     fn respond(&mut self, request: &Message) -> String {
         let asked: Value = serde_json::from_str(&request.body).unwrap_or_default();
         let result = match asked["method"].as_str() {
@@ -212,7 +201,7 @@ impl ScriptedUpstream {
             }
             _ => {
                 self.heard.push(request.clone());
-                return self.answer_for(&asked["id"]);
+                return self.answer.clone();
             }
         };
         let message = json!({"jsonrpc": "2.0", "id": asked["id"], "result": result});
