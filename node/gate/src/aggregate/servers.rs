@@ -32,7 +32,9 @@ use crate::grants::{self, Grant, GrantPart};
 use crate::inbound::SESSION_ID;
 use crate::own_requests::{notification, own_id, own_info, own_request};
 use crate::read::{self, RequestFacts};
-use crate::sessions::merged::{ClientSession, MergedStream, OpenedSession, ServerSession};
+use crate::sessions::merged::{
+    ClientSession, MergedStream, OpenedSession, SHARED_PREFIX, ServerSession,
+};
 use crate::sessions::session::Session;
 use crate::tool_poll::era_of;
 
@@ -298,7 +300,7 @@ pub(super) async fn speaks_modern(client: &AggregateClient, part: &GrantPart) ->
 }
 
 fn shared_id(client: &AggregateClient, part: &GrantPart) -> String {
-    format!("shared-{}", hex(&client.passed_hash(part)))
+    format!("{SHARED_PREFIX}{}", hex(&client.passed_hash(part)))
 }
 
 /// The session in which the client calls this server, if one exists.

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use tollbook_base::clock::Moment;
 use tollbook_state::command::GrantId;
+use tollbook_upstream::stdio::ForgottenGrants;
 
 use crate::grants::GrantPart;
 use crate::sessions::server_stream::ServerStream;
@@ -25,6 +26,8 @@ const SESSIONS_MAX: usize = 16_384;
 const SESSIONS_OF_GRANT_MAX: usize = 256;
 const CLIENT_IDLE_MAX: Duration = Duration::from_hours(24);
 const SERVER_IDLE_MAX: Duration = Duration::from_mins(30);
+/// Begins the ID of a session that the gateway holds for clients of 2026-07-28.
+pub(crate) const SHARED_PREFIX: &str = "shared-";
 
 /// A client's session. Clients of 2026-07-28 have none, so the gateway holds a shared one for each
 /// grant, which it uses with older servers.
@@ -102,6 +105,10 @@ impl ClientSession {
         Arc::new(Self { grant, own, greeting, state })
     }
 
+    fn is_shared(&self) -> bool {
+        self.own.upstream_id.starts_with(SHARED_PREFIX)
+    }
+
     /// Its session with a server, which may still have to be opened.
     pub(crate) fn server(&self, part: &GrantPart, now: Moment) -> Arc<ServerSession> {
         let mut state = self.state.lock();
@@ -154,6 +161,8 @@ struct SessionTable {
     by_grant: BTreeMap<GrantId, BTreeMap<String, Arc<ClientSession>>>,
     /// Sessions with servers that wait for their DELETE.
     ending: Vec<Arc<ServerSession>>,
+    /// Of shared sessions that were removed after they had a process.
+    forgotten: ForgottenGrants,
 }
 
 impl SessionTable {
@@ -167,6 +176,11 @@ impl SessionTable {
         }
         let mut state = session.state.lock();
         state.listener.take().inspect(|stream| stream.ended.cancel());
+        let had_process = state.has_lost_servers
+            || state.servers.values().any(|server| server.part.grant.is_served_here());
+        if had_process && session.is_shared() {
+            self.forgotten.insert(session.grant);
+        }
         let room = SESSIONS_MAX.saturating_sub(self.ending.len());
         self.ending.extend(std::mem::take(&mut state.servers).into_values().take(room));
     }
@@ -194,6 +208,9 @@ impl MergedSessions {
         let idlest = full.and_then(|all| all.values().min_by_key(|it| it.state.lock().used));
         if let Some(idlest) = idlest.cloned() {
             table.remove(&idlest);
+        }
+        if session.is_shared() && table.forgotten.may_contain(session.grant) {
+            session.state.lock().has_lost_servers = true;
         }
         let own = table.by_grant.entry(session.grant).or_default();
         Arc::clone(own.entry(session.own.upstream_id.clone()).or_insert(session))
@@ -228,5 +245,29 @@ impl MergedSessions {
             }
         }
         table.by_grant.retain(|_, all| !all.is_empty());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollbook_base::clock::Clock;
+
+    use super::*;
+
+    #[test]
+    fn a_shared_session_that_expires_passes_its_loss_on_to_the_next_of_its_grant() {
+        let sessions = MergedSessions::default();
+        let now = Clock::default().moment();
+        let open = |grant: u8| {
+            let upstream_id = SHARED_PREFIX.to_owned();
+            let own = Session { upstream_id, protocol: String::new(), owner: None, cookies: None };
+            sessions.insert(ClientSession::new(GrantId([grant; 16]), own, String::new(), now))
+        };
+        open(1).state.lock().has_lost_servers = true;
+        open(2);
+        sessions.sweep(now.after(2 * CLIENT_IDLE_MAX));
+        assert_eq!(sessions.len(), 0);
+        assert!(open(1).state.lock().has_lost_servers);
+        assert!(!open(2).state.lock().has_lost_servers);
     }
 }

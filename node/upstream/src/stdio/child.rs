@@ -14,7 +14,7 @@ use super::routing::{Routing, SessionStreams};
 use super::transport::InputChannel;
 
 /// The timeout for writing the gateway's own messages, such as a cancellation or a response.
-const MENTION_WITHIN: Duration = Duration::from_secs(5);
+const TRY_SEND_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Child {
@@ -60,13 +60,13 @@ impl Child {
     }
 
     /// Sends the server a message without waiting for it to be written.
-    pub(super) fn mention(&self, body: &[u8]) {
-        self.input.mention(body, self.clock.moment().after(MENTION_WITHIN));
+    pub(super) fn try_send(&self, body: &[u8]) {
+        self.input.try_send(&[body], self.clock.moment().after(TRY_SEND_WITHIN));
     }
 
     pub(super) fn ping(&self) {
         let request = self.routing.lock().ping();
-        self.mention(request.as_bytes());
+        self.try_send(request.as_bytes());
     }
 
     /// Only a courtesy to the server. The call's outcome is decided elsewhere.
@@ -74,14 +74,14 @@ impl Child {
         let params = format!(r#"{{"requestId":{number}}}"#);
         let cancelled =
             format!(r#"{{"jsonrpc":"2.0","method":"notifications/cancelled","params":{params}}}"#);
-        self.mention(cancelled.as_bytes());
+        self.try_send(cancelled.as_bytes());
     }
 
     /// Continues streams that were opened before this process.
     pub(super) fn adopt(&self, listeners: SessionStreams) {
         let requests = self.routing.lock().adopt(listeners);
-        for request in requests {
-            self.mention(&request);
+        if !requests.is_empty() {
+            self.input.try_send(&requests, self.clock.moment().after(TRY_SEND_WITHIN));
         }
     }
 }

@@ -24,11 +24,12 @@ use tollbook_base::clock::Moment;
 use tollbook_commands::command::Statefulness;
 
 use self::backoff::StartBackoff;
-use self::records::{ChildPhase, ChildRecord, ChildUse, SessionRecord};
+use self::records::{ChildPhase, ChildRecord, ChildUse, SessionRecord, StateLoss};
 pub(super) use self::terms::{
     Assignment, ChildId, Demand, LifecycleEffect, RequestEnd, RequestPurpose, RestartNote,
     SessionInterest, SessionName, StopReason, Tenant,
 };
+use super::forgotten::ForgottenGrants;
 use super::{GATEWAY_GRANT, ProcessLimit, ProcessOwner, StdioFailure};
 
 /// The most processes of one grant at one server, so that no grant can take all slots.
@@ -59,6 +60,8 @@ pub(super) struct Lifecycle {
     limits: LifecycleLimits,
     children: BTreeMap<ChildId, ChildRecord>,
     sessions: BTreeMap<SessionName, SessionRecord>,
+    /// Of modern sessions that were forgotten before they were told of a loss.
+    forgotten: ForgottenGrants,
     backoff: StartBackoff,
     started: u64,
     effects: Vec<LifecycleEffect>,
@@ -77,6 +80,7 @@ impl Lifecycle {
             limits,
             children: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            forgotten: ForgottenGrants::default(),
             backoff: StartBackoff::default(),
             started: 0,
             effects: Vec::new(),
@@ -100,6 +104,9 @@ impl Lifecycle {
         let opens = matches!(demand.purpose, RequestPurpose::Open | RequestPurpose::Reopen);
         if serving.is_empty() && !is_modern && !opens {
             return Err(StdioFailure::Ended);
+        }
+        if is_modern && self.forgotten.may_contain(tenant.owner.grant) {
+            self.session(&tenant.session).assume_earlier_process(tenant, now);
         }
         if demand.purpose == RequestPurpose::Call
             && let Some(session) = self.sessions.get_mut(&tenant.session)
@@ -284,8 +291,14 @@ impl Lifecycle {
         if self.sessions.len() > SESSIONS_MAX {
             let mut times = Vec::from_iter(self.sessions.values().map(|session| session.vacated));
             let (_, oldest_kept, _) = times.select_nth_unstable(self.sessions.len() / 2);
-            self.sessions
-                .retain(|_, session| session.is_in_use() || session.vacated > *oldest_kept);
+            let is_old = |_: &SessionName, session: &mut SessionRecord| {
+                !session.is_in_use() && session.vacated <= *oldest_kept
+            };
+            for (name, session) in self.sessions.extract_if(.., is_old) {
+                if name.is_modern() && session.loss == Some(StateLoss::Untold) {
+                    self.forgotten.insert(name.grant);
+                }
+            }
         }
     }
 
@@ -312,10 +325,8 @@ impl Lifecycle {
         self.children.insert(id, ChildRecord::new(tenant.clone(), now));
         let session = self.session(&tenant.session);
         session.children.push(id);
-        if demand.purpose == RequestPurpose::Reopen && session.vacated.is_none() {
-            // Nothing is known of the earlier process, so it may have had state.
-            let is_state_lost = tenant.statefulness != Some(Statefulness::Stateless);
-            session.lose_process(RestartNote { reason: StopReason::Node, is_state_lost }, now);
+        if demand.purpose == RequestPurpose::Reopen {
+            session.assume_earlier_process(tenant, now);
         }
         let restarted = session.restart.map(|note| LifecycleEffect::Restarted(id, note));
         self.effects.extend(restarted);

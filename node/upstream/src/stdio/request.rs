@@ -73,7 +73,7 @@ impl SentMessage {
         // From here on, dropping this future withdraws the request.
         let is_awaited = settled.clone().drop_guard();
         let mut sent = Self { ticket, number, messages, listening: None, _is_awaited: is_awaited };
-        if let Err(unsent) = child.input.tell(&body, by, settled, child.clock).await {
+        if let Err(unsent) = child.input.send(&body, by, settled, child.clock).await {
             child.routing.lock().take_back(number);
             // A server that has stopped reading is hung too.
             if matches!(unsent, NotSent::DeadlinePassed) {

@@ -286,7 +286,7 @@ impl ChildSlot {
             LineRoute::Response { is_result } => is_result,
             LineRoute::Alive => false,
             LineRoute::Answered(answer) => {
-                self.child.mention(&answer);
+                self.child.try_send(&answer);
                 return false;
             }
             LineRoute::Placed | LineRoute::Skipped => return false,

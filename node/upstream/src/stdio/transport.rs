@@ -36,7 +36,7 @@ pub(super) enum InputChannel {
 #[derive(Debug)]
 pub(super) struct StdinLine {
     bytes: Vec<u8>,
-    by: Moment,
+    deadline: Moment,
     /// Notified just before the first byte is written. If it is closed, the line is no longer
     /// wanted. `None` if no caller waits.
     begins: Option<oneshot::Sender<()>>,
@@ -90,7 +90,7 @@ impl InputChannel {
         };
         while let Some(line) = lines.recv().await {
             let is_unwanted = |begins: oneshot::Sender<()>| begins.send(()).is_err();
-            if clock.moment() >= line.by || line.begins.is_some_and(is_unwanted) {
+            if clock.moment() >= line.deadline || line.begins.is_some_and(is_unwanted) {
                 continue;
             }
             if stdin.write_all(&line.bytes).await.is_err() || stdin.flush().await.is_err() {
@@ -99,12 +99,12 @@ impl InputChannel {
         }
     }
 
-    /// Sends a message. Nothing is sent if the first byte cannot go out before `by`. The caller
+    /// Sends a message. Nothing is sent if the first byte cannot go out before `deadline`. The caller
     /// cancels `settled` when it no longer waits for a response.
-    pub(super) async fn tell(
+    pub(super) async fn send(
         &self,
         body: &[u8],
-        by: Moment,
+        deadline: Moment,
         settled: CancellationToken,
         clock: Clock,
     ) -> Result<(), NotSent> {
@@ -112,16 +112,16 @@ impl InputChannel {
             Self::Lines { queue, .. } => queue,
             Self::Posts(posts) => {
                 let endpoint = posts.get().ok_or(StdioFailure::Ended)?;
-                return endpoint.send(Bytes::copy_from_slice(body), by, settled).await;
+                return endpoint.send(Bytes::copy_from_slice(body), deadline, settled).await;
             }
         };
         let (begins, mut begun) = oneshot::channel();
-        let line = StdinLine { bytes: one_line(body), by, begins: Some(begins) };
+        let line = StdinLine { bytes: one_line(body), deadline, begins: Some(begins) };
         let queued = async {
             queue.send(line).await.ok()?;
             (&mut begun).await.ok()
         };
-        match clock.within(by, queued).await {
+        match clock.within(deadline, queued).await {
             Ok(Some(())) => Ok(()),
             Ok(None) if queue.is_closed() => Err(StdioFailure::Ended.into()),
             Ok(None) => Err(NotSent::DeadlinePassed),
@@ -133,29 +133,35 @@ impl InputChannel {
         }
     }
 
-    /// Like `tell`, for a message that gets no response.
+    /// Like `send`, for a message that gets no response.
     pub(super) async fn notify(
         &self,
         body: &[u8],
-        by: Moment,
+        deadline: Moment,
         clock: Clock,
     ) -> Result<(), NotSent> {
-        self.tell(body, by, already_settled(), clock).await
+        self.send(body, deadline, already_settled(), clock).await
     }
 
-    /// Sends a message if there is room, without waiting for it to be written.
-    pub(super) fn mention(&self, body: &[u8], by: Moment) {
+    /// Sends messages if there is room, without waiting for them to be written. Together they take
+    /// one place in the queue.
+    pub(super) fn try_send(&self, bodies: &[impl AsRef<[u8]>], deadline: Moment) {
         match self {
             Self::Lines { queue, .. } => {
-                drop(queue.try_send(StdinLine { bytes: one_line(body), by, begins: None }));
+                let bytes = bodies.iter().flat_map(|body| one_line(body.as_ref())).collect();
+                drop(queue.try_send(StdinLine { bytes, deadline, begins: None }));
             }
             Self::Posts(posts) => {
-                let Some(endpoint) = posts.get().cloned() else {
+                let Some(endpoint) = posts.get() else {
                     return;
                 };
-                let body = Bytes::copy_from_slice(body);
-                let tasks = endpoint.tasks.clone();
-                tasks.spawn(async move { drop(endpoint.send(body, by, already_settled()).await) });
+                for body in bodies {
+                    let body = Bytes::copy_from_slice(body.as_ref());
+                    let sender = Arc::clone(endpoint);
+                    let sent =
+                        async move { drop(sender.send(body, deadline, already_settled()).await) };
+                    endpoint.tasks.spawn(sent);
+                }
             }
         }
     }
@@ -173,11 +179,11 @@ impl SseMessageEndpoint {
     async fn send(
         self: &Arc<Self>,
         body: Bytes,
-        by: Moment,
+        deadline: Moment,
         settled: CancellationToken,
     ) -> Result<(), NotSent> {
         let outgoing = Outgoing { method: Method::POST, headers: self.headers.clone(), body };
-        let sent = self.pool.send(&self.target, outgoing, by).await?;
+        let sent = self.pool.send(&self.target, outgoing, deadline).await?;
         let endpoint = Arc::clone(self);
         self.tasks.spawn(async move {
             let unwanted = async {

@@ -110,6 +110,14 @@ impl SessionRecord {
         }
     }
 
+    /// The session has had a process. If nothing is known of that, it may have had state.
+    pub(super) fn assume_earlier_process(&mut self, tenant: &Tenant, now: Moment) {
+        if self.vacated.is_none() {
+            let is_state_lost = tenant.statefulness != Some(Statefulness::Stateless);
+            self.lose_process(RestartNote { reason: StopReason::Node, is_state_lost }, now);
+        }
+    }
+
     /// Whether to refuse a tool call because it may rely on state that is lost.
     pub(super) fn refuses_call(&mut self, tenant: &Tenant, received: Moment, now: Moment) -> bool {
         if tenant.statefulness != Some(Statefulness::Stateful) {

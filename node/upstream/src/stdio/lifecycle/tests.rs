@@ -125,3 +125,24 @@ fn calls_that_arrived_before_the_refusal_are_refused_too() {
     let late = scene.lifecycle.assign(&agent, parallel, scene.now);
     assert!(matches!(late, Err(StdioFailure::StateLost)));
 }
+
+#[test]
+fn a_modern_client_is_told_of_lost_state_after_its_session_was_forgotten() {
+    let mut scene = Scene::new(4);
+    let stateful =
+        |grant| Tenant { statefulness: Some(Statefulness::Stateful), ..tenant(grant, None) };
+    let id = scene.serve(&stateful(1), Call);
+    scene.lifecycle.remove(id, scene.now);
+    scene.wait(Duration::from_secs(1));
+    for session in 0..SESSIONS_MAX {
+        let other = tenant(3, Some(&session.to_string()));
+        scene.lifecycle.session(&other.session).assume_earlier_process(&other, scene.now);
+    }
+    scene.wait(Duration::from_secs(1));
+    assert!(!scene.lifecycle.sessions.contains_key(&stateful(1).session));
+
+    assert!(matches!(scene.begin(&stateful(1), Call), Err(StdioFailure::StateLost)));
+    scene.wait(Duration::from_secs(1));
+    scene.serve(&stateful(1), Call);
+    scene.serve(&stateful(2), Call);
+}
