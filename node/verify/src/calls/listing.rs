@@ -17,8 +17,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The maximum column width. Longer values overflow their column.
 const WIDTH_MAX: usize = 60;
 
-const TABLE_HEADS: [&str; 10] =
-    ["TIME", "CALL", "USER", "GRANT", "SERVER", "TOOL", "DECISION", "OUTCOME", "RULE", "EXECUTION"];
+const TABLE_HEADS: [&str; 9] =
+    ["TIME", "CALL", "USER", "GRANT", "SERVER", "TOOL", "DECISION", "OUTCOME", "RULE"];
 const CSV_HEADS: &str = "time,call,index,user,grant,client,server,method,tool,decision,policy,\
                          rule,reason,message,request,outcome,cause,duration_us,bytes";
 
@@ -102,7 +102,8 @@ impl CallListing {
         let names = self.wanted(["arguments", "result"]);
         match self.format {
             ListFormat::Table => {
-                let heads = TABLE_HEADS.into_iter().chain(names);
+                let heads =
+                    TABLE_HEADS.into_iter().chain(names).chain(self.last_column("execution"));
                 self.cells.push(heads.map(str::to_uppercase).collect());
             }
             ListFormat::Csv => {
@@ -120,6 +121,11 @@ impl CallListing {
         both.filter_map(|(one, is_wanted)| is_wanted.then_some(one))
     }
 
+    /// A table with payloads has no further column: scripts read them as the rest of the line.
+    fn last_column<'c>(&self, cell: &'c str) -> Option<&'c str> {
+        (!self.payloads.contains(&true)).then_some(cell)
+    }
+
     fn table_cells(&self, row: &CallRow) -> Vec<String> {
         let exact = rfc_3339(row.t);
         let second = exact.split_once('.').map(|(whole, _)| format!("{whole}Z"));
@@ -133,13 +139,13 @@ impl CallListing {
             row.shown_decision(),
             row.outcome.as_deref().unwrap_or("-"),
             row.rule.as_deref().unwrap_or("-"),
-            row.execution.as_deref().unwrap_or("-"),
         ];
+        let execution = self.last_column(row.execution.as_deref().unwrap_or("-"));
         let payloads = self.wanted(payloads(row)).map(|(status, value)| match value {
             Some(value) => Cow::Borrowed(value),
             None => Cow::Owned(format!("({status})")),
         });
-        let cells = cells.into_iter().map(Cow::Borrowed).chain(payloads);
+        let cells = cells.into_iter().chain(execution).map(Cow::Borrowed).chain(payloads);
         cells.map(|cell| escape_line(&cell).into_owned()).collect()
     }
 

@@ -111,8 +111,8 @@ fn calls_are_listed_as_text_in_each_format_and_mistakes_are_named() {
     let words = |line: &str| Vec::from_iter(line.split_whitespace().skip(2)).join(" ");
     let rows: Vec<String> = table.lines().map(words).collect();
     let expected = [
-        "USER GRANT SERVER TOOL DECISION OUTCOME RULE EXECUTION ARGUMENTS",
-        r#"ann bank bank look allow ok - ran {"note":"\u001b[2J\u202e"}"#,
+        "USER GRANT SERVER TOOL DECISION OUTCOME RULE ARGUMENTS",
+        r#"ann bank bank look allow ok - {"note":"\u001b[2J\u202e"}"#,
     ];
     assert_eq!((rows.len(), &rows[..2]), (4, &expected.map(String::from)[..]));
     let csv = fixture.run("audit calls --format csv", 0);
