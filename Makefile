@@ -81,7 +81,7 @@ packages: toolchain ## Fill dist/: Debian package, RPM, tarball, OCI image, veri
 	bash deploy/packages/build
 
 verifier: toolchain ## For an auditor's laptop: `tollbook-verify` as one static file, and `verify.html`
-	mkdir -p $(CARGO_TARGET_DIR) && bash node/admin/console/verify.sh > $(CARGO_TARGET_DIR)/verify.html
+	mkdir -p $(CARGO_TARGET_DIR) && bash node/manage/admin/console/verify.sh > $(CARGO_TARGET_DIR)/verify.html
 	host=$$(rustc -vV | sed -n 's/^host: //p') && \
 	RUSTFLAGS=-Ctarget-feature=+crt-static $(CARGO) build --locked --profile verifier \
 		-p tollbook-verify --bin tollbook-verify --target "$$host" && \

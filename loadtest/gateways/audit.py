@@ -19,7 +19,7 @@ DECISION = re.compile(rb'"verdict":"(\w+)"')
 RPC_ID = re.compile(rb'"rpc_id":"(\w+)"')
 STATUS = re.compile(rb'"status":"(\w+)"')
 PAYLOAD = b'"payload":{'
-# `node/gate/src/call.rs` hashes an ID with this prefix.
+# `node/gateway/gate/src/call.rs` hashes an ID with this prefix.
 RPC_ID_PREFIX = b"tollbook json-rpc id v1\0"
 
 

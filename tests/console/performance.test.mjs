@@ -80,7 +80,7 @@ test(`pages with ${RECORDS} records, ${GRANTS} grants and ${SERVERS} servers`, a
     .filter(({ name }) => name.includes("/console/"))
     .reduce((sum, { decodedBodySize }) => sum + (decodedBodySize ?? 0), 0);
   // Type declarations and the build script are not served.
-  const folder = `${process.env.TREE}/node/admin/console`;
+  const folder = `${process.env.TREE}/node/manage/admin/console`;
   const whole = readdirSync(folder, { recursive: true })
     .filter((name) => /\.(?!ts$|sh$)\w+$/.test(`${name}`))
     .reduce((sum, name) => sum + statSync(`${folder}/${name}`).size, 0);

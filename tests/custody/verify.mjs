@@ -5,7 +5,7 @@ import { runInThisContext } from "node:vm";
 
 const [log, trust] = process.argv.slice(2);
 const parts = ["hashes", "stop", "notes", "records", "files", "calls", "log", "worker"];
-const folder = new URL("../../node/admin/console/verify/", import.meta.url);
+const folder = new URL("../../node/manage/admin/console/verify/", import.meta.url);
 const script = parts.map((name) => readFileSync(new URL(`${name}.js`, folder), "utf8")).join("\n");
 const verify = runInThisContext(`(self, postMessage) => {${script}\nreturn verify;}`)({}, () => {});
 

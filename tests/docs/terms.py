@@ -63,7 +63,7 @@ def findings(text: str, *, check_names: bool = True) -> list[tuple[int, str, str
 
 
 def main() -> int:
-    sample = "The Book.\n`book`, Tollbook, node/gate, two-person\n`approval give`, put in\nforce"
+    sample = "The Book.\n`book`, Tollbook, node/gateway/gate, two-person\n`approval give`, put in\nforce"
     if [(line, old) for line, old, _ in findings(sample)] != [(1, "Book"), (3, "approval give"), (3, "in\nforce")]:
         sys.exit("error: the check of terms fails on its own sample")
     root = Path()

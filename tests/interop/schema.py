@@ -19,7 +19,7 @@ validator = Draft202012Validator(schema)
 
 texts = [path.read_text() for path in sorted((TREE / "deploy/policies").glob("*.json"))]
 published = len(texts)
-for path in sorted((TREE / "node/policy/tests/corpus").glob("*.jsonl")):
+for path in sorted((TREE / "node/rules/policy/tests/corpus").glob("*.jsonl")):
     for line in path.read_text().split("\n"):
         row = json.loads(line) if line.strip() else {}
         if "text" in row:

@@ -4,7 +4,7 @@ use crate::tree::{self, File};
 
 /// The maximum number of lines in a Rust file. The first matching path prefix applies.
 const LINES_MAX: [(&str, usize); 4] =
-    [("node/evidence/", 800), ("node/policy/", 800), ("node/", 600), ("", 800)];
+    [("node/auditor/evidence/", 800), ("node/rules/policy/", 800), ("node/", 600), ("", 800)];
 const COLUMNS_MAX: usize = 100;
 /// The crate names that make an import one of ours.
 const OURS: [&str; 5] = ["crate", "self", "super", "tollbook", "common"];
@@ -36,15 +36,15 @@ fn files_are_short() {
 fn a_file_that_is_too_long_is_found() {
     let file = |path: &str, lines: usize| (path.to_owned(), "//\n".repeat(lines));
     let found = long(&[
-        file("node/gate/src/record.rs", 600),
-        file("node/gate/src/record.rs", 601),
+        file("node/gateway/gate/src/record.rs", 600),
+        file("node/gateway/gate/src/record.rs", 601),
         file("raft/state/src/apply.rs", 601),
         file("raft/state/src/apply.rs", 801),
     ]);
     let [record, apply] = found.as_slice() else {
         panic!("two files, not {found:?}");
     };
-    assert!(record.starts_with("node/gate/src/record.rs:601: the file has 601 lines"));
+    assert!(record.starts_with("node/gateway/gate/src/record.rs:601: the file has 601 lines"));
     assert!(apply.starts_with("raft/state/src/apply.rs:801: the file has 801 lines"));
 }
 

@@ -16,14 +16,14 @@ type Imports = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Folders that still have a cycle. The list may only get shorter.
 const TANGLED: &[&str] = &[
-    "node/subcommands/src/commands",
-    "node/control/src/config",
-    "node/control/src/vault",
-    "node/gate/src/forward",
-    "node/goregex/src",
-    "node/load/src",
-    "node/policy/src/detect",
-    "node/upstream/src/pool",
+    "node/program/subcommands/src/commands",
+    "node/manage/control/src/config",
+    "node/manage/control/src/vault",
+    "node/gateway/gate/src/forward",
+    "node/rules/goregex/src",
+    "node/program/load/src",
+    "node/rules/policy/src/detect",
+    "node/protocol/upstream/src/pool",
     "raft/consensus/src/quic",
     "storage/audit/src/dir",
     "storage/audit/src/read",
@@ -31,7 +31,7 @@ const TANGLED: &[&str] = &[
 ];
 
 /// Folders that are grouped by subject. Subjects use each other, so their files are checked.
-const BY_SUBJECT: &[&str] = &["node/admin/src", "raft/state/src"];
+const BY_SUBJECT: &[&str] = &["node/manage/admin/src", "raft/state/src"];
 
 /// Each crate's `src`, and each folder below it.
 fn folders(files: &[File]) -> BTreeSet<&str> {
@@ -309,7 +309,9 @@ fn subjects_may_use_each_other_but_their_files_may_not() {
             ("roles/plan.rs", "use crate::grants::{checks, plan};\n"),
             ("roles/checks.rs", ""),
         ];
-        cycles(&files.map(|(path, text)| (format!("node/admin/src/{path}"), text.to_owned())))
+        cycles(
+            &files.map(|(path, text)| (format!("node/manage/admin/src/{path}"), text.to_owned())),
+        )
     };
     tree::none(&found("use crate::roles::checks;\n"));
     assert_eq!(found("use crate::roles::plan::Plan;\n").len(), 1);

@@ -8,8 +8,8 @@ use crate::tokens;
 use crate::tree::{self, File};
 
 /// The folders of the crates that ship.
-const SHIPPED: [&str; 5] =
-    ["node/", "raft/commands/", "raft/consensus/", "raft/state/", "storage/"];
+const SHIPPED: [&str; 6] =
+    ["node/", "raft/archive/", "raft/commands/", "raft/consensus/", "raft/state/", "storage/"];
 
 /// Concepts that have a type in several crates, such as the policy's, the state's and the admin
 /// API's form. Each crate has at most one type with each name.
@@ -79,19 +79,19 @@ fn no_two_types_have_one_name() {
 fn a_duplicate_type_name_is_found() {
     let file = |path: &str, text: &str| (path.to_owned(), text.to_owned());
     let found = repeated(&[
-        file("node/gate/src/a.rs", "struct Answer;\nstruct Grant;"),
-        file("node/gate/src/b.rs", "\n\npub enum Grant {}"),
-        file("node/gate/src/b/tests.rs", "struct Answer;"),
+        file("node/gateway/gate/src/a.rs", "struct Answer;\nstruct Grant;"),
+        file("node/gateway/gate/src/b.rs", "\n\npub enum Grant {}"),
+        file("node/gateway/gate/src/b/tests.rs", "struct Answer;"),
         file("raft/state/src/c.rs", "struct Grant;\ntype Answer = u8;"),
         file("loadtest/src/d.rs", "struct Answer;"),
     ]);
     let [grant, answer] = found.as_slice() else {
         panic!("two names, not {found:?}");
     };
-    assert!(grant.starts_with("node/gate/src/b.rs:3: `Grant`"), "{grant}");
+    assert!(grant.starts_with("node/gateway/gate/src/b.rs:3: `Grant`"), "{grant}");
     assert!(
         answer.starts_with("raft/state/src/c.rs:2: `Answer`")
-            && answer.contains("node/gate/src/a.rs:1"),
+            && answer.contains("node/gateway/gate/src/a.rs:1"),
         "{answer}"
     );
 }

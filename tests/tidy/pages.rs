@@ -8,7 +8,7 @@ use crate::tree::{self, File};
 
 /// (page, the sources that it describes).
 const PAGES: [(&str, &[&str]); 2] = [
-    ("node/policy/FORMAT.md", &["node/policy/src/digest.rs"]),
+    ("node/rules/policy/FORMAT.md", &["node/rules/policy/src/digest.rs"]),
     (
         "storage/audit/FORMAT.md",
         &[
@@ -149,7 +149,7 @@ fn the_tests_of_known_attacks_exist() {
 #[test]
 fn every_limit_is_in_the_page_of_settings() {
     let page = tree::read("docs/reference/configuration.md");
-    let limits = tree::read("node/gate/src/limits.rs");
+    let limits = tree::read("node/gateway/gate/src/limits.rs");
     let mut findings = Vec::new();
     for line in limits.lines().filter(|line| line.starts_with("    pub ")) {
         let name = line.trim_start_matches("    pub ").split(':').next().unwrap_or_default();
@@ -164,7 +164,7 @@ fn every_limit_is_in_the_page_of_settings() {
 /// Every variant of `Refusal` has a row in its table and a case in the end-to-end tests.
 #[test]
 fn every_rejection_has_a_table_row_and_a_test() {
-    let source = tree::read("node/gate/src/answer/refusal.rs");
+    let source = tree::read("node/gateway/gate/src/answer/refusal.rs");
     let begin = source.find("enum Refusal {").expect("the enum is there");
     let rest = source.get(begin..).unwrap_or_default();
     let body = rest.get(..rest.find("\n}").unwrap_or(rest.len())).unwrap_or_default();

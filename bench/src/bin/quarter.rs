@@ -3,9 +3,9 @@
 
 #![expect(clippy::print_stdout, reason = "the figures are this program's product")]
 
-#[path = "../../../node/evidence/tests/evidence/recheck/quarter.rs"]
+#[path = "../../../node/auditor/evidence/tests/evidence/recheck/quarter.rs"]
 mod quarter;
-#[path = "../../../node/evidence/tests/evidence/recheck/signed_log.rs"]
+#[path = "../../../node/auditor/evidence/tests/evidence/recheck/signed_log.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod signed_log;
 

@@ -3,7 +3,7 @@
 
 #![expect(clippy::print_stdout, reason = "the figures are this program's product")]
 
-#[path = "../../../node/evidence/tests/evidence/recheck/signed_log.rs"]
+#[path = "../../../node/auditor/evidence/tests/evidence/recheck/signed_log.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod signed_log;
 

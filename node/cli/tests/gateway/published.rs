@@ -11,7 +11,7 @@ use tollbook::dev_gateway::DevGrant;
 use crate::client::{Client, RawRequest};
 use crate::fixture::Gateway;
 
-const CALLS: &str = include_str!("../../../policy/tests/data/calls.jsonl");
+const CALLS: &str = include_str!("../../../rules/policy/tests/data/calls.jsonl");
 /// Tools that the sample server does not have. It counts their calls only in its total.
 const LACKING: [&str; 1] = ["List_Issues"];
 

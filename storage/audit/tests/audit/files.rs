@@ -15,7 +15,8 @@ use tollbook_audit::trust::single_signer_text;
 
 use crate::audit_log::{AuditLog, ORIGIN, call_id, key, outcome_of};
 
-/// A command for `tollbook-verify`, which `cargo test --workspace` builds from `node/verify`.
+/// A command for `tollbook-verify`, which `cargo test --workspace` builds from
+/// `node/auditor/verify`.
 pub(crate) fn verifier() -> Command {
     let test = std::env::current_exe().unwrap();
     let executable = test.parent().unwrap().with_file_name("tollbook-verify");

@@ -25,14 +25,14 @@ mod sql;
 mod tools;
 mod tree;
 
-#[path = "../../../../node/scim/src/error.rs"]
+#[path = "../../../../node/manage/scim/src/error.rs"]
 #[expect(dead_code, reason = "only the parsers are fuzzed")]
 mod error;
-#[path = "../../../../node/scim/src/filter.rs"]
+#[path = "../../../../node/manage/scim/src/filter.rs"]
 mod filter;
-#[path = "../../../../node/export/src/bucket/listing.rs"]
+#[path = "../../../../node/gateway/export/src/bucket/listing.rs"]
 mod listing;
-#[path = "../../../../node/scim/src/schema.rs"]
+#[path = "../../../../node/manage/scim/src/schema.rs"]
 #[expect(dead_code, reason = "only the parsers are fuzzed")]
 mod schema;
 

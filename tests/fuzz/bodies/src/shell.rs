@@ -7,7 +7,7 @@ use serde_json::json;
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Policy, Verdict, check};
 
-const RULE: &str = include_str!("../../../../node/policy/tests/corpus/shell-rule.json");
+const RULE: &str = include_str!("../../../../node/rules/policy/tests/corpus/shell-rule.json");
 /// Longer inputs could reach a limit of the condition when they are quoted.
 const QUOTED_BYTES_MAX: usize = 16 << 10;
 

@@ -11,7 +11,7 @@ use tollbook_policy::json::{ProfileLimits, parse};
 
 use crate::tools::fixture::{ClusterFixture, always_asks, request_in, tool};
 
-const DESCRIPTION: &str = include_str!("../../../../admin/openapi.json");
+const DESCRIPTION: &str = include_str!("../../../../manage/admin/openapi.json");
 /// Method, path and body, in an order in which each succeeds.
 const REQUESTS: &str = r#"GET /healthz; GET /readyz; GET /metrics; GET status; GET me
 GET health; GET doctor; GET doctor/production

@@ -136,7 +136,7 @@ fn evaluate_into_closed_pipe(policy: &str, call: &str) -> Output {
 
 #[test]
 fn every_published_policy_loads_and_gives_the_published_decisions() {
-    let rows = fs::read_to_string(repository("node/policy/tests/data/calls.jsonl")).unwrap();
+    let rows = fs::read_to_string(repository("node/rules/policy/tests/data/calls.jsonl")).unwrap();
     let rows: Vec<Value> = rows.lines().map(|row| serde_json::from_str(row).unwrap()).collect();
     assert_eq!(rows.len(), 89);
     let mut names: Vec<&str> = rows.iter().map(|row| row["policy"].as_str().unwrap()).collect();

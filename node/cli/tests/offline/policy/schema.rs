@@ -160,7 +160,7 @@ fn is_type(name: &str, value: &Value) -> bool {
 
 /// Every corpus policy that is valid JSON, with the checker's errors.
 fn corpus() -> Vec<(Value, Vec<Finding>)> {
-    let folder = repository("node/policy/tests/corpus");
+    let folder = repository("node/rules/policy/tests/corpus");
     let mut texts = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();

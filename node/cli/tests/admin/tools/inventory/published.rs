@@ -1,5 +1,5 @@
 //! Runs the tools of published MCP servers through a node's checks.
-//! `node/authoring/tests/servers/README.md` describes the lists.
+//! `node/rules/authoring/tests/servers/README.md` describes the lists.
 
 use std::fs;
 use std::path::Path;

@@ -1,0 +1,273 @@
+//! Sessions of the aggregate endpoint: each client's view of its servers. A session has one
+//! upstream session for each server that its client has called. It is rebuilt from its ID if it is
+//! lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderValue;
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, mpsc};
+use tokio_util::sync::CancellationToken;
+
+use tollbook_base::clock::Moment;
+use tollbook_state::command::GrantId;
+use tollbook_upstream::stdio::ForgottenGrants;
+
+use crate::grants::GrantPart;
+use crate::sessions::server_stream::ServerStream;
+use crate::sessions::session::Session;
+
+/// The most sessions on one node, in total and per grant. The longest idle session is evicted.
+const SESSIONS_MAX: usize = 16_384;
+const SESSIONS_OF_GRANT_MAX: usize = 256;
+const CLIENT_IDLE_MAX: Duration = Duration::from_hours(24);
+const SERVER_IDLE_MAX: Duration = Duration::from_mins(30);
+/// Begins the ID of a session that the gateway holds for clients of 2026-07-28.
+pub(crate) const SHARED_PREFIX: &str = "shared-";
+
+/// A client's session. Clients of 2026-07-28 have none, so the gateway holds a shared one for each
+/// grant, which it uses with older servers.
+#[derive(Debug)]
+pub(crate) struct ClientSession {
+    pub(crate) grant: GrantId,
+    /// The contents of the encrypted session ID.
+    pub(crate) own: Session,
+    /// The `params` of its `initialize`, which each server gets too.
+    pub(crate) greeting: String,
+    pub(crate) state: Mutex<ClientState>,
+}
+
+/// The mutable state of a session.
+#[derive(Debug)]
+pub(crate) struct ClientState {
+    used: Moment,
+    servers: BTreeMap<GrantId, Arc<ServerSession>>,
+    /// The `params` of its last `logging/setLevel`.
+    pub(crate) log_level: Option<String>,
+    /// Its open GET stream.
+    pub(crate) listener: Option<MergedStream>,
+    /// A digest of the tools that it was last told of.
+    pub(crate) listed: Option<u64>,
+    /// The resources that it has subscribed to by a qualified URI.
+    pub(crate) qualified: BTreeSet<String>,
+    /// It may have had server sessions that are forgotten, so a new process is a restart.
+    pub(crate) has_lost_servers: bool,
+}
+
+/// The stream into which the events of several servers are merged.
+#[derive(Clone, Debug)]
+pub(crate) struct MergedStream {
+    pub(crate) events: mpsc::Sender<Bytes>,
+    /// The notifications of changed lists that are due.
+    pub(crate) changed: Arc<Mutex<BTreeSet<&'static str>>>,
+    pub(crate) ended: CancellationToken,
+}
+
+/// A client's session with one server.
+#[derive(Debug)]
+pub(crate) struct ServerSession {
+    pub(crate) part: GrantPart,
+    pub(crate) opened: OnceCell<OpenedSession>,
+    used: Mutex<Moment>,
+    pub(crate) stream: Mutex<ServerStream>,
+    /// Held while the stream is being opened, so that a call can wait for it.
+    pub(crate) opening_stream: tokio::sync::Mutex<()>,
+    /// After an error or a lost stream, the server may have forgotten the session.
+    pub(crate) is_in_doubt: AtomicBool,
+    /// The server has announced other tools in this session, so it is asked for them there.
+    pub(crate) has_own_list: AtomicBool,
+}
+
+/// The result of a server's `initialize`.
+#[derive(Debug)]
+pub(crate) struct OpenedSession {
+    /// None for a server without sessions.
+    pub(crate) session: Option<Session>,
+    pub(crate) version: Option<HeaderValue>,
+    pub(crate) has_logging: bool,
+}
+
+impl ClientSession {
+    pub(crate) fn new(grant: GrantId, own: Session, greeting: String, now: Moment) -> Arc<Self> {
+        let state = Mutex::new(ClientState {
+            used: now,
+            servers: BTreeMap::new(),
+            log_level: None,
+            listener: None,
+            listed: None,
+            qualified: BTreeSet::new(),
+            has_lost_servers: false,
+        });
+        Arc::new(Self { grant, own, greeting, state })
+    }
+
+    fn is_shared(&self) -> bool {
+        self.own.upstream_id.starts_with(SHARED_PREFIX)
+    }
+
+    /// Its session with a server, which may still have to be opened.
+    pub(crate) fn server(&self, part: &GrantPart, now: Moment) -> Arc<ServerSession> {
+        let mut state = self.state.lock();
+        let new = || {
+            Arc::new(ServerSession {
+                part: part.clone(),
+                opened: OnceCell::new(),
+                used: Mutex::new(now),
+                stream: Mutex::new(ServerStream::new(now)),
+                opening_stream: tokio::sync::Mutex::new(()),
+                is_in_doubt: AtomicBool::new(false),
+                has_own_list: AtomicBool::new(false),
+            })
+        };
+        let server = state.servers.entry(part.grant.id).or_insert_with(new);
+        *server.used.lock() = now;
+        Arc::clone(server)
+    }
+
+    /// Its session with a server, if it has one. This does not count as a use.
+    pub(crate) fn known_server(&self, part: &GrantPart) -> Option<Arc<ServerSession>> {
+        self.state.lock().servers.get(&part.grant.id).cloned()
+    }
+
+    /// Its GET stream, unless the client has closed it.
+    pub(crate) fn listener(&self) -> Option<MergedStream> {
+        self.state.lock().listener.clone().filter(|it| !it.ended.is_cancelled())
+    }
+
+    pub(crate) fn open_servers(&self) -> Vec<Arc<ServerSession>> {
+        let state = self.state.lock();
+        let open = state.servers.values().filter(|it| it.opened.initialized());
+        open.cloned().collect()
+    }
+
+    /// Drops a session that its server has ended, so that the next call opens another.
+    pub(crate) fn forget(&self, server: &Arc<ServerSession>) {
+        let mut state = self.state.lock();
+        state.servers.retain(|_, it| !Arc::ptr_eq(it, server));
+        state.has_lost_servers |= server.part.grant.is_served_here();
+    }
+}
+
+/// All aggregate sessions on this node, by grant and ID.
+#[derive(Debug, Default)]
+pub(crate) struct MergedSessions(Mutex<SessionTable>);
+
+#[derive(Debug, Default)]
+struct SessionTable {
+    by_grant: BTreeMap<GrantId, BTreeMap<String, Arc<ClientSession>>>,
+    /// Sessions with servers that wait for their DELETE.
+    ending: Vec<Arc<ServerSession>>,
+    /// Of shared sessions that were removed after they had a process.
+    forgotten: ForgottenGrants,
+}
+
+impl SessionTable {
+    fn len(&self) -> usize {
+        self.by_grant.values().map(BTreeMap::len).sum()
+    }
+
+    fn remove(&mut self, session: &ClientSession) {
+        if let Some(all) = self.by_grant.get_mut(&session.grant) {
+            all.remove(&session.own.upstream_id);
+        }
+        let mut state = session.state.lock();
+        state.listener.take().inspect(|stream| stream.ended.cancel());
+        let had_process = state.has_lost_servers
+            || state.servers.values().any(|server| server.part.grant.is_served_here());
+        if had_process && session.is_shared() {
+            self.forgotten.insert(session.grant);
+        }
+        let room = SESSIONS_MAX.saturating_sub(self.ending.len());
+        self.ending.extend(std::mem::take(&mut state.servers).into_values().take(room));
+    }
+}
+
+impl MergedSessions {
+    pub(crate) fn len(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    pub(crate) fn find(&self, grant: GrantId, id: &str, now: Moment) -> Option<Arc<ClientSession>> {
+        let session = Arc::clone(self.0.lock().by_grant.get(&grant)?.get(id)?);
+        session.state.lock().used = now;
+        Some(session)
+    }
+
+    /// Adds a session, unless one of this ID exists. Returns the one that is stored.
+    pub(crate) fn insert(&self, session: Arc<ClientSession>) -> Arc<ClientSession> {
+        let mut table = self.0.lock();
+        let own =
+            table.by_grant.get(&session.grant).filter(|all| all.len() >= SESSIONS_OF_GRANT_MAX);
+        // When the node is full, the grant with the most sessions gives one up.
+        let largest = || table.by_grant.values().max_by_key(|all| all.len());
+        let full = own.or_else(|| (table.len() >= SESSIONS_MAX).then(largest).flatten());
+        let idlest = full.and_then(|all| all.values().min_by_key(|it| it.state.lock().used));
+        if let Some(idlest) = idlest.cloned() {
+            table.remove(&idlest);
+        }
+        if session.is_shared() && table.forgotten.may_contain(session.grant) {
+            session.state.lock().has_lost_servers = true;
+        }
+        let own = table.by_grant.entry(session.grant).or_default();
+        Arc::clone(own.entry(session.own.upstream_id.clone()).or_insert(session))
+    }
+
+    pub(crate) fn remove(&self, session: &ClientSession) {
+        self.0.lock().remove(session);
+    }
+
+    /// Takes the sessions with servers that are to be ended.
+    pub(crate) fn take_ending(&self) -> Vec<Arc<ServerSession>> {
+        std::mem::take(&mut self.0.lock().ending)
+    }
+
+    /// Ends idle sessions. A server session with an in-flight call or an open stream has other
+    /// references, and stays. So does one with a process on this node, which has its own lifecycle.
+    pub(crate) fn sweep(&self, now: Moment) {
+        let mut table = self.0.lock();
+        let all: Vec<_> = table.by_grant.values().flat_map(BTreeMap::values).cloned().collect();
+        for session in all {
+            let mut state = session.state.lock();
+            let is_idle = |_: &GrantId, it: &mut Arc<ServerSession>| {
+                Arc::strong_count(it) == 1
+                    && !it.part.grant.is_served_here()
+                    && it.used.lock().after(SERVER_IDLE_MAX) < now
+            };
+            table.ending.extend(state.servers.extract_if(.., is_idle).map(|(_, it)| it));
+            let is_listening = state.listener.as_ref().is_some_and(|it| !it.ended.is_cancelled());
+            if !is_listening && state.used.after(CLIENT_IDLE_MAX) < now {
+                drop(state);
+                table.remove(&session);
+            }
+        }
+        table.by_grant.retain(|_, all| !all.is_empty());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollbook_base::clock::Clock;
+
+    use super::*;
+
+    #[test]
+    fn a_shared_session_that_expires_passes_its_loss_on_to_the_next_of_its_grant() {
+        let sessions = MergedSessions::default();
+        let now = Clock::default().moment();
+        let open = |grant: u8| {
+            let upstream_id = SHARED_PREFIX.to_owned();
+            let own = Session { upstream_id, protocol: String::new(), owner: None, cookies: None };
+            sessions.insert(ClientSession::new(GrantId([grant; 12]), own, String::new(), now))
+        };
+        open(1).state.lock().has_lost_servers = true;
+        open(2);
+        sessions.sweep(now.after(2 * CLIENT_IDLE_MAX));
+        assert_eq!(sessions.len(), 0);
+        assert!(open(1).state.lock().has_lost_servers);
+        assert!(!open(2).state.lock().has_lost_servers);
+    }
+}
