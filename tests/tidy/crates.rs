@@ -7,7 +7,7 @@ use crate::tree::{self, File};
 
 /// The shipped crates and their allowed dependencies, without the prefix `tollbook-`. Each crate
 /// boundary hides something on purpose, so a new edge is a design change.
-const EDGES: [(&str, &str); 36] = [
+const EDGES: [(&str, &str); 37] = [
     (
         "admin",
         "api audit authoring base clients control evidence export gate hooks identity oauth \
@@ -15,9 +15,9 @@ const EDGES: [(&str, &str); 36] = [
     ),
     ("api", "authoring base commands policy"),
     ("archive", "audit state"),
-    ("audit", ""),
+    ("audit", "text"),
     ("authoring", "policy"),
-    ("base", "audit"),
+    ("base", "text"),
     ("clients", "hooks policy"),
     ("commands", "audit"),
     ("connect", "api audit base mcp oauth tokens upstream"),
@@ -56,7 +56,8 @@ const EDGES: [(&str, &str); 36] = [
          export gate hooks identity inventory load mcp oauth policy raft report state storage \
          terminal tokens upstream verify",
     ),
-    ("terminal", "audit"),
+    ("terminal", "text"),
+    ("text", ""),
     ("tokens", "audit base commands"),
     ("tollbook", "control subcommands"),
     ("upstream", "audit base commands mcp"),

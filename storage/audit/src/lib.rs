@@ -19,7 +19,6 @@ pub mod commitment;
 pub mod dir;
 pub mod disclosure;
 mod encode;
-pub mod escape;
 pub mod examine;
 pub mod execution;
 pub mod frame;
@@ -41,9 +40,6 @@ pub mod report;
 pub mod segment_index;
 pub mod text_files;
 pub mod tile;
-pub mod time;
-#[cfg(feature = "std")]
-pub mod time_input;
 pub mod tree;
 pub mod trust;
 mod user_names;
@@ -59,6 +55,9 @@ pub use encode::fits;
 pub use frame::{Frame, FrameError, FrameView, next_frame};
 pub use head::{FrameOrigin, Head, SealedCheckpoint};
 pub use record::{Common, Micros, Record};
+#[cfg(feature = "std")]
+pub use tollbook_text::time_input;
+pub use tollbook_text::{escape, time};
 pub use user_names::{fold_letter, is_same_user};
 
 /// The actor of a `prune` record that only lets nodes delete their own copies of archived records.

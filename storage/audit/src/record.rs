@@ -10,9 +10,7 @@ mod servers;
 pub use self::changes::{BaselineRecord, TextRecord, summarize_fields};
 pub use self::servers::{ConnectionRecord, RecordedPackage, SoftwareRecord};
 
-/// Microseconds since the Unix epoch, UTC. On the log's own clock, which never goes back.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Micros(pub u64);
+pub use tollbook_text::Micros;
 
 /// The version of the record format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use tollbook_audit::Micros;
+use tollbook_text::Micros;
 
 /// The source of wall-clock and monotonic time.
 #[derive(Clone, Copy, Debug, Default)]

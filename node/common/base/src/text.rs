@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-pub use tollbook_audit::escape::{escape_line, escape_text, is_invisible};
+pub use tollbook_text::escape::{escape_line, escape_text, is_invisible};
 
 /// Makes text safe for a terminal, and truncates it to `chars_max` characters.
 pub fn shown(text: &str, chars_max: usize) -> String {

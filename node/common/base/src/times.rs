@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use tollbook_audit::Micros;
+use tollbook_text::Micros;
 
 /// RFC 3339, UTC.
 pub fn time(micros: Micros) -> String {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tollbook_audit::time_input::span;
+use tollbook_text::time_input::span;
 
 const DURATIONS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];

@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
-use tollbook_audit::escape::{escape_line, escape_text};
+use tollbook_text::escape::{escape_line, escape_text};
 
 use crate::failure::{CommandFailure, Exit};
 

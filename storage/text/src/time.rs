@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 
-use crate::record::Micros;
+use crate::Micros;
 
 const DAY_US: u64 = 86_400_000_000;
 /// 1970-01-01 in days since 0000-03-01. The computation uses years that begin in March.

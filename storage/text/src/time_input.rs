@@ -5,8 +5,9 @@ use std::borrow::ToOwned;
 use std::string::String;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::record::Micros;
-use crate::{quoting, time};
+use crate::Micros;
+use crate::escape::escape_line;
+use crate::time;
 
 const SECOND_US: u64 = 1_000_000;
 const MINUTE_US: u64 = 60 * SECOND_US;
@@ -48,7 +49,7 @@ impl fmt::Display for TimeInputError {
             "`{}` is not a valid time; give a duration such as `1h` or `30d`, a day such as \
              `2026-06-30` or `yesterday`, or an instant such as `2026-06-30 14:00` (UTC) or \
              `2026-06-30T14:00:00+02:00`",
-            quoting::clean(&self.text)
+            escape_line(&self.text)
         )
     }
 }
