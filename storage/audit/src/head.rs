@@ -245,7 +245,7 @@ impl Head {
         let segment_offset = self.segment.bytes;
         self.segment.bytes += length;
         let mut tile_roots = Vec::new();
-        for leaf in tree::leaf_hashes(records) {
+        for leaf in records.iter().map(|record| tree::leaf_hash(record)) {
             let tile = self.size() >> TILE_HEIGHT;
             let root = self.tree.push_subtree(0, leaf);
             tile_roots.extend(root.map(|root| (tile, root)));

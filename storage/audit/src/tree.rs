@@ -1,9 +1,6 @@
 //! The RFC 6962 Merkle tree over records. Only its right edge is stored, which is enough to append
 //! leaves and compute the root.
 
-#[cfg(all(feature = "std", target_arch = "x86_64"))]
-mod lanes;
-
 use alloc::vec::Vec;
 
 use crate::sha256;
@@ -18,15 +15,6 @@ pub type Hash = [u8; 32];
 #[must_use]
 pub fn leaf_hash(record: &[u8]) -> Hash {
     sha256(&[&[0], record])
-}
-
-/// The [`leaf_hash`] of each record, by the fastest way that this processor has.
-pub(crate) fn leaf_hashes(records: &[Vec<u8>]) -> Vec<Hash> {
-    #[cfg(all(feature = "std", target_arch = "x86_64"))]
-    if let Some(simd) = lanes::instructions() {
-        return lanes::leaf_hashes(simd, records);
-    }
-    records.iter().map(|record| leaf_hash(record)).collect()
 }
 
 pub(crate) fn node_hash(left: &Hash, right: &Hash) -> Hash {
