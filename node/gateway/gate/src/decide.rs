@@ -2,11 +2,13 @@
 
 pub mod approvals;
 mod facts;
+mod handles;
 pub(crate) mod inputs;
 pub(crate) mod pages;
 pub mod policies;
 mod prompt;
 pub mod ruling;
 mod shadow;
+pub(crate) mod steps;
 pub mod tools;
 pub mod values;

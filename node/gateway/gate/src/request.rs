@@ -1,6 +1,7 @@
 //! The request pipeline: every step of a call through the gateway, in order. Read this file first.
-//! Each step consumes the previous step's result, so the compiler checks the order: only the policy
-//! creates a `Permit`, only the ledger turns it into an `Admitted`, and `forward` requires that.
+//! Each step consumes the previous step's result, so the compiler checks that none is dropped or
+//! moved: the ledger takes only `Candidates` that have passed every step, only the ledger creates
+//! an `Admitted`, and `forward` requires that.
 
 mod batch;
 mod enter;
@@ -25,6 +26,7 @@ use crate::answer::reply::{Reply, ResponseSender};
 use crate::answer::timing::{CallStep, CallTiming};
 use crate::call::{Call, CallKind};
 use crate::client_dialog;
+use crate::decide::steps::Candidates;
 use crate::forward::{self, opens_notices};
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
@@ -184,34 +186,23 @@ async fn admit(
     // Evaluate again if the grant, policy or server has changed meanwhile.
     for _ in 0..gateway.limits.decisions {
         let grant = grants::refresh(&gateway.replica, grant)?;
-        let mut decided = gateway.policies.decide(&grant, calls, left).await?;
-        if decided.allows_all() && !grant.upstream.is_hooks() {
+        let candidates = Candidates::evaluate(&gateway.policies, &grant, calls, left).await?;
+        if candidates.are_all_allowed() && !grant.upstream.is_hooks() {
             // Waiting for a token to be renewed does not count against the deadline.
             admit_by = admit_by.after(forward::credentials_for(gateway, &grant, calls).await?);
         }
-        let ledger = &gateway.ledger;
-        let policies = &gateway.policies;
-        ledger.check_handle_ownership(&grant, calls, &decided).await?;
-        policies.find_tasks(&grant, calls, &mut decided).await?;
-        policies.look_up_values(&grant, calls, &mut decided)?;
-        if policies.any_learns_values() && decided.allows_all() {
-            let left = admit_by.left(gateway.clock.moment());
-            Box::pin(policies.note_supplied(&grant, calls, &mut decided, left)).await?;
-        }
-        if decided.has_facts() {
-            Box::pin(policies.hash_marks(&mut decided, admit_by.left(gateway.clock.moment())))
-                .await?;
-            // Each check has a timeout of its own, which does not count against the deadline.
-            let left = admit_by.left(gateway.clock.moment());
-            Box::pin(policies.ask_checks(&grant, calls, &mut decided)).await;
-            admit_by = gateway.clock.moment().after(left);
-        }
-        policies.prepare_approvals(&grant, calls, &mut decided)?;
+        let candidates = candidates.check_handles().await?;
+        let candidates = candidates.find_tasks().await?;
+        let candidates = candidates.look_up_values()?;
+        let candidates = candidates.note_supplied_values(&gateway.clock, admit_by).await?;
+        let candidates = candidates.hash_marks(&gateway.clock, admit_by).await?;
+        let candidates = candidates.ask_checks(&gateway.clock, &mut admit_by).await;
+        let candidates = candidates.prepare_approvals()?;
         let timing = calls.first().and_then(|call| call.timing.as_deref());
         CallTiming::end(timing, CallStep::Decision);
         let _turn = gateway.turn_to_record(&grant, admit_by).await?;
         // One Raft entry reads `seen`, uses an approval, takes the quota and appends the intents.
-        let reserved = ledger.reserve_and_record(&grant, calls, decided, admit_by).await;
+        let reserved = gateway.ledger.reserve_and_record(candidates, admit_by).await;
         CallTiming::end(timing, CallStep::Intent);
         match reserved {
             Ok(Reserved::Admitted(admitted)) => return Ok((grant, admitted)),

@@ -14,7 +14,7 @@ use crate::checks::{CheckCaller, CheckedData};
 use crate::grants::Grant;
 
 impl Policies {
-    pub(crate) async fn hash_marks(
+    pub(super) async fn hash_marks(
         &self,
         decided: &mut BatchDecision,
         within: Duration,
@@ -29,7 +29,7 @@ impl Policies {
 
     /// Asks all checks at once, unless the calls will be denied anyway. If that proves wrong,
     /// admission has them evaluated again.
-    pub(crate) async fn ask_checks(
+    pub(super) async fn ask_checks(
         &self,
         grant: &Grant,
         calls: &[&Call],

@@ -142,7 +142,7 @@ impl BatchDecision {
     }
 
     /// Whether any call has marks or external checks.
-    pub(crate) fn has_facts(&self) -> bool {
+    pub(super) fn has_facts(&self) -> bool {
         self.rulings.iter().any(|ruled| ruled.facts.is_some())
     }
 
@@ -166,7 +166,7 @@ impl BatchDecision {
 impl Policies {
     /// Adds the data that approvers must see to the calls that require approval, unless a
     /// client's prompt answers for them.
-    pub(crate) fn prepare_approvals(
+    pub(super) fn prepare_approvals(
         &self,
         grant: &Grant,
         calls: &[&Call],
@@ -211,7 +211,7 @@ impl Policies {
     }
 
     /// Evaluates calls against the current versions of the grant's policy and of the guardrails.
-    pub(crate) async fn decide(
+    pub(super) async fn decide(
         &self,
         grant: &Grant,
         calls: &[&Call],
@@ -289,7 +289,7 @@ impl Policies {
 
     /// Makes `tasks/*` responses subject to the response rules of the tool that started the task,
     /// under the policy of that time and the guardrails of today.
-    pub(crate) async fn find_tasks(
+    pub(super) async fn find_tasks(
         &self,
         grant: &Grant,
         calls: &[&Call],

@@ -52,7 +52,7 @@ pub fn learned_kinds(
 
 impl Policies {
     /// Drops the deferred rules whose values are all known.
-    pub(crate) fn look_up_values(
+    pub(super) fn look_up_values(
         &self,
         grant: &Grant,
         calls: &[&Call],
@@ -74,7 +74,7 @@ impl Policies {
     }
 
     /// Adds the fingerprints of the calls' new values to the intent.
-    pub(crate) async fn note_supplied(
+    pub(super) async fn note_supplied(
         &self,
         grant: &Grant,
         calls: &[&Call],

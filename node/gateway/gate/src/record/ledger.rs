@@ -23,8 +23,8 @@ use tollbook_mcp::inspect::{ResponseClass, RpcResponse, TaskState};
 use tollbook_raft::Replica;
 use tollbook_state::command::Ciphertext;
 use tollbook_state::command::{
-    CallId, Command, EVIDENCE, GrantId, HANDLES, Handle, IssuerCommand, List, NotCaptured,
-    PolicyDigest, RELEASE_1_1, SenderCommand, Status, UsedProof,
+    CallId, Command, EVIDENCE, GrantId, Handle, IssuerCommand, List, NotCaptured, PolicyDigest,
+    RELEASE_1_1, SenderCommand, Status, UsedProof,
 };
 use tollbook_state::{AdmittedCall, CommandResult, State};
 use tollbook_upstream::secret::SentCredentials;
@@ -36,6 +36,7 @@ use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::call::{Call, handle};
 use crate::commitments::{Committer, Committers, ReplyEvidence};
 use crate::decide::policies::BatchDecision;
+use crate::decide::steps::{ApprovalsPrepared, Candidates};
 use crate::grants::Grant;
 use crate::inspect::Inspector;
 use crate::limits::{Limits, SharedDeadlines};
@@ -285,11 +286,10 @@ impl Ledger {
     /// Commits the intent: the decisions, reservations and records of all its calls, as one entry.
     pub(crate) async fn reserve_and_record(
         &self,
-        grant: &Grant,
-        calls: &[&Call],
-        mut decided: BatchDecision,
+        prepared: Candidates<'_, ApprovalsPrepared>,
         admit_by: Moment,
     ) -> Result<Reserved, AdmissionError> {
+        let (grant, calls, mut decided) = prepared.into_parts();
         let kept = decided.take_kept();
         let messages = decided.take_unrecorded_messages();
         let mut inspectors = std::mem::take(&mut decided.inspectors).into_iter();
@@ -402,39 +402,6 @@ impl Ledger {
         self.count_refusal(grant, outage.reason);
         self.outages.fail(grant, None, outage, self.clock.moment());
         Refusal::NoQuorum
-    }
-
-    /// Rejects handles that were not issued to this grant. Servers cannot check this, because they
-    /// see the gateway as one client. Always rejects `tasks/list`, which would list every grant's
-    /// tasks.
-    pub(crate) async fn check_handle_ownership(
-        &self,
-        grant: &Grant,
-        calls: &[&Call],
-        decided: &BatchDecision,
-    ) -> Result<(), Refusal> {
-        // Let a denial be recorded as a denial.
-        if !decided.allows_all() {
-            return Ok(());
-        }
-        if calls.iter().any(|call| call.method() == "tasks/list") {
-            return Err(Refusal::NotHanded);
-        }
-        let handles: Vec<Handle> = calls.iter().flat_map(|call| call.handles()).collect();
-        let all_theirs = || {
-            self.replica.read(|state| {
-                let is_theirs = |handle| state.owns_handle(&grant.id, handle);
-                state.version() < HANDLES || handles.iter().all(is_theirs)
-            })
-        };
-        if all_theirs() {
-            return Ok(());
-        }
-        // Another node may have recorded the handle a moment ago.
-        if self.replica.catch_up().await.is_err() {
-            return Err(Refusal::NoQuorum);
-        }
-        if all_theirs() { Ok(()) } else { Err(Refusal::NotHanded) }
     }
 
     /// Commits the record of a filtered list, which must precede the response. If the server's
