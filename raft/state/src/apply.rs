@@ -4,10 +4,12 @@ use alloc::vec::Vec;
 use core::convert::identity;
 
 use tollbook_audit::Record;
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::ClockRecord;
 
 use crate::apply_helpers::ApproverRuling;
 use crate::approvals::terms::may_void_approvals;
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::entry::{BatchProposer, Entry, EntryMeta};
 use crate::command::{
@@ -333,7 +335,8 @@ impl State {
         let stamp = entry.meta.stamp.unwrap_or(entry.t);
         self.write(entry, None, &Record::Clock(ClockRecord { stamp, accepted: true }));
         let accepted = describe::single("clock", describe::time(Some(stamp)));
-        self.described_record(entry, (actor, "clock_accept"), ("log", ""), &(Vec::new(), accepted));
+        let event = AdminEvent { actor, action: AdminAction::ClockAccept, target: "log", name: "" };
+        self.described_record(entry, event, &(Vec::new(), accepted));
         self.recorded_since(entry, first)
     }
 

@@ -1,11 +1,7 @@
 //! Shared helpers for commands that are applied in several steps.
 
-use crate::State;
-use crate::audit::describe::BeforeAndAfter;
-use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
 use crate::effects::CommandResult;
-use crate::grants::lifecycle::AdminChange;
 
 /// A command's result. `Err` means that the command changed nothing.
 pub(crate) type CommandStepResult = Result<CommandResult, CommandResult>;
@@ -35,35 +31,6 @@ impl<'a> ApproverRuling<'a> {
             Self::Approve(reason) => reason,
             Self::Reject(reason) => Some(reason),
         }
-    }
-}
-
-impl State {
-    /// Records a change to something that has no revision.
-    pub(crate) fn admin_record(
-        &mut self,
-        entry: &mut Entry,
-        actor: &str,
-        action: &str,
-        target: &str,
-        name: &str,
-    ) -> CommandResult {
-        self.described_record(entry, (actor, action), (target, name), &BeforeAndAfter::default())
-    }
-
-    /// Like `admin_record`, with the object's fields before and after the change.
-    pub(crate) fn described_record(
-        &self,
-        entry: &mut Entry,
-        (actor, action): (&str, &str),
-        (target, name): (&str, &str),
-        fields: &BeforeAndAfter,
-    ) -> CommandResult {
-        let first = self.next_index(entry);
-        let change =
-            AdminChange { actor, action, target, name, revision: 0, before: None, after: None };
-        self.described_change(entry, fields, &change);
-        self.recorded_since(entry, first)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The audit log: what its records say, where they are sent, and when they are deleted.
 
+pub(crate) mod admin_records;
 pub(crate) mod baseline;
 pub(crate) mod day_keys;
 pub(crate) mod describe;

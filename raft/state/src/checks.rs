@@ -6,10 +6,12 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 use tollbook_audit::limits::SHORT_BYTES_MAX;
 
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
 use crate::codec::encode;
@@ -76,7 +78,13 @@ impl State {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
                 let fields = (self.check_fields(&name), Vec::new());
                 self.checks.remove(&name).ok_or(CommandResult::NotFound)?;
-                self.described_record(entry, (&actor, "check_remove"), (&name, &name), &fields);
+                let event = AdminEvent {
+                    actor: &actor,
+                    action: AdminAction::CheckRemove,
+                    target: &name,
+                    name: &name,
+                };
+                self.described_record(entry, event, &fields);
                 entry.touch(Row::Check(name));
                 Ok(DONE)
             }
@@ -107,7 +115,8 @@ impl State {
         let (revision, before) = (self.next_index(entry), self.check_fields(&name));
         self.checks.insert(name.clone(), ExternalCheck { name: name.clone(), revision, settings });
         let fields = (before, self.check_fields(&name));
-        self.described_record(entry, (actor, "check_put"), (&name, &name), &fields);
+        let event = AdminEvent { actor, action: AdminAction::CheckPut, target: &name, name: &name };
+        self.described_record(entry, event, &fields);
         entry.touch(Row::Check(name));
         Ok(CommandResult::Put { revision, changed: true })
     }

@@ -6,11 +6,13 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use tollbook_audit::actions::AdminAction;
+
+use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::audit::text;
 use crate::command::{GrantId, Micros, PAYLOADS};
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::{DayKeySweep, Grant, Row, SenderRow};
 use crate::{State, limits};
 
@@ -118,7 +120,7 @@ impl State {
             &(old, Vec::new()),
             &AdminChange {
                 actor: "tollbook",
-                action: "grant_remove",
+                action: AdminAction::GrantRemove,
                 target: &text::grant(&id),
                 name: &grant.label,
                 revision: grant.revision,

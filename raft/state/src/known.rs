@@ -5,10 +5,12 @@ pub(crate) mod table;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
 pub use self::table::KnownValue;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -70,12 +72,13 @@ impl State {
                 self.known.supply(entry, holder, &fingerprints);
                 for hashes in values.chunks(HASHES_PER_RECORD) {
                     let fields = (describe::single("values", hash_list(hashes)), Vec::new());
-                    self.described_record(
-                        entry,
-                        (&actor, "set_remove"),
-                        (&holder.target(), &set),
-                        &fields,
-                    );
+                    let event = AdminEvent {
+                        actor: &actor,
+                        action: AdminAction::SetRemove,
+                        target: &holder.target(),
+                        name: &set,
+                    };
+                    self.described_record(entry, event, &fields);
                 }
                 Ok(if values.is_empty() { UNCHANGED } else { DONE })
             }
@@ -92,12 +95,13 @@ impl State {
                     Vec::new(),
                 );
                 self.known.clear_supplied(entry, holder);
-                self.described_record(
-                    entry,
-                    (&actor, "set_reset"),
-                    (&holder.target(), ""),
-                    &fields,
-                );
+                let event = AdminEvent {
+                    actor: &actor,
+                    action: AdminAction::SetReset,
+                    target: &holder.target(),
+                    name: "",
+                };
+                self.described_record(entry, event, &fields);
                 Ok(DONE)
             }
             KnownCommand::SuppliedRestore(holder, fingerprints) => {
@@ -218,7 +222,13 @@ impl State {
         }
         for hashes in hashes.chunks(HASHES_PER_RECORD) {
             let fields = (Vec::new(), self.value_fields(holder, &terms, hashes));
-            self.described_record(entry, (actor, "set_add"), (&holder.target(), &set), &fields);
+            let event = AdminEvent {
+                actor,
+                action: AdminAction::SetAdd,
+                target: &holder.target(),
+                name: &set,
+            };
+            self.described_record(entry, event, &fields);
         }
         if hashes.is_empty() { UNCHANGED } else { DONE }
     }
@@ -268,7 +278,13 @@ impl State {
         let count = self.known.clear(entry, holder);
         if count > 0 {
             let fields = (describe::single("count", count.to_string()), Vec::new());
-            self.described_record(entry, (actor, "set_clear"), (&holder.target(), ""), &fields);
+            let event = AdminEvent {
+                actor,
+                action: AdminAction::SetClear,
+                target: &holder.target(),
+                name: "",
+            };
+            self.described_record(entry, event, &fields);
         }
     }
 

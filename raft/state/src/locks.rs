@@ -8,7 +8,10 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 pub use self::table::StoredLock;
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -110,15 +113,15 @@ impl State {
                     return Ok(UNCHANGED);
                 }
                 lock.terms.until = until;
-                self.store_lock(entry, (&actor, "lock_set"), id, Some(lock))
+                self.store_lock(entry, &actor, AdminAction::LockSet, id, Some(lock))
             }
             LockCommand::Remove { actor, id } => {
-                self.store_lock(entry, (&actor, "lock_remove"), id, None)
+                self.store_lock(entry, &actor, AdminAction::LockRemove, id, None)
             }
             LockCommand::BreakGlass { actor, id, reason } => {
                 self.lock(id).ok_or(CommandResult::NotFound)?;
                 self.break_glass(entry, &actor, reason)?;
-                self.store_lock(entry, (&actor, "lock_remove"), id, None)
+                self.store_lock(entry, &actor, AdminAction::LockRemove, id, None)
             }
         }
     }
@@ -147,21 +150,22 @@ impl State {
             return Err(CommandResult::Full(Bound::Locks));
         }
         let (id, placed) = (terms.id, entry.t);
-        self.store_lock(entry, (actor, "lock_add"), id, Some(StoredLock { terms, placed }))
+        self.store_lock(entry, actor, AdminAction::LockAdd, id, Some(StoredLock { terms, placed }))
     }
 
     /// Stores or removes a lock, and records that.
     fn store_lock(
         &mut self,
         entry: &mut Entry,
-        action: (&str, &str),
+        actor: &str,
+        action: AdminAction,
         id: LockId,
         lock: Option<StoredLock>,
     ) -> CommandStepResult {
         let named = lock.as_ref().or_else(|| self.lock(id)).ok_or(CommandResult::NotFound)?;
         let (title, before) = (self.lock_title(&named.terms.target), self.lock_fields(id));
         if lock.is_none() {
-            self.set_team(entry, action.0, TeamObject::Lock(id), None);
+            self.set_team(entry, actor, TeamObject::Lock(id), None);
         }
         self.locks.remove(id);
         if let Some(lock) = lock {
@@ -170,14 +174,15 @@ impl State {
         entry.touch(Row::Lock(id));
         entry.changed.locks = true;
         let fields = (before, self.lock_fields(id));
-        self.described_record(entry, action, (&id.to_string(), &title), &fields);
+        let event = AdminEvent { actor, action, target: &id.to_string(), name: &title };
+        self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 
     /// Removes the next batch of expired locks.
     pub(crate) fn forget_locks(&mut self, entry: &mut Entry) {
         for id in self.locks.expired(entry.t, limits::FORGET_LOCKS) {
-            drop(self.store_lock(entry, (GATEWAY_ACTOR, "lock_expire"), id, None));
+            drop(self.store_lock(entry, GATEWAY_ACTOR, AdminAction::LockExpire, id, None));
         }
     }
 

@@ -6,9 +6,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{CallId, Command, Mark, Micros, RELEASE_1_2, SetHolder, ValueHash};
 use crate::effects::{Bound, CommandResult};
@@ -170,7 +172,9 @@ impl State {
             let fields =
                 (Vec::new(), Vec::from([("key", key.clone()), ("marks", texts.join(" "))]));
             let target = target.unwrap_or_default();
-            self.described_record(entry, (actor, "mark_restore"), (&target, ""), &fields);
+            let event =
+                AdminEvent { actor, action: AdminAction::MarkRestore, target: &target, name: "" };
+            self.described_record(entry, event, &fields);
         }
         Ok(DONE)
     }

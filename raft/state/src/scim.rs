@@ -12,7 +12,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
 use crate::command::{Command, GrantId, ScimCommand, ScimRecord, ScimSetting, ScimUser};
@@ -99,18 +102,18 @@ impl State {
                 setting.token = self.scim_setting().and_then(|it| it.token);
                 setting.token = setting.token.filter(|_| is_enabled);
                 (setting.is_enabled, setting.groups) = (is_enabled, groups);
-                self.store_scim_setting(entry, (&actor, "scim_set"), setting);
+                self.store_scim_setting(entry, &actor, AdminAction::ScimSet, setting);
             }
             ScimCommand::TokenPut { actor, token } => {
                 setting = self.scim_setting().cloned().unwrap_or(setting);
                 setting.token = Some(token);
-                self.store_scim_setting(entry, (&actor, "scim_token"), setting);
+                self.store_scim_setting(entry, &actor, AdminAction::ScimToken, setting);
             }
             ScimCommand::Forget { actor, id } => {
                 self.scim.users.get(&id).ok_or(CommandResult::NotFound)?;
                 self.leave_scim_groups(entry, id);
                 self.forget_scim_refusal(entry, Some(id), "");
-                self.store_scim_user(entry, (&actor, "scim_user_forget"), id, None);
+                self.store_scim_user(entry, &actor, AdminAction::ScimUserForget, id, None);
             }
             ScimCommand::Restore(records) => {
                 within("rows", records.len(), limits::IMPORTED)?;
@@ -146,10 +149,10 @@ impl State {
     fn restore_scim_record(&mut self, entry: &mut Entry, record: ScimRecord) {
         match record {
             ScimRecord::Setting(setting) => {
-                self.store_scim_setting(entry, ("restore", "scim_set"), setting);
+                self.store_scim_setting(entry, "restore", AdminAction::ScimSet, setting);
             }
             ScimRecord::User(user @ ScimUser { id, .. }) => {
-                self.store_scim_user(entry, ("restore", "scim_user_put"), id, Some(user));
+                self.store_scim_user(entry, "restore", AdminAction::ScimUserPut, id, Some(user));
             }
             ScimRecord::Group(_) | ScimRecord::Member(..) | ScimRecord::Refusals(_) => {
                 entry.touch(self.scim.insert(record));
@@ -158,14 +161,23 @@ impl State {
     }
 
     /// Writes one record for the setting, and one for each group whose mapping changes.
-    fn store_scim_setting(&mut self, entry: &mut Entry, action: (&str, &str), new: ScimSetting) {
+    fn store_scim_setting(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        action: AdminAction,
+        new: ScimSetting,
+    ) {
         let old = self.scim_setting().cloned().unwrap_or_default();
         let fields = (setting_fields(&old), setting_fields(&new));
-        self.described_record(entry, action, ("scim", ""), &fields);
+        let event = AdminEvent { actor, action, target: "scim", name: "" };
+        self.described_record(entry, event, &fields);
         for group in BTreeSet::from_iter(old.groups.keys().chain(new.groups.keys())) {
             let fields = (mapping_fields(&old, group), mapping_fields(&new, group));
             if fields.0 != fields.1 {
-                self.described_record(entry, (action.0, "scim_map"), ("scim", group), &fields);
+                let event =
+                    AdminEvent { actor, action: AdminAction::ScimMap, target: "scim", name: group };
+                self.described_record(entry, event, &fields);
             }
         }
         entry.touch(self.scim.insert(ScimRecord::Setting(new)));

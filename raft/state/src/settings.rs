@@ -7,7 +7,10 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::describe::DescribedFields;
 use crate::audit::destinations::UNCHANGED;
@@ -166,9 +169,14 @@ impl State {
             let old = self.capture_fields();
             self.settings.capture = Some(setting);
             entry.touch(SettingRow::Capture.into());
-            let (object, fields) =
-                (("capture", setting.level.name()), (old, self.capture_fields()));
-            self.described_record(entry, (actor, "capture_set"), object, &fields);
+            let fields = (old, self.capture_fields());
+            let event = AdminEvent {
+                actor,
+                action: AdminAction::CaptureSet,
+                target: "capture",
+                name: setting.level.name(),
+            };
+            self.described_record(entry, event, &fields);
         }
         CommandResult::Put { revision: 0, changed }
     }
@@ -197,7 +205,9 @@ impl State {
             retention_us.map(|retention_us| RetentionRow { retention_us, pruned_on: None });
         entry.touch(SettingRow::Retention.into());
         let fields = (old, self.retention_fields());
-        self.described_record(entry, (actor, "retention_set"), ("log", ""), &fields);
+        let event =
+            AdminEvent { actor, action: AdminAction::RetentionSet, target: "log", name: "" };
+        self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 

@@ -12,8 +12,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use self::sso_rules::{join_sso_rules, split_sso_rules};
+use tollbook_audit::actions::AdminAction;
+
 use self::table::StoredTeamRow;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::BatchProposer;
@@ -209,7 +212,8 @@ impl State {
         let before = self.team_fields(name);
         entry.touch(self.teams.insert(StoredTeamRow::Team(name.into(), description)));
         let fields = (before, self.team_fields(name));
-        self.described_record(entry, (actor, "team_put"), (name, name), &fields);
+        let event = AdminEvent { actor, action: AdminAction::TeamPut, target: name, name };
+        self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 
@@ -229,7 +233,9 @@ impl State {
         }
         drop(holders);
         let fields = (self.team_fields(&name), Vec::new());
-        self.described_record(entry, (actor, "team_remove"), (&name, &name), &fields);
+        let event =
+            AdminEvent { actor, action: AdminAction::TeamRemove, target: &name, name: &name };
+        self.described_record(entry, event, &fields);
         self.void_changes_of_team(entry, &name);
         self.teams.remove(entry, TeamRow::Team(name));
         Ok(DONE)
@@ -286,7 +292,13 @@ impl State {
         }
         let fields = [old, team].map(|it| describe::single("team", it.unwrap_or_default())).into();
         let name = self.object_name(&object).unwrap_or_default();
-        self.described_record(entry, (actor, "team_move"), (&target_of(&object), &name), &fields);
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::TeamMove,
+            target: &target_of(&object),
+            name: &name,
+        };
+        self.described_record(entry, event, &fields);
         match team {
             Some(team) => {
                 entry.touch(self.teams.insert(StoredTeamRow::Object(object, team.into())));

@@ -19,6 +19,8 @@ use serde::Deserialize;
 use thiserror::Error;
 
 use tollbook_audit::Micros;
+use tollbook_audit::actions::AdminAction;
+pub(crate) use tollbook_audit::actions::ObjectKind;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::users::UserDirectory;
 use tollbook_policy::json::ProfileLimits;
@@ -68,21 +70,45 @@ pub enum HistoryError {
     TooLarge,
 }
 
-/// The kinds of object whose states a history follows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ObjectKind {
-    Check,
-    Grant,
-    Guardrails,
-    Lock,
-    Pinning,
-    Policy,
-    Role,
-    Server,
-    SsoRules,
-    Suspension,
-    TeamObject,
-    Tool,
+/// Whether a history follows the states of such objects, because decisions depend on them.
+const fn is_followed(kind: ObjectKind) -> bool {
+    match kind {
+        ObjectKind::Check
+        | ObjectKind::Grant
+        | ObjectKind::Guardrails
+        | ObjectKind::Lock
+        | ObjectKind::Pinning
+        | ObjectKind::Policy
+        | ObjectKind::Role
+        | ObjectKind::Server
+        | ObjectKind::SsoRules
+        | ObjectKind::Suspension
+        | ObjectKind::TeamObject
+        | ObjectKind::Tool => true,
+        ObjectKind::Capture
+        | ObjectKind::Cluster
+        | ObjectKind::Configuration
+        | ObjectKind::Confirmation
+        | ObjectKind::Credential
+        | ObjectKind::Destination
+        | ObjectKind::Endpoint
+        | ObjectKind::Hold
+        | ObjectKind::Issuer
+        | ObjectKind::Label
+        | ObjectKind::Mark
+        | ObjectKind::OAuth
+        | ObjectKind::Process
+        | ObjectKind::Proposal
+        | ObjectKind::Retention
+        | ObjectKind::Review
+        | ObjectKind::Scim
+        | ObjectKind::Set
+        | ObjectKind::Shadow
+        | ObjectKind::SignIn
+        | ObjectKind::Team
+        | ObjectKind::TwoPerson
+        | ObjectKind::User => false,
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -291,28 +317,19 @@ impl History {
         self.sso.add(&change);
         let rises =
             |field: &ChangedField| field.before.parse().is_ok_and(|v: u64| v < DESCRIBED_FROM);
-        if change.action == "version" && change.fields.iter().any(rises) {
+        if change.action() == AdminAction::Version && change.fields.iter().any(rises) {
             self.upgraded_at = Some(change.index);
         }
-        if change.action == "version" {
+        if change.action() == AdminAction::Version {
             let from = change.fields.first().and_then(|field| field.before.parse().ok());
             let to = u16::try_from(change.revision).unwrap_or(u16::MAX);
             self.versions.push(VersionRise { t: change.t, from: from.unwrap_or(0), to });
         }
-        let kind = match change.object {
-            "grant" => ObjectKind::Grant,
-            "check" => ObjectKind::Check,
-            "lock" => ObjectKind::Lock,
-            "pinning" => ObjectKind::Pinning,
-            "policy" => ObjectKind::Policy,
-            "role" => ObjectKind::Role,
-            "server" => ObjectKind::Server,
-            "sso_rules" => ObjectKind::SsoRules,
-            "suspension" => ObjectKind::Suspension,
-            "guardrails" => ObjectKind::Guardrails,
-            "team_object" => ObjectKind::TeamObject,
-            _ => return false,
-        };
+        let kind = change.object;
+        // The state of a tool comes from `manifest` records.
+        if !is_followed(kind) || kind == ObjectKind::Tool {
+            return false;
+        }
         let is_removal = change.action.ends_with("_remove");
         let former = change.revision.saturating_sub((!is_removal).into());
         let (before, after) = if change.fields.is_empty() {
@@ -320,7 +337,7 @@ impl History {
             let absent_if = |is_absent| {
                 if is_absent { ObjectState::Absent } else { ObjectState::Unknown }
             };
-            let is_over = is_removal || change.action == "grant_revoke";
+            let is_over = is_removal || change.action() == AdminAction::GrantRevoke;
             (absent_if(change.revision == 1 && !is_removal), absent_if(is_over))
         } else {
             let fields = change.fields.iter();
@@ -346,32 +363,19 @@ impl History {
             self.push(ObjectKind::Tool, key, record.t, ObjectStep { index, before, after });
             return true;
         }
-        let (kind, key) = match &*record.object {
-            "grant" => (ObjectKind::Grant, record.target),
-            "check" => (ObjectKind::Check, record.target),
-            "lock" => (ObjectKind::Lock, record.target),
-            "pinning" => (ObjectKind::Pinning, record.target),
-            "policy" => (ObjectKind::Policy, record.target),
-            "role" => (ObjectKind::Role, record.target),
-            "server" => (ObjectKind::Server, record.target),
-            "sso_rules" => (ObjectKind::SsoRules, record.target),
-            "suspension" => (ObjectKind::Suspension, record.target),
-            "guardrails" => (ObjectKind::Guardrails, record.target),
-            "team_object" => (ObjectKind::TeamObject, record.target),
-            "tool" => {
-                let key = format!("{}/{}", record.target, record.name);
-                self.first_listed.entry(record.target).or_insert(record.t);
-                (ObjectKind::Tool, key)
-            }
-            mark => {
-                self.baseline = match (self.baseline, mark) {
-                    (BaselineProgress::None, "begin") => BaselineProgress::Begun,
-                    (BaselineProgress::Begun, "end") => BaselineProgress::Complete,
-                    (progress, _) => progress,
-                };
-                return false;
-            }
+        let Some(kind) = ObjectKind::parse(&record.object).filter(|kind| is_followed(*kind)) else {
+            self.baseline = match (self.baseline, &*record.object) {
+                (BaselineProgress::None, "begin") => BaselineProgress::Begun,
+                (BaselineProgress::Begun, "end") => BaselineProgress::Complete,
+                (progress, _) => progress,
+            };
+            return false;
         };
+        let mut key = record.target;
+        if kind == ObjectKind::Tool {
+            self.first_listed.entry(key.clone()).or_insert(record.t);
+            key = format!("{key}/{}", record.name);
+        }
         let after = ObjectState::of(record.revision, record.fields.into_iter());
         let before = after.clone();
         self.push(kind, key, record.t, ObjectStep { index, before, after });

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::commitment::CHECK_REASON;
 use tollbook_audit::commitment::{ARGUMENTS, CLAIMS};
 use tollbook_audit::dir::{LogFolder, Records};
@@ -66,7 +67,7 @@ fn grant_id(text: &str) -> Option<GrantId> {
 /// The grant that a record creates or changes, and whose known values it uses.
 fn recorded_holder(index: u64, record: &[u8]) -> Option<(GrantId, SetHolder)> {
     let change = RecordKind::Admin.is_of(record).then(|| RecordedChange::parse(index, record))?;
-    let change = change.ok().filter(|change| change.action == "grant_put")?;
+    let change = change.ok().filter(|change| change.action() == AdminAction::GrantPut)?;
     let grant = grant_id(&change.target)?;
     let alone = SetHolder::Grant(change.value("parent").and_then(grant_id).unwrap_or(grant));
     let user = change.value("owner_id").and_then(UserId::parse);

@@ -5,10 +5,12 @@ use alloc::vec::Vec;
 
 use sha2::{Digest, Sha256};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::Approval;
 use tollbook_audit::{Record, hex};
 
 use crate::apply_helpers::{ApproverRuling, CommandStepResult, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::audit::{describe, text};
@@ -229,12 +231,24 @@ impl State {
         if approves {
             for group in self.add_named_votes(user, &mut request) {
                 let fields = (Vec::new(), describe::single("group", group));
-                self.described_record(entry, (user, "approver_group"), (grant, id), &fields);
+                let event = AdminEvent {
+                    actor: user,
+                    action: AdminAction::ApproverGroup,
+                    target: grant,
+                    name: id,
+                };
+                self.described_record(entry, event, &fields);
             }
         }
         if let Some(proof) = review.owner.filter(|_| approves) {
             let fields = (Vec::new(), describe::single("authentication", proof.name()));
-            self.described_record(entry, (user, "owner_confirm"), (grant, id), &fields);
+            let event = AdminEvent {
+                actor: user,
+                action: AdminAction::OwnerConfirm,
+                target: grant,
+                name: id,
+            };
+            self.described_record(entry, event, &fields);
         }
         let definition = text::hex_option(request.definition.as_ref());
         let record = Approval {

@@ -5,8 +5,11 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
+
 use super::two_person::is_routine;
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::entry::{BatchProposer, Entry};
 use crate::codec::encode;
@@ -142,8 +145,14 @@ impl State {
                 self.note_managed(entry, objects, &plan.source);
             }
             let changes = describe::single("changes", set.commands.len().to_string());
-            let (action, fields) = ((&*set.actor, "apply"), (Vec::new(), changes));
-            self.described_record(entry, action, ("configuration", &plan.source), &fields);
+            let fields = (Vec::new(), changes);
+            let event = AdminEvent {
+                actor: &set.actor,
+                action: AdminAction::Apply,
+                target: "configuration",
+                name: &plan.source,
+            };
+            self.described_record(entry, event, &fields);
         }
         self.void_outdated_requests(entry, None);
         Ok(DONE)

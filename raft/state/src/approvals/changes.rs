@@ -1,13 +1,15 @@
-//! Changes pending two-person approval. Their audit actions must not begin with `policy_`, which
-//! verifiers interpret as a new revision.
+//! Changes pending two-person approval.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
+
 use super::change_sets::{benefits, selects};
 use crate::apply_helpers::{ApproverRuling, CommandStepResult, DONE, within};
+use crate::audit::admin_records::{AdminChange, AdminEvent};
 use crate::audit::describe;
 use crate::audit::entry::Entry;
 use crate::codec::encode;
@@ -18,7 +20,6 @@ use crate::command::{
 };
 use crate::dispatch::console::ConsoleTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult};
-use crate::grants::lifecycle::AdminChange;
 use crate::policies::active;
 use crate::rows::Row;
 use crate::rows::console::TeamOrigin;
@@ -167,7 +168,7 @@ impl State {
             team,
         };
         let author = request.change.actor();
-        self.change_record(entry, (author, "change_ask"), &request, None);
+        self.change_record(entry, author, AdminAction::ChangeAsk, &request, None);
         entry.touch(Row::Console(self.console.insert_change(request)));
         Ok(self.recorded_since(entry, first))
     }
@@ -183,7 +184,13 @@ impl State {
         let Some(id) = approved.map(|one| one.id.clone()) else {
             return false;
         };
-        self.admin_record(entry, change.actor(), "change_use", &id, &change.title());
+        let event = AdminEvent {
+            actor: change.actor(),
+            action: AdminAction::ChangeUse,
+            target: &id,
+            name: &change.title(),
+        };
+        self.plain_record(entry, event);
         self.console.remove_change(entry, id);
         true
     }
@@ -289,9 +296,9 @@ impl State {
             self.approve_change(entry, user, &mut request)?
         } else {
             request.status = ApprovalStatus::Refused;
-            "change_refuse"
+            AdminAction::ChangeRefuse
         };
-        self.change_record(entry, (user, action), &request, Some(ruling));
+        self.change_record(entry, user, action, &request, Some(ruling));
         request.drop_decided_commands();
         entry.touch(Row::Console(self.console.insert_change(request)));
         Ok(self.recorded_since(entry, first))
@@ -338,7 +345,7 @@ impl State {
         entry: &mut Entry,
         user: &str,
         request: &mut ChangeRequest,
-    ) -> Result<&'static str, CommandResult> {
+    ) -> Result<AdminAction, CommandResult> {
         let earlier = request
             .approvers()
             .filter(|one| self.may_review_change(one, request) && !self.is_suspended(one));
@@ -346,7 +353,7 @@ impl State {
         let is_last = approvers.len() >= self.approvals_needed_for(request).into();
         request.approver = Some(approvers.join("\n"));
         if !is_last {
-            return Ok("change_first_approval");
+            return Ok(AdminAction::ChangeFirstApproval);
         }
         let waited_us = entry.t.0.saturating_sub(request.asked.0);
         let made = match request.change.clone() {
@@ -369,7 +376,7 @@ impl State {
             request.until = Micros(entry.t.0.saturating_add(limits::ACTION_US));
         }
         request.status = ApprovalStatus::Approved;
-        Ok("change_approve")
+        Ok(AdminAction::ChangeApprove)
     }
 
     pub(crate) fn force(
@@ -393,7 +400,9 @@ impl State {
         reason: String,
     ) -> Result<(), CommandResult> {
         within("reason", reason.len(), limits::REASON_BYTES)?;
-        self.admin_event(entry, actor, "break_glass", &reason);
+        let event =
+            AdminEvent { actor, action: AdminAction::BreakGlass, target: "log", name: &reason };
+        self.plain_record(entry, event);
         self.console.control.get_or_insert_default().broken =
             Some(BreakGlassUse { time: entry.t, reason });
         entry.touch(Row::Console(ConsoleRow::Control));
@@ -435,9 +444,14 @@ impl State {
                     self.console.control.get_or_insert_default().setting = setting;
                     entry.touch(Row::Console(ConsoleRow::Control));
                     self.void_changes(entry, None);
-                    let (object, fields) =
-                        (("log", setting.name()), (old, self.two_person_fields()));
-                    self.described_record(entry, (&actor, "second_person"), object, &fields);
+                    let fields = (old, self.two_person_fields());
+                    let event = AdminEvent {
+                        actor: &actor,
+                        action: AdminAction::TwoPersonSet,
+                        target: "log",
+                        name: setting.name(),
+                    };
+                    self.described_record(entry, event, &fields);
                 }
                 Ok(CommandResult::Put { revision: 0, changed })
             }
@@ -447,7 +461,8 @@ impl State {
     fn change_record(
         &mut self,
         entry: &mut Entry,
-        (actor, action): (&str, &str),
+        actor: &str,
+        action: AdminAction,
         request: &ChangeRequest,
         ruling: Option<ApproverRuling<'_>>,
     ) {

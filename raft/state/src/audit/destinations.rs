@@ -6,11 +6,13 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
 use super::describe::{DescribedFields, redact};
 use super::entry::Entry;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::command::{DeliveryPosition, DestinationSettings, ExportCommand};
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
@@ -129,7 +131,9 @@ impl State {
         let destination = Destination { name: name.clone(), revision, settings, position };
         self.destinations.insert(name.clone(), destination);
         let fields = (old, self.destination_fields(&name));
-        self.described_record(entry, (actor, "destination_put"), (&name, &name), &fields);
+        let event =
+            AdminEvent { actor, action: AdminAction::DestinationPut, target: &name, name: &name };
+        self.described_record(entry, event, &fields);
         entry.touch(Row::Destination(name));
         Ok(DONE)
     }
@@ -145,7 +149,9 @@ impl State {
         let removed = self.destinations.remove(name);
         removed.ok_or(CommandResult::NotFound)?;
         entry.touch(Row::Destination(name.into()));
-        self.described_record(entry, (actor, "destination_remove"), (name, name), &fields);
+        let event =
+            AdminEvent { actor, action: AdminAction::DestinationRemove, target: name, name };
+        self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 

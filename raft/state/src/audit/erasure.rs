@@ -5,10 +5,13 @@ use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
+use tollbook_audit::actions::AdminAction;
+
 use super::describe;
 use super::entry::Entry;
 use super::evidence::{DAY_US, day_of};
 use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::command::{GrantId, Micros, SetHolder, UserId};
 use crate::effects::{CommandResult, Rejection};
 use crate::{State, limits};
@@ -68,8 +71,13 @@ impl State {
             ("to", date(period.end())),
             ("keys", keys.len().to_string()),
         ]);
-        let object = (&*id.to_string(), user.name());
-        self.described_record(entry, (actor, "user_erase"), object, &(Vec::new(), fields));
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::UserErase,
+            target: &id.to_string(),
+            name: user.name(),
+        };
+        self.described_record(entry, event, &(Vec::new(), fields));
         let first = self.next_index(entry);
         for (grant, day) in keys {
             self.erase(entry, actor, grant, day);

@@ -3,12 +3,15 @@
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use super::describe;
 use super::describe::DescribedFields;
 use super::destinations::UNCHANGED;
 use super::entry::Entry;
 use super::evidence::{DAY_US, day_of};
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::command::{GrantId, LegalHold, Micros, Pruned, USER_IDS, User, UserId};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::Row;
@@ -126,8 +129,13 @@ impl State {
         if !skipped.is_empty() {
             let fields =
                 Vec::from([("exports", skipped.join(", ")), ("before", before.to_string())]);
-            let action = (actor, "retention_override");
-            self.described_record(entry, action, ("log", reason), &(Vec::new(), fields));
+            let event = AdminEvent {
+                actor,
+                action: AdminAction::RetentionOverride,
+                target: "log",
+                name: reason,
+            };
+            self.described_record(entry, event, &(Vec::new(), fields));
         }
         Ok(result)
     }
@@ -153,7 +161,8 @@ impl State {
         let (name, old) = (hold.name.clone(), self.hold_fields(&hold.name));
         self.legal_holds.insert(name.clone(), hold);
         let fields = (old, self.hold_fields(&name));
-        self.described_record(entry, (actor, "hold_put"), (&name, &name), &fields);
+        let event = AdminEvent { actor, action: AdminAction::HoldPut, target: &name, name: &name };
+        self.described_record(entry, event, &fields);
         entry.touch(Row::LegalHold(name));
         Ok(DONE)
     }
@@ -169,7 +178,8 @@ impl State {
         let removed = self.legal_holds.remove(name);
         removed.ok_or(CommandResult::NotFound)?;
         entry.touch(Row::LegalHold(name.into()));
-        self.described_record(entry, (actor, "hold_remove"), (name, name), &fields);
+        let event = AdminEvent { actor, action: AdminAction::HoldRemove, target: name, name };
+        self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 

@@ -8,15 +8,17 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::actions::AdminAction;
+
 use self::in_place::{HOURS, hour_of, hours_between};
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::codec::CodecError;
 use crate::command::{Account, AdmissionControls, GrantId, Label, Micros};
 use crate::dispatch::tools::ToolTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult, Rejection};
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::tools::ToolRow;
 use crate::rows::{Grant, OpenCall, Row};
 use crate::users::names::{AccountMove, USER_KEYS, keyed};
@@ -236,14 +238,14 @@ impl State {
         self.add_seen(entry, &grant, labels, bytes);
         let change = AdminChange {
             actor: GATEWAY_ACTOR,
-            action: "labels_add",
+            action: AdminAction::LabelsAdd,
             target: &text::grant(&grant),
             name: &labels.join(","),
             revision: bytes,
             before: None,
             after: None,
         };
-        self.change(entry, &change);
+        self.described_change(entry, &describe::BeforeAndAfter::default(), &change);
         Ok(DONE)
     }
 
@@ -296,7 +298,7 @@ impl State {
             &(side(revision), side(0)),
             &AdminChange {
                 actor,
-                action: "owner_review",
+                action: AdminAction::OwnerReview,
                 target,
                 name,
                 revision,

@@ -5,8 +5,10 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::namespaces::Namespace;
 
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
@@ -276,7 +278,9 @@ impl State {
         let mut fields = (old, side(self.counters.len()));
         fields.1.push(("raised", format!("{raised}")));
         let name = format!("{count} counters");
-        self.described_record(entry, (actor, "counters_put"), ("log", &name), &fields);
+        let event =
+            AdminEvent { actor, action: AdminAction::CountersPut, target: "log", name: &name };
+        self.described_record(entry, event, &fields);
         self.recorded_since(entry, first)
     }
 

@@ -1,12 +1,14 @@
 //! Join tokens and joining nodes. A token is single-use, and a node ID is never reused.
 
+use tollbook_audit::actions::AdminAction;
+
 use super::genesis::{line, too_large};
+use crate::audit::admin_records::AdminChange;
 use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{Join, JoinTokenId, JoinTokenPut};
 use crate::effects::{Bound, CommandResult, JoinRefusal, Rejection};
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::{JoinToken, JoinedNode, Row};
 use crate::{State, limits};
 
@@ -49,7 +51,7 @@ impl State {
         entry.touch(row);
         let change = AdminChange {
             actor: &put.actor,
-            action: "join_token_put",
+            action: AdminAction::JoinTokenPut,
             target: &text::join_token(&put.id),
             name: "",
             revision,
@@ -116,7 +118,7 @@ impl State {
         let (id, revision) = (&text::join_token(&join.id), 2);
         let change = AdminChange {
             actor: id,
-            action: "join",
+            action: AdminAction::Join,
             target: &alloc::format!("node {node}"),
             name: &join.name,
             revision,
@@ -140,7 +142,7 @@ impl State {
         let id = &text::join_token(&join.id);
         let change = AdminChange {
             actor: id,
-            action: "join_refused",
+            action: AdminAction::JoinRefused,
             target: id,
             name: &join.name,
             revision: 2,

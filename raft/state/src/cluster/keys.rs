@@ -8,11 +8,13 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use tollbook_audit::Record;
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::key_change::SignedKeyChange;
 use tollbook_audit::record::KeyRecord;
 
 use super::genesis::line;
 use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::entry::Entry;
 use crate::command::{AdminTokenRotation, LogKeyRotation, Micros};
@@ -108,8 +110,13 @@ impl State {
         let mut after = self.log_key_fields();
         let reason = if change.is_planned() { "planned" } else { "leaked" };
         after.push(("reason", reason.into()));
-        let action = (actor.as_str(), "log_key_rotate");
-        self.described_record(entry, action, ("log", ""), &(before, after));
+        let event = AdminEvent {
+            actor: actor.as_str(),
+            action: AdminAction::LogKeyRotate,
+            target: "log",
+            name: "",
+        };
+        self.described_record(entry, event, &(before, after));
         Ok(self.recorded_since(entry, first))
     }
 
@@ -136,7 +143,12 @@ impl State {
             describe::single("token_id", rotation.former),
             describe::single("token_id", rotation.token),
         );
-        let action = (rotation.actor.as_str(), "admin_token_rotate");
-        Ok(self.described_record(entry, action, (&format!("node {node}"), ""), &fields))
+        let event = AdminEvent {
+            actor: rotation.actor.as_str(),
+            action: AdminAction::AdminTokenRotate,
+            target: &format!("node {node}"),
+            name: "",
+        };
+        Ok(self.described_record(entry, event, &fields))
     }
 }

@@ -5,9 +5,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use tollbook_audit::Record;
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::{ConfigRecord, KeyRecord, Member, NodeRecord};
 
 use super::genesis::{line, too_large};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::{BatchProposer, Entry};
 use crate::effects::{CommandResult, Rejection};
 use crate::rows::{LeaderTerm, MemberRole, Membership, Row};
@@ -112,7 +114,8 @@ impl State {
             ..NodeRecord::default()
         });
         self.write(entry, None, &record);
-        self.admin_event(entry, actor, "recover", reason);
+        let event = AdminEvent { actor, action: AdminAction::Recover, target: "log", name: reason };
+        self.plain_record(entry, event);
         self.recorded_since(entry, first)
     }
 

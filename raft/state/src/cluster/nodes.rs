@@ -5,13 +5,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use tollbook_audit::Record;
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::NodeRecord;
 
 use super::genesis::too_large;
+use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::{BatchProposer, Entry};
 use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS, USER_IDS};
 use crate::effects::{Bound, CommandResult, Rejection};
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::{NodeBoot, Row};
 use crate::users::names::USER_KEYS;
 use crate::{State, limits};
@@ -162,7 +163,7 @@ impl State {
         let revision = u64::from(version);
         let change = AdminChange {
             actor: &format!("node {}", by.node),
-            action: "version",
+            action: AdminAction::Version,
             target: "log",
             name: "",
             revision,

@@ -8,10 +8,11 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
-use super::lifecycle::AdminChange;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminChange;
 use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
 use crate::command::GrantPut;
@@ -178,7 +179,7 @@ impl State {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
                 let before = self.issuer_fields(&name);
                 self.issuers.remove(&name).ok_or(CommandResult::NotFound)?;
-                self.record_issuer(entry, (&actor, "issuer_remove"), &name, before);
+                self.record_issuer(entry, &actor, AdminAction::IssuerRemove, &name, before);
                 Ok(DONE)
             }
             IssuerCommand::List(list, proof) => Ok(self.list(entry, &list, Some(&proof))),
@@ -218,7 +219,7 @@ impl State {
             TrustedIssuer { name: name.into(), revision, subjects: subjects.collect(), settings };
         let (before, (text, digest)) = (self.issuer_fields(name), issuer.text());
         self.issuers.insert(name.into(), Arc::new(issuer));
-        self.record_issuer(entry, (actor, "issuer_put"), name, before);
+        self.record_issuer(entry, actor, AdminAction::IssuerPut, name, before);
         self.record_text(entry, "issuer", &digest, &text);
         let changed = true;
         Ok(CommandResult::Put { revision, changed })
@@ -227,7 +228,8 @@ impl State {
     fn record_issuer(
         &self,
         entry: &mut Entry,
-        (actor, action): (&str, &str),
+        actor: &str,
+        action: AdminAction,
         name: &str,
         before: DescribedFields,
     ) {

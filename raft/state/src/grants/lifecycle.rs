@@ -3,8 +3,10 @@
 use alloc::vec::Vec;
 
 use tollbook_audit::Record;
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::AdminRecord;
 
+use crate::audit::admin_records::AdminChange;
 use crate::audit::describe::{self, BeforeAndAfter, DescribedFields};
 use crate::audit::entry::Entry;
 use crate::audit::text;
@@ -17,17 +19,6 @@ use crate::effects::{Bound, CommandResult, Rejection};
 use crate::errors::TeamFault;
 use crate::rows::{FormerToken, Grant, Row};
 use crate::{State, limits};
-
-/// The content of an `admin` record.
-pub(crate) struct AdminChange<'a> {
-    pub(crate) actor: &'a str,
-    pub(crate) action: &'a str,
-    pub(crate) target: &'a str,
-    pub(crate) name: &'a str,
-    pub(crate) revision: u64,
-    pub(crate) before: Option<[u8; 32]>,
-    pub(crate) after: Option<[u8; 32]>,
-}
 
 impl State {
     /// The unrevoked grants whose names sort after `name`, ordered by name.
@@ -102,7 +93,7 @@ impl State {
             return CommandResult::Put { revision, changed: false };
         }
         grant.revision = revision.saturating_add(1);
-        self.grant_change(entry, &put.actor, "grant_put", grant)
+        self.grant_change(entry, &put.actor, AdminAction::GrantPut, grant)
     }
 
     /// Safe to repeat: a grant that already has this token is unchanged.
@@ -138,7 +129,7 @@ impl State {
         grant.former = (entry.t < former.until).then_some(former);
         grant.token = rotate.token;
         grant.revision = revision.saturating_add(1);
-        self.grant_change(entry, &rotate.actor, "grant_rotate", grant)
+        self.grant_change(entry, &rotate.actor, AdminAction::GrantRotate, grant)
     }
 
     /// Safe to repeat: a grant that is revoked stays as it is.
@@ -163,7 +154,7 @@ impl State {
         grant.former = None;
         grant.revoked_at = Some(entry.t);
         grant.revision = grant.revision.saturating_add(1);
-        let revoked = self.grant_change(entry, actor, "grant_revoke", grant);
+        let revoked = self.grant_change(entry, actor, AdminAction::GrantRevoke, grant);
         self.end_sign_ins(entry, actor, id, SignInEnd::Asked);
         revoked
     }
@@ -172,17 +163,18 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        action: &str,
+        action: AdminAction,
         grant: Grant,
     ) -> CommandResult {
-        self.grant_change_from(entry, (actor, action), self.grant_fields(&grant.id), grant)
+        self.grant_change_from(entry, actor, action, self.grant_fields(&grant.id), grant)
     }
 
     /// `old` has the grant's fields before the change.
     pub(crate) fn grant_change_from(
         &mut self,
         entry: &mut Entry,
-        (actor, action): (&str, &str),
+        actor: &str,
+        action: AdminAction,
         old: DescribedFields,
         grant: Grant,
     ) -> CommandResult {
@@ -229,40 +221,6 @@ impl State {
             self.grant_labels.insert(grant.label.clone(), id);
         }
         self.grants.insert(id, grant)
-    }
-
-    pub(crate) fn change(&mut self, entry: &mut Entry, change: &AdminChange<'_>) {
-        self.described_change(entry, &BeforeAndAfter::default(), change);
-    }
-
-    /// Records a change with the object's fields before and after it.
-    pub(crate) fn described_change(
-        &self,
-        entry: &mut Entry,
-        fields: &BeforeAndAfter,
-        change: &AdminChange<'_>,
-    ) {
-        let fields = self.describes_changes().then(|| describe::compare(fields));
-        let AdminChange { actor, action, target, name, revision, before, after } = *change;
-        let before = text::hex_option(before.as_ref());
-        let after = text::hex_option(after.as_ref());
-        let record = Record::Admin(AdminRecord {
-            actor,
-            action,
-            target,
-            name,
-            revision,
-            before: before.as_deref(),
-            after: after.as_deref(),
-            fields: fields.as_deref().unwrap_or_default(),
-        });
-        self.write(entry, None, &record);
-    }
-
-    /// Records an administrator's action that changes no object.
-    pub(crate) fn admin_event(&mut self, entry: &mut Entry, actor: &str, action: &str, name: &str) {
-        let (target, revision, before, after) = ("log", 0, None, None);
-        self.change(entry, &AdminChange { actor, action, target, name, revision, before, after });
     }
 }
 

@@ -12,9 +12,11 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
@@ -272,7 +274,7 @@ impl State {
             options: Vec::new(),
             ..grant
         };
-        Ok(self.grant_change(entry, actor, "grant_put", part))
+        Ok(self.grant_change(entry, actor, AdminAction::GrantPut, part))
     }
 
     fn part_remove(
@@ -294,7 +296,7 @@ impl State {
         entry.touch(self.parts.insert(row));
         (grant.server, grant.policy) = (ServerId::ALL, None);
         grant.revision = grant.revision.saturating_add(1);
-        Ok(self.grant_change(entry, actor, "grant_put", grant))
+        Ok(self.grant_change(entry, actor, AdminAction::GrantPut, grant))
     }
 
     pub(crate) fn sso_servers(
@@ -391,7 +393,13 @@ impl State {
         before: describe::DescribedFields,
     ) -> CommandResult {
         let (fields, target) = ((before, self.endpoint_fields(grant)), text::grant(&grant.id));
-        self.described_record(entry, (actor, "endpoint_set"), (&target, &grant.label), &fields)
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::EndpointSet,
+            target: &target,
+            name: &grant.label,
+        };
+        self.described_record(entry, event, &fields)
     }
 
     /// Whether `put` would separate a part from its grant. Of a part only the policy can change.
@@ -423,7 +431,7 @@ impl State {
             } else if part.is_part() && terms(old) != terms(&grant) {
                 (_, part.owner, part.not_before, part.expires) = terms(&grant);
                 part.revision = part.revision.saturating_add(1);
-                self.grant_change(entry, actor, "grant_put", part);
+                self.grant_change(entry, actor, AdminAction::GrantPut, part);
             }
         }
     }

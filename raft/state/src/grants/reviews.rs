@@ -6,9 +6,11 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
 use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
 use crate::audit::text;
@@ -112,12 +114,13 @@ impl State {
             ("fingerprint", hex(&decision.fingerprint)),
         ]);
         fields.extend(self.reviewed_fields(access).into_iter().flatten());
-        Ok(self.described_record(
-            entry,
-            (&decision.actor, "review_decide"),
-            (&self.review_id(access), &decision.review),
-            &(Vec::new(), fields),
-        ))
+        let event = AdminEvent {
+            actor: &decision.actor,
+            action: AdminAction::ReviewDecide,
+            target: &self.review_id(access),
+            name: &decision.review,
+        };
+        Ok(self.described_record(entry, event, &(Vec::new(), fields)))
     }
 
     pub(crate) fn review_totals(
@@ -135,11 +138,12 @@ impl State {
             ("not_revoked", summary.not_revoked.to_string()),
             ("undecided", summary.undecided.to_string()),
         ]);
-        Ok(self.described_record(
-            entry,
-            (&summary.actor, "review_totals"),
-            ("review", &summary.review),
-            &(Vec::new(), fields),
-        ))
+        let event = AdminEvent {
+            actor: &summary.actor,
+            action: AdminAction::ReviewTotals,
+            target: "review",
+            name: &summary.review,
+        };
+        Ok(self.described_record(entry, event, &(Vec::new(), fields)))
     }
 }

@@ -7,6 +7,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, SenderBinding, SenderCommand, SignInAssertion, SignInId, UsedProof};
@@ -193,11 +195,11 @@ impl State {
         grant.revision = revision.saturating_add(1);
         let parts = self.parts_of(&grant).map(|(_, part)| part);
         let parts = Vec::from_iter(parts.filter(|part| part.is_part()).cloned());
-        let result = self.grant_change_from(entry, (actor, "grant_put"), old, grant);
+        let result = self.grant_change_from(entry, actor, AdminAction::GrantPut, old, grant);
         // New revisions make calls stale if they were checked against the old binding.
         for mut part in parts {
             part.revision = part.revision.saturating_add(1);
-            self.grant_change(entry, actor, "grant_put", part);
+            self.grant_change(entry, actor, AdminAction::GrantPut, part);
         }
         Ok(result)
     }

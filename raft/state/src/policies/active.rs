@@ -2,13 +2,15 @@
 
 use alloc::string::String;
 
+use tollbook_audit::actions::AdminAction;
+
+use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
 use crate::command::TeamObject;
 use crate::command::{LimitRow, PolicyPut, RuleRow};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::errors::TeamFault;
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::{PastRevision, Policy, Row};
 use crate::{State, limits};
 
@@ -57,7 +59,7 @@ impl State {
             &(old, self.policy_fields(&put.name)),
             &AdminChange {
                 actor: &put.actor,
-                action: "policy_put",
+                action: AdminAction::PolicyPut,
                 target: &put.name,
                 name: &put.name,
                 revision,
@@ -114,7 +116,7 @@ impl State {
             &(old, self.policy_fields(&name)),
             &AdminChange {
                 actor,
-                action: "policy_remove",
+                action: AdminAction::PolicyRemove,
                 target: &name,
                 name: &name,
                 revision,

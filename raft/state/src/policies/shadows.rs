@@ -4,10 +4,12 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::ShadowDecision;
 
 use crate::StoredStack;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -98,7 +100,13 @@ impl State {
         self.shadows.insert(name.into(), shadow.clone());
         entry.touch(Row::Shadow(name.into()));
         let fields = (old, self.shadow_fields(name));
-        self.described_record(entry, (&shadow.author, "shadow_put"), (name, name), &fields);
+        let event = AdminEvent {
+            actor: &shadow.author,
+            action: AdminAction::ShadowPut,
+            target: name,
+            name,
+        };
+        self.described_record(entry, event, &fields);
         self.record_text(entry, "policy", &shadow.digest.0, &shadow.text);
         Ok(DONE)
     }
@@ -110,7 +118,8 @@ impl State {
             return false;
         }
         entry.touch(Row::Shadow(name.into()));
-        self.described_record(entry, (actor, "shadow_remove"), (name, name), &fields);
+        let event = AdminEvent { actor, action: AdminAction::ShadowRemove, target: name, name };
+        self.described_record(entry, event, &fields);
         true
     }
 

@@ -5,8 +5,11 @@ use alloc::collections::BTreeSet;
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use super::SCIM_ACTOR;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{Micros, ScimId, ScimRefusal};
 use crate::rows::ScimRow;
@@ -57,13 +60,13 @@ impl State {
         within("reason", refusal.reason.len(), limits::SCIM_REASON_BYTES)?;
         let fields = [("request", refusal.request.clone()), ("reason", refusal.reason.clone())];
         let target = refusal.id.map(|id| id.to_string()).unwrap_or_default();
-        let action = (SCIM_ACTOR, "scim_refused");
-        self.described_record(
-            entry,
-            action,
-            (&target, &refusal.name),
-            &(Vec::new(), fields.into()),
-        );
+        let event = AdminEvent {
+            actor: SCIM_ACTOR,
+            action: AdminAction::ScimRefused,
+            target: &target,
+            name: &refusal.name,
+        };
+        self.described_record(entry, event, &(Vec::new(), fields.into()));
         self.forget_scim_refusal(entry, refusal.id, &refusal.name);
         if self.scim.refusals.len() >= limits::SCIM_REFUSALS {
             self.scim.refusals.remove(0);

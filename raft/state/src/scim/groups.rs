@@ -3,8 +3,11 @@
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use super::SCIM_ACTOR;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -50,8 +53,13 @@ impl State {
         }
         if old.as_ref() != Some(&group) {
             let fields = (group_fields(old.as_ref()), group_fields(Some(&group)));
-            let action = (SCIM_ACTOR, "scim_group_put");
-            self.described_record(entry, action, (&id.to_string(), name), &fields);
+            let event = AdminEvent {
+                actor: SCIM_ACTOR,
+                action: AdminAction::ScimGroupPut,
+                target: &id.to_string(),
+                name,
+            };
+            self.described_record(entry, event, &fields);
         } else if added.is_empty() && removed.is_empty() {
             return Ok(UNCHANGED);
         }
@@ -100,12 +108,17 @@ impl State {
             let ids = Vec::from_iter(chunk.iter().map(ScimId::to_string));
             let members = describe::single("members", ids.join(" "));
             let (action, fields) = if join {
-                ("scim_members_add", (Vec::new(), members))
+                (AdminAction::ScimMembersAdd, (Vec::new(), members))
             } else {
-                ("scim_members_remove", (members, Vec::new()))
+                (AdminAction::ScimMembersRemove, (members, Vec::new()))
             };
-            let object = (&*group.id.to_string(), &*group.display_name);
-            self.described_record(entry, (SCIM_ACTOR, action), object, &fields);
+            let event = AdminEvent {
+                actor: SCIM_ACTOR,
+                action,
+                target: &group.id.to_string(),
+                name: &group.display_name,
+            };
+            self.described_record(entry, event, &fields);
         }
     }
 
@@ -116,8 +129,13 @@ impl State {
         }
         entry.touch(ScimRow::Group(id).into());
         let fields = (group_fields(Some(&group)), Vec::new());
-        let object = (&*id.to_string(), &*group.display_name);
-        self.described_record(entry, (SCIM_ACTOR, "scim_group_delete"), object, &fields);
+        let event = AdminEvent {
+            actor: SCIM_ACTOR,
+            action: AdminAction::ScimGroupDelete,
+            target: &id.to_string(),
+            name: &group.display_name,
+        };
+        self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 

@@ -7,9 +7,12 @@ use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use super::SCIM_ACTOR;
 use super::table::suspended_names;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -19,7 +22,6 @@ use crate::rows::ScimRow;
 use crate::{State, UserKey, limits};
 
 const NAME_TAKEN: CommandResult = CommandResult::Conflict { revision: 0 };
-const PUT: (&str, &str) = (SCIM_ACTOR, "scim_user_put");
 
 impl State {
     /// `Conflict`: the name is another user's. `Stale`: another change came first.
@@ -67,11 +69,11 @@ impl State {
             revision: expected.saturating_add(1),
         };
         if let Some(predecessor) = predecessor.map(|it| it.id) {
-            self.store_scim_user(entry, (SCIM_ACTOR, "scim_user_forget"), predecessor, None);
+            self.store_scim_user(entry, SCIM_ACTOR, AdminAction::ScimUserForget, predecessor, None);
         } else if !is_own {
             self.release_scim_name(entry, SCIM_ACTOR, &user.profile.user_name);
         }
-        self.store_scim_user(entry, PUT, id, Some(user));
+        self.store_scim_user(entry, SCIM_ACTOR, AdminAction::ScimUserPut, id, Some(user));
         Ok(DONE)
     }
 
@@ -98,7 +100,7 @@ impl State {
         user.profile.attributes = String::new();
         (user.profile.is_active, user.is_deleted, user.modified) = (false, true, entry.t);
         self.leave_scim_groups(entry, id);
-        self.store_scim_user(entry, (SCIM_ACTOR, "scim_user_delete"), id, Some(user));
+        self.store_scim_user(entry, SCIM_ACTOR, AdminAction::ScimUserDelete, id, Some(user));
         Ok(DONE)
     }
 
@@ -123,7 +125,12 @@ impl State {
             if !user.names.iter().any(|it| UserKey::matches(it, to)) {
                 user.names.push(to.into());
             }
-            self.store_scim_user(entry, (actor, PUT.1), user.id, Some(user));
+            self.store_scim_user(
+                entry,
+                (actor, (SCIM_ACTOR, AdminAction::ScimUserPut).1),
+                user.id,
+                Some(user),
+            );
         }
     }
 
@@ -133,9 +140,14 @@ impl State {
         if let Some(mut user) = holder.filter(|it| !is_present_name(it, name)).cloned() {
             user.names.retain(|it| !UserKey::matches(it, name));
             if user.names.is_empty() {
-                self.store_scim_user(entry, (actor, "scim_user_forget"), user.id, None);
+                self.store_scim_user(entry, actor, AdminAction::ScimUserForget, user.id, None);
             } else {
-                self.store_scim_user(entry, (actor, PUT.1), user.id, Some(user));
+                self.store_scim_user(
+                    entry,
+                    (actor, (SCIM_ACTOR, AdminAction::ScimUserPut).1),
+                    user.id,
+                    Some(user),
+                );
             }
         }
     }
@@ -144,7 +156,8 @@ impl State {
     pub(super) fn store_scim_user(
         &mut self,
         entry: &mut Entry,
-        action: (&str, &str),
+        actor: &str,
+        action: AdminAction,
         id: ScimId,
         new: Option<ScimUser>,
     ) {
@@ -152,17 +165,19 @@ impl State {
         let name = new.as_ref().or(old.as_ref());
         let name = name.map_or("", |user| &user.profile.user_name);
         let fields = (user_fields(old.as_ref()), user_fields(new.as_ref()));
-        self.described_record(entry, action, (&id.to_string(), name), &fields);
+        let event = AdminEvent { actor, action, target: &id.to_string(), name };
+        self.described_record(entry, event, &fields);
         let [before, after] =
             [&old, &new].map(|side| BTreeSet::from_iter(side.iter().flat_map(suspended_names)));
         for key in before.symmetric_difference(&after) {
             let (verb, fields) = if after.contains(key) {
-                ("suspension_add", (Vec::new(), suspension_fields()))
+                (AdminAction::SuspensionAdd, (Vec::new(), suspension_fields()))
             } else {
-                ("suspension_remove", (suspension_fields(), Vec::new()))
+                (AdminAction::SuspensionRemove, (suspension_fields(), Vec::new()))
             };
             let name = &String::from(key.clone());
-            self.described_record(entry, (action.0, verb), (name, name), &fields);
+            let event = AdminEvent { actor, action: verb, target: name, name };
+            self.described_record(entry, event, &fields);
             // Streams, calls in flight and stdio processes end as they do under a lock.
             entry.changed.locks = true;
         }

@@ -7,9 +7,11 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
 use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::command::{
@@ -77,12 +79,13 @@ impl State {
         rejected.insert((server, hash));
         entry.touch(Row::Annotations);
         let fields = (describe::DescribedFields::new(), describe::single("hash", hex(&hash)));
-        Ok(self.described_record(
-            entry,
-            (actor, "tools_reject"),
-            (&text::server(&server), &tool),
-            &fields,
-        ))
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::ToolsReject,
+            target: &text::server(&server),
+            name: &tool,
+        };
+        Ok(self.described_record(entry, event, &fields))
     }
 
     /// Whether the object `KIND/NAME` exists. `None` for a kind that is never removed.

@@ -4,6 +4,9 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
+use crate::audit::admin_records::AdminChange;
 use crate::audit::describe::{self, BeforeAndAfter};
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
@@ -13,7 +16,6 @@ use crate::command::{
     Resealed, SetHolder, VaultCommand, VaultKeyPut, signing_key_name,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::oauth::is_oauth;
 use crate::rows::{Credential, Row, VaultRow};
 use crate::users::names::UserKey;
@@ -193,7 +195,13 @@ impl State {
         self.credentials.insert(credential);
         let first = self.next_index(entry);
         let who = (&*put.actor, put.owner.as_deref());
-        self.credential_record(entry, (put.credential, revision), "credential_set", who, &put.name);
+        self.credential_record(
+            entry,
+            (put.credential, revision),
+            AdminAction::CredentialSet,
+            who,
+            &put.name,
+        );
         self.recorded_since(entry, first)
     }
 
@@ -236,7 +244,7 @@ impl State {
         }
         self.credentials.remove(&id);
         let of = (id, revision);
-        self.credential_record(entry, of, "credential_remove", (actor, owner), name);
+        self.credential_record(entry, of, AdminAction::CredentialRemove, (actor, owner), name);
         self.recorded_since(entry, first)
     }
 
@@ -277,7 +285,7 @@ impl State {
             self.void_changes_of(entry, owner);
         }
         let fields = (old, self.user_fields(owner));
-        self.vault_record(entry, (actor, "owner_remove"), owner, 0, &fields);
+        self.vault_record(entry, actor, AdminAction::OwnerRemove, owner, 0, &fields);
         self.release_name(entry, owner);
         self.release_scim_name(entry, actor, owner);
     }
@@ -325,7 +333,7 @@ impl State {
         let revision = revision.saturating_add(1);
         let mut new = describe::vault(self.vault.as_ref());
         new.extend(put.leaked.then(|| ("reason", "leaked".into())));
-        self.vault_record(entry, (&put.actor, "vault_rotate"), "", revision, &(old, new));
+        self.vault_record(entry, &put.actor, AdminAction::VaultRotate, "", revision, &(old, new));
         CommandResult::Put { revision, changed: true }
     }
 
@@ -389,7 +397,7 @@ impl State {
         vault.shown = true;
         entry.touch(Row::Vault);
         let fields = (old, describe::vault(self.vault.as_ref()));
-        self.vault_record(entry, (actor, "recovery_shown"), "", revision, &fields);
+        self.vault_record(entry, actor, AdminAction::RecoveryShown, "", revision, &fields);
         CommandResult::Put { revision, changed: true }
     }
 
@@ -397,7 +405,7 @@ impl State {
         &mut self,
         entry: &mut Entry,
         (id, revision): (CredentialId, u64),
-        action: &str,
+        action: AdminAction,
         (actor, owner): (&str, Option<&str>),
         name: &str,
     ) {
@@ -421,7 +429,8 @@ impl State {
     fn vault_record(
         &mut self,
         entry: &mut Entry,
-        (actor, action): (&str, &str),
+        actor: &str,
+        action: AdminAction,
         name: &str,
         revision: u64,
         fields: &BeforeAndAfter,

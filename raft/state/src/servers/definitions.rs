@@ -6,8 +6,10 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::hex;
 
+use crate::audit::admin_records::{AdminChange, AdminEvent};
 use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
@@ -17,7 +19,6 @@ use crate::command::{
     ServerId, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, Transport,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::{Row, Server};
 use crate::{State, limits};
 
@@ -53,7 +54,7 @@ impl State {
         let name = &server.name.clone();
         self.server_names.insert(name.clone(), id);
         self.servers.insert(id, server);
-        let act = AdminAction { actor: &actor, action: "server_put", name, revision };
+        let act = ServerEvent { actor: &actor, action: AdminAction::ServerPut, name, revision };
         self.server_record(entry, id, before, act);
         CommandResult::Put { revision, changed: true }
     }
@@ -92,12 +93,11 @@ impl State {
         if self.software.remove(&id).is_some() {
             entry.touch(Row::Software(id));
         }
-        let act = AdminAction { actor, action: "server_remove", name: &name, revision };
+        let act = ServerEvent { actor, action: AdminAction::ServerRemove, name: &name, revision };
         self.server_record(entry, id, before, act);
         CommandResult::Put { revision, changed: true }
     }
 
-    /// The action does not begin with `server_`, which verifiers take for a new revision.
     pub(crate) fn process_restart(
         &self,
         entry: &mut Entry,
@@ -112,12 +112,13 @@ impl State {
         };
         let name = describe::single("name", server.name.clone());
         let target = text::server(&id);
-        self.described_record(
-            entry,
-            (actor, "process_restart"),
-            (&target, &server.name),
-            &(name.clone(), name),
-        )
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::ProcessRestart,
+            target: &target,
+            name: &server.name,
+        };
+        self.described_record(entry, event, &(name.clone(), name))
     }
 
     fn server_record(
@@ -125,7 +126,7 @@ impl State {
         entry: &mut Entry,
         id: ServerId,
         (before, old): (Option<[u8; 32]>, DescribedFields),
-        act: AdminAction<'_>,
+        act: ServerEvent<'_>,
     ) {
         let row = Row::Server(id);
         let after = self.row_digest(&row);
@@ -133,7 +134,7 @@ impl State {
         if !entry.changed.servers.contains(&id) {
             entry.changed.servers.push(id);
         }
-        let AdminAction { actor, action, name, revision } = act;
+        let ServerEvent { actor, action, name, revision } = act;
         let target = &text::server(&id);
         self.described_change(
             entry,
@@ -185,9 +186,9 @@ impl State {
 
 /// The actor, action and object of an `admin` record about a server.
 #[derive(Clone, Copy)]
-struct AdminAction<'a> {
+struct ServerEvent<'a> {
     actor: &'a str,
-    action: &'a str,
+    action: AdminAction,
     name: &'a str,
     revision: u64,
 }

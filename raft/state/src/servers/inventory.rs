@@ -6,11 +6,13 @@ use alloc::vec::Vec;
 
 use sha2::{Digest, Sha256};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::{Manifest, ManifestTool};
 use tollbook_audit::{Record, hex};
 
 use super::variants::{DROPPED, ListTrust, ToolPins, caller_digest};
 use crate::apply_helpers::{CommandStepResult, applied, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::command::{
@@ -316,8 +318,13 @@ impl State {
         let inventory = self.inventory(server);
         if inventory.on_change != on_change {
             let fields = (describe::pinning(inventory.on_change), describe::pinning(on_change));
-            let object = (&*text::server(&server), on_change.name());
-            self.described_record(entry, (&actor, "tools_mode"), object, &fields);
+            let event = AdminEvent {
+                actor: &actor,
+                action: AdminAction::ToolsMode,
+                target: &text::server(&server),
+                name: on_change.name(),
+            };
+            self.described_record(entry, event, &fields);
             self.decided_on(entry, Inventory { on_change, ..inventory });
         }
         Ok(result)
@@ -491,7 +498,13 @@ impl State {
                 pins.accept(&hash);
                 let (target, fields) =
                     (text::server(&server), (old, describe::digest(Some(&hash))));
-                self.described_record(entry, (actor, "tools_accept"), (&target, &name), &fields);
+                let event = AdminEvent {
+                    actor,
+                    action: AdminAction::ToolsAccept,
+                    target: &target,
+                    name: &name,
+                };
+                self.described_record(entry, event, &fields);
                 self.pins_put(entry, pins, Some(hash));
             }
         }

@@ -3,7 +3,10 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{
@@ -79,7 +82,9 @@ impl State {
             self.credential_put(entry, put);
         }
         let (target, fields) = (text::server(&server), (old, self.connector_fields(&server)));
-        Ok(self.described_record(entry, (actor, "oauth_connect"), (&target, &name), &fields))
+        let event =
+            AdminEvent { actor, action: AdminAction::OAuthConnect, target: &target, name: &name };
+        Ok(self.described_record(entry, event, &fields))
     }
 
     pub(crate) fn connector_remove(
@@ -95,12 +100,13 @@ impl State {
         entry.touch(Row::OAuth(OAuthRow::Connector(server)));
         self.forget_tokens(entry, server, |_| true);
         let name = self.server(&server).map(|server| server.name.clone()).unwrap_or_default();
-        self.described_record(
-            entry,
-            (actor, "oauth_disconnect"),
-            (&text::server(&server), &name),
-            &fields,
-        )
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::OAuthDisconnect,
+            target: &text::server(&server),
+            name: &name,
+        };
+        self.described_record(entry, event, &fields)
     }
 
     /// Removes a server's tokens and client secret. The connector's audit record covers all of

@@ -5,7 +5,10 @@ use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::command::{Inventory, ServerId, ToolHashes};
@@ -63,7 +66,9 @@ impl State {
         };
         let fields = (count(&self.accepted_hashes(server)), count(&hashes));
         let (first, target) = (self.next_index(entry), text::server(&server));
-        self.described_record(entry, (actor, "tools_pin"), (&target, &name), &fields);
+        let event =
+            AdminEvent { actor, action: AdminAction::ToolsPin, target: &target, name: &name };
+        self.described_record(entry, event, &fields);
         let is_pinned =
             |tool: &str, hash: &[u8; 32]| hashes.get(tool).is_some_and(|all| all.contains(hash));
         let tools = self.tools_of(server).map(|tool| tool.name.clone());
@@ -95,8 +100,13 @@ impl State {
             let mut pins = self.pins(server, name.into(), entry.t);
             pins.withdraw(&hash);
             let fields = (describe::digest(Some(&hash)), describe::digest(None));
-            let object = (&*text::server(&server), name);
-            self.described_record(entry, (actor, "tools_withdraw"), object, &fields);
+            let event = AdminEvent {
+                actor,
+                action: AdminAction::ToolsWithdraw,
+                target: &text::server(&server),
+                name,
+            };
+            self.described_record(entry, event, &fields);
             // Record the state of the definition that the tool's callers receive.
             let listed = pins.tool.listed().map(|one| one.hash);
             self.pins_put(entry, pins, listed);

@@ -7,10 +7,12 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::namespaces::Namespace;
 
 use super::table::StoredTeamRow;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -185,8 +187,13 @@ impl State {
         }
         let fields = (before, self.guardrail_fields(scope));
         if fields.0 != fields.1 {
-            let object = (&*target_of(scope), name);
-            self.described_record(entry, (actor, "guardrails_set"), object, &fields);
+            let event = AdminEvent {
+                actor,
+                action: AdminAction::GuardrailsSet,
+                target: &target_of(scope),
+                name,
+            };
+            self.described_record(entry, event, &fields);
         }
     }
 

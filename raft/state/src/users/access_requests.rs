@@ -4,6 +4,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::entry::Entry;
 use crate::command::{
@@ -74,7 +76,7 @@ impl State {
         let access = RequestedAccess { reason, approver: approver.into(), until };
         (grant.policy, grant.options) = (Some(policy), Vec::from([GrantOption::Requested(access)]));
         grant.revision = grant.revision.saturating_add(1);
-        self.grant_change(entry, approver, "grant_put", grant);
+        self.grant_change(entry, approver, AdminAction::GrantPut, grant);
         self.set_sso_part(entry, &user, server, true);
         Ok(DONE)
     }
@@ -94,7 +96,7 @@ impl State {
         grant.options.retain(|option| !matches!(option, GrantOption::Requested(_)));
         grant.revision = grant.revision.saturating_add(1);
         let is_left_without = grant.policy.is_none();
-        let result = self.grant_change(entry, actor, "grant_put", grant);
+        let result = self.grant_change(entry, actor, AdminAction::GrantPut, grant);
         if is_left_without {
             self.set_sso_part(entry, &user, server, false);
             // These are the sign-ins for this server alone.

@@ -3,7 +3,10 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, applied, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{
@@ -88,11 +91,12 @@ impl State {
         for row in key.into_iter().chain([StoredSender::Assertion(id, put.assertion)]) {
             entry.touch(self.senders.insert(row));
         }
-        Ok(self.described_record(
-            entry,
-            (GATEWAY_ACTOR, "sign_in"),
-            (&text::sign_in(&id), &owner),
-            &(Vec::new(), fields),
-        ))
+        let event = AdminEvent {
+            actor: GATEWAY_ACTOR,
+            action: AdminAction::SignIn,
+            target: &text::sign_in(&id),
+            name: &owner,
+        };
+        Ok(self.described_record(entry, event, &(Vec::new(), fields)))
     }
 }

@@ -3,8 +3,11 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use super::names::UserKey;
 use crate::apply_helpers::{CommandStepResult, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{Account, USER_IDS};
 use crate::effects::CommandResult;
@@ -60,7 +63,7 @@ impl State {
         for mut grant in grants.into_iter().filter(|grant| !grant.is_part()) {
             grant.owner = Some(to.into());
             grant.revision = grant.revision.saturating_add(1);
-            self.grant_change(entry, actor, "grant_put", grant);
+            self.grant_change(entry, actor, AdminAction::GrantPut, grant);
         }
         let [old, new] = [from, to].map(|name| Account::Owner(UserKey::of(name).into()));
         let moved = |account: &Account| (*account == old && old != new).then(|| new.clone());
@@ -70,6 +73,7 @@ impl State {
         self.void_outdated_requests(entry, None);
         let side = |name: &str| Vec::from([("name", name.into()), self.user_id_field(to)]);
         let fields = (side(from), side(to));
-        Ok(self.described_record(entry, (actor, "owner_rename"), (from, to), &fields))
+        let event = AdminEvent { actor, action: AdminAction::OwnerRename, target: from, name: to };
+        Ok(self.described_record(entry, event, &fields))
     }
 }

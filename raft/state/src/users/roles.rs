@@ -3,8 +3,11 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use super::names::{USER_KEYS, may_be_same_user};
 use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{CHANGE_SETS, GrantId, Permission, RoleAssignment, ScopedRole, TokenHash};
 use crate::command::{FurtherRole, ServerId, StaffRole};
@@ -236,7 +239,9 @@ impl State {
             entry.touch(Row::Tools(self.tools.insert_role_terms(terms)));
         }
         let fields = (old, self.role_fields(&user));
-        Ok(self.described_record(entry, (actor, "role_put"), (&user, role.name()), &fields))
+        let event =
+            AdminEvent { actor, action: AdminAction::RolePut, target: &user, name: role.name() };
+        Ok(self.described_record(entry, event, &fields))
     }
 
     /// At the limit, evicts an expired SSO role. Its user gets it back by signing in.
@@ -285,6 +290,8 @@ impl State {
         self.tools.staff.remove(&user);
         entry.touch(Row::Tools(ToolRow::Staff(user.clone())));
         self.remove_role_terms(entry, &user);
-        self.described_record(entry, (actor, "role_remove"), (&user, role.name()), &fields)
+        let event =
+            AdminEvent { actor, action: AdminAction::RoleRemove, target: &user, name: role.name() };
+        self.described_record(entry, event, &fields)
     }
 }

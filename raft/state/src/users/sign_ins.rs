@@ -4,7 +4,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{
@@ -152,7 +155,13 @@ impl State {
         }
         let owner = code.owner.clone();
         self.begin_sign_in(entry, code, new_grant, terms)?;
-        Ok(self.admin_record(entry, GATEWAY_ACTOR, "sign_in", &text::sign_in(&id), &owner))
+        let event = AdminEvent {
+            actor: GATEWAY_ACTOR,
+            action: AdminAction::SignIn,
+            target: &text::sign_in(&id),
+            name: &owner,
+        };
+        Ok(self.plain_record(entry, event))
     }
 
     /// Creates or updates the grant, and replaces the code with a sign-in.
@@ -285,14 +294,20 @@ impl State {
         self.senders.remove(entry, SenderRow::Key(id));
         self.senders.remove(entry, SenderRow::Assertion(id));
         let action = match why {
-            SignInEnd::Asked => "sign_in_end",
-            SignInEnd::Closed => "sign_in_closed",
-            SignInEnd::Denied => "sign_in_denied",
-            SignInEnd::Expired => "sign_in_expired",
-            SignInEnd::Reused => "sign_in_reused",
+            SignInEnd::Asked => AdminAction::SignInEnd,
+            SignInEnd::Closed => AdminAction::SignInClosed,
+            SignInEnd::Denied => AdminAction::SignInDenied,
+            SignInEnd::Expired => AdminAction::SignInExpired,
+            SignInEnd::Reused => AdminAction::SignInReused,
         };
         let owner = self.grant(&ended.grant).and_then(|grant| grant.owner.clone());
-        self.admin_record(entry, actor, action, &text::sign_in(&id), &owner.unwrap_or_default())
+        let event = AdminEvent {
+            actor,
+            action,
+            target: &text::sign_in(&id),
+            name: &owner.unwrap_or_default(),
+        };
+        self.plain_record(entry, event)
     }
 
     pub(crate) fn end_sign_ins(

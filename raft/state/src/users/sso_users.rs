@@ -5,14 +5,16 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
+use tollbook_audit::actions::AdminAction;
+
 use super::names::{USER_KEYS, UserKey};
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
+use crate::audit::admin_records::{AdminChange, AdminEvent};
 use crate::audit::describe;
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, OAUTH, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS};
 use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables, sso_user_key};
 use crate::effects::{Bound, CommandResult, Unauthorised};
-use crate::grants::lifecycle::AdminChange;
 use crate::rows::Row;
 use crate::rows::oauth::{OAuthRow, SignInRules};
 use crate::{State, limits};
@@ -93,7 +95,7 @@ impl State {
             entry.touch(Row::OAuth(OAuthRow::Rules));
             let change = AdminChange {
                 actor,
-                action: "sign_in_rules",
+                action: AdminAction::SignInRules,
                 target: "rules",
                 name: "",
                 revision,
@@ -315,7 +317,9 @@ impl State {
             self.oauth.sso_users.remove(&stored);
         }
         let fields = (old, self.user_fields(owner));
-        Ok(self.described_record(entry, (actor, "owner_allow"), ("people", owner), &fields))
+        let event =
+            AdminEvent { actor, action: AdminAction::OwnerAllow, target: "people", name: owner };
+        Ok(self.described_record(entry, event, &fields))
     }
 
     pub(crate) fn user_fields(&self, owner: &str) -> describe::DescribedFields {

@@ -1,8 +1,9 @@
 //! One `admin` record as a readable change, and the filter of `tollbook audit changes`.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use tollbook_audit::Micros;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 use tollbook_audit::record::summarize_fields;
 use tollbook_audit::users::{AmbiguousUser, SelectedUser, UserDirectory};
 
@@ -30,8 +31,8 @@ pub struct RecordedChange {
     pub actor: String,
     /// As in the record, such as `grant_put`.
     pub action: String,
-    /// One of [`Self::OBJECTS`].
-    pub object: &'static str,
+    #[serde(serialize_with = "by_name")]
+    pub object: ObjectKind,
     /// As in the record: usually the object's ID.
     pub target: String,
     /// As in the record: usually the object's name.
@@ -55,45 +56,6 @@ struct AdminFields {
 }
 
 impl RecordedChange {
-    /// The kinds of object that a change can be about.
-    pub const OBJECTS: [&'static str; 35] = [
-        "capture",
-        "check",
-        "cluster",
-        "configuration",
-        "confirmation",
-        "credential",
-        "destination",
-        "endpoint",
-        "grant",
-        "guardrails",
-        "hold",
-        "issuer",
-        "label",
-        "lock",
-        "mark",
-        "oauth",
-        "pinning",
-        "policy",
-        "process",
-        "proposal",
-        "retention",
-        "review",
-        "role",
-        "scim",
-        "server",
-        "set",
-        "shadow",
-        "sign_in",
-        "sso_rules",
-        "suspension",
-        "team",
-        "team_object",
-        "tool",
-        "two_person",
-        "user",
-    ];
-
     /// Reads an `admin` record.
     pub fn parse(index: u64, record: &[u8]) -> Result<Self, HistoryError> {
         let record: AdminFields =
@@ -103,7 +65,7 @@ impl RecordedChange {
             index,
             t: record.t,
             time: rfc_3339(record.t),
-            object: object_of(&record.action),
+            object: ObjectKind::of_action(&record.action),
             actor: record.actor,
             action: record.action,
             target: record.target,
@@ -111,6 +73,11 @@ impl RecordedChange {
             revision: record.revision,
             fields: record.fields.into_iter().map(field).collect(),
         })
+    }
+
+    #[must_use]
+    pub fn action(&self) -> AdminAction {
+        AdminAction::parse(&self.action)
     }
 
     /// A field's value after the change, or else before it.
@@ -137,11 +104,11 @@ impl RecordedChange {
 
     /// Whether users' daily work causes the change, rather than administration.
     fn is_routine(&self) -> bool {
-        matches!(self.object, "confirmation" | "mark" | "sign_in")
-            || self.action == "labels_add"
-            || (self.object == "scim" && self.actor == tollbook_state::SCIM_ACTOR)
-            || self.action == "review_decide"
-            || (self.action == "set_add" && self.value("call").is_some())
+        matches!(self.object, ObjectKind::Confirmation | ObjectKind::Mark | ObjectKind::SignIn)
+            || self.action() == AdminAction::LabelsAdd
+            || (self.object == ObjectKind::Scim && self.actor == tollbook_state::SCIM_ACTOR)
+            || self.action() == AdminAction::ReviewDecide
+            || (self.action() == AdminAction::SetAdd && self.value("call").is_some())
     }
 
     /// Whether the gateway made the change by itself. No user with a role can have these names.
@@ -152,8 +119,15 @@ impl RecordedChange {
     /// The object's display name.
     #[must_use]
     pub fn subject(&self) -> &str {
-        let is_in_target =
-            ["capture", "guardrails", "label", "pinning", "proposal", "role", "two_person"];
+        let is_in_target = [
+            ObjectKind::Capture,
+            ObjectKind::Guardrails,
+            ObjectKind::Label,
+            ObjectKind::Pinning,
+            ObjectKind::Proposal,
+            ObjectKind::Role,
+            ObjectKind::TwoPerson,
+        ];
         if self.name.is_empty() || is_in_target.contains(&self.object) {
             &self.target
         } else {
@@ -163,11 +137,12 @@ impl RecordedChange {
 
     /// The name of the user whose account the change is about.
     fn user(&self) -> Option<&str> {
-        match (self.object, &*self.action) {
-            ("role", _) | (_, "credential_remove" | "credential_set" | "owner_review") => {
+        use AdminAction::{CredentialRemove, CredentialSet, OwnerReview};
+        match (self.object, self.action()) {
+            (ObjectKind::Role, _) | (_, CredentialRemove | CredentialSet | OwnerReview) => {
                 Some(&self.target)
             }
-            ("sign_in" | "suspension" | "user", _) => Some(&self.name),
+            (ObjectKind::SignIn | ObjectKind::Suspension | ObjectKind::User, _) => Some(&self.name),
             _ => None,
         }
     }
@@ -176,11 +151,15 @@ impl RecordedChange {
     #[must_use]
     pub fn summary(&self) -> String {
         if self.fields.is_empty() {
-            return match self.object {
-                "grant" | "policy" | "server" | "sso_rules" => {
-                    "(values were not recorded before version 0.4)".to_owned()
-                }
-                "credential" if self.action.starts_with("credential_") => {
+            return match (self.object, self.action()) {
+                (
+                    ObjectKind::Grant
+                    | ObjectKind::Policy
+                    | ObjectKind::Server
+                    | ObjectKind::SsoRules,
+                    _,
+                ) => "(values were not recorded before version 0.4)".to_owned(),
+                (_, AdminAction::CredentialRemove | AdminAction::CredentialSet) => {
                     format!("owner: {}; version: {}", self.target, self.revision)
                 }
                 _ if self.subject() == self.name => String::new(),
@@ -189,60 +168,24 @@ impl RecordedChange {
         }
         let fields = self.fields.iter();
         let fields: Vec<_> = fields.map(|f| (&f.name, &f.before, &f.after)).collect();
+        let with_new_token =
+            [AdminAction::GrantRotate, AdminAction::RolePut, AdminAction::ScimToken];
         match summarize_fields(&fields) {
             // For these objects, `name` holds the proposal, the reset label or the reason.
-            summary if ["label", "proposal"].contains(&self.object) => {
+            summary if [ObjectKind::Label, ObjectKind::Proposal].contains(&self.object) => {
                 let parts = [self.name.as_str(), summary.as_str()].into_iter();
                 Vec::from_iter(parts.filter(|part| !part.is_empty())).join("; ")
             }
             summary if !summary.is_empty() => summary,
-            _ if ["grant_rotate", "role_put", "scim_token"].contains(&&*self.action) => {
-                "new token".to_owned()
-            }
+            _ if with_new_token.contains(&self.action()) => "new token".to_owned(),
             _ => "(only values that are not recorded, such as secrets)".to_owned(),
         }
     }
 }
 
-fn object_of(action: &str) -> &'static str {
-    let (first, _) = action.split_once('_').unwrap_or((action, ""));
-    match (action, first) {
-        ("apply", _) => "configuration",
-        ("sign_in_rules", _) => "sso_rules",
-        ("tools_mode", _) => "pinning",
-        ("second_person" | "break_glass", _) => "two_person",
-        ("labels_add" | "owner_review", _) => "label",
-        ("approver_group" | "owner_confirm", _) => "confirmation",
-        ("team_move", _) => "team_object",
-        (_, "team") => "team",
-        (_, "guardrails") => "guardrails",
-        (_, "capture") => "capture",
-        (_, "change") => "proposal",
-        (_, "check") => "check",
-        (_, "mark") => "mark",
-        (_, "credential" | "vault" | "recovery") => "credential",
-        (_, "destination") => "destination",
-        (_, "endpoint") => "endpoint",
-        (_, "grant") => "grant",
-        (_, "hold") => "hold",
-        (_, "issuer") => "issuer",
-        (_, "lock") => "lock",
-        (_, "retention") => "retention",
-        (_, "review") => "review",
-        (_, "oauth") => "oauth",
-        (_, "owner" | "user") => "user",
-        (_, "policy") => "policy",
-        (_, "role") => "role",
-        (_, "scim") => "scim",
-        (_, "process") => "process",
-        (_, "server") => "server",
-        (_, "set") => "set",
-        (_, "shadow") => "shadow",
-        (_, "sign") => "sign_in",
-        (_, "suspension") => "suspension",
-        (_, "tools") => "tool",
-        _ => "cluster",
-    }
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn by_name<S: Serializer>(kind: &ObjectKind, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(kind.name())
 }
 
 /// Selects changes. All conditions must hold.
@@ -254,9 +197,9 @@ pub struct ChangeFilter {
     pub until: Option<Micros>,
     /// The author of the change, compared case-insensitively.
     pub actor: Option<String>,
-    /// One of [`RecordedChange::OBJECTS`]. Without it, sign-ins, confirmations, counted labels,
+    /// Without it, sign-ins, confirmations, counted labels,
     /// SCIM requests and values from calls are left out: they are frequent and routine.
-    pub object: Option<String>,
+    pub object: Option<ObjectKind>,
     /// The object's ID, or its name before or after the change.
     pub name: Option<String>,
     /// Leaves out the changes that the gateway made by itself.
@@ -288,9 +231,15 @@ impl ChangeFilter {
     ) -> Result<Vec<String>, AmbiguousUser> {
         let select = |name: Option<&str>| name.map_or(Ok(None), |name| directory.select(name));
         let may_be_user = matches!(
-            self.object.as_deref(),
+            self.object,
             None | Some(
-                "credential" | "label" | "role" | "set" | "sign_in" | "suspension" | "user"
+                ObjectKind::Credential
+                    | ObjectKind::Label
+                    | ObjectKind::Role
+                    | ObjectKind::Set
+                    | ObjectKind::SignIn
+                    | ObjectKind::Suspension
+                    | ObjectKind::User
             )
         );
         let actor = select(self.actor.as_deref())?;
@@ -309,27 +258,27 @@ impl ChangeFilter {
         };
         let is_named = |name: &String| {
             if let Some((wanted, user)) = self.users.named.as_ref().zip(change.user()) {
-                return match &*change.action {
-                    "user_erase" => change.target == wanted.user.id,
-                    // A credential can be named like a user.
-                    _ if change.object == "credential" && change.name == *name => true,
-                    _ => self.users.is(wanted, user, change.index),
-                };
+                if change.action() == AdminAction::UserErase {
+                    return change.target == wanted.user.id;
+                }
+                // A credential can be named like a user.
+                return (change.object == ObjectKind::Credential && change.name == *name)
+                    || self.users.is(wanted, user, change.index);
             }
             let mut fields = change.fields.iter();
             let is_holder = |wanted: &SelectedUser| wanted.user.id == change.target;
             [&change.target, &change.name].contains(&name)
-                || (change.object == "set" && self.users.named.as_ref().is_some_and(is_holder))
+                || (change.object == ObjectKind::Set
+                    && self.users.named.as_ref().is_some_and(is_holder))
                 || server == Some(name)
-                || (change.object == "role" && user_key(name) == user_key(&change.target))
+                || (change.object == ObjectKind::Role && user_key(name) == user_key(&change.target))
                 || fields.any(|field| field.name == "name" && field.before == *name)
         };
         self.since.is_none_or(|since| since.0 <= change.t)
             && self.until.is_none_or(|until| change.t < until.0)
             && self.actor.as_ref().is_none_or(is_actor)
             && !(self.is_without_gateway && change.is_by_gateway())
-            && (self.object.as_ref())
-                .map_or_else(|| !change.is_routine(), |object| object == change.object)
+            && self.object.map_or_else(|| !change.is_routine(), |object| object == change.object)
             && self.name.as_ref().is_none_or(is_named)
     }
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
+use tollbook_audit::actions::AdminAction::{GrantPut, SignIn, SignInClosed, SignInDenied};
 use tollbook_state::{GATEWAY_ACTOR, UserKey};
 
 use super::change::RecordedChange;
@@ -118,20 +119,18 @@ pub(super) struct SsoDecisions {
 impl SsoDecisions {
     pub(super) fn add(&mut self, change: &RecordedChange) {
         let mut changed = change.fields.iter().filter(|it| it.before != it.after);
-        match &*change.action {
-            "grant_put"
-                if change.actor == GATEWAY_ACTOR && changed.any(|it| it.name == "policy") =>
-            {
-                let indices = self.policies.entry(change.target.clone()).or_default();
-                indices.push(change.index);
+        let action = change.action();
+        if action == GrantPut
+            && change.actor == GATEWAY_ACTOR
+            && changed.any(|field| field.name == "policy")
+        {
+            let indices = self.policies.entry(change.target.clone()).or_default();
+            indices.push(change.index);
+        } else if matches!(action, SignIn | SignInClosed | SignInDenied) {
+            let turns = self.refusals.entry(UserKey::of(&change.name)).or_default();
+            if turns.len().is_multiple_of(2) != (action == SignIn) {
+                turns.push(change.index);
             }
-            action @ ("sign_in" | "sign_in_closed" | "sign_in_denied") => {
-                let turns = self.refusals.entry(UserKey::of(&change.name)).or_default();
-                if turns.len().is_multiple_of(2) != (action == "sign_in") {
-                    turns.push(change.index);
-                }
-            }
-            _ => {}
         }
     }
 

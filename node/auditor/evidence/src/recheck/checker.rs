@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use tollbook_audit::Micros;
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::partial::PartialFacts;
 use tollbook_audit::read::RecordKind;
 use tollbook_policy::PolicyStack;
@@ -434,27 +435,27 @@ impl<'h> CallChecker<'h> {
 
     fn change(&mut self, change: &RecordedChange) {
         let (target, index) = (&*change.target, change.index);
-        if change.object == "lock" {
+        if change.object == ObjectKind::Lock {
             self.locks.update(self.history, target, index);
-        } else if change.object == "mark" {
+        } else if change.object == ObjectKind::Mark {
             self.marks.restore(change);
-        } else if change.object == "set" {
+        } else if change.object == ObjectKind::Set {
             self.change_set(change);
-        } else if change.object == "confirmation" {
+        } else if change.object == ObjectKind::Confirmation {
             self.approvals.add_proof(change);
-        } else if change.action == "labels_add" {
+        } else if change.action() == AdminAction::LabelsAdd {
             for label in change.name.split(',') {
                 self.add_seen(target, label, (index, change.t), change.revision);
             }
-        } else if change.action == "owner_review"
+        } else if change.action() == AdminAction::OwnerReview
             && let Some((label, _reason)) = change.name.split_once(": ")
         {
             self.labels.reset(&account_of(Some(target), ""), label, index);
             self.labels.reset(&account_of(None, target), label, index);
-        } else if change.action == "owner_rename" {
+        } else if change.action() == AdminAction::OwnerRename {
             self.rename(target, &change.name);
         } else if self.partial.is_some_and(|it| it.selection.other_names.is_empty())
-            && change.action == "grant_put"
+            && change.action() == AdminAction::GrantPut
             && let Some(owner) = change.fields.iter().find(|field| field.name == "owner")
             && !owner.before.is_empty()
             && owner.before != owner.after
@@ -462,17 +463,18 @@ impl<'h> CallChecker<'h> {
             // This export may lack the rename itself, and label resets under the new name.
             self.labels.remove(&account_of(Some(&owner.before), ""));
             self.rename(&owner.before, &owner.after);
-        } else if let Some("end" | "closed" | "denied" | "expired" | "reused") =
-            change.action.strip_prefix("sign_in_")
+        } else if change.object == ObjectKind::SignIn
+            && !matches!(change.action(), AdminAction::SignIn | AdminAction::Unknown)
             && self.ended_sign_ins.len() < ENDED_SIGN_INS_MAX
         {
             self.ended_sign_ins.insert(target.into());
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other action changes values")]
     fn change_set(&mut self, change: &RecordedChange) {
-        match &*change.action {
-            "set_add" => {
+        match change.action() {
+            AdminAction::SetAdd => {
                 let added = AddedValues::of(change);
                 let values = (&added, self.sets.key_of(&added));
                 let is_valid =
@@ -484,8 +486,8 @@ impl<'h> CallChecker<'h> {
                 };
                 self.sets.add(&added, status);
             }
-            "set_remove" => self.sets.remove(change),
-            "set_clear" => self.sets.clear(&change.target),
+            AdminAction::SetRemove => self.sets.remove(change),
+            AdminAction::SetClear => self.sets.clear(&change.target),
             _ => {}
         }
     }

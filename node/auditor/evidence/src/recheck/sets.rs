@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::Deserialize;
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::commitment::{value_hash, value_key_id};
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::Report;
@@ -240,7 +241,7 @@ impl SetSurvey {
     fn change(&mut self, change: RecordedChange) {
         let values = Vec::from_iter(hashes(change.value("values")));
         self.values += values.len();
-        if change.action == "set_add" && !values.is_empty() {
+        if change.action() == AdminAction::SetAdd && !values.is_empty() {
             self.source_calls.extend(change.value("call").map(String::from));
             if self.ledger.complete_from.is_none() {
                 self.added.entry((change.target, change.name)).or_default().extend(values);

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use memchr::memmem;
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_audit::read::RecordKind;
 use tollbook_evidence::history::RecordedChange;
 use tollbook_state::limits;
@@ -30,7 +31,7 @@ impl LoggedDecision {
         let record = Some(record).filter(|record| RecordKind::Admin.is_of(record))?;
         memmem::find(record, b"review_decide")?;
         let change = RecordedChange::parse(index, record).ok();
-        let change = change.filter(|change| change.action == "review_decide")?;
+        let change = change.filter(|change| change.action() == AdminAction::ReviewDecide)?;
         let decision = Self {
             t: change.t,
             fingerprint: change.value("fingerprint")?.to_owned(),

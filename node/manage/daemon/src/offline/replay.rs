@@ -19,6 +19,7 @@ use serde::Serialize;
 use thiserror::Error;
 use uuid::Uuid;
 
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 use tollbook_audit::dir::{Records, RecordsError};
 use tollbook_audit::read::RecordKind;
 use tollbook_base::times::{read_rfc_3339, time};
@@ -150,7 +151,7 @@ impl<'a> StateReplay<'a> {
             self.texts.add(index, record)?;
         } else if RecordKind::Admin.is_of(record) {
             let change = RecordedChange::parse(index, record)?;
-            if change.action == "owner_rename" {
+            if change.action() == AdminAction::OwnerRename {
                 self.renames.entry(change.t).or_default().push((change.target, change.name));
             }
         }
@@ -211,7 +212,7 @@ impl<'a> StateReplay<'a> {
                 time: time(self.t),
                 actor: ACTOR.to_owned(),
                 action: "not_replayed".to_owned(),
-                object: "cluster",
+                object: ObjectKind::Cluster,
                 target: String::new(),
                 name: what.to_owned(),
                 revision: 0,

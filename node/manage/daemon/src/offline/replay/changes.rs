@@ -1,6 +1,7 @@
 //! Decides what each kind of recorded change needs, and replays those of servers, policies and
 //! settings.
 
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_state::command::CheckCommand;
@@ -21,61 +22,67 @@ impl StateReplay<'_> {
         self.rename_first()?;
         let all_calls = || ChangeResult::Locked(LockTarget::default());
         Ok(match change.object {
+            // Its kind is only a guess, and it may be any restriction.
+            _ if change.action() == AdminAction::Unknown => all_calls(),
             // A restored cluster has its own members, and no requests or sign-ins. The changes
             // that a plan or a review has made have records of their own.
-            "cluster" | "configuration" | "confirmation" | "proposal" | "review" | "sign_in" => {
+            ObjectKind::Cluster
+            | ObjectKind::Configuration
+            | ObjectKind::Confirmation
+            | ObjectKind::Proposal
+            | ObjectKind::Review
+            | ObjectKind::SignIn => ChangeResult::Done,
+            // Only a restore records marks in this way, and the archive's first state is later.
+            ObjectKind::Mark => ChangeResult::Done,
+            // A restart of processes changes nothing that is stored.
+            ObjectKind::Process => ChangeResult::Done,
+            ObjectKind::Credential | ObjectKind::Set if change.index < self.secrets => {
                 ChangeResult::Done
             }
-            // Only a restore records marks in this way, and the archive's first state is later.
-            "mark" => ChangeResult::Done,
-            // A restart of processes changes nothing that is stored.
-            "process" => ChangeResult::Done,
-            "credential" | "set" if change.index < self.secrets => ChangeResult::Done,
-            "credential" => self.credential_change(change),
-            "check" => self.check_change(change),
-            "set" => set_change(change),
-            "grant" => self.grant_change(change)?,
-            "endpoint" if change.actor == GATEWAY_ACTOR => ChangeResult::Done,
-            "endpoint" => ChangeResult::Missing,
-            "label" if change.action == "labels_add" => self.labels_add(change),
-            "label" => self.review(change)?,
-            "lock" => self.lock_change(change)?,
-            "role" => self.role_change(change),
-            "scim" => self.scim_change(change)?,
-            "guardrails" | "team" | "team_object" => {
+            ObjectKind::Credential => self.credential_change(change),
+            ObjectKind::Check => self.check_change(change),
+            ObjectKind::Set => set_change(change),
+            ObjectKind::Grant => self.grant_change(change)?,
+            ObjectKind::Endpoint if change.actor == GATEWAY_ACTOR => ChangeResult::Done,
+            ObjectKind::Endpoint => ChangeResult::Missing,
+            ObjectKind::Label if change.action() == AdminAction::LabelsAdd => {
+                self.labels_add(change)
+            }
+            ObjectKind::Label => self.review(change)?,
+            ObjectKind::Lock => self.lock_change(change)?,
+            ObjectKind::Role => self.role_change(change),
+            ObjectKind::Scim => self.scim_change(change)?,
+            ObjectKind::Guardrails | ObjectKind::Team | ObjectKind::TeamObject => {
                 let is_done = self
                     .team_commands(change)
                     .is_some_and(|all| all.into_iter().all(|it| self.run(it)));
                 if is_done { ChangeResult::Done } else { all_calls() }
             }
-            "sso_rules" => {
-                // The recorded text has all teams' rules, also if none are left.
-                let teams =
-                    self.state.sso_rule_parts().into_iter().flat_map(|(_, it)| it.into_keys());
-                for team in Vec::from_iter(teams) {
-                    self.run(TeamCommand::SsoRulesPut {
-                        actor: ACTOR.to_owned(),
-                        team,
-                        rules: "[]".to_owned(),
-                    });
-                }
-                self.run_or(self.rule_command(change), all_calls())
+            ObjectKind::SsoRules => self.sso_rules_change(change),
+            ObjectKind::Suspension => self.suspension(change)?,
+            ObjectKind::User => self.user_change(change)?,
+            ObjectKind::OAuth | ObjectKind::Pinning | ObjectKind::Server | ObjectKind::Tool => {
+                self.server_change(change)
             }
-            "suspension" => self.suspension(change)?,
-            "user" => self.user_change(change)?,
-            "oauth" | "pinning" | "server" | "tool" => self.server_change(change),
-            "two_person" if change.action == "break_glass" => ChangeResult::Done,
-            "two_person" => {
+            ObjectKind::TwoPerson if change.action() == AdminAction::BreakGlass => {
+                ChangeResult::Done
+            }
+            ObjectKind::TwoPerson => {
                 let is_set = |mode: &TwoPersonMode| Some(mode.name()) == after(change, "mode");
                 let mode = TwoPersonMode::ALL.into_iter().find(is_set);
                 self.two_person = mode.ok_or(ReplayError::Refused("the two-person setting"))?;
                 ChangeResult::Done
             }
-            "capture" | "destination" | "hold" | "retention" | "shadow" => {
+            ObjectKind::Capture
+            | ObjectKind::Destination
+            | ObjectKind::Hold
+            | ObjectKind::Retention
+            | ObjectKind::Shadow => {
                 self.run_or(self.setting_command(change), ChangeResult::Missing)
             }
-            // This includes any kind that is added later.
-            _ => self.run_or(self.rule_command(change), all_calls()),
+            ObjectKind::Issuer | ObjectKind::Policy => {
+                self.run_or(self.rule_command(change), all_calls())
+            }
         })
     }
 
@@ -86,12 +93,25 @@ impl StateReplay<'_> {
         });
     }
 
+    fn sso_rules_change(&mut self, change: &RecordedChange) -> ChangeResult {
+        // The recorded text has all teams' rules, also if none are left.
+        let teams = self.state.sso_rule_parts().into_iter().flat_map(|(_, it)| it.into_keys());
+        for team in Vec::from_iter(teams) {
+            self.run(TeamCommand::SsoRulesPut {
+                actor: ACTOR.to_owned(),
+                team,
+                rules: "[]".to_owned(),
+            });
+        }
+        self.run_or(self.rule_command(change), ChangeResult::Locked(LockTarget::default()))
+    }
+
     /// A record hides what may be secret in a server's definition, so none can be rebuilt.
     fn server_change(&mut self, change: &RecordedChange) -> ChangeResult {
         let known = server_id(&change.target).filter(|id| self.state.server(id).is_some());
         let locked = ChangeResult::Locked(LockTarget { server: known, ..LockTarget::default() });
         let actor = ACTOR.to_owned();
-        if change.action == "server_remove" {
+        if change.action() == AdminAction::ServerRemove {
             self.missing.retain(|(it, _)| it.change.target != change.target);
         }
         match (&*change.action, known) {
@@ -110,7 +130,7 @@ impl StateReplay<'_> {
 
     /// A replaced value may have leaked, so it is not restored.
     fn credential_change(&mut self, change: &RecordedChange) -> ChangeResult {
-        let is_own = change.actor == GATEWAY_ACTOR && change.action == "credential_set";
+        let is_own = change.actor == GATEWAY_ACTOR && change.action() == AdminAction::CredentialSet;
         if is_own || !change.action.starts_with("credential_") {
             return ChangeResult::Done;
         }
@@ -212,34 +232,39 @@ fn set_change(change: &RecordedChange) -> ChangeResult {
 /// The command that repeats a change, without its arguments.
 pub(super) fn repeating_command(change: &RecordedChange) -> String {
     let is_new = change.fields.iter().all(|field| field.before.is_empty());
-    let words = match (&*change.action, change.object) {
-        ("grant_put", _) if change.value("parent").is_some() => "grant add-server",
-        ("grant_put", _) if is_new => "grant create",
-        ("grant_rotate", _) => "grant rotate",
-        ("grant_revoke", _) => "grant revoke",
-        (_, "grant") => "grant set",
-        (_, "endpoint") => "grant add-server",
-        ("server_put", _) if is_new => "server add",
-        ("server_remove", _) => "server remove",
-        ("tools_accept", _) => "server accept",
-        ("oauth_connect", _) => "server connect-oauth",
-        ("oauth_disconnect", _) => "server disconnect-oauth",
-        (_, "pinning" | "server") => "server set",
-        (_, "credential") => "credential set",
-        (_, "role") => "role add",
-        (_, "check") => "check add",
-        (_, "guardrails") => "guardrail attach",
-        (_, "team") => "team add",
-        (_, "team_object") => "team move",
-        ("scim_token", _) => "scim token",
-        (_, "scim" | "suspension") => return "let the identity provider send it again".to_owned(),
-        ("destination_put", _) => "destination add",
-        (_, "lock") => "lock add",
-        ("set_add", _) => "set add",
-        ("set_reset", _) => "set reset",
-        (_, "set") => "set remove",
-        ("owner_remove", _) => "user remove",
-        ("owner_allow", _) => "user allow",
+    let words = match (change.action(), change.object) {
+        (AdminAction::Unknown, _) => {
+            return "restore with the release that wrote the archive".to_owned();
+        }
+        (AdminAction::GrantPut, _) if change.value("parent").is_some() => "grant add-server",
+        (AdminAction::GrantPut, _) if is_new => "grant create",
+        (AdminAction::GrantRotate, _) => "grant rotate",
+        (AdminAction::GrantRevoke, _) => "grant revoke",
+        (_, ObjectKind::Grant) => "grant set",
+        (_, ObjectKind::Endpoint) => "grant add-server",
+        (AdminAction::ServerPut, _) if is_new => "server add",
+        (AdminAction::ServerRemove, _) => "server remove",
+        (AdminAction::ToolsAccept, _) => "server accept",
+        (AdminAction::OAuthConnect, _) => "server connect-oauth",
+        (AdminAction::OAuthDisconnect, _) => "server disconnect-oauth",
+        (_, ObjectKind::Pinning | ObjectKind::Server) => "server set",
+        (_, ObjectKind::Credential) => "credential set",
+        (_, ObjectKind::Role) => "role add",
+        (_, ObjectKind::Check) => "check add",
+        (_, ObjectKind::Guardrails) => "guardrail attach",
+        (_, ObjectKind::Team) => "team add",
+        (_, ObjectKind::TeamObject) => "team move",
+        (AdminAction::ScimToken, _) => "scim token",
+        (_, ObjectKind::Scim | ObjectKind::Suspension) => {
+            return "let the identity provider send it again".to_owned();
+        }
+        (AdminAction::DestinationPut, _) => "destination add",
+        (_, ObjectKind::Lock) => "lock add",
+        (AdminAction::SetAdd, _) => "set add",
+        (AdminAction::SetReset, _) => "set reset",
+        (_, ObjectKind::Set) => "set remove",
+        (AdminAction::OwnerRemove, _) => "user remove",
+        (AdminAction::OwnerAllow, _) => "user allow",
         _ => "apply",
     };
     format!("tollbook {words}")

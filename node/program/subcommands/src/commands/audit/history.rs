@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
+use tollbook_audit::actions::ObjectKind;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::{Micros, dir};
 use tollbook_evidence::history::{ChangeFilter, HISTORY_KINDS, History, RecordedChange};
@@ -42,7 +43,7 @@ pub(in crate::commands) struct ChangesArgs {
     /// Kind of object. Sign-ins, confirmations, counted labels and known values from calls are
     /// listed only if you name their kind
     #[arg(long, value_name = "KIND")]
-    #[arg(value_parser = PossibleValuesParser::new(RecordedChange::OBJECTS))]
+    #[arg(value_parser = PossibleValuesParser::new(ObjectKind::ALL.iter().map(|kind| kind.name())))]
     object: Option<String>,
     /// Name or ID of the object
     #[arg(long, value_name = "NAME")]
@@ -193,7 +194,7 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
         since: times.from,
         until: times.until,
         actor: args.actor,
-        object: args.object,
+        object: args.object.as_deref().and_then(ObjectKind::parse),
         name: args.name,
         is_without_gateway: args.no_system,
         ..ChangeFilter::default()
@@ -219,9 +220,9 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
         }
         let change = RecordedChange::parse(index, record);
         let change = change.map_err(|error| failure(Exit::Failed, error))?;
-        if change.object == "server" {
+        if change.object == ObjectKind::Server {
             servers.insert(change.target.clone(), change.name.clone());
-        } else if change.object == "grant" {
+        } else if change.object == ObjectKind::Grant {
             listing.note_holder(&change);
         }
         let server = servers.get(&change.target).map(String::as_str);
@@ -268,11 +269,11 @@ impl ChangeListing {
         self.count += 1;
         let holder = self.holders.get(&change.target).unwrap_or(&change.target);
         let name = match (change.object, server) {
-            ("set", _) if change.name.is_empty() => holder.clone(),
-            ("set", _) => format!("{holder}/{}", change.name),
-            ("pinning", Some(server)) => server.to_owned(),
-            ("tool", Some(server)) => format!("{server}/{}", change.name),
-            ("tool", None) => format!("{}/{}", change.target, change.name),
+            (ObjectKind::Set, _) if change.name.is_empty() => holder.clone(),
+            (ObjectKind::Set, _) => format!("{holder}/{}", change.name),
+            (ObjectKind::Pinning, Some(server)) => server.to_owned(),
+            (ObjectKind::Tool, Some(server)) => format!("{server}/{}", change.name),
+            (ObjectKind::Tool, None) => format!("{}/{}", change.target, change.name),
             _ => change.subject().to_owned(),
         };
         match self.format {
@@ -283,7 +284,7 @@ impl ChangeListing {
                 &change.index.to_string(),
                 &change.actor,
                 &change.action,
-                change.object,
+                change.object.name(),
                 &change.target,
                 &name,
                 &change.revision.to_string(),
