@@ -13,16 +13,18 @@ const SHIPPED: [&str; 6] =
 
 /// Concepts that have a type in several crates, such as the policy's, the state's and the admin
 /// API's form. Each crate has at most one type with each name.
-const SAME_THING: [&str; 17] = [
+const SAME_THING: [&str; 19] = [
     "Cause",
     "Charge",
     "Credential",
     "Finding",
     "Grant",
+    "GrantChange",
     "LimitRow",
     "MaxSigned",
     "Member",
     "Policy",
+    "RoleChange",
     "RuleRow",
     "Scope",
     "Server",

@@ -624,18 +624,6 @@ impl From<OAuthCommand> for Command {
 }
 
 impl Command {
-    /// The grant that this command creates or updates, and the options that it sets.
-    #[must_use]
-    pub fn grant_put(&self) -> Option<(&GrantPut, &[GrantOption])> {
-        if let Self::GrantPut(put) = self {
-            Some((put, &[]))
-        } else if let Self::GrantPutWith(put, options) = self {
-            Some((put, options))
-        } else {
-            None
-        }
-    }
-
     /// The lowest cluster version in which this command is applied. Older members can decode
     /// neither the command nor a batch that contains it.
     #[must_use]

@@ -8,10 +8,10 @@ use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::ClockRecord;
 
 use crate::apply_helpers::ApproverRuling;
-use crate::approvals::terms::may_void_approvals;
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::entry::{BatchProposer, Entry, EntryMeta};
+use crate::catalog::StateChange;
 use crate::command::{
     APPROVAL_TERMS, AdminCommand, Batch, Command, GARBAGE_COLLECTION, IntentField, IntentParts,
     Micros, OutcomeField, OutcomeParts,
@@ -122,10 +122,11 @@ impl State {
         let results = commands
             .into_iter()
             .map(|command| {
-                if self.lacks_approval(&command) {
+                let change = StateChange::of(&command);
+                if self.lacks_approval(change) {
                     return CommandResult::NotDecided(ApprovalFailure::Alone);
                 }
-                let may_void = may_void_approvals(&command);
+                let may_void = change.rules().consequences().voids_approvals;
                 let result = self.command(entry, place.into(), command);
                 if may_void && self.version() >= APPROVAL_TERMS {
                     self.void_outdated_requests(entry, None);

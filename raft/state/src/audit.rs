@@ -1,7 +1,8 @@
 //! The audit log: what its records say, where they are sent, and when they are deleted.
 
 pub(crate) mod admin_records;
-pub(crate) mod baseline;
+mod baseline;
+pub(crate) mod baseline_cursor;
 pub(crate) mod day_keys;
 pub(crate) mod describe;
 pub(crate) mod destinations;

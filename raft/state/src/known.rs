@@ -5,12 +5,13 @@ pub(crate) mod table;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use tollbook_audit::actions::AdminAction;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 use tollbook_audit::hex;
 
 pub use self::table::KnownValue;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
+use crate::audit::describe::BaselineObject;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -264,12 +265,9 @@ impl State {
         {
             hashes.push(hash);
         }
-        self.describe(
-            entry,
-            ("set", &holder.target(), &set),
-            0,
-            &self.value_fields(holder, first, &hashes),
-        );
+        let object =
+            BaselineObject { kind: ObjectKind::Set.name(), target: &holder.target(), name: &set };
+        self.describe(entry, object, 0, &self.value_fields(holder, first, &hashes));
         all.next().map(|(id, _)| id)
     }
 

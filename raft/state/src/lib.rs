@@ -15,6 +15,7 @@ mod apply_helpers;
 mod approvals;
 mod audit;
 mod calls;
+pub mod catalog;
 mod checks;
 mod cluster;
 mod dispatch;
@@ -59,7 +60,7 @@ pub use self::locks::StoredLock;
 pub use self::policies::shadows::ShadowPolicy;
 pub use self::scim::SCIM_ACTOR;
 pub use self::servers::credentials::{SHARED, sealed_by};
-pub use self::teams::commands::is_name_of_team;
+pub use self::teams::check::is_name_of_team;
 pub use self::teams::guardrails::StoredStack;
 pub use self::teams::{is_team_name, join_sso_rules, split_sso_rules};
 pub use self::users::names::{NameCollision, USER_KEYS, UserKey};
@@ -90,7 +91,7 @@ pub use rows::{
 use tollbook_audit::Head;
 use tollbook_commands::times;
 
-use self::audit::{baseline, day_keys};
+use self::audit::{baseline_cursor, day_keys};
 use self::command::{
     CallId, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId, SoftwareHistory,
 };
@@ -149,7 +150,7 @@ pub struct State {
     counted: BTreeMap<GrantId, u64>,
     census: Option<CensusProgress>,
     /// The progress of an unfinished baseline.
-    baseline: Option<baseline::BaselineCursor>,
+    baseline: Option<baseline_cursor::BaselineCursor>,
     pruned: Option<Pruned>,
     evicted: Option<command::Evicted>,
     /// The progress of deleting the day keys of pruned records.

@@ -88,18 +88,6 @@ impl State {
         if title.is_empty() { "all calls".into() } else { title }
     }
 
-    /// Whether the command can let a call pass that a lock would have stopped.
-    pub(crate) fn weakens_lock(&self, command: &LockCommand) -> bool {
-        match command {
-            LockCommand::Add { .. } | LockCommand::BreakGlass { .. } => false,
-            LockCommand::Remove { .. } => true,
-            LockCommand::SetEnd { id, until, .. } => until.is_some_and(|new| {
-                let old = self.lock(*id).and_then(|lock| lock.terms.until);
-                old.is_none_or(|old| new < old)
-            }),
-        }
-    }
-
     pub(crate) fn lock_command(
         &mut self,
         entry: &mut Entry,

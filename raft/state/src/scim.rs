@@ -12,10 +12,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use tollbook_audit::actions::AdminAction;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
+use crate::audit::describe::BaselineObject;
 use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
 use crate::command::{Command, GrantId, ScimCommand, ScimRecord, ScimSetting, ScimUser};
@@ -186,10 +187,12 @@ impl State {
     /// Records the setting in a baseline.
     pub(crate) fn baseline_scim(&self, entry: &mut Entry) {
         if let Some(setting) = self.scim_setting() {
-            self.describe(entry, ("scim", "scim", ""), 0, &setting_fields(setting));
+            let object = BaselineObject::setting(ObjectKind::Scim, "scim");
+            self.describe(entry, object, 0, &setting_fields(setting));
             for group in setting.groups.keys() {
                 let fields = mapping_fields(setting, group);
-                self.describe(entry, ("scim_map", "scim", group), 0, &fields);
+                let object = BaselineObject { kind: "scim_map", target: "scim", name: group };
+                self.describe(entry, object, 0, &fields);
             }
         }
     }

@@ -7,11 +7,12 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use tollbook_audit::actions::AdminAction;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
+use crate::audit::describe::BaselineObject;
 use crate::audit::describe::DescribedFields;
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -129,21 +130,15 @@ impl State {
         self.settings.rows().map(command).collect()
     }
 
-    /// What the settings add to [`State::configuration_digest`].
-    pub(crate) fn setting_digest_parts(&self) -> impl Iterator<Item = Vec<u8>> {
-        self.settings.rows().filter_map(|row| match row {
-            // The digest has this one at its end, even if it was never changed.
-            SettingRow::Capture => None,
-            SettingRow::Retention => self.retention_us().map(|us| encode(&("retention", us))),
-        })
+    pub(crate) fn baseline_capture(&self, entry: &mut Entry) {
+        let object = BaselineObject::setting(ObjectKind::Capture, "capture");
+        self.describe(entry, object, 0, &self.capture_fields());
     }
 
-    /// Records the settings in a baseline.
-    pub(crate) fn baseline_settings(&self, entry: &mut Entry) {
-        let SettingTables { capture: _, retention } = &self.settings;
-        self.describe(entry, ("capture", "capture", ""), 0, &self.capture_fields());
-        if retention.is_some() {
-            self.describe(entry, ("retention", "log", ""), 0, &self.retention_fields());
+    pub(crate) fn baseline_retention(&self, entry: &mut Entry) {
+        if self.settings.retention.is_some() {
+            let object = BaselineObject::setting(ObjectKind::Retention, "log");
+            self.describe(entry, object, 0, &self.retention_fields());
         }
     }
 

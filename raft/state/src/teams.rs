@@ -1,6 +1,7 @@
 //! Teams, and the objects that belong to them. An object without a team is central.
 
-pub(crate) mod commands;
+pub(crate) mod check;
+mod commands;
 pub(crate) mod guardrails;
 mod sso_rules;
 pub(crate) mod table;
@@ -12,11 +13,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use self::sso_rules::{join_sso_rules, split_sso_rules};
-use tollbook_audit::actions::AdminAction;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 
 use self::table::StoredTeamRow;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
+use crate::audit::describe::BaselineObject;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::BatchProposer;
@@ -185,7 +187,7 @@ impl State {
                 self.team_rules_put(entry, &actor, &team, &rules)
             }
             TeamCommand::OnBehalf { team, is_central, command } => {
-                self.on_behalf(entry, by, (team, is_central), &command)
+                self.on_behalf(entry, by, team, is_central, &command)
             }
         }
     }
@@ -318,15 +320,25 @@ impl State {
         let mut rows = self.teams.described_from(from);
         match &rows.next()? {
             TeamRow::Team(name) => {
-                self.describe(entry, ("team", name, name), 0, &self.team_fields(name));
+                let object = BaselineObject::named(ObjectKind::Team, name);
+                self.describe(entry, object, 0, &self.team_fields(name));
             }
             TeamRow::Object(object) => {
                 let fields = describe::single("team", self.team_of(object).unwrap_or_default());
                 let name = self.object_name(object).unwrap_or_default();
-                self.describe(entry, ("team_object", &target_of(object), &name), 0, &fields);
+                let object = BaselineObject {
+                    kind: ObjectKind::TeamObject.name(),
+                    target: &target_of(object),
+                    name: &name,
+                };
+                self.describe(entry, object, 0, &fields);
             }
             TeamRow::Guardrails(scope) => {
-                let object = ("guardrails", &*guardrails::target_of(scope), "");
+                let object = BaselineObject {
+                    kind: ObjectKind::Guardrails.name(),
+                    target: &guardrails::target_of(scope),
+                    name: "",
+                };
                 self.describe(entry, object, 0, &self.guardrail_fields(scope));
             }
             TeamRow::Roles(_) => {}

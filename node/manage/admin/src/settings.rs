@@ -7,7 +7,7 @@ pub(crate) mod scim;
 
 use tollbook_api::{PlanItem, SettingsConfig};
 use tollbook_state::State;
-use tollbook_state::command::{Command, ExportCommand};
+use tollbook_state::catalog::SettingChange;
 
 use crate::declarative::plan::Planner;
 use crate::web::route::AdminRoute;
@@ -41,15 +41,9 @@ pub(crate) fn plan(planner: &mut Planner<'_>) {
     }
 }
 
-/// Describes a command, if it changes a setting.
-pub(crate) fn describe(state: &State, command: &Command) -> Option<PlanItem> {
-    if let Command::CapturePut { setting, .. } = command {
-        Some(capture::describe(state, *setting))
-    } else if let Command::Export(inner) = command
-        && let ExportCommand::RetentionPut { retention_us, .. } = &**inner
-    {
-        Some(retention::describe(state, *retention_us))
-    } else {
-        None
+pub(crate) fn describe(state: &State, change: SettingChange) -> PlanItem {
+    match change {
+        SettingChange::Capture(setting) => capture::describe(state, setting),
+        SettingChange::Retention(retention_us) => retention::describe(state, retention_us),
     }
 }

@@ -69,18 +69,6 @@ pub enum AdminCommand {
 }
 
 impl AdminCommand {
-    /// The roles that this command assigns.
-    #[must_use]
-    pub fn assigned_roles(&self) -> Option<(&ScopedRole, &[FurtherRole])> {
-        if let Self::RoleAssign { role, .. } = self {
-            Some((role, &[]))
-        } else if let Self::RolesAssign { role, further, .. } = self {
-            Some((role, further))
-        } else {
-            None
-        }
-    }
-
     /// See [`super::Command::version`].
     pub(super) fn version(&self) -> u16 {
         match self {

@@ -5,37 +5,51 @@ use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
-use tollbook_audit::actions::AdminAction;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 
-use super::two_person::is_routine;
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::entry::{BatchProposer, Entry};
-use crate::codec::encode;
-use crate::command::{
-    ANNOTATIONS, Account, AdminCommand, ChangeSet, Command, ConsoleCommand, Micros, OAuthCommand,
-    PartCommand, ProposedChange, STALE_CHANGES, SetHolder, ToolCommand, VaultCommand,
-};
+use crate::catalog::kinds::{all_in_order, rules_of};
+use crate::catalog::rules::{ApprovalClass, NamedUser};
+use crate::catalog::wire::postpone;
+use crate::catalog::{ApprovalChange, StateChange};
+use crate::command::{ANNOTATIONS, ChangeSet, Command, ProposedChange, STALE_CHANGES};
 use crate::effects::{CommandResult, Rejection};
-use crate::servers::annotations::managed_object;
 use crate::users::names::may_be_same_user;
 use crate::{State, limits};
 
 /// A placeholder: no command of a change set uses its proposer.
 const NO_PROPOSER: BatchProposer = BatchProposer { node: 0, boot: 0 };
 
-/// Whether the set gives this user a grant, a credential or a role.
-pub(crate) fn benefits(set: &ChangeSet, user: &str) -> bool {
-    let is_theirs = |one: &Command| recipient(one).is_some_and(|name| may_be_same_user(name, user));
-    set.commands().is_ok_and(|all| all.iter().any(is_theirs))
-}
+/// The order in which pending plans of earlier releases were hashed.
+const DIGEST_ORDER: &[ObjectKind] = &[
+    ObjectKind::Server,
+    ObjectKind::Policy,
+    ObjectKind::Grant,
+    ObjectKind::Role,
+    ObjectKind::Shadow,
+    ObjectKind::Scim,
+    ObjectKind::Set,
+    ObjectKind::Destination,
+    ObjectKind::Retention,
+    ObjectKind::Endpoint,
+    ObjectKind::Issuer,
+    ObjectKind::Check,
+    ObjectKind::Team,
+    ObjectKind::TwoPerson,
+];
 
-/// Whether the set changes this user in another way, and selects them by name.
-pub(crate) fn selects(set: &ChangeSet, user: &str) -> bool {
-    let is_theirs =
-        |one: &Command| selected_user(one).is_some_and(|name| may_be_same_user(name, user));
-    set.commands().is_ok_and(|all| all.iter().any(is_theirs))
+/// Whether a change of the set applies to the holder of this name.
+pub(crate) fn names_user(set: &ChangeSet, user: &str, version: u16) -> bool {
+    let is_theirs = |command: &Command| match StateChange::of(command).rules().consequences().user {
+        Some(NamedUser::Beneficiary(name)) => may_be_same_user(name, user),
+        // Members of an earlier version keep the changes that only select the user.
+        Some(NamedUser::Selected(name)) => version >= STALE_CHANGES && may_be_same_user(name, user),
+        None => false,
+    };
+    set.commands().is_ok_and(|commands| commands.iter().any(is_theirs))
 }
 
 impl State {
@@ -43,56 +57,18 @@ impl State {
     /// sign-ins or new tokens.
     #[must_use]
     pub fn configuration_digest(&self) -> [u8; 32] {
-        let servers = self.servers().map(|server| {
-            let inventory = self.inventory(server.id);
-            encode(&("server", server.id, server.revision, inventory.decisions))
-        });
-        let policies = self.policies();
-        let policies = policies.map(|one| encode(&("policy", &one.name, one.digest)));
-        let grants = self.grants_after("").filter(|one| !one.is_of_sign_ins());
-        let grants = grants.map(|one| {
-            let expires = one.expires.map(|time| time.0);
-            encode(&("grant", one.id, &one.owner, &one.policy, expires))
-        });
-        let roles = self.staff().filter(|one| !self.is_sso_role(&one.user));
-        let roles = roles.map(|one| {
-            let servers = self.role_servers(&one.user);
-            encode(&("role", &one.user, one.role, one.expires.0, servers))
-        });
-        let rules = self.sign_in_rules().map(|rules| rules.revision);
-        let settings = encode(&(rules, self.two_person(), self.capture()));
-        let destinations = self.destinations();
-        let destinations = destinations.map(|one| encode(&("destination", one.revision)));
-        let all = servers.chain(policies).chain(grants).chain(roles);
-        let several =
-            self.grants_after("").filter(|one| one.has_token() && self.has_parts(&one.id));
-        let parts = several.flat_map(|grant| self.parts_of(grant));
-        let parts = parts.map(|(prefix, part)| encode(&("part", part.id, &*prefix)));
-        let bound = self.grants_after("").filter_map(|one| Some((one.id, self.binding(&one.id)?)));
-        let bindings = bound.map(|binding| encode(&("binding", binding)));
-        let shadows = self.shadows().filter(|_| self.version() >= STALE_CHANGES);
-        let shadows = shadows.map(|one| encode(&("shadow", &one.name, one.digest)));
-        let sets = self.sets_of(SetHolder::Shared).map(|(name, values)| {
-            let values = values.iter().map(|(hash, it)| (hash, it.until.map(|time| time.0)));
-            encode(&("set", name, Vec::from_iter(values)))
-        });
-        let scim = self.scim_setting();
-        let scim = scim.map(|it| encode(&("scim", it.is_enabled, &it.groups)));
-        let issuers = self.issuers().map(|one| encode(&("issuer", one.revision)));
-        let teams = self.teams.configuration(|user| !self.is_sso_role(user));
-        let all = all
-            .chain(shadows)
-            .chain(scim)
-            .chain(sets)
-            .chain(destinations)
-            .chain(self.setting_digest_parts())
-            .chain(parts)
-            .chain(bindings)
-            .chain(issuers)
-            .chain(self.external_checks().map(|one| encode(&("check", one.revision))))
-            .chain(teams);
-        let hash = all.chain([settings]).fold(Sha256::new(), Sha256::chain_update);
-        hash.finalize().into()
+        let digests = all_in_order(DIGEST_ORDER).filter_map(|kind| rules_of(kind).digest);
+        let parts = digests.flat_map(|digest| digest(self));
+        parts.fold(Sha256::new(), Sha256::chain_update).finalize().into()
+    }
+
+    /// Whether this is an administrator's change that neither contains nor approves other changes.
+    fn fits_in_a_set(&self, command: &Command) -> bool {
+        let change = StateChange::of(command);
+        if let StateChange::Approval(ApprovalChange::Propose { change, .. }) = change {
+            return matches!(change, ProposedChange::Policy(_) | ProposedChange::Setting(..));
+        }
+        change.rules().approval(self) != ApprovalClass::Routine
     }
 
     /// The set's commands, if it is within its limits and fits the current configuration.
@@ -114,7 +90,7 @@ impl State {
             }
         }
         // A command that an older member cannot decode has the same result on every member.
-        let fits = |one: &Command| one.version() <= self.version() && fits_in_a_set(one);
+        let fits = |one: &Command| one.version() <= self.version() && self.fits_in_a_set(one);
         let commands = set.commands().ok().filter(|all| all.iter().all(fits));
         commands.ok_or(CommandResult::Rejected(Rejection::ChangeSet))
     }
@@ -128,7 +104,7 @@ impl State {
         waited_us: u64,
     ) -> CommandStepResult {
         let commands = self.checked_commands(set, team)?;
-        let objects = commands.iter().filter_map(managed_object).collect();
+        let objects = commands.iter().filter_map(|command| self.managed_key(command)).collect();
         // A single command changes nothing unless it succeeds.
         let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));
         for mut command in commands {
@@ -164,8 +140,8 @@ impl State {
         team: Option<&str>,
         command: Command,
     ) -> CommandStepResult {
-        if let Command::Console(inner) = &command
-            && let ConsoleCommand::Propose(_, change, _) = &**inner
+        if let StateChange::Approval(ApprovalChange::Propose { change, .. }) =
+            StateChange::of(&command)
         {
             self.check_enough_approvers(change)?;
             return self.make_change(entry, change.clone(), team, 0);
@@ -175,79 +151,4 @@ impl State {
             None => applied(self.command(entry, NO_PROPOSER, command)),
         }
     }
-}
-
-fn recipient(command: &Command) -> Option<&str> {
-    if let Some((put, _)) = command.grant_put() {
-        put.owner.as_deref()
-    } else if let Command::Parts(inner) = command
-        && let PartCommand::Add { owner, .. } = &**inner
-    {
-        owner.as_deref()
-    } else if let Command::Vault(VaultCommand::CredentialPut(put)) = command {
-        put.owner.as_deref()
-    } else if let Command::Tools(inner) = command
-        && let ToolCommand::RolePut { staff, .. } = &**inner
-    {
-        Some(&staff.user)
-    } else if let Command::Admin(inner) = command
-        && let Some((role, _)) = inner.assigned_roles()
-    {
-        Some(&role.staff.user)
-    } else {
-        None
-    }
-}
-
-fn selected_user(command: &Command) -> Option<&str> {
-    if let Command::Tools(inner) = command
-        && let ToolCommand::RoleRemove { user, .. }
-        | ToolCommand::Review { account: Account::Owner(user), .. } = &**inner
-    {
-        Some(user)
-    } else if let Command::Admin(inner) = command
-        && let AdminCommand::UserRename { from, .. } = &**inner
-    {
-        Some(from)
-    } else if let Command::OAuth(inner) = command
-        && let OAuthCommand::OwnerAllow { owner, .. } = &**inner
-    {
-        Some(owner)
-    } else if let Command::Vault(
-        VaultCommand::OwnerRemove { owner, .. }
-        | VaultCommand::CredentialRemove { owner: Some(owner), .. },
-    ) = command
-    {
-        Some(owner)
-    } else {
-        None
-    }
-}
-
-/// Whether this command is an administrator's change that neither contains nor approves other
-/// changes.
-fn fits_in_a_set(command: &Command) -> bool {
-    if let Command::Console(inner) = command
-        && let ConsoleCommand::Propose(_, change, _) = &**inner
-    {
-        return matches!(change, ProposedChange::Policy(_) | ProposedChange::Setting(..));
-    }
-    !is_routine(command)
-}
-
-/// Extends short expiry times by `by_us`, so that they count from when a change is applied and not
-/// from when it was proposed.
-fn postpone(command: &mut Command, by_us: u64) {
-    let end: &mut Micros = if let Command::GrantRotate(rotate) = command {
-        &mut rotate.overlap_until
-    } else if let Command::JoinTokenPut(put) = command {
-        &mut put.expires
-    } else if let Command::Console(inner) = command
-        && let ConsoleCommand::TicketPut(ticket) = &mut **inner
-    {
-        &mut ticket.until
-    } else {
-        return;
-    };
-    end.0 = end.0.saturating_add(by_us);
 }

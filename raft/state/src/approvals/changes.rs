@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::actions::AdminAction;
 
-use super::change_sets::{benefits, selects};
+use super::change_sets::names_user;
 use crate::apply_helpers::{ApproverRuling, CommandStepResult, DONE, within};
 use crate::audit::admin_records::{AdminChange, AdminEvent};
 use crate::audit::describe;
@@ -15,8 +15,7 @@ use crate::audit::entry::Entry;
 use crate::codec::encode;
 use crate::command::Command;
 use crate::command::{
-    ChangeKind, ChangeSet, Micros, Permission, PolicyPut, ProposedChange, RoleAssignment,
-    STALE_CHANGES, TwoPersonMode,
+    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, RoleAssignment, TwoPersonMode,
 };
 use crate::dispatch::console::ConsoleTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult};
@@ -528,13 +527,11 @@ impl State {
     /// Voids the pending changes that this user has proposed or approved, and those that name the
     /// user: they would apply to the name's next holder.
     pub(crate) fn void_changes_of(&mut self, entry: &mut Entry, user: &str) {
-        // Members of an earlier version keep the changes that only select the user.
-        let is_strict = self.version() >= STALE_CHANGES;
-        let names_user = |set: &ChangeSet| benefits(set, user) || (is_strict && selects(set, user));
+        let version = self.version();
         self.void_changes_where(entry, |one| {
             let mut involved = one.approvers().chain([one.change.actor()]);
             involved.any(|name| may_be_same_user(name, user))
-                || matches!(&one.change, ProposedChange::Set(set) if names_user(set))
+                || matches!(&one.change, ProposedChange::Set(set) if names_user(set, user, version))
         });
     }
 

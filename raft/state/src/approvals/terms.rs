@@ -9,31 +9,9 @@ use sha2::{Digest as _, Sha256};
 use crate::State;
 use crate::audit::entry::Entry;
 use crate::codec::encode;
-use crate::command::{
-    APPROVAL_TERMS, Command, OAuthCommand, ServerId, ToolCommand, Upstream, VaultCommand,
-};
+use crate::command::{APPROVAL_TERMS, ServerId, Upstream};
 use crate::rows::Grant;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
-
-/// Whether this command can change the result of [`State::terms_hold`]. Admission checks the
-/// terms anyway; this only lets affected requests become void at once, and stay void.
-pub(crate) fn may_void_approvals(command: &Command) -> bool {
-    if let Command::Tools(command) = command {
-        use ToolCommand::{RolePut, RoleRemove, ServerPut};
-        matches!(**command, ServerPut(..) | RolePut { .. } | RoleRemove { .. })
-    } else if let Command::Admin(_) = command {
-        true
-    } else if let Command::OAuth(command) = command {
-        matches!(**command, OAuthCommand::ConnectorRemove { .. })
-    } else {
-        use VaultCommand::{CredentialPut, CredentialRemove, OwnerRemove};
-        matches!(
-            command,
-            Command::ServerPut(_)
-                | Command::Vault(CredentialPut(_) | CredentialRemove { .. } | OwnerRemove { .. })
-        )
-    }
-}
 
 impl State {
     /// The terms of a new request under this grant.

@@ -6,44 +6,45 @@
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::Record;
+use tollbook_audit::actions::ObjectKind;
 use tollbook_audit::record::BaselineRecord;
 
-use super::describe::{self, DescribedFields};
+use super::baseline_cursor::BaselineCursor;
+use super::describe::{self, BaselineObject, DescribedFields};
 use super::entry::Entry;
 use super::text;
-use crate::command::{GrantId, Label, LockId, ServerId, SetHolder, USER_IDS, UserId, ValueHash};
+use crate::catalog::kinds::{all_in_order, rules_of};
+use crate::catalog::rules::BaselinePart;
+use crate::command::{GrantId, LockId, ServerId, UserId};
 use crate::effects::CommandResult;
-use crate::known::table::FIRST_VALUE;
 use crate::rows::Row;
-use crate::rows::TeamRow;
 use crate::{State, limits};
 
-const FIRST_SERVER: ServerId = ServerId([0; 16]);
-
-/// The object that a baseline describes next, or the one after it if it is gone. This is a stored
-/// row: append variants, and never reorder them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum BaselineCursor {
-    Begin,
-    Server(ServerId),
-    Tool(ServerId, String),
-    /// With the oldest revision whose text is still to be written.
-    Policy(String, u64),
-    Role(String),
-    Grant(GrantId),
-    End,
-    User(UserId),
-    EndedGrant(GrantId),
-    Lock(LockId),
-    Value((SetHolder, Label, ValueHash)),
-    Suspension(String),
-    Issuer(String),
-    Team(TeamRow),
-}
+/// The order in which members of earlier releases write the same records.
+const BASELINE_ORDER: &[ObjectKind] = &[
+    ObjectKind::TwoPerson,
+    ObjectKind::Capture,
+    ObjectKind::Retention,
+    ObjectKind::Scim,
+    ObjectKind::Destination,
+    ObjectKind::Check,
+    ObjectKind::Hold,
+    ObjectKind::SsoRules,
+    ObjectKind::Issuer,
+    ObjectKind::User,
+    ObjectKind::Server,
+    ObjectKind::Tool,
+    ObjectKind::Policy,
+    ObjectKind::Role,
+    ObjectKind::Grant,
+    ObjectKind::Lock,
+    ObjectKind::Set,
+    ObjectKind::Suspension,
+    ObjectKind::Team,
+];
 
 impl State {
     /// Whether a baseline is unfinished. The leader then proposes `Command::Baseline`.
@@ -78,7 +79,8 @@ impl State {
     }
 
     pub(crate) fn baseline_continue(&mut self, entry: &mut Entry) -> CommandResult {
-        let (first, bytes) = (self.next_index(entry), entry.pending_bytes());
+        let first = self.next_index(entry);
+        let bytes = entry.pending_bytes();
         while entry.pending_bytes().saturating_sub(bytes) < limits::BASELINE_BYTES
             && let Some(cursor) = self.baseline.take()
         {
@@ -94,84 +96,84 @@ impl State {
             Begin, End, EndedGrant, Grant, Issuer, Lock, Policy, Role, Server, Suspension, Team,
             Tool, User, Value,
         };
-        let has_teams = self.teams.described_from(&TeamRow::FIRST).next().is_some();
-        let teams = if has_teams { Team(TeamRow::FIRST) } else { End };
-        let last = if self.has_suspensions() { Suspension(String::new()) } else { teams.clone() };
-        let values = if self.known.is_empty() { last.clone() } else { Value(FIRST_VALUE) };
-        Some(match cursor {
+        let (kind, next) = match cursor {
             Begin => {
-                self.describe(entry, ("begin", "log", ""), 0, &DescribedFields::new());
-                self.describe_settings(entry);
-                if !self.issuers.is_empty() {
-                    Issuer(String::new())
-                } else if self.version() >= USER_IDS {
-                    User(UserId(0))
-                } else {
-                    Server(FIRST_SERVER)
+                let object = BaselineObject { kind: "begin", target: "log", name: "" };
+                self.describe(entry, object, 0, &DescribedFields::new());
+                for kind in all_in_order(BASELINE_ORDER) {
+                    if let BaselinePart::Whole(describe) = rules_of(kind).baseline {
+                        describe(self, entry);
+                    }
                 }
+                return Some(self.first_cursor(all_in_order(BASELINE_ORDER)));
             }
-            Issuer(from) => self.describe_issuer(entry, &from).map_or(User(UserId(0)), Issuer),
+            Issuer(from) => (ObjectKind::Issuer, self.describe_issuer(entry, &from).map(Issuer)),
             User(from) => {
-                self.describe_user(entry, from).map_or(EndedGrant(GrantId([0; 12])), User)
+                let next = self.describe_user(entry, from);
+                return Some(next.map_or(EndedGrant(GrantId([0; 12])), User));
             }
             EndedGrant(from) => {
-                self.describe_ended_grant(entry, from).map_or(Server(FIRST_SERVER), EndedGrant)
+                (ObjectKind::User, self.describe_ended_grant(entry, from).map(EndedGrant))
             }
             Server(from) => {
                 let mut ids = self.servers.range(from..).map(|(id, _)| *id);
                 ids.next().inspect(|id| self.describe_server(entry, *id));
-                ids.next().map_or(Tool(FIRST_SERVER, String::new()), Server)
+                (ObjectKind::Server, ids.next().map(Server))
             }
             Tool(server, name) => {
                 let mut tools = self.tools_from(server, &name);
                 tools.next().inspect(|tool| self.describe_tool(entry, tool));
-                let next = tools.next().map(|tool| Tool(tool.server, tool.name.clone()));
-                next.unwrap_or(Policy(String::new(), 0))
+                (ObjectKind::Tool, tools.next().map(|tool| Tool(tool.server, tool.name.clone())))
             }
             Policy(name, revision) => {
-                self.describe_policy(entry, &name, revision).unwrap_or(Role(String::new()))
+                (ObjectKind::Policy, self.describe_policy(entry, &name, revision))
             }
-            Role(from) => self.describe_role(entry, &from).map_or(Grant(GrantId([0; 12])), Role),
-            Grant(from) => {
-                let all = self.grants.range(from..).map(|(_, grant)| grant);
-                let mut all = all.filter(|grant| grant.revoked_at.is_none());
-                if let Some(grant) = all.next() {
-                    let object = ("grant", &*text::grant(&grant.id), &*grant.label);
-                    self.describe(entry, object, grant.revision, &self.grant_fields(&grant.id));
-                }
-                let after = if self.has_locks() { Lock(LockId(0)) } else { values };
-                all.next().map_or(after, |grant| Grant(grant.id))
+            Role(from) => (ObjectKind::Role, self.describe_role(entry, &from).map(Role)),
+            Grant(from) => (ObjectKind::Grant, self.describe_grant(entry, from).map(Grant)),
+            Lock(from) => (ObjectKind::Lock, self.describe_lock(entry, from).map(Lock)),
+            Value(from) => (ObjectKind::Set, self.describe_values(entry, &from).map(Value)),
+            Suspension(from) => {
+                (ObjectKind::Suspension, self.describe_suspension(entry, &from).map(Suspension))
             }
-            Lock(from) => self.describe_lock(entry, from).map_or(values, Lock),
-            Value(from) => self.describe_values(entry, &from).map_or(last, Value),
-            Suspension(from) => self.describe_suspension(entry, &from).map_or(teams, Suspension),
-            Team(from) => self.describe_team_row(entry, &from).map_or(End, Team),
+            Team(from) => (ObjectKind::Team, self.describe_team_row(entry, &from).map(Team)),
             End => {
-                self.describe(entry, ("end", "log", ""), 0, &DescribedFields::new());
+                let object = BaselineObject { kind: "end", target: "log", name: "" };
+                self.describe(entry, object, 0, &DescribedFields::new());
                 return None;
             }
-        })
+        };
+        let later = all_in_order(BASELINE_ORDER).skip_while(|other| *other != kind).skip(1);
+        Some(next.unwrap_or_else(|| self.first_cursor(later)))
     }
 
-    fn describe_settings(&self, entry: &mut Entry) {
-        let two_person = self.two_person_fields();
-        self.describe(entry, ("two_person", "log", ""), 0, &two_person);
-        self.baseline_settings(entry);
-        self.baseline_scim(entry);
-        for name in self.destinations.keys() {
-            let fields = self.destination_fields(name);
-            self.describe(entry, ("destination", name, name), 0, &fields);
-        }
-        for name in self.checks.keys() {
-            self.describe(entry, ("check", name, name), 0, &self.check_fields(name));
-        }
-        for name in self.legal_holds.keys() {
-            self.describe(entry, ("hold", name, name), 0, &self.hold_fields(name));
-        }
+    fn first_cursor(&self, mut kinds: impl Iterator<Item = ObjectKind>) -> BaselineCursor {
+        let first = kinds.find_map(|kind| match rules_of(kind).baseline {
+            BaselinePart::Paged(first) => first(self),
+            BaselinePart::Absent | BaselinePart::Whole(_) => None,
+        });
+        first.unwrap_or(BaselineCursor::End)
+    }
+
+    /// Describes the first unrevoked grant from `from` on. Returns the next one.
+    fn describe_grant(&self, entry: &mut Entry, from: GrantId) -> Option<GrantId> {
+        let all = self.grants.range(from..).map(|(_, grant)| grant);
+        let mut all = all.filter(|grant| grant.revoked_at.is_none());
+        let grant = all.next()?;
+        let object = BaselineObject {
+            kind: ObjectKind::Grant.name(),
+            target: &text::grant(&grant.id),
+            name: &grant.label,
+        };
+        self.describe(entry, object, grant.revision, &self.grant_fields(&grant.id));
+        all.next().map(|grant| grant.id)
+    }
+
+    pub(crate) fn baseline_sso_rules(&self, entry: &mut Entry) {
         if let Some(rules) = self.sign_in_rules() {
             let digest = Sha256::digest(&rules.text).into();
             let fields = describe::digest(Some(&digest));
-            self.describe(entry, ("sso_rules", "rules", ""), rules.revision, &fields);
+            let object = BaselineObject::setting(ObjectKind::SsoRules, "rules");
+            self.describe(entry, object, rules.revision, &fields);
             self.record_text(entry, "sso_rules", &digest, &rules.text);
         }
     }
@@ -183,7 +185,12 @@ impl State {
         for (status, names) in [("former", &user.former_names), ("present", &user.names)] {
             for name in names {
                 let fields = describe::single("status", status);
-                self.describe(entry, ("user", &user.id.to_string(), name), 0, &fields);
+                let object = BaselineObject {
+                    kind: ObjectKind::User.name(),
+                    target: &user.id.to_string(),
+                    name,
+                };
+                self.describe(entry, object, 0, &fields);
             }
         }
         all.next().map(|user| user.id)
@@ -197,7 +204,8 @@ impl State {
         let mut ended = ended.filter_map(|(id, it)| Some((*id, &it.label, it.user?)));
         let (id, label, user) = ended.next()?;
         let fields = describe::single("owner_id", user.to_string());
-        self.describe(entry, ("grant_owner", &text::grant(&id), label), 0, &fields);
+        let object = BaselineObject { kind: "grant_owner", target: &text::grant(&id), name: label };
+        self.describe(entry, object, 0, &fields);
         ended.next().map(|(id, ..)| id)
     }
 
@@ -205,7 +213,11 @@ impl State {
     fn describe_role(&self, entry: &mut Entry, from: &str) -> Option<String> {
         let mut all = self.staff().skip_while(|staff| *staff.user < *from);
         let staff = all.next()?;
-        let object = ("role", &*staff.user, staff.role.name());
+        let object = BaselineObject {
+            kind: ObjectKind::Role.name(),
+            target: &staff.user,
+            name: staff.role.name(),
+        };
         self.describe(entry, object, 0, &self.role_fields(&staff.user));
         all.next().map(|staff| staff.user.clone())
     }
@@ -214,9 +226,11 @@ impl State {
     fn describe_issuer(&self, entry: &mut Entry, from: &str) -> Option<String> {
         let mut all = self.issuers().skip_while(|issuer| *issuer.name < *from);
         let issuer = all.next()?;
-        let (name, (text, digest)) = (&*issuer.name, issuer.text());
+        let name = &*issuer.name;
+        let (text, digest) = issuer.text();
         let fields = self.issuer_fields(name);
-        self.describe(entry, ("issuer", name, name), issuer.revision, &fields);
+        let object = BaselineObject::named(ObjectKind::Issuer, name);
+        self.describe(entry, object, issuer.revision, &fields);
         self.record_text(entry, "issuer", &digest, &text);
         all.next().map(|issuer| issuer.name.clone())
     }
@@ -225,8 +239,11 @@ impl State {
     fn describe_lock(&self, entry: &mut Entry, from: LockId) -> Option<LockId> {
         let mut all = self.locks.starting_at(from).map(|lock| &lock.terms);
         let terms = all.next()?;
-        let (target, title) = (terms.id.to_string(), self.lock_title(&terms.target));
-        self.describe(entry, ("lock", &target, &title), 0, &self.lock_fields(terms.id));
+        let target = terms.id.to_string();
+        let title = self.lock_title(&terms.target);
+        let object =
+            BaselineObject { kind: ObjectKind::Lock.name(), target: &target, name: &title };
+        self.describe(entry, object, 0, &self.lock_fields(terms.id));
         all.next().map(|terms| terms.id)
     }
 
@@ -234,14 +251,18 @@ impl State {
         let Some(server) = self.server(&id) else {
             return;
         };
-        let (target, name) = (&*text::server(&id), &*server.name);
+        let target = &*text::server(&id);
+        let name = &*server.name;
         let fields = self.server_fields(&id);
-        self.describe(entry, ("server", target, name), server.revision, &fields);
+        let object = BaselineObject { kind: ObjectKind::Server.name(), target, name };
+        self.describe(entry, object, server.revision, &fields);
         let pinning = describe::pinning(self.inventory(id).on_change);
-        self.describe(entry, ("pinning", target, name), 0, &pinning);
+        let object = BaselineObject { kind: ObjectKind::Pinning.name(), target, name };
+        self.describe(entry, object, 0, &pinning);
         if self.connector(&id).is_some() {
             let fields = self.connector_fields(&id);
-            self.describe(entry, ("oauth", target, name), 0, &fields);
+            let object = BaselineObject { kind: ObjectKind::OAuth.name(), target, name };
+            self.describe(entry, object, 0, &fields);
         }
     }
 
@@ -249,7 +270,11 @@ impl State {
         let (state, accepted) = self.pin(tool.server, &tool.name);
         let mut fields = describe::single("state", state.name());
         fields.extend(describe::digest(accepted.map(|accepted| &accepted.hash)));
-        let object = ("tool", &*text::server(&tool.server), &*tool.name);
+        let object = BaselineObject {
+            kind: ObjectKind::Tool.name(),
+            target: &text::server(&tool.server),
+            name: &tool.name,
+        };
         self.describe(entry, object, 0, &fields);
         for definition in self.accepted_of(tool) {
             if let Some(text) = &definition.text {
@@ -277,10 +302,12 @@ impl State {
             return Some(BaselineCursor::Policy(name.clone(), next));
         }
         let fields = self.policy_fields(name);
-        self.describe(entry, ("policy", name, name), policy.revision, &fields);
+        let object = BaselineObject::named(ObjectKind::Policy, name);
+        self.describe(entry, object, policy.revision, &fields);
         self.record_text(entry, "policy", &policy.digest.0, &policy.text);
         if let Some(shadow) = self.shadow(name) {
-            self.describe(entry, ("shadow", name, name), 0, &self.shadow_fields(name));
+            let object = BaselineObject::named(ObjectKind::Shadow, name);
+            self.describe(entry, object, 0, &self.shadow_fields(name));
             self.record_text(entry, "policy", &shadow.digest.0, &shadow.text);
         }
         let (next, _) = policies.next()?;
@@ -290,13 +317,14 @@ impl State {
     pub(crate) fn describe(
         &self,
         entry: &mut Entry,
-        (object, target, name): (&str, &str, &str),
+        object: BaselineObject<'_>,
         revision: u64,
         fields: &DescribedFields,
     ) {
         let set = fields.iter().filter(|(_, value)| !value.is_empty());
         let set: Vec<_> = set.map(|(name, value)| (*name, value.as_str())).collect();
-        let record = BaselineRecord { object, target, name, revision, fields: &set };
+        let BaselineObject { kind, target, name } = object;
+        let record = BaselineRecord { object: kind, target, name, revision, fields: &set };
         self.write(entry, None, &Record::Baseline(record));
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod redact;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::ObjectKind;
 use tollbook_audit::record::TextRecord;
 use tollbook_audit::{Record, hex, text_chunks};
 
@@ -22,6 +23,27 @@ pub(crate) type DescribedFields = Vec<(&'static str, String)>;
 
 /// An object before and after a change.
 pub(crate) type BeforeAndAfter = (DescribedFields, DescribedFields);
+
+/// What a `baseline` record is about.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BaselineObject<'a> {
+    /// The name of an [`ObjectKind`], or a word that only baselines use, such as `begin`.
+    pub(crate) kind: &'static str,
+    pub(crate) target: &'a str,
+    pub(crate) name: &'a str,
+}
+
+impl<'a> BaselineObject<'a> {
+    /// An object whose name is its ID.
+    pub(crate) const fn named(kind: ObjectKind, name: &'a str) -> Self {
+        Self { kind: kind.name(), target: name, name }
+    }
+
+    /// An object without a name.
+    pub(crate) const fn setting(kind: ObjectKind, target: &'a str) -> Self {
+        Self { kind: kind.name(), target, name: "" }
+    }
+}
 
 /// Name, old value and new value of each field that is set on either side.
 pub(crate) fn compare((before, after): &BeforeAndAfter) -> Vec<(&str, &str, &str)> {

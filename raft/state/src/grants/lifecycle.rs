@@ -2,12 +2,10 @@
 
 use alloc::vec::Vec;
 
-use tollbook_audit::Record;
 use tollbook_audit::actions::AdminAction;
-use tollbook_audit::record::AdminRecord;
 
 use crate::audit::admin_records::AdminChange;
-use crate::audit::describe::{self, BeforeAndAfter, DescribedFields};
+use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::cluster::genesis::too_large;

@@ -7,12 +7,13 @@ use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
-use tollbook_audit::actions::AdminAction;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 
 use super::SCIM_ACTOR;
 use super::table::suspended_names;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
+use crate::audit::describe::BaselineObject;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
@@ -125,12 +126,7 @@ impl State {
             if !user.names.iter().any(|it| UserKey::matches(it, to)) {
                 user.names.push(to.into());
             }
-            self.store_scim_user(
-                entry,
-                (actor, (SCIM_ACTOR, AdminAction::ScimUserPut).1),
-                user.id,
-                Some(user),
-            );
+            self.store_scim_user(entry, actor, AdminAction::ScimUserPut, user.id, Some(user));
         }
     }
 
@@ -142,12 +138,7 @@ impl State {
             if user.names.is_empty() {
                 self.store_scim_user(entry, actor, AdminAction::ScimUserForget, user.id, None);
             } else {
-                self.store_scim_user(
-                    entry,
-                    (actor, (SCIM_ACTOR, AdminAction::ScimUserPut).1),
-                    user.id,
-                    Some(user),
-                );
+                self.store_scim_user(entry, actor, AdminAction::ScimUserPut, user.id, Some(user));
             }
         }
     }
@@ -192,7 +183,8 @@ impl State {
         let all = self.scim.suspended.range(UserKey::of(from)..);
         let mut names = all.cloned().map(String::from);
         let name = &names.next()?;
-        self.describe(entry, ("suspension", name, name), 0, &suspension_fields());
+        let object = BaselineObject::named(ObjectKind::Suspension, name);
+        self.describe(entry, object, 0, &suspension_fields());
         names.next()
     }
 

@@ -7,16 +7,17 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use tollbook_audit::actions::AdminAction;
+use tollbook_audit::actions::{AdminAction, ObjectKind};
 use tollbook_audit::hex;
 
 use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
-use crate::command::{
-    Command, ConsoleCommand, OAuthCommand, ProposedChange, ServerId, ToolCommand,
-};
+use crate::catalog::StateChange;
+use crate::catalog::kinds::rules_of;
+use crate::catalog::rules::ManagedName;
+use crate::command::{Command, RELEASE_1_2, ServerId};
 use crate::effects::CommandResult;
 use crate::rows::Row;
 use crate::{State, limits};
@@ -90,13 +91,26 @@ impl State {
 
     /// Whether the object `KIND/NAME` exists. `None` for a kind that is never removed.
     fn has_managed(&self, object: &str) -> Option<bool> {
-        Some(match object.split_once('/')? {
-            ("server", name) => self.server_by_name(name).is_some(),
-            ("policy", name) => self.policy(name).is_some(),
-            ("grant", name) => self.grant_by_label(name).is_some(),
-            ("role", name) => self.role_assignment_of(name).is_some(),
-            _ => return None,
-        })
+        let (kind, name) = object.split_once('/')?;
+        let exists = rules_of(ObjectKind::parse(kind)?).has_managed?;
+        Some(exists(self, name))
+    }
+
+    /// The object that this command adds or changes, as `KIND/NAME`.
+    pub(crate) fn managed_key(&self, command: &Command) -> Option<String> {
+        use ObjectKind::{Grant, Policy, Role, Server};
+        let (kind, name) = match StateChange::of(command).rules().consequences().managed? {
+            ManagedName::CentralSsoRules => return Some("sso/rules".into()),
+            ManagedName::Named(kind @ (Grant | Policy | Role | Server), name) => (kind, name),
+            // Members of an earlier version mark only the objects above.
+            _ if self.version() < RELEASE_1_2 => return None,
+            ManagedName::Named(kind, name) => (kind, name),
+            ManagedName::Setting(kind) => (kind, "setting"),
+            // A new object is marked by the command that creates it.
+            ManagedName::Server(id) => (Server, &*self.server(&id)?.name),
+            ManagedName::Grant(id) => (Grant, &*self.grant(&id)?.label),
+        };
+        Some(format!("{}/{name}", kind.name()))
     }
 
     /// Marks the objects of applied configuration files as managed, and drops the marks of objects
@@ -113,34 +127,4 @@ impl State {
         self.annotations.managed = managed;
         entry.touch(Row::Annotations);
     }
-}
-
-/// The object that this command adds or changes, as `KIND/NAME`.
-pub(crate) fn managed_object(command: &Command) -> Option<String> {
-    let (kind, name) = if let Command::ServerPut(put) = command {
-        ("server", &put.name)
-    } else if let Command::Tools(inner) = command
-        && let ToolCommand::ServerPut(put, _) = &**inner
-    {
-        ("server", &put.name)
-    } else if let Command::PolicyPut(put) = command {
-        ("policy", &put.name)
-    } else if let Command::Console(inner) = command
-        && let ConsoleCommand::Propose(_, ProposedChange::Policy(put), _) = &**inner
-    {
-        ("policy", &put.name)
-    } else if let Some((put, _)) = command.grant_put() {
-        ("grant", &put.label)
-    } else if let Command::Admin(inner) = command
-        && let Some((role, _)) = inner.assigned_roles()
-    {
-        ("role", &role.staff.user)
-    } else if let Command::OAuth(inner) = command
-        && let OAuthCommand::RulesPut { .. } = &**inner
-    {
-        return Some("sso/rules".into());
-    } else {
-        return None;
-    };
-    Some(format!("{kind}/{name}"))
 }

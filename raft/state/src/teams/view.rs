@@ -5,7 +5,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString as _;
 
-use super::commands::is_set_of_team;
+use super::check::is_set_of_team;
 use crate::command::{GrantId, ServerId, SetHolder, TeamObject};
 use crate::grants::senders::StoredSender;
 use crate::rows::SignInRules;

@@ -9,6 +9,7 @@ use http::StatusCode;
 use tollbook_api::{AskedCall, AskedCallInFull, PlanItem, TwoPersonNew, TwoPersonSetting};
 use tollbook_audit::hex;
 use tollbook_base::times;
+use tollbook_state::catalog::StateChange;
 use tollbook_state::command::AccessRequest;
 use tollbook_state::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, ProposedChange, RoleAssignment,
@@ -122,7 +123,7 @@ pub(crate) async fn show(
     let commands = commands_of(&request);
     if !commands.is_empty() {
         let mut values = ValueView { key: None, shows_stored: true };
-        if let Some((_, holder, _)) = commands.iter().find_map(subject) {
+        if let Some((_, holder, _)) = commands.iter().map(StateChange::of).find_map(subject) {
             values.key = context.gateway.value_keys().open(holder)?;
             evidence::told(context, user, "disclose", format!("request={}", request.id)).await?;
         }

@@ -5,24 +5,21 @@ use std::ops::RangeInclusive;
 use tollbook_api::PlanAction::Remove;
 use tollbook_api::PlanItem;
 use tollbook_state::State;
-use tollbook_state::command::{GrantId, UserCommand};
+use tollbook_state::command::{GrantId, UserId};
 
 use super::erasure::{capture_warning, known_values_warning, period_text};
-use crate::declarative::items::{item, unknown};
+use crate::declarative::items::item;
 
 pub(crate) fn of_grant(state: &State, grant: GrantId, day: u32) -> PlanItem {
     let details = effects(state, &[grant], &(day..=day));
     item(Remove, "day key of grant", &label(state, grant), details)
 }
 
-pub(crate) fn of_user(state: &State, command: &UserCommand) -> PlanItem {
-    let UserCommand::Erase { user, from, to, .. } = command else {
-        return unknown();
-    };
-    let grants: Vec<_> = state.grants_of_user(*user).collect();
-    let mut details = effects(state, &grants, &(*from..=*to));
-    details.extend(known_values_warning(state, *user));
-    let names = state.user(user).into_iter().flat_map(|it| it.all_names());
+pub(crate) fn of_user(state: &State, user: UserId, period: &RangeInclusive<u32>) -> PlanItem {
+    let grants: Vec<_> = state.grants_of_user(user).collect();
+    let mut details = effects(state, &grants, period);
+    details.extend(known_values_warning(state, user));
+    let names = state.user(&user).into_iter().flat_map(|it| it.all_names());
     details.extend(names.rev().map(|name| format!("name: {name}")));
     details.extend(grants.iter().map(|id| format!("grant: {}", label(state, *id))));
     item(Remove, "day keys of user", &user.to_string(), details)

@@ -138,7 +138,7 @@ pub(crate) async fn propose(
 /// tools.
 pub(crate) async fn follow_up(context: &AdminContext, commands: &[Command]) {
     let changed = commands.iter().filter_map(servers::operations::put_by);
-    let changed: Vec<_> = changed.map(|(put, _)| put.server).collect();
+    let changed: Vec<_> = changed.map(|put| put.server).collect();
     let gateway = Arc::clone(&context.gateway);
     let surveys = context.gateway.tasks.spawn(async move {
         let each = stream::iter(changed).for_each_concurrent(SURVEYS_AT_ONCE, |server| {

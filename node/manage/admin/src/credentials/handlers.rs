@@ -11,7 +11,8 @@ use serde::Deserialize;
 use tollbook_api::{self as api, CredentialSet, CredentialValue};
 use tollbook_base::times;
 use tollbook_control::client_certificates::stored_fault;
-use tollbook_state::command::{Command, DestinationKind, ExportCommand, VAULT, VaultCommand};
+use tollbook_state::catalog::{DestinationChange, StateChange};
+use tollbook_state::command::{Command, DestinationKind, VAULT, VaultCommand};
 use tollbook_state::{
     CommandResult, Credential, Destination, Micros, SHARED, Server, State as ClusterState,
 };
@@ -136,8 +137,8 @@ pub(crate) fn check_assigned_certificate(
     if context.replica.team().is_some() {
         return Ok(());
     }
-    if let Command::Export(export) = command
-        && let ExportCommand::DestinationPut { name, settings, .. } = &**export
+    if let StateChange::Destination(DestinationChange::Put { name, settings, .. }) =
+        StateChange::of(command)
         && let (DestinationKind::Syslog, Some(new)) = (settings.kind, &settings.credential)
         && context.replica.read(|state| {
             let old = state.destination(name).map(|old| &old.settings);
@@ -148,7 +149,7 @@ pub(crate) fn check_assigned_certificate(
     {
         return Err(AdminApiError::Destination(fault.to_string()));
     }
-    let fault = servers::operations::put_by(command).and_then(|(put, _)| {
+    let fault = servers::operations::put_by(command).and_then(|put| {
         let new = put.upstream.client_certificate()?;
         let is_new = context.replica.read(|state| {
             let old = state.server(&put.server);

@@ -7,15 +7,18 @@ use serde_json::{Value, json};
 use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::PlanItem;
 use tollbook_base::times::time;
-use tollbook_state::command::TeamCommand;
+use tollbook_state::catalog::{
+    ApprovalChange, AuditLogChange, ClusterChange, CredentialChange, DestinationChange,
+    GrantChange, RoleChange, ServerChange, SsoChange, StateChange, TeamChange, ToolChange,
+    UserChange,
+};
 use tollbook_state::command::{
-    AdminCommand, Command, ConsoleCommand, ExportCommand, GrantId, LegalHold, Micros, OAuthCommand,
-    PartCommand, ProposedChange, ServerId, ToolCommand, ToolHashes, VaultCommand,
+    Command, GrantId, LegalHold, Micros, ProposedChange, ServerId, ToolHashes,
 };
 use tollbook_state::{Account, State};
 
 use super::items::{compared, field_lines, item, postponed, unknown, weakening};
-use crate::policies::describe::{PolicyTexts, sso_policies};
+use crate::policies::describe::{PolicyTexts, given_by};
 use crate::sets::describe::{ValueView, is_one_change};
 use crate::{audit, destinations, locks, roles, servers, settings};
 use crate::{guardrails, teams};
@@ -30,31 +33,23 @@ pub(crate) struct Describer<'a> {
 }
 
 pub(crate) fn plan(state: &State, commands: &[Command], values: &ValueView) -> Vec<PlanItem> {
-    let puts = commands.iter().filter_map(servers::operations::put_by);
-    let grants = commands.iter().filter_map(|one| {
-        let (put, _) = one.grant_put()?;
-        Some((put.grant, &*put.label))
-    });
-    let removed_parts = commands.iter().filter_map(|one| {
-        if let Command::Parts(inner) = one
-            && let PartCommand::Remove { grant, server, .. } = &**inner
-        {
-            Some((*grant, *server))
-        } else {
-            None
-        }
-    });
-    let describer = Describer {
+    let changes = Vec::from_iter(commands.iter().map(StateChange::of));
+    let puts = changes.iter().filter_map(|change| change.server_put());
+    let mut describer = Describer {
         state,
-        policies: PolicyTexts::new(state, commands),
-        removed_parts: removed_parts.collect(),
-        new_grants: grants.collect(),
-        new_servers: puts.map(|(put, _)| (put.server, &*put.name)).collect(),
+        policies: PolicyTexts::new(state, &changes),
+        removed_parts: BTreeSet::new(),
+        new_grants: BTreeMap::new(),
+        new_servers: puts.map(|put| (put.server, &*put.name)).collect(),
     };
-    let items = commands.chunk_by(is_one_change).filter_map(|group| {
-        values.change(state, group).or_else(|| describer.command(group.first()?))
-    });
-    items.collect()
+    for change in &changes {
+        if let StateChange::Grant(GrantChange::Put(put, _)) = *change {
+            describer.new_grants.insert(put.grant, &put.label);
+        } else if let StateChange::Grant(GrantChange::RemoveServer(grant, server)) = *change {
+            describer.removed_parts.insert((grant, server));
+        }
+    }
+    changes.chunk_by(is_one_change).filter_map(|group| describer.change(group, values)).collect()
 }
 
 fn parsed(text: &str) -> Value {
@@ -75,104 +70,197 @@ fn hold_lines(hold: &LegalHold) -> Vec<String> {
     }))
 }
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "other commands are no changes")]
 impl Describer<'_> {
-    fn command(&self, command: &Command) -> Option<PlanItem> {
-        if let Some((put, mode)) = servers::operations::put_by(command) {
-            return Some(servers::describe::server(self.state, put, mode));
-        }
-        if let Some(item) = settings::describe(self.state, command) {
-            return Some(item);
-        }
-        let plain = |action, kind, name: &str| item(action, kind, name, Vec::new());
-        Some(match command {
-            Command::ServerRemove { server, .. } => {
-                plain(Remove, "server", self.server_name(server))
+    /// Only the values of a set take a `group` of several commands.
+    fn change(&self, group: &[StateChange<'_>], values: &ValueView) -> Option<PlanItem> {
+        Some(match *group.first()? {
+            StateChange::Approval(change) => self.approval(change)?,
+            StateChange::AuditLog(change) => self.audit_log(change),
+            StateChange::Check(change) => self.external_check(change),
+            StateChange::Credential(change) => self.credential(change),
+            StateChange::Destination(change) => self.destination(change),
+            StateChange::Grant(change) => self.grant_change(change),
+            StateChange::Issuer(change) => self.issuer(change),
+            StateChange::Lock(change) => locks::describe::change(self.state, change),
+            StateChange::Policy(change) => self.policies.change(change),
+            StateChange::Role(change) => self.role(change),
+            StateChange::Scim(change) => {
+                settings::scim::describe(self.state, &self.policies, change)
             }
-            Command::PolicyPut(put) => self.policies.put(put),
-            Command::PolicyRemove { name, .. } => self.policies.removal(name),
-            Command::Shadow(inner) => self.policies.shadow(inner),
-            Command::Lock(inner) => locks::describe::change(self.state, inner),
-            Command::Scim(inner) => settings::scim::describe(self.state, &self.policies, inner),
-            Command::Sender(inner) => self.sender(inner),
-            Command::Issuer(inner) => self.issuer(inner),
-            Command::Check(inner) => self.external_check(inner),
-            Command::GrantPut(put) => self.grant(put, &[]),
-            Command::GrantPutWith(put, options) => self.grant(put, options),
-            Command::Team(inner) => self.team(inner),
-            Command::GrantRevoke { grant, .. } => plain(Remove, "grant", &self.grant_name(grant)),
-            Command::GrantRotate(rotate) => self.rotation(rotate),
-            Command::JoinTokenPut(put) => {
+            StateChange::Server(change) => self.server(change),
+            StateChange::Set(first) => values.change(self.state, first, group),
+            StateChange::Setting(change) => settings::describe(self.state, change),
+            StateChange::Sso(change) => self.sso(change),
+            StateChange::Team(change) => self.team(change),
+            StateChange::Tool(change) => self.tools(change),
+            StateChange::User(change) => self.user(change),
+            StateChange::Cluster(ClusterChange::JoinToken(put)) => {
                 let details = vec![
                     "a node that joins gets the cluster's keys".to_owned(),
                     format!("expires: {}", postponed(put.expires)),
                 ];
                 item(Add, "join token", "", details)
             }
-            Command::Erase { grant, day, .. } => {
-                audit::describe::of_grant(self.state, *grant, *day)
-            }
-            Command::User(inner) => audit::describe::of_user(self.state, inner),
-            Command::Prune { pruned, .. } => pruning(pruned.before, None),
-            Command::PruneBefore { pruned, since, .. } => pruning(pruned.before, Some(*since)),
-            Command::Vault(VaultCommand::CredentialPut(put)) => {
-                let uses =
-                    servers::describe::credential_uses(self.state, &put.name, put.owner.as_deref());
-                let action = if put.expected == 0 { Add } else { Change };
-                item(action, "credential", &put.name, uses)
-            }
-            Command::Vault(VaultCommand::RecoveryShown { .. }) => {
-                let details = vec!["it is never shown again; check that it is stored".to_owned()];
-                item(Remove, "recovery key", "", details)
-            }
-            Command::Console(inner) => return self.console(inner),
-            Command::Tools(inner) => self.tools(inner),
-            Command::OAuth(inner) => self.oauth(inner),
-            Command::Admin(inner) => self.admin(inner),
-            Command::Export(inner) => self.export(inner),
-            Command::Parts(inner) => self.part(inner)?,
-            Command::Vault(VaultCommand::CredentialRemove { name, owner, .. }) => {
-                let result = "a destination stops working without it";
-                let uses = servers::describe::credential_uses(self.state, name, owner.as_deref());
-                weakening("credential", name, result, uses)
-            }
-            _ => unknown(),
+            StateChange::Cluster(ClusterChange::Routine | ClusterChange::Restore)
+            | StateChange::Review(_) => unknown(),
         })
     }
 
-    fn console(&self, command: &ConsoleCommand) -> Option<PlanItem> {
-        Some(match command {
-            ConsoleCommand::Propose(_, ProposedChange::Policy(put), _) => self.policies.put(put),
-            ConsoleCommand::Propose(_, ProposedChange::Setting(_, new), _) => {
+    fn approval(&self, change: ApprovalChange<'_>) -> Option<PlanItem> {
+        Some(match change {
+            ApprovalChange::Propose { change: ProposedChange::Policy(put), .. } => {
+                self.policies.put(put)
+            }
+            ApprovalChange::Propose { change: ProposedChange::Setting(_, new), .. } => {
                 let old = self.state.two_person();
                 let details = vec![format!("{} -> {}", old.name(), new.name())];
                 PlanItem { widens: *new < old, ..item(Change, "setting", "two_person", details) }
             }
             // The link is part of the preceding grant's item.
-            ConsoleCommand::TicketPut(_) => return None,
-            _ => unknown(),
+            ApprovalChange::Link(_) => return None,
+            ApprovalChange::Propose { .. }
+            | ApprovalChange::Decide { .. }
+            | ApprovalChange::Approve(_)
+            | ApprovalChange::BreakGlass => unknown(),
         })
     }
 
-    fn team(&self, command: &TeamCommand) -> PlanItem {
-        match command {
-            TeamCommand::Put { name, description, .. } => {
+    fn audit_log(&self, change: AuditLogChange<'_>) -> PlanItem {
+        match change {
+            AuditLogChange::EraseDay { grant, day } => {
+                audit::describe::of_grant(self.state, grant, day)
+            }
+            AuditLogChange::EraseUser { user, from, to } => {
+                audit::describe::of_user(self.state, user, &(from..=to))
+            }
+            AuditLogChange::Prune { before, since, unexported: None } => pruning(before, since),
+            AuditLogChange::Prune { before, since, unexported: Some(reason) } => {
+                let result = format!("exports never get the records that they lack: {reason}");
+                let item = pruning(before, since);
+                weakening(&item.kind, &item.name, &result, item.details)
+            }
+            AuditLogChange::PutHold(hold) => {
+                PlanItem { widens: false, ..item(Add, "legal hold", &hold.name, hold_lines(hold)) }
+            }
+            AuditLogChange::RemoveHold(name) => {
+                let hold = self.state.legal_holds().find(|hold| hold.name == *name);
+                let terms = hold.map(hold_lines).unwrap_or_default();
+                weakening("legal hold", name, "what it covers can be deleted again", terms)
+            }
+            AuditLogChange::Read => unknown(),
+        }
+    }
+
+    fn credential(&self, change: CredentialChange<'_>) -> PlanItem {
+        match change {
+            CredentialChange::Put(put) => {
+                let uses =
+                    servers::describe::credential_uses(self.state, &put.name, put.owner.as_deref());
+                let action = if put.expected == 0 { Add } else { Change };
+                item(action, "credential", &put.name, uses)
+            }
+            CredentialChange::Remove { name, owner } => {
+                let result = "a destination stops working without it";
+                let uses = servers::describe::credential_uses(self.state, name, owner);
+                weakening("credential", name, result, uses)
+            }
+            CredentialChange::RecoveryKeyShown => {
+                let details = vec!["it is never shown again; check that it is stored".to_owned()];
+                item(Remove, "recovery key", "", details)
+            }
+        }
+    }
+
+    fn destination(&self, change: DestinationChange<'_>) -> PlanItem {
+        match change {
+            DestinationChange::Put { name, settings, skips_existing } => {
+                let old = self.state.destination(name);
+                let old = old.map(|old| destinations::operations::config(&old.settings));
+                let mut new = destinations::operations::config(settings);
+                new.skip_existing = skips_existing && old.is_none();
+                compared("destination", name, old.as_ref(), &new)
+            }
+            DestinationChange::Remove(name) => {
+                let old = self.state.destination(name);
+                let settings =
+                    field_lines(&old.map(|old| destinations::operations::config(&old.settings)));
+                weakening("destination", name, "nothing more is sent to it", settings)
+            }
+        }
+    }
+
+    fn role(&self, change: RoleChange<'_>) -> PlanItem {
+        match change {
+            RoleChange::Assign(role, further) => {
+                roles::describe::role(self.state, &role.staff, &role.servers, further)
+            }
+            RoleChange::Put { role, .. } => {
+                let servers = self.state.role_servers(&role.user);
+                let further = self.state.further_roles(&role.user);
+                roles::describe::role(self.state, role, servers, further)
+            }
+            RoleChange::Remove(user) if self.state.has_role_rules() => {
+                let rules = self.sso_rules().unwrap_or_default();
+                let rules = field_lines(&json!({"sso.roles": rules.get("roles")}));
+                weakening("role", user, "the SSO rules then decide the user's role", rules)
+            }
+            RoleChange::Remove(user) => item(Remove, "role", user, Vec::new()),
+            RoleChange::FromSso => unknown(),
+        }
+    }
+
+    fn server(&self, change: ServerChange<'_>) -> PlanItem {
+        match change {
+            ServerChange::Put(put, pinning) => servers::describe::server(self.state, put, pinning),
+            ServerChange::Remove(id) => item(Remove, "server", self.server_name(&id), Vec::new()),
+            ServerChange::Connect(connector) => {
+                let name = self.server_name(&connector.server);
+                let settings = parsed(&connector.settings);
+                let mut item = compared("upstream OAuth of server", name, None, &settings);
+                let accounts = if connector.each_owner { "one for each user" } else { "shared" };
+                item.details.push(format!("accounts: {accounts}"));
+                item
+            }
+            ServerChange::Disconnect(id) => {
+                item(Remove, "upstream OAuth of server", self.server_name(&id), Vec::new())
+            }
+            ServerChange::Restart(_) => unknown(),
+        }
+    }
+
+    fn sso(&self, change: SsoChange<'_>) -> PlanItem {
+        let mut item = match change {
+            SsoChange::Rules(text) => {
+                compared("SSO rules", "", self.sso_rules().as_ref(), &parsed(text))
+            }
+            SsoChange::TeamRules { team, rules } => {
+                let old = crate::sso::operations::document(self.state, Some(team));
+                let new = json!({ "grants": parsed(rules) });
+                compared("SSO rules of team", team, old.as_ref(), &new)
+            }
+        };
+        for policy in given_by(StateChange::Sso(change)) {
+            self.policies.attach(&mut item, &policy);
+        }
+        item
+    }
+
+    fn team(&self, change: TeamChange<'_>) -> PlanItem {
+        match change {
+            TeamChange::Put { name, description } => {
                 let action = if self.state.has_team(name) { Change } else { Add };
                 let details =
                     (!description.is_empty()).then(|| format!("description: {description}"));
                 PlanItem { widens: false, ..item(action, "team", name, Vec::from_iter(details)) }
             }
-            TeamCommand::Remove { name, .. } => item(Remove, "team", name, Vec::new()),
-            TeamCommand::Move { objects, to, .. } => item(
-                Change,
-                "teams",
-                "",
-                teams::describe::effects(self.state, objects, to.as_deref()),
-            ),
-            TeamCommand::GuardrailPut { policy, scopes, .. } => {
+            TeamChange::Remove(name) => item(Remove, "team", name, Vec::new()),
+            TeamChange::Move { objects, to } => {
+                item(Change, "teams", "", teams::describe::effects(self.state, objects, to))
+            }
+            TeamChange::Guardrail { policy, scopes } => {
                 let config =
                     |scopes| guardrails::operations::config(scopes, |id| self.server_name(id));
-                let stored = self.state.guardrails().remove(&**policy);
+                let stored = self.state.guardrails().remove(policy);
                 let old = stored.as_ref().map(config);
                 if scopes.is_empty() {
                     return weakening(
@@ -187,45 +275,35 @@ impl Describer<'_> {
                 self.policies.attach(&mut item, policy);
                 item
             }
-            TeamCommand::SsoRulesPut { team, rules, .. } => {
-                let (old, new) = (
-                    crate::sso::operations::document(self.state, Some(team)),
-                    json!({ "grants": parsed(rules) }),
-                );
-                let mut item = compared("SSO rules of team", team, old.as_ref(), &new);
-                for policy in sso_policies(&new.to_string()) {
-                    self.policies.attach(&mut item, &policy);
-                }
-                item
-            }
-            TeamCommand::OnBehalf { .. } => unknown(),
         }
     }
 
-    fn tools(&self, command: &ToolCommand) -> PlanItem {
-        match command {
-            ToolCommand::RolePut { staff, .. } => {
-                let further = self.state.further_roles(&staff.user);
-                roles::describe::role(
-                    self.state,
-                    staff,
-                    self.state.role_servers(&staff.user),
-                    further,
-                )
-            }
-            ToolCommand::RoleRemove { user, .. } if self.state.has_role_rules() => {
-                let rules = self.sso_rules().unwrap_or_default();
-                let rules = field_lines(&json!({"sso.roles": rules.get("roles")}));
-                weakening("role", user, "the SSO rules then decide the user's role", rules)
-            }
-            ToolCommand::RoleRemove { user, .. } => item(Remove, "role", user, Vec::new()),
-            ToolCommand::Accept { server, tools, .. } => self.accepted(*server, |name, _| {
+    fn tools(&self, change: ToolChange<'_>) -> PlanItem {
+        match change {
+            ToolChange::Accept(server, tools) => self.accepted(server, |name, _| {
                 tools.is_empty() || tools.iter().any(|tool| tool == name)
             }),
-            ToolCommand::AcceptDefinitions { server, definitions, .. } => {
-                self.accepted(*server, |_, hash| definitions.contains(hash))
+            ToolChange::AcceptDefinitions(server, hashes) => {
+                self.accepted(server, |_, hash| hashes.contains(hash))
             }
-            ToolCommand::Review { account, label, reason, .. } => {
+            ToolChange::Pin(server, hashes) => self.pinned(server, hashes),
+            ToolChange::Reject(server, hash) => {
+                servers::describe::rejected(self.state, server, self.server_name(&server), hash)
+            }
+        }
+    }
+
+    fn user(&self, change: UserChange<'_>) -> PlanItem {
+        match change {
+            UserChange::Rename { from, to } => {
+                item(Change, "user", from, vec![format!("name: {from} -> {to}")])
+            }
+            UserChange::Allow(owner) => {
+                item(Change, "user", owner, vec!["may sign in again".to_owned()])
+            }
+            UserChange::Remove(user) => item(Remove, "user", user, Vec::new()),
+            UserChange::ResetLabel { account, label, reason } => {
+                #[expect(clippy::wildcard_enum_match_arm, reason = "no other account has labels")]
                 let name = match account {
                     Account::Ownerless(grant) => self.grant_name(grant),
                     Account::Owner(user) => user.clone(),
@@ -234,82 +312,6 @@ impl Describer<'_> {
                 let details = vec![format!("{label}: reset to 0"), format!("reason: {reason}")];
                 item(Change, "label counter of", &name, details)
             }
-            _ => unknown(),
-        }
-    }
-
-    fn oauth(&self, command: &OAuthCommand) -> PlanItem {
-        match command {
-            OAuthCommand::RulesPut { text, .. } => {
-                let mut item = compared("SSO rules", "", self.sso_rules().as_ref(), &parsed(text));
-                for policy in sso_policies(text) {
-                    self.policies.attach(&mut item, &policy);
-                }
-                item
-            }
-            OAuthCommand::OwnerAllow { owner, .. } => {
-                item(Change, "user", owner, vec!["may sign in again".to_owned()])
-            }
-            OAuthCommand::ConnectorPut { connector, .. } => {
-                let name = self.server_name(&connector.server);
-                let settings = parsed(&connector.settings);
-                let mut item = compared("upstream OAuth of server", name, None, &settings);
-                let accounts = if connector.each_owner { "one for each user" } else { "shared" };
-                item.details.push(format!("accounts: {accounts}"));
-                item
-            }
-            _ => unknown(),
-        }
-    }
-
-    fn admin(&self, command: &AdminCommand) -> PlanItem {
-        match command {
-            AdminCommand::RoleAssign { role, .. } => {
-                roles::describe::role(self.state, &role.staff, &role.servers, &[])
-            }
-            AdminCommand::RolesAssign { role, further, .. } => {
-                roles::describe::role(self.state, &role.staff, &role.servers, further)
-            }
-            AdminCommand::UserRename { from, to, .. } => {
-                item(Change, "user", from, vec![format!("name: {from} -> {to}")])
-            }
-            AdminCommand::ToolsPin { server, hashes, .. } => self.pinned(*server, hashes),
-            AdminCommand::ToolReject { server, hash, .. } => {
-                servers::describe::rejected(self.state, *server, self.server_name(server), hash)
-            }
-            _ => unknown(),
-        }
-    }
-
-    fn export(&self, command: &ExportCommand) -> PlanItem {
-        match command {
-            ExportCommand::DestinationPut { name, settings, skips_existing, .. } => {
-                let old = self.state.destination(name);
-                let old = old.map(|old| destinations::operations::config(&old.settings));
-                let mut new = destinations::operations::config(settings);
-                new.skip_existing = *skips_existing && old.is_none();
-                compared("destination", name, old.as_ref(), &new)
-            }
-            ExportCommand::DestinationRemove { name, .. } => {
-                let old = self.state.destination(name);
-                let settings =
-                    field_lines(&old.map(|old| destinations::operations::config(&old.settings)));
-                weakening("destination", name, "nothing more is sent to it", settings)
-            }
-            ExportCommand::HoldPut { hold, .. } => {
-                PlanItem { widens: false, ..item(Add, "legal hold", &hold.name, hold_lines(hold)) }
-            }
-            ExportCommand::HoldRemove { name, .. } => {
-                let hold = self.state.legal_holds().find(|hold| hold.name == *name);
-                let terms = hold.map(hold_lines).unwrap_or_default();
-                weakening("legal hold", name, "what it covers can be deleted again", terms)
-            }
-            ExportCommand::PruneUnexported { pruned, since, reason, .. } => {
-                let result = format!("exports never get the records that they lack: {reason}");
-                let item = pruning(pruned.before, Some(*since));
-                weakening(&item.kind, &item.name, &result, item.details)
-            }
-            _ => unknown(),
         }
     }
 

@@ -11,6 +11,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{ConfigurationApplied, PlanAction, PlanRequest};
+use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
     CHANGE_SETS, ChangeKind, ChangeSet, KNOWN_VALUES, PlanOrigin, ProposedChange, RoleAssignment,
     SetHolder,
@@ -143,7 +144,8 @@ async fn planned(
     for command in &planned.commands {
         credentials::handlers::check_assigned_certificate(context, command)?;
     }
-    let mut of_sets = planned.commands.iter().filter_map(sets::describe::subject);
+    let mut of_sets =
+        planned.commands.iter().map(StateChange::of).filter_map(sets::describe::subject);
     if sees_values && of_sets.any(|(action, ..)| action == PlanAction::Remove) {
         sets::record_access(context, admin, SetHolder::Shared, "*").await?;
     }

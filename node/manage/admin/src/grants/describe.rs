@@ -6,26 +6,48 @@ use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::{GrantBinding, GrantConfig, PlanItem};
 use tollbook_base::times::time;
 use tollbook_state::Grant;
+use tollbook_state::catalog::GrantChange;
 use tollbook_state::command::GrantOption;
-use tollbook_state::command::{GrantPut, GrantRotate, PartCommand, SenderCommand, ServerId};
+use tollbook_state::command::{GrantPut, GrantRotate, ServerId};
 
 use super::export;
 use crate::declarative::describe::Describer;
-use crate::declarative::items::{compared, field_lines, item, postponed, unknown};
+use crate::declarative::items::{compared, field_lines, item, postponed};
 
 impl Describer<'_> {
-    pub(crate) fn sender(&self, command: &SenderCommand) -> PlanItem {
-        let SenderCommand::Bind { grant, binding, .. } = command else {
-            return unknown();
-        };
-        let old = self.state.binding(grant).map(GrantBinding::from);
-        PlanItem {
-            widens: old.is_some(),
-            ..compared("binding of grant", &self.grant_name(grant), old.as_ref(), &binding.into())
+    pub(crate) fn grant_change(&self, change: GrantChange<'_>) -> PlanItem {
+        let part_name =
+            |grant, server| format!("{}: {}", self.grant_name(&grant), self.server_name(&server));
+        match change {
+            GrantChange::Put(put, options) => self.grant(put, options.unwrap_or_default()),
+            GrantChange::Revoke { grant, .. } => {
+                item(Remove, "grant", &self.grant_name(&grant), Vec::new())
+            }
+            GrantChange::Rotate(rotate) => self.rotation(rotate),
+            GrantChange::Bind(grant, binding) => {
+                let old = self.state.binding(&grant).map(GrantBinding::from);
+                let name = self.grant_name(&grant);
+                let item = compared("binding of grant", &name, old.as_ref(), &binding.into());
+                PlanItem { widens: old.is_some(), ..item }
+            }
+            GrantChange::AddServer { grant, owner, part, prefix } => {
+                let action = if part.id == grant { Change } else { Add };
+                let terms = json!({"owner": owner, "policy": part.policy, "prefix": prefix});
+                let name = part_name(grant, part.server);
+                let mut item = item(action, "server of grant", &name, field_lines(&terms));
+                item.widens = action == Add && part.policy.is_some();
+                if let Some(policy) = part.policy.as_ref().filter(|_| action == Add) {
+                    self.policies.attach(&mut item, policy);
+                }
+                item
+            }
+            GrantChange::RemoveServer(grant, server) => {
+                item(Remove, "server of grant", &part_name(grant, server), Vec::new())
+            }
         }
     }
 
-    pub(crate) fn grant(&self, put: &GrantPut, options: &[GrantOption]) -> PlanItem {
+    fn grant(&self, put: &GrantPut, options: &[GrantOption]) -> PlanItem {
         let old = self.state.grant(&put.grant);
         let new = GrantConfig {
             server: Some(&put.server)
@@ -77,7 +99,7 @@ impl Describer<'_> {
         }
     }
 
-    pub(crate) fn rotation(&self, rotate: &GrantRotate) -> PlanItem {
+    fn rotation(&self, rotate: &GrantRotate) -> PlanItem {
         let details = vec![
             "a new token, which the author has".to_owned(),
             format!("the old token expires: {}", postponed(rotate.overlap_until)),
@@ -91,31 +113,5 @@ impl Describer<'_> {
             }
         }
         item
-    }
-
-    pub(crate) fn part(&self, command: &PartCommand) -> Option<PlanItem> {
-        let name =
-            |grant, server| format!("{}: {}", self.grant_name(grant), self.server_name(server));
-        Some(match command {
-            PartCommand::Add { grant, owner, part, prefix, .. } => {
-                let action = if part.id == *grant { Change } else { Add };
-                let terms = json!({"owner": owner, "policy": part.policy, "prefix": prefix});
-                let mut item = item(
-                    action,
-                    "server of grant",
-                    &name(grant, &part.server),
-                    field_lines(&terms),
-                );
-                item.widens = action == Add && part.policy.is_some();
-                if let Some(policy) = part.policy.as_ref().filter(|_| action == Add) {
-                    self.policies.attach(&mut item, policy);
-                }
-                item
-            }
-            PartCommand::Remove { grant, server, .. } => {
-                item(Remove, "server of grant", &name(grant, server), Vec::new())
-            }
-            PartCommand::SsoServers { .. } => return None,
-        })
     }
 }

@@ -10,9 +10,8 @@ use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::{PlanItem, PolicyDifference};
 use tollbook_base::text::escape_line;
 use tollbook_state::State;
-use tollbook_state::command::{
-    Command, OAuthCommand, PartCommand, PolicyDigest, PolicyPut, ShadowCommand,
-};
+use tollbook_state::catalog::{GivenPolicies, PolicyChange, StateChange};
+use tollbook_state::command::{PolicyDigest, PolicyPut};
 
 use super::operations;
 use crate::declarative::items::item;
@@ -28,11 +27,11 @@ pub(crate) struct PolicyTexts<'a> {
 }
 
 impl<'a> PolicyTexts<'a> {
-    pub(crate) fn new(state: &'a State, commands: &'a [Command]) -> Self {
-        let puts = commands.iter().filter_map(operations::put_by);
+    pub(crate) fn new(state: &'a State, changes: &[StateChange<'a>]) -> Self {
+        let puts = changes.iter().filter_map(|change| change.policy_put());
         let used_by_sso = state.sign_in_rules().map(|rules| sso_policies(&rules.text));
         let mut used = used_by_sso.unwrap_or_default();
-        used.extend(commands.iter().flat_map(given_by));
+        used.extend(changes.iter().copied().flat_map(given_by));
         Self {
             state,
             planned: puts.map(|put| (&*put.name, put)).collect(),
@@ -57,15 +56,17 @@ impl<'a> PolicyTexts<'a> {
         item
     }
 
-    pub(crate) fn removal(&self, name: &str) -> PlanItem {
+    fn removal(&self, name: &str) -> PlanItem {
         let shadow = self.state.shadow(name).map(|_| "its shadow is removed too".to_owned());
         item(Remove, "policy", name, Vec::from_iter(shadow))
     }
 
-    pub(crate) fn shadow(&self, command: &ShadowCommand) -> PlanItem {
+    pub(crate) fn change(&self, change: PolicyChange<'_>) -> PlanItem {
         let kind = "shadow of policy";
-        match command {
-            ShadowCommand::Put { name, text, .. } => {
+        match change {
+            PolicyChange::Put(put) => self.put(put),
+            PolicyChange::Remove(name) => self.removal(name),
+            PolicyChange::PutShadow { name, text } => {
                 let (differences, _) = operations::compare(self.afterwards(name), text);
                 let action = self.state.shadow(name).map_or(Add, |_| Change);
                 PlanItem {
@@ -74,7 +75,7 @@ impl<'a> PolicyTexts<'a> {
                     ..item(action, kind, name, lines(&differences))
                 }
             }
-            ShadowCommand::Remove { name, .. } => item(Remove, kind, name, Vec::new()),
+            PolicyChange::RemoveShadow(name) => item(Remove, kind, name, Vec::new()),
         }
     }
 
@@ -106,20 +107,15 @@ impl<'a> PolicyTexts<'a> {
     }
 }
 
-/// The policies that a command gives to a grant or to users.
-fn given_by(command: &Command) -> BTreeSet<String> {
-    if let Command::GrantPut(put) = command {
-        BTreeSet::from_iter(put.policy.clone())
-    } else if let Command::Parts(inner) = command
-        && let PartCommand::Add { part, .. } = &**inner
-    {
-        BTreeSet::from_iter(part.policy.clone())
-    } else if let Command::OAuth(inner) = command
-        && let OAuthCommand::RulesPut { text, .. } = &**inner
-    {
-        sso_policies(text)
-    } else {
-        BTreeSet::new()
+/// The policies that a change gives to a grant or to users.
+pub(crate) fn given_by(change: StateChange<'_>) -> BTreeSet<String> {
+    match change.given_policies() {
+        Some(GivenPolicies::Named(name)) => BTreeSet::from([name.to_owned()]),
+        Some(GivenPolicies::InSsoRules(text)) => sso_policies(text),
+        Some(GivenPolicies::InTeamRules(rules)) => {
+            sso_policies(&format!(r#"{{"grants":{rules}}}"#))
+        }
+        None => BTreeSet::new(),
     }
 }
 

@@ -7,9 +7,10 @@ use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::{LanguageVersion, Policy, check_among, diff, is_stricter, only_restricts};
 use tollbook_state::State;
+use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    ChangeKind, Command, ConsoleCommand, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS,
-    PolicyDigest, PolicyPut, RELEASE_1_1, SHADOWS, TOOL_CONTROL, TwoPersonMode,
+    ChangeKind, Command, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyDigest, PolicyPut,
+    RELEASE_1_1, SHADOWS, TOOL_CONTROL, TwoPersonMode,
 };
 
 use crate::change::checks;
@@ -63,15 +64,7 @@ pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminA
 
 /// The policy revision that a command applies.
 pub(crate) fn put_by(command: &Command) -> Option<&PolicyPut> {
-    if let Command::PolicyPut(put) = command {
-        Some(put)
-    } else if let Command::Console(inner) = command
-        && let ConsoleCommand::Propose(_, change, _) = &**inner
-    {
-        change.policy()
-    } else {
-        None
-    }
+    StateChange::of(command).policy_put()
 }
 
 /// The digest and the text of a policy's active revision.

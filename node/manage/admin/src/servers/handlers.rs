@@ -104,7 +104,7 @@ async fn put(
         return Err(AdminApiError::NotReviewable { advice: super::secrets::advice(&field), field });
     }
     let (looked_at, held_to) = replaces.unwrap_or_default();
-    let revision = operations::put_by(&command).map_or(0, |(put, _)| put.expected);
+    let revision = operations::put_by(&command).map_or(0, |put| put.expected);
     let result = if revision == looked_at {
         let verb = if replaces.is_some() { "change" } else { "add" };
         submit::commit(context, admin, format!("{verb} server {name}"), &command).await?

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use tollbook_api as api;
 use tollbook_control::config::StdioSettings;
 use tollbook_policy::placeholders;
+use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
     Command, OAUTH, OnChange, ServerId, ServerPut, TOOL_CONTROL, ToolCommand, Upstream, VAULT,
 };
@@ -83,17 +84,9 @@ fn check_usable(
     Ok(())
 }
 
-/// The server that a command adds or changes, with its pinning mode if the command sets one.
-pub(crate) fn put_by(command: &Command) -> Option<(&ServerPut, Option<OnChange>)> {
-    if let Command::ServerPut(put) = command {
-        Some((put, None))
-    } else if let Command::Tools(inner) = command
-        && let ToolCommand::ServerPut(put, mode) = &**inner
-    {
-        Some((put, Some(*mode)))
-    } else {
-        None
-    }
+/// The server that a command adds or changes.
+pub(crate) fn put_by(command: &Command) -> Option<&ServerPut> {
+    StateChange::of(command).server_put()
 }
 
 pub(crate) fn new_id() -> ServerId {

@@ -6,7 +6,8 @@ use tollbook_api::{PlanAction, PlanItem};
 use tollbook_base::times::time;
 use tollbook_gate::known::ValueKey;
 use tollbook_state::State;
-use tollbook_state::command::{Command, KnownCommand, SealedValues, SetHolder, ValueHash};
+use tollbook_state::catalog::{SetChange, StateChange};
+use tollbook_state::command::{SealedValues, SetHolder, ValueHash};
 
 use crate::declarative::items::{item, unknown, weakening};
 
@@ -28,48 +29,44 @@ pub(super) fn holder_name(state: &State, holder: SetHolder) -> String {
     name.unwrap_or_else(|| holder.target())
 }
 
-fn known(command: &Command) -> Option<&KnownCommand> {
-    if let Command::Known(inner) = command { Some(inner) } else { None }
-}
-
-/// The set to which a command adds values, or from which it removes them.
-pub(crate) fn subject(command: &Command) -> Option<(PlanAction, SetHolder, &str)> {
-    let command = known(command)?;
-    if let KnownCommand::Add { values, .. } = command {
-        Some((Add, values.holder, &values.set))
-    } else if let KnownCommand::Remove { holder, set, .. } = command {
-        Some((Remove, *holder, set))
-    } else {
-        None
+/// The set to which a change adds values, or from which it removes them.
+pub(crate) fn subject(change: StateChange<'_>) -> Option<(PlanAction, SetHolder, &str)> {
+    let StateChange::Set(change) = change else {
+        return None;
+    };
+    match change {
+        SetChange::Add(values) => Some((Add, values.holder, &values.set)),
+        SetChange::Remove { holder, set, .. } => Some((Remove, holder, set)),
+        SetChange::ResetSupplied(_) | SetChange::RestoreSupplied => None,
     }
 }
 
 /// Whether two commands are parts of one addition or removal.
-pub(crate) fn is_one_change(one: &Command, next: &Command) -> bool {
-    subject(one).is_some_and(|it| Some(it) == subject(next))
+pub(crate) fn is_one_change(one: &StateChange<'_>, next: &StateChange<'_>) -> bool {
+    subject(*one).is_some_and(|first| Some(first) == subject(*next))
 }
 
 impl ValueView {
-    /// `None` unless the commands are about known values.
-    pub(crate) fn change(&self, state: &State, commands: &[Command]) -> Option<PlanItem> {
-        let first = commands.first()?;
-        if let KnownCommand::SuppliedReset { holder, .. } = known(first)? {
+    /// Describes the `group` of commands that begins with `first`.
+    pub(crate) fn change(
+        &self,
+        state: &State,
+        first: SetChange<'_>,
+        group: &[StateChange<'_>],
+    ) -> PlanItem {
+        if let SetChange::ResetSupplied(holder) = first {
             let result = "results can then add values that agents supplied or that were removed";
-            return Some(weakening(
-                "supplied values of",
-                &holder_name(state, *holder),
-                result,
-                Vec::new(),
-            ));
+            let holder = holder_name(state, holder);
+            return weakening("supplied values of", &holder, result, Vec::new());
         }
-        let Some((action, holder, set)) = subject(first) else {
-            return Some(unknown());
+        let Some((action, holder, set)) = subject(StateChange::Set(first)) else {
+            return unknown();
         };
         let mut lines = Vec::new();
-        for command in commands.iter().filter_map(known) {
-            if let KnownCommand::Add { values, .. } = command {
+        for change in group {
+            if let StateChange::Set(SetChange::Add(values)) = change {
                 lines.extend(self.added(values));
-            } else if let KnownCommand::Remove { values, .. } = command {
+            } else if let StateChange::Set(SetChange::Remove { values, .. }) = change {
                 let stored = state.known_values(holder, set);
                 let removed = values.iter().filter_map(|hash| stored.get_key_value(hash));
                 lines.extend(removed.map(|(hash, it)| self.line(&it.kind, hash, &it.sealed)));
@@ -81,7 +78,7 @@ impl ValueView {
         if action == Add || self.shows_stored {
             details.extend(lines);
         }
-        Some(item(action, "values of set", set, details))
+        item(action, "values of set", set, details)
     }
 
     /// The value ends its line, so that it cannot imitate an expiry.
