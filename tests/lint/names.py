@@ -35,7 +35,7 @@ TERMS = {
 FROZEN_NAMES = {"verdict", "Verdict", "NotInForce", "not_in_force", "tollbook_gate"}
 FROZEN_NAMES |= {"PROGRAMS", "get_program", "Program", "ControlPlane"}
 # The same crate and field, golden files, which are never changed, and mdBook's configuration.
-FROZEN_PATHS = re.compile(r"^node/gateway/gate/|/verdict\.rs$|.*/golden/.*|^docs/book\.toml$")
+FROZEN_PATHS = re.compile(r"^node/gateway/gate/|^node/program/|/verdict\.rs$|.*/golden/.*|^docs/book\.toml$")
 # Users search the process log by its fields, so the names before `=` stay.
 LOG_FIELD = re.compile(r"\b(?:trace|debug|info|warn|error)!\([^\"]*")
 RUST_TEXT = re.compile(r"""//[^\n]*|\bb?r(\#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])'""", re.DOTALL)

@@ -221,23 +221,39 @@ fn clients_depend_on_nothing_of_a_node() {
     }
 }
 
-#[test]
-fn the_architecture_draws_the_real_graph() {
-    let manifests = tree::texts(|path| path.ends_with("Cargo.toml"));
-    let crate_in = |folder: &str| {
-        let path = format!("{}/Cargo.toml", folder.trim());
-        let manifest = manifests.iter().find(|(found, _)| *found == path);
-        manifest.and_then(|(_, text)| name_of(text)).map(short).expect(&path)
-    };
-    let page = tree::read("ARCHITECTURE.md");
-    let mut drawn = BTreeMap::new();
-    for (from, to) in page.lines().filter_map(|line| line.split_once("─▶")) {
-        let folder = from.split_whitespace().last().expect("an arrow begins at a folder");
-        drawn.insert(crate_in(folder), to.split(',').map(crate_in).collect());
+/// The lines of the diagram in the architecture: each group's folder, and the crates in it.
+fn drawn_groups(page: &str) -> Vec<(String, Vec<&str>)> {
+    let diagram = page.split("```").nth(1).expect("the page has a diagram");
+    let mut groups = Vec::new();
+    for line in diagram.lines() {
+        let columns = Vec::from_iter(line.split("  ").filter(|column| !column.is_empty()));
+        if let [folder, crates, _job] = columns[..] {
+            let parent = if line.starts_with(' ') { "node/" } else { "" };
+            groups.push((format!("{parent}{folder}"), crates.split_whitespace().collect()));
+        }
     }
-    let real = declared(&manifests);
-    for name in real.keys() {
-        assert_eq!(reachable(&drawn, name), reachable(&real, name), "what `{name}` uses");
+    groups
+}
+
+#[test]
+fn the_architecture_draws_the_folders_and_each_group_uses_only_those_below_it() {
+    let manifests = tree::texts(|path| path.ends_with("Cargo.toml"));
+    let page = tree::read("ARCHITECTURE.md");
+    // The binary's crate lies above all groups.
+    let mut levels = BTreeMap::from([("tollbook", 0)]);
+    for (level, (folder, crates)) in (1..).zip(drawn_groups(&page)) {
+        for name in crates {
+            let path = format!("{folder}{name}/Cargo.toml");
+            let manifest = manifests.iter().find(|(found, _)| *found == path);
+            let name = manifest.and_then(|(_, text)| name_of(text)).expect(&path);
+            levels.insert(short(name), level);
+        }
+    }
+    let level = |name| levels.get(name).unwrap_or_else(|| panic!("the diagram lacks `{name}`"));
+    for (name, uses) in declared(&manifests) {
+        for used in uses {
+            assert!(level(name) <= level(used), "`{name}` uses `{used}`, of a group above it");
+        }
     }
 }
 

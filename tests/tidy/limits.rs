@@ -118,7 +118,7 @@ fn values(files: &[File], source: &str) -> Vec<u64> {
         };
         Some(evaluate(factor)? * evaluate(expression)?)
     };
-    let files = files.iter().filter(|(path, _)| path.contains(place));
+    let files = files.iter().filter(|(path, text)| path.contains(place) && text.contains(&field));
     let code = files.filter_map(|(_, text)| text.split("#[cfg(test)]\nmod tests {").next());
     code.flat_map(str::lines).filter_map(value).collect()
 }

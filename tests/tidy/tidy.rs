@@ -11,6 +11,8 @@ mod crates;
 #[cfg(test)]
 mod files;
 #[cfg(test)]
+mod idioms;
+#[cfg(test)]
 mod imports;
 #[cfg(test)]
 mod limits;

@@ -33,6 +33,7 @@ mod load_balancers;
 mod locks;
 mod membership;
 mod oauth;
+mod object_kinds;
 mod operations;
 mod outages;
 mod payload_files;

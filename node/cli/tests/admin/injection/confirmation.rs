@@ -72,7 +72,7 @@ impl MyAccess {
         self.post(&request, choice, &back["code"])
     }
 
-    pub(super) fn confirm(&mut self, id: &str, remember: bool) -> Message {
+    pub(crate) fn confirm(&mut self, id: &str, remember: bool) -> Message {
         self.decide(id, if remember { "remember" } else { "once" })
     }
 

@@ -269,3 +269,26 @@ pub(super) fn repeating_command(change: &RecordedChange) -> String {
     };
     format!("tollbook {words}")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn locks_all_calls(action: &str) -> bool {
+        let record = format!(
+            r#"{{"t":1,"actor":"ann","action":"{action}","target":"x","name":"","revision":0}}"#
+        );
+        let change = RecordedChange::parse(0, record.as_bytes()).unwrap();
+        let result = StateReplay::new(&mut State::new(), 1).unwrap().change(&change).unwrap();
+        matches!(result, ChangeResult::Locked(target) if target == LockTarget::default())
+    }
+
+    #[test]
+    fn an_unknown_action_locks_all_calls_whatever_kind_it_resembles() {
+        assert!(locks_all_calls("embargo_put"));
+        for kind in ObjectKind::ALL {
+            assert!(locks_all_calls(&format!("{}_freeze", kind.name())), "{kind:?}");
+        }
+        assert!(!locks_all_calls("join"));
+    }
+}
