@@ -134,6 +134,7 @@ lint: setup ## Check formatting, lints, licences, scripts, workflows and the man
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	bash tests/lint/dependencies
 	bash tests/lint/run
+	bash tests/lint/console-types
 
 docs: ## Build the manual as a searchable site, and check its links and its search
 	bash tests/docs/build $(CARGO_TARGET_DIR)/manual

@@ -79,10 +79,10 @@ test(`pages with ${RECORDS} records, ${GRANTS} grants and ${SERVERS} servers`, a
   const first = entries
     .filter(({ name }) => name.includes("/console/"))
     .reduce((sum, { decodedBodySize }) => sum + (decodedBodySize ?? 0), 0);
-  // Type declarations and the build script are not served.
+  // Type declarations, their configuration and the build script are not served.
   const folder = `${process.env.TREE}/node/manage/admin/console`;
   const whole = readdirSync(folder, { recursive: true })
-    .filter((name) => /\.(?!ts$|sh$)\w+$/.test(`${name}`))
+    .filter((name) => /\.(?!ts$|json$|sh$)\w+$/.test(`${name}`))
     .reduce((sum, name) => sum + statSync(`${folder}/${name}`).size, 0);
   t.diagnostic(`first page ${first} bytes, whole console ${whole}`);
   assert.ok(first > 0 && first <= 80_000);

@@ -1,7 +1,7 @@
 // The part of My access where users request access to a server for a while.
 
 import { dialogButton } from "./actions.js";
-import { api } from "./api.js";
+import { myApi } from "./api.js";
 import { details, field, foreign, section, time } from "./dom.js";
 import { badge } from "./layout.js";
 import { dataTable } from "./table.js";
@@ -44,8 +44,8 @@ const requestButton = ({ server, policy, max }) =>
       field("Reason", { name: "reason", required: true, maxLength: 200 }),
       field(`Duration, at most ${max}`, { name: "duration", value: max, required: true }),
     ],
-    run: (values) =>
-      api("requests", { body: { ...values, server, policy } }).then(
+    run: ({ reason, duration }) =>
+      myApi("requests", { body: { reason, duration, server, policy } }).then(
         () => "Request sent. The access begins when an approver of the server agrees.",
       ),
   }));

@@ -33,7 +33,6 @@ const FLAGS = {
 export async function page({ query, me }) {
   const { after = "" } = query;
   const unused = query.unused_for || "90d";
-  /** @type {Api["ReviewPage"]} */
   const { rows, after: next } = await api(address("access/rows", { after, unused_for: unused }));
   const mayDecide = me.is_person && may(me, "approver");
   /** @type {Chosen} */

@@ -163,7 +163,6 @@ function showAgain(text, result) {
 /** Looks up which objects of a kind `tollbook apply` manages. The result gives an object's warning.
  * @type {(kind: string, name?: string) => Promise<(name: string) => Child>} */
 export async function managed(kind, only = "") {
-  /** @type {Record<string, string>} */
   const sources = await api(address("configuration/managed", { prefix: `${kind}/${only}` }));
   return (name) => {
     const source = sources[`${kind}/${name}`];

@@ -121,7 +121,6 @@ async function policyStep(query) {
     run: async ({ policy }) => {
       if (await api(path("policies", policy)).catch(ifMissing))
         throw new Error(`A policy named ${policy} exists already. Choose another name.`);
-      /** @type {Api["PolicyApplied"]} */
       const { request } = await api(path("policies", policy), {
         method: "PUT",
         body: found.policy,

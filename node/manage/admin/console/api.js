@@ -4,8 +4,7 @@ export const isConsole = !location.pathname.endsWith("/me/");
 /** "My access" has an API of its own, at the SSO listener, whose address may have a path. */
 export const BASE = isConsole ? "/api/v1/" : location.pathname;
 
-/** @typedef {{method?: string, body?: unknown, revision?: number, signal?: AbortSignal,
- *   inBackground?: boolean}} Options */
+/** @import * as Routes from "./routes" */
 
 export class Refusal extends Error {
   /** @param {Api["Problem"]} problem */
@@ -42,8 +41,8 @@ export function signIn(why) {
 }
 
 /** A body that is a string is sent as it is.
- * @type {(path: string, options?: Options) => Promise<Response>} */
-export async function request(path, options = {}) {
+ * @type {(path: string, options?: Routes.Options) => Promise<Response>} */
+async function send(path, options = {}) {
   const { body, method = body === undefined ? "GET" : "POST", revision, signal } = options;
   const headers = new Headers({ "Content-Type": "application/json" });
   if (revision !== undefined) headers.set("If-Match", `"${revision}"`);
@@ -69,20 +68,35 @@ export async function request(path, options = {}) {
   });
   if (response.status !== 401 || path === "session") throw refusal;
   await signIn(said.code === "TB-ADMIN-SESSION" && isConsole ? refusal.message : "");
-  return request(path, options);
+  return send(path, options);
 }
 
-/** @type {(path: string, options?: Options) => ReturnType<Response["json"]>} */
-export const api = async (path, options) => (await request(path, options)).json();
+/** The clients below give the result its type.
+ * @type {(path: string, options?: Routes.Options) => Promise<never>} */
+const sendAndParse = async (path, options) =>
+  /** @type {never} */ ((await send(path, options)).json());
+
+/** @type {Routes.Client<Routes.AdminRoutes>} */
+export const api = sendAndParse;
+/** @type {Routes.RawClient<Routes.AdminRoutes>} */
+export const request = send;
+/** @type {Routes.Client<Routes.MyAccessRoutes>} */
+export const myApi = sendAndParse;
+/** @type {Routes.RawClient<Routes.MyAccessRoutes>} */
+export const myRequest = send;
+
+/** Reads several routes with the same options.
+ * @type {(options: Routes.ReadOptions) => Routes.Reader} */
+export const readerWith = (options) => (path) => sendAndParse(path, options);
 
 /** Reads a route that covers the whole cluster. In a team, the result is `otherwise`.
- * @type {(path: string, otherwise: unknown, options?: Options) => ReturnType<typeof api>} */
+ * @type {Routes.CentralReader} */
 export const centralApi = async (path, otherwise, options) =>
-  sessionStorage.team ? otherwise : api(path, options);
+  sessionStorage.team ? otherwise : sendAndParse(path, options);
 
 /** A path whose names cannot leave their place.
- * @type {(...names: (string | number)[]) => string} */
-export const path = (...names) => names.map(encodeURIComponent).join("/");
+ * @type {<Names extends (string | number)[]>(...names: Names) => Routes.Joined<Names>} */
+export const path = (...names) => /** @type {never} */ (names.map(encodeURIComponent).join("/"));
 
 /** The node decides about rights; a page only leaves out what would be refused.
  * @type {(me: Viewer, role: string) => boolean} */

@@ -19,7 +19,6 @@ import { replayCalls } from "./replay.js";
  */
 export async function applyDialog({ name, text, revision, me, warning, onApplied }) {
   const route = path("policies", name);
-  /** @type {Api["DraftChecked"]} */
   const { differences, warnings, waits } = await api(`${route}/check`, { body: text });
   const [isAdministrator, isWider] = [may(me, "administrator"), widens(differences)];
   return {
@@ -42,7 +41,6 @@ export async function applyDialog({ name, text, revision, me, warning, onApplied
     words: () => ["policy", isAdministrator ? "apply" : "propose", name, `${name}.json`],
     run: async () => {
       const sent = { body: text, revision };
-      /** @type {Api["PolicyApplied"]} */
       const applied = await (isAdministrator
         ? api(route, { ...sent, method: "PUT" })
         : api(`${route}/proposals`, sent));

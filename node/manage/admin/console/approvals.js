@@ -58,7 +58,6 @@ const disclosed = new Map();
 export async function page({ query: { id, view }, me, signal }) {
   if (view === "history") return history(signal);
   if (!id) return list(await api("approvals"), me);
-  /** @type {Api["AskedCallInFull"]} */
   const asked = await api(path("approvals", id));
   const { change, status, owner, approvers, grant } = asked;
   const about = facts({
@@ -160,8 +159,8 @@ function decision(asked, me) {
     fields: field("Comment (optional)", { name: "reason" }),
     words: (values) => ["approval", "approve", id, remember && "--remember", ...flags(values)],
     // An approved call may have passed already, and then its request is gone.
-    run: (values) =>
-      api(path("approvals", id, "give"), { body: { ...values, remember } }).then((decided) =>
+    run: ({ reason }) =>
+      api(path("approvals", id, "give"), { body: { reason, remember } }).then((decided) =>
         decided.status === "waiting"
           ? refresh(
               [
@@ -184,8 +183,8 @@ function decision(asked, me) {
       !change && field("Message to the agent (optional)", { name: "message" }),
     ],
     words: (values) => ["approval", "reject", id, ...flags(values)],
-    run: (body) =>
-      api(path("approvals", id, "refuse"), { body }).then(() =>
+    run: ({ reason, message }) =>
+      api(path("approvals", id, "refuse"), { body: { reason, message } }).then(() =>
         leave(isOwn ? "Request withdrawn." : "Request rejected.", "approvals"),
       ),
   }));
@@ -263,8 +262,8 @@ function summaryOf({ id, call }) {
 async function history(signal) {
   const calls = await findCalls({ filter: { decision: "ask" }, limit: HISTORY_CALLS }, signal);
   const query = { kind: "approval", since: calls.at(-1)?.t, limit: HISTORY_VOTES };
-  /** @type {{records: Fields[]}} */
-  const { records } = await api(address("audit/pages", query), { signal });
+  const found = await api(address("audit/pages", query), { signal });
+  const records = /** @type {Fields[]} */ (found.records);
   /** @type {(call: Api["CallRow"]) => Fields[]} */
   const votesOf = ({ request, grant_id }) =>
     records.filter((vote) => vote.request === request && vote.grant === grant_id).reverse();

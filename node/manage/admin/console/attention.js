@@ -1,6 +1,6 @@
 // The "Needs attention" list: one item for each cause, the most urgent first.
 
-import { counted, details, el, foreign, link, number, span, time } from "./dom.js";
+import { address, counted, details, el, foreign, link, number, span, time } from "./dom.js";
 import { badge, empty } from "./layout.js";
 import { callsIn, healthOf, withoutAsked } from "./outcomes.js";
 
@@ -15,6 +15,7 @@ const [CRITICAL, REVIEW, NOTICE] = RANKS.keys();
 /** The audit log's size when all of it was last seen to be signed, and when that was. */
 let unsigned = { records: 0, since: 0 };
 
+/** @import { Read, Readable, Reader } from "./routes" */
 /** @typedef {[rank: number, text: Child, action?: Child]} Item */
 
 /** @type {(all: Api["AskedCall"][]) => Item[]} */
@@ -170,12 +171,13 @@ const outages = ({ findings }) =>
     ]);
 
 /** What cannot be loaded is an item too.
- * @type {(get: typeof import("./api.js").api) => Promise<Child>} */
+ * @type {(get: Reader) => Promise<Child>} */
 export async function needsAttention(get) {
-  /** @type {(items: (...answers: never[]) => Item[], ...paths: string[]) => Promise<Item[]>} */
+  /** @type {<P extends Readable[]>(items: (...answers: NoInfer<{[At in keyof P]: Read<P[At]>}>) => Item[],
+   *   ...paths: P) => Promise<Item[]>} */
   const ask = (items, ...paths) =>
     Promise.all(paths.map((path) => get(path)))
-      .then((answers) => items(.../** @type {never[]} */ (answers)))
+      .then((answers) => items(.../** @type {Parameters<typeof items>} */ (answers)))
       .catch((error) => [[REVIEW, `Cannot load /${paths[0].split("?")[0]}. ${error.message}`]]);
   const all = await Promise.all([
     ask(breakGlass, "second-person"),
@@ -187,10 +189,10 @@ export async function needsAttention(get) {
     ask(
       serverItems,
       "servers",
-      "counts?by=server,outcome,execution",
-      "counts?by=server,rule&outcome=denied",
+      address("counts", { by: "server,outcome,execution" }),
+      address("counts", { by: "server,rule", outcome: "denied" }),
     ),
-    ask(grants, "usage?attention=true"),
+    ask(grants, address("usage", { attention: true })),
   ]);
   const items = all
     .flat()

@@ -119,7 +119,6 @@ export async function page({ query, me, signal }) {
  * a tool that no server has listed.
  * @type {(call: Api["CallRow"]) => Promise<import("./locks.js").Target[]>} */
 async function lockTargets({ grant, grant_id, user, tool, server, server_id }) {
-  /** @type {Api["Grant"] | undefined} */
   const part = await api(path("grants", grant_id)).catch(ifMissing);
   // The call names only one server's part of a grant, whose token also reaches the other servers.
   const whole = part?.revoked ? undefined : part?.parent;

@@ -7,7 +7,7 @@ import { outcomeBadge, shownDecision } from "./outcomes.js";
 import { dataTable } from "./table.js";
 
 /** The matching calls, newest first. It fails if the answer ends early.
- * @param {Partial<Omit<Api["CallQuery"], "filter">> & {filter: Partial<Api["CallFilter"]>}} query
+ * @param {Api["CallQuery"]} query
  * @param {AbortSignal} [signal]
  * @param {(line: {progress?: number, end?: Api["SearchEnd"], count: number}) => void} [observe]
  * @returns {Promise<Api["CallRow"][]>}
@@ -16,6 +16,7 @@ export async function findCalls(query, signal, observe) {
   const response = await request("audit/calls", { body: { ...query, newest_first: true }, signal });
   const calls = [];
   for await (const text of linesOf(response)) {
+    /** @type {import("./routes").Merged<Api["CallLine"]>} */
     const { call, progress, end, error } = query.arguments ? parseExactly(text) : JSON.parse(text);
     if (error) throw new Error(`The search failed: ${error}.`);
     if (call) calls.push(call);

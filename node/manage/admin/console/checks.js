@@ -8,7 +8,6 @@ import { dataTable } from "./table.js";
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 export async function checks(mayChange) {
-  /** @type {Api["CheckStatus"][]} */
   const all = await api("checks");
   return card(
     "External checks",

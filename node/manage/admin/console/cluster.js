@@ -63,7 +63,6 @@ const checklistTable = ({ checklist }) =>
 
 /** @type {Page} */
 export async function page({ me }) {
-  /** @type {Api["ClusterStatus"]} */
   const { nodes } = await api("cluster");
   const ready = nodes.filter(({ up, not_ready }) => up && !not_ready.length);
   return [
@@ -107,9 +106,8 @@ function changeButtons(nodes) {
       about: line("A join token lets one new machine join this cluster."),
       label: "Create join token",
       words: () => ["cluster", "token"],
-      run: async (body) => {
-        /** @type {Api["JoinTokenMade"]} */
-        const { token, peer } = await api("cluster/tokens", { body });
+      run: async () => {
+        const { token, peer } = await api("cluster/tokens", { body: {} });
         return [
           copyable(token, "token"),
           line(
@@ -124,19 +122,18 @@ function changeButtons(nodes) {
         label: "Transfer",
         fields: choice("New leader", voters, { name: "to" }),
         words: ({ to }) => ["cluster", "transfer", "--to", to],
-        run: (body) =>
-          api("cluster/transfer", { body }).then(() => refresh(`${body.to} is now the leader.`)),
+        run: ({ to }) =>
+          api("cluster/transfer", { body: { to } }).then(() => refresh(`${to} is now the leader.`)),
       })),
     dialogButton("Drain", "danger", async () => {
-      /** @type {Api["ClusterHealth"]} */
       const { node } = await api("health");
       return {
         title: `Drain ${node}?`,
         about: line(`${node} serves this console. It will reject new calls until it is restarted.`),
         label: "Drain node",
         words: () => ["cluster", "drain"],
-        run: (body) =>
-          api("cluster/drain", { body }).then(({ name }) =>
+        run: () =>
+          api("cluster/drain", { body: {} }).then(({ name }) =>
             refresh(`${name} is draining and rejects new calls.`),
           ),
       };

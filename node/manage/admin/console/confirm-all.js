@@ -1,7 +1,7 @@
 // The part of My access where a user decides on several pending calls with one authentication.
 
-import { api, ifMissing, path } from "./api.js";
-import { callName, choices, draw, send, sourcesBefore } from "./confirm.js";
+import { ifMissing, myApi, path } from "./api.js";
+import { callName, choices, conclude, draw, sourcesBefore } from "./confirm.js";
 import { box, checkbox, counted, el, line, problem, prose } from "./dom.js";
 import { notice, panel } from "./layout.js";
 import { argumentList, newValues, reasons, rememberedNote } from "./new-values.js";
@@ -9,41 +9,34 @@ import { argumentList, newValues, reasons, rememberedNote } from "./new-values.j
 /** The most calls that the gateway accepts in one decision. */
 const CALLS_MAX = 64;
 
-/** @type {(decision: import("./confirm.js").Decision) => Promise<void>} */
-const decide = (decision) =>
-  send(
-    "confirmations",
-    decision,
-    /** @param {{decided: Api["AskedCall"][], failed: string[][]}} result */
-    ({ decided, failed }) => {
-      const isRejection = decision.choice === "reject";
-      draw(
-        `${counted(decided.length, "call")} ${isRejection ? "rejected" : "confirmed"}`,
-        line(
-          isRejection
-            ? "They will not run. If you did not ask for them, stop your agent."
-            : "Each can run once. If your agent has stopped waiting, tell it to repeat them.",
-        ),
-        decided.map((one) => box("", callName(one), ".", rememberedNote(one))),
-        failed.map(([id, why]) => notice("unsure", `Request ${id} is not decided: `, prose(why))),
-      );
-    },
-  );
+/** @type {(decision: import("./routes").BatchDecision) => Promise<void>} */
+const decide = async (decision) =>
+  conclude(await myApi("confirmations", { body: decision }), decision, ({ decided, failed }) => {
+    const isRejection = decision.choice === "reject";
+    draw(
+      `${counted(decided.length, "call")} ${isRejection ? "rejected" : "confirmed"}`,
+      line(
+        isRejection
+          ? "They will not run. If you did not ask for them, stop your agent."
+          : "Each can run once. If your agent has stopped waiting, tell it to repeat them.",
+      ),
+      decided.map((one) => box("", callName(one), ".", rememberedNote(one))),
+      failed.map(([id, why]) => notice("unsure", `Request ${id} is not decided: `, prose(why))),
+    );
+  });
 
 /** `returned` has what the browser brought back from the identity provider.
  * @type {(returned?: ReturnType<typeof import("./api.js").takeCode>) => Promise<void>} */
 export async function showAllConfirmations({ decision, code, error } = {}) {
-  if (decision && code)
+  if (decision && "calls" in decision && code)
     return decide({ ...decision, code }).catch(({ message }) =>
       showAllConfirmations({ error: message }),
     );
-  /** @type {Api["AskedCall"][]} */
-  const pending = await api("confirmations");
-  /** @type {Api["AskedCallInFull"][]} */
+  const pending = await myApi("confirmations");
   const found = await Promise.all(
-    pending.slice(0, CALLS_MAX).map(({ id }) => api(path("confirmations", id)).catch(ifMissing)),
+    pending.slice(0, CALLS_MAX).map(({ id }) => myApi(path("confirmations", id)).catch(ifMissing)),
   );
-  const calls = found.filter((asked) => asked?.status === "waiting");
+  const calls = found.flatMap((asked) => (asked?.status === "waiting" ? [asked] : []));
   if (!calls.length) return draw("No calls to confirm", line("No call of your agents is pending."));
   // Nothing is selected at first, because an injected call can be among the honest ones.
   const marks = calls.map(() => el("input", { type: "checkbox" }));

@@ -1,6 +1,6 @@
 // The part of My access where a user confirms or rejects a call of their own agent.
 
-import { api, ifMissing, path } from "./api.js";
+import { ifMissing, myApi, path } from "./api.js";
 import {
   box,
   button,
@@ -20,9 +20,9 @@ import {
 import { later, notice, waiting } from "./layout.js";
 import { argumentList, canRemember, newValues, reasons, rememberedNote } from "./new-values.js";
 
+/** @import { BatchDecision, Choice, OneDecision, Reauthentication } from "./routes" */
 /** One call or several, as they were shown.
- * @typedef {{call?: string, calls?: {id: string, call: string}[], choice: string,
- *   code?: string}} Decision */
+ * @typedef {OneDecision | BatchDecision} Decision */
 
 const [, main] = document.body.children;
 /** @type {Record<string, [string, string]>} */
@@ -54,22 +54,23 @@ function drawEnd(decided) {
   draw(title, box("", "The call of ", callName(decided), ` ${text}`, rememberedNote(decided)));
 }
 
-/** Sends a decision. If it needs authentication, the browser leaves for the identity provider.
- * @type {<T>(route: string, decision: Decision, drawResult: (result: T) => void) => Promise<void>} */
-export async function send(route, decision, drawResult) {
-  const response = await api(route, { body: decision });
-  if (!response.authenticate_at) return drawResult(response);
+/** Draws the result of a decision, or leaves for the identity provider if it needs authentication.
+ * @type {<T extends object>(response: T | Reauthentication, decision: Decision,
+ *   drawResult: (result: T) => void) => void} */
+export function conclude(response, decision, drawResult) {
+  if (!("authenticate_at" in response)) return drawResult(response);
   sessionStorage.signIn = JSON.stringify({ state: response.state, hash: location.hash, decision });
   location.assign(response.authenticate_at);
 }
 
-/** @type {(id: string, decision: Decision) => Promise<void>} */
-const decide = (id, decision) => send(path("confirmations", id), decision, drawEnd);
+/** @type {(id: string, decision: OneDecision) => Promise<void>} */
+const decide = async (id, decision) =>
+  conclude(await myApi(path("confirmations", id), { body: decision }), decision, drawEnd);
 
-/** @type {(calls: Api["AskedCallInFull"][], onChoice: (choice: string) => Promise<void>) => Child} */
+/** @type {(calls: Api["AskedCallInFull"][], onChoice: (choice: Choice) => Promise<void>) => Child} */
 export function choices(calls, onChoice) {
   const said = el("div", { role: "status" });
-  /** @type {(choice: string) => () => void} */
+  /** @type {(choice: Choice) => () => void} */
   const choose = (choice) => () => {
     if (said.querySelector("progress")) return;
     fill(said, waiting("Waiting for the node"));
@@ -115,7 +116,7 @@ export const sourcesBefore = (id) =>
   section(
     "Sources that your agents read",
     line("Text from an untrusted source can give your agent instructions that are not yours."),
-    later(api(path("confirmations", id, "sources")).then(sourceTable)),
+    later(myApi(path("confirmations", id, "sources")).then(sourceTable)),
   );
 
 /** @type {(pending: Api["AskedCall"][]) => Child} */
@@ -125,12 +126,11 @@ const linkToAll = (pending) =>
 /** `returned` has what the browser brought back from the identity provider.
  * @type {(id: string, returned?: ReturnType<typeof import("./api.js").takeCode>) => Promise<void>} */
 export async function showConfirmation(id, { decision, code, error } = {}) {
-  if (decision && code)
+  if (decision && "call" in decision && code)
     return decide(id, { ...decision, code }).catch(({ message }) =>
       showConfirmation(id, { error: message }),
     );
-  /** @type {Api["AskedCallInFull"] | undefined} */
-  const asked = await api(path("confirmations", id)).catch(ifMissing);
+  const asked = await myApi(path("confirmations", id)).catch(ifMissing);
   if (!asked)
     return draw(
       "No call to confirm",
@@ -143,7 +143,7 @@ export async function showConfirmation(id, { decision, code, error } = {}) {
     ["Confirm ", callName(asked), "?"],
     error && el("p", { role: "alert" }, problem(`The call is not confirmed: ${error}`)),
     line("Your agent wants to make this call. Confirm it only if you asked for it."),
-    later(api("confirmations").then(linkToAll)),
+    later(myApi("confirmations").then(linkToAll)),
     newValues(asked),
     box(
       "columns",

@@ -9,12 +9,12 @@ import { dataTable } from "./table.js";
 /** @type {() => Child} */
 const valueField = () =>
   field("Value", { name: "value", type: "password", required: true, autocomplete: "off" });
-/** @type {(name: string, owner?: string | null) => string} */
+/** @param {string} name
+ * @param {string | null} [owner] */
 const routeOf = (name, owner) => address(path("credentials", name), { owner });
 
 /** @type {(name: string, owner: string | null, value: string) => Promise<undefined>} */
 async function store(name, owner, value) {
-  /** @type {Api["CredentialSet"]} */
   const { not_yet } = await api(routeOf(name, owner), { method: "PUT", body: { value } });
   return not_yet.length
     ? refresh(`Credential stored. These nodes do not have it yet: ${not_yet.join(", ")}.`, "unsure")

@@ -28,7 +28,6 @@ const AROUND_CHARS = 800;
 /** @type {Page} */
 export async function page({ query, me }) {
   const { since = "24h", grant = "", tool = "", rule, record } = query;
-  /** @type {Api["CallCounts"]} */
   const counts = await api(
     address("counts", { by: "rule,server,tool", outcome: "denied", since, grant, tool, rule }),
   );
@@ -120,7 +119,6 @@ export async function ruleOf({ policy, pointer = "", rule = "", server_name }, m
   if (rule.startsWith("/lock/")) return lockOf(rule);
   if (!policy) return line("The grant has no policy, so every call is denied.");
   const { name, revision, digest } = policy;
-  /** @type {(Api["PolicyText"] | undefined)[]} */
   const [then, now] = await Promise.all(
     [path("policies", name, "revisions", revision), path("policies", name)].map((at) =>
       api(at).catch(() => undefined),
@@ -128,7 +126,7 @@ export async function ruleOf({ policy, pointer = "", rule = "", server_name }, m
   );
   // A policy that was removed and recreated restarts its revision numbers.
   const [before, after] = [then?.digest === digest ? then : undefined, now].map(
-    (one) => one && excerpt(one.text, pointer || rule),
+    (one) => one && excerpt(one.text ?? "", pointer || rule),
   );
   return [
     line(
@@ -149,7 +147,6 @@ export async function ruleOf({ policy, pointer = "", rule = "", server_name }, m
 
 /** @type {(rule: string) => Promise<Child>} */
 async function lockOf(rule) {
-  /** @type {Api["LockInfo"][]} */
   const all = await api("locks");
   const lock = all.find(({ id }) => rule === `/lock/${id}`);
   return lock

@@ -21,7 +21,6 @@ const TYPES = {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 export async function destinations(mayChange) {
-  /** @type {Api["DestinationStatus"][]} */
   const all = await api("destinations");
   return card(
     "Exports and notifications",
@@ -87,12 +86,19 @@ function addDialog() {
     ],
     words: (values) => ["destination", "add", values.name || "NAME", ...flags(settings(values))],
     run: async (values) => {
-      /** @type {Api["DestinationStatus"][]} */
       const all = await api("destinations");
       if (all.some(({ name }) => name === values.name))
         throw new Error(`A destination named ${values.name} exists already. Choose another name.`);
       const notifies = ["slack", "teams", "webhook"].includes(values.type);
-      const body = { ...settings(values), console_url: notifies ? location.origin : undefined };
+      const { type, url, credential, format, key } = settings(values);
+      const body = {
+        type: /** @type {Api["DestinationConfig"]["type"]} */ (type),
+        url,
+        credential,
+        format: /** @type {Api["DestinationConfig"]["format"]} */ (format),
+        key,
+        console_url: notifies ? location.origin : undefined,
+      };
       return api(path("destinations", values.name), { method: "PUT", body }).then(() =>
         refresh("Destination added."),
       );

@@ -189,10 +189,12 @@ export const table = (heads, rows) =>
   );
 
 /** The address of a view.
- * @type {(page: string, query?: Record<string, unknown>) => string} */
-export function address(page, query = {}) {
-  const given = Object.entries(query).filter(([, value]) => (value ?? "") !== "");
-  return `${page}${given.length ? "?" : ""}${new URLSearchParams(given.map(([name, value]) => [name, String(value)]))}`;
+ * @type {<P extends string, Q extends object = {}>(page: P, query?: Q) =>
+ *   NoInfer<import("./routes").WithQuery<P, Q>>} */
+export function address(page, query) {
+  const given = Object.entries(query ?? {}).filter(([, value]) => (value ?? "") !== "");
+  const search = new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
+  return /** @type {never} */ (`${page}${given.length ? "?" : ""}${search}`);
 }
 
 /** Whether a view can be shown. Those of the whole cluster cannot while a team is chosen.

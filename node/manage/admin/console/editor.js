@@ -19,9 +19,8 @@ const EMPTY = '{\n  "version": "1",\n  "default": "deny",\n  "tools": {}\n}\n';
  * @type {(name: string, editor: ReturnType<typeof jsonEditor>, signal: AbortSignal) => Promise<Child>} */
 async function check(name, { area, mark, select }, signal) {
   const body = area.value;
-  /** @type {Api["DraftChecked"] | Error} */
   const found = await api(path("policies", name, "check"), { body, signal }).catch(
-    (error) => error,
+    (/** @type {Error} */ error) => error,
   );
   if (body !== area.value) return null;
   /** @type {(all: Api["Finding"][]) => Child} */

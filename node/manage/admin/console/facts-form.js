@@ -36,7 +36,7 @@ const pairs = (text, read) =>
   );
 
 /** The parameters of a recommendation. A submitted form replaces the facts that were kept.
- * @type {(query: View["query"]) => object} */
+ * @type {(query: View["query"]) => {facts?: string, forget_facts?: boolean}} */
 export function factsOf(query) {
   if (!query.adjusted) return {};
   const facts = {

@@ -26,12 +26,19 @@ export const grantWords = ({ name, ...values }) => [
 /** With an SSO listener, the user collects the token, and no administrator sees it.
  * @type {(values: Record<string, string>) => Promise<Child>} */
 export async function issueGrant(values) {
-  /** @type {Api["SignInWays"]} */
   const { people: ssoUrl } = await api("session");
+  const { name, server, policy, expires } = values;
   const issuer = values.issuer || undefined;
-  /** @type {Api["GrantMade"]} */
   const made = await api("grants", {
-    body: { ...values, owner: values.owner || null, issuer, collect: !!ssoUrl && !issuer },
+    body: {
+      name,
+      server,
+      policy,
+      expires,
+      owner: values.owner || null,
+      issuer,
+      collect: !!ssoUrl && !issuer,
+    },
   });
   if (issuer)
     return notice("allow", `Grant ${made.name} created. Add a rule for it under Settings.`);

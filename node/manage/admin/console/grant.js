@@ -27,10 +27,8 @@ import { labelCounters } from "./users.js";
 
 /** @type {Page} */
 export async function page({ query, me }) {
-  /** @type {Api["Grant"]} */
   const grant = await api(path("grants", query.name));
   const { id, name, owner, binding } = grant;
-  /** @type {[Api["UsagePage"], Api["SignIn"][], Api["Owner"] | undefined, (name: string) => Child]} */
   const [usage, signIns, user, warning] = await Promise.all([
     api(address("usage", { find: name, after: name.slice(0, -1) })),
     owner ? centralApi(address("sign-ins", { owner }), []) : [],
@@ -103,7 +101,7 @@ function compared(active, name) {
   const differences = async () => {
     if (!active) return line("The grant has no policy yet, so all of its calls are denied.");
     const { text } = await api(path("policies", name));
-    const { differences } = await api(path("policies", active, "check"), { body: text });
+    const { differences } = await api(path("policies", active, "check"), { body: text ?? "" });
     if (!widens(differences)) confirm.remove();
     return differenceList(differences);
   };
@@ -123,7 +121,6 @@ function changeButtons({ id, name, policy, revision, expires, issuer }, isOfSso,
   if (isOfSso) return revoke;
   return [
     dialogButton("Change policy", "", async () => {
-      /** @type {Api["Policy"][]} */
       const policies = await api("policies");
       const effect = box("stack");
       /** @type {(event: Event) => void} */
@@ -142,8 +139,8 @@ function changeButtons({ id, name, policy, revision, expires, issuer }, isOfSso,
           effect,
         ],
         words: (values) => ["grant", "set", name, ...flags(values)],
-        run: (body) =>
-          api(path("grants", id), { method: "PATCH", body, revision }).then(() =>
+        run: ({ policy }) =>
+          api(path("grants", id), { method: "PATCH", body: { policy }, revision }).then(() =>
             refresh("Policy changed."),
           ),
       };
@@ -153,12 +150,12 @@ function changeButtons({ id, name, policy, revision, expires, issuer }, isOfSso,
       label: "Extend grant",
       fields: field("Valid from now for", { name: "expires", value: "90d", required: true }),
       words: (values) => ["grant", "extend", name, ...flags(values)],
-      run: async (body) => {
-        if (expires && endOf(body.expires) < Date.parse(expires))
+      run: async (values) => {
+        if (expires && endOf(values.expires) < Date.parse(expires))
           throw new Error(
             `That would shorten the grant, which is valid until ${expires}. Enter a longer time.`,
           );
-        await api(path("grants", id, "extend"), { body, revision });
+        await api(path("grants", id, "extend"), { body: { expires: values.expires }, revision });
         return refresh("Grant extended.");
       },
     })),
@@ -171,8 +168,8 @@ function changeButtons({ id, name, policy, revision, expires, issuer }, isOfSso,
           required: true,
         }),
         words: (values) => ["grant", "rotate", name, ...flags(values)],
-        run: (body) =>
-          api(path("grants", id, "rotate"), { body, revision }).then(({ token }) =>
+        run: ({ overlap }) =>
+          api(path("grants", id, "rotate"), { body: { overlap }, revision }).then(({ token }) =>
             shownOnce(token),
           ),
       })),

@@ -77,7 +77,6 @@ export async function page(view) {
 
 /** @type {() => Promise<Child>} */
 async function revoked() {
-  /** @type {Api["Grant"][]} */
   const all = await api("grants");
   return dataTable(
     all.filter((grant) => grant.revoked),
@@ -105,7 +104,6 @@ function fullest(limits) {
 
 /** @type {(query: View["query"]) => Promise<Child>} */
 async function current({ find = "", after, attention }) {
-  /** @type {Api["UsagePage"]} */
   const found = await api(address("usage", { find, after, attention }));
   const grants = found.grants.map(({ grant, ...usage }) => ({ ...grant, ...usage }));
   return [
@@ -145,7 +143,6 @@ const pick = (label, names) =>
 
 /** @type {() => Promise<import("./actions.js").Dialog>} */
 async function newGrant() {
-  /** @type {{name: string}[][]} */
   const lists = await Promise.all([api("servers"), api("policies")]);
   const [servers, policies] = lists.map((all) => all.map(({ name }) => name));
   if (!servers.length || !policies.length)

@@ -15,7 +15,6 @@ const USES = {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 export async function issuers(mayChange) {
-  /** @type {Api["IssuerStatus"][]} */
   const all = await api("issuers");
   return card(
     "Trusted issuers",
@@ -70,13 +69,12 @@ const addDialog = () => ({
   ],
   words: ({ name, ...values }) => ["issuer", "add", name || "NAME", ...flags(values)],
   run: async (values) => {
-    /** @type {Api["IssuerStatus"][]} */
     const all = await api("issuers");
     if (all.some(({ name }) => name === values.name))
       throw new Error(`An issuer named ${values.name} exists already. Choose another name.`);
     const body = {
       issuer: values.issuer,
-      use: values.use,
+      use: /** @type {Api["IssuerConfig"]["use"]} */ (values.use),
       audience: values.audience,
       jwks_url: values["jwks-url"] || undefined,
       networks: values.network ? [values.network] : [],
@@ -90,7 +88,7 @@ const addDialog = () => ({
 /** @type {(issuer: Api["IssuerStatus"]) => Child} */
 function changeButtons({ name, revision, settings }) {
   const present = settings.rules ?? [];
-  /** @type {(rules: Api["IssuerRuleConfig"][], done: string) => Promise<any>} */
+  /** @type {(rules: Api["IssuerRuleConfig"][], done: string) => Promise<Child>} */
   const save = (rules, done) =>
     api(path("issuers", name), { method: "PUT", body: { ...settings, rules }, revision }).then(() =>
       refresh(done),

@@ -15,7 +15,6 @@ const SOURCES = { policy: "Automatic lock", recovery: "Restore or recovery" };
 
 /** @type {Page} */
 export async function page({ me }) {
-  /** @type {Api["LockInfo"][]} */
   const all = await api("locks");
   return [
     title(
@@ -66,8 +65,8 @@ function changeButtons(lock) {
       label: "Save expiry",
       fields: field("Duration from now, such as 4h or forever", { name: "for", required: true }),
       words: (values) => ["lock", "set", id, ...flags(values)],
-      run: (body) =>
-        api(path("locks", id), { method: "PATCH", body }).then((changed) =>
+      run: ({ for: duration }) =>
+        api(path("locks", id), { method: "PATCH", body: { for: duration } }).then((changed) =>
           refresh(["Expiry changed. ", expiryOf(changed)]),
         ),
     })),
@@ -87,6 +86,12 @@ export const lockButton = (me, targets, text = "Lock", look = "danger") =>
   (me.roles.includes("responder") || may(me, "administrator")) &&
   dialogButton(text, look, () => lockDialog(me, targets));
 
+/** @type {<T extends object>(fields: T) => T} */
+const withoutEmpty = (fields) =>
+  /** @type {typeof fields} */ (
+    Object.fromEntries(Object.entries(fields).filter(([, value]) => value))
+  );
+
 /** @type {(me: Viewer, targets: Target[]) => import("./actions.js").Dialog} */
 function lockDialog(me, targets) {
   /** @type {[string, Target[1]?][]} */
@@ -101,15 +106,19 @@ function lockDialog(me, targets) {
   const onchange = ({ target }) => {
     if (target instanceof HTMLSelectElement) selectors.hidden = !!all[target.selectedIndex][1];
   };
-  /** @type {(values: Record<string, string>) => Target[1]} */
-  const lockOf = ({ target, reason, for: duration, unlisted, ...typed }) =>
-    Object.fromEntries(
-      Object.entries({
-        ...(all[+target][1] ?? { ...typed, unlisted: !!unlisted }),
-        reason,
-        for: duration,
-      }).filter(([, value]) => value),
-    );
+  /** @param {Record<string, string>} values */
+  const lockOf = (values) =>
+    withoutEmpty({
+      ...(all[+values.target][1] ?? {
+        server: values.server,
+        tool: values.tool,
+        user: values.user,
+        grant: values.grant,
+        unlisted: !!values.unlisted,
+      }),
+      reason: values.reason,
+      for: values.for,
+    });
   const texts = Object.fromEntries(all.map(([text], at) => [at, text]));
   return {
     title: "Place a lock",
@@ -132,7 +141,6 @@ function lockDialog(me, targets) {
       return ["lock", "add", isAll && "--all", unlisted && "--unlisted", ...flags(named)];
     },
     run: async (values) => {
-      /** @type {Api["LockInfo"]} */
       const lock = await api("locks", { body: lockOf(values) });
       return refresh(["Locked: ", foreign(lock.target), ". ", expiryOf(lock)]);
     },

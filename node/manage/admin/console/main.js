@@ -37,12 +37,11 @@ async function greet(signedIn) {
   fill(who, `${me.is_person ? me.name : "admin.token"}, ${me.roles.join(", ")}`);
   drawSidebar(sidebar);
   offerTeams(central.length > 0, own).catch(() => {});
-  centralApi("status", {}).then(
-    ({ origin }) => fill(cluster, origin?.split("/")[0]),
+  centralApi("status", undefined).then(
+    (status) => fill(cluster, status?.origin?.split("/")[0]),
     () => {},
   );
   if (me.role !== "approver") return;
-  /** @type {Api["RoleHolder"][]} */
   const holders = await centralApi("admins", []);
   me.onlyServers = holders.find(
     ({ person: user, servers }) => user === me.name && servers?.length,
@@ -51,7 +50,6 @@ async function greet(signedIn) {
 
 /** @type {(isCentral: boolean, own: string[]) => Promise<void>} */
 async function offerTeams(isCentral, own) {
-  /** @type {{name: string}[]} */
   const all = isCentral ? await centralApi("teams", [{ name: sessionStorage.team }]) : [];
   const teams = new Set([...(isCentral ? [""] : []), ...own, ...all.map(({ name }) => name)]);
   /** @type {(event: Event) => void} */

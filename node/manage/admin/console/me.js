@@ -2,7 +2,7 @@
 
 import { accessOffers } from "./access-requests.js";
 import { action, copyable, dialogButton, shownOnce } from "./actions.js";
-import { api, path, request, signIn, takeCode } from "./api.js";
+import { myApi, myRequest, path, signIn, takeCode } from "./api.js";
 import { limitsUsed } from "./charts.js";
 import { clientConfiguration } from "./clients.js";
 import { pendingCalls, showConfirmation } from "./confirm.js";
@@ -63,8 +63,8 @@ function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
     about: line("Your current token will stop working immediately."),
     label: "Create new token",
     danger: true,
-    run: async (body) => {
-      fill(secret, shownOnce((await api(path("grants", grant.id, "token"), { body })).token));
+    run: async () => {
+      fill(secret, shownOnce((await myApi(path("grants", grant.id, "token"), { body: {} })).token));
       return null;
     },
   }));
@@ -81,8 +81,8 @@ function card(own, token) {
         `Your key ${name} (${isStored ? "replaces the stored key" : "not stored yet"})`,
         { name: "value", type: "password", required: true, autocomplete: "off" },
       ),
-      run: (body) =>
-        api(path("grants", grant.id, "keys", name), { method: "PUT", body }).then(
+      run: ({ value }) =>
+        myApi(path("grants", grant.id, "keys", name), { method: "PUT", body: { value } }).then(
           () => "Key stored. It is not shown to anyone.",
         ),
     }),
@@ -91,7 +91,7 @@ function card(own, token) {
     title: "Revoke this grant?",
     about: line("Only an administrator can give you this access again."),
     label: "Revoke grant",
-    run: () => api(path("grants", grant.id), { method: "DELETE" }).then(() => show(false)),
+    run: () => myApi(path("grants", grant.id), { method: "DELETE" }).then(() => show(false)),
   }));
   return section(
     `${grant.server || "All servers"}: ${grant.name}`,
@@ -118,7 +118,7 @@ function knownValues({ name, values }) {
       about: line(foreign(known.value), " will count as a new value again."),
       label: "Remove value",
       run: async () => {
-        await request(path("sets", name, "values", known.id), { method: "DELETE" });
+        await myRequest(path("sets", name, "values", known.id), { method: "DELETE" });
         left.delete(known);
         draw();
         return null;
@@ -144,23 +144,22 @@ function knownValues({ name, values }) {
 
 /** @type {(collects: boolean) => Promise<undefined>} */
 async function show(collects) {
-  /** @type {Api["OwnGrant"][]} */
-  const grants = await api("grants");
+  const grants = await myApi("grants");
   const made =
-    collects &&
-    grants[0] &&
-    (await api(path("grants", grants[0].usage.grant.id, "token"), { body: {} }));
+    collects && grants[0]
+      ? await myApi(path("grants", grants[0].usage.grant.id, "token"), { body: {} })
+      : undefined;
   const title = heading(`You have ${counted(grants.length, "grant")}`);
   fill(
     main,
     title,
-    later(api("confirmations").then(pendingCalls)),
+    later(myApi("confirmations").then(pendingCalls)),
     grants.map((own) => card(own, made?.token)),
-    later(api("requests").then(accessOffers)),
-    later(api("sets").then((sets) => sets.map(knownValues))),
+    later(myApi("requests").then(accessOffers)),
+    later(myApi("sets").then((sets) => sets.map(knownValues))),
     line(
       button("Sign out", () =>
-        api("session", { method: "DELETE" }).finally(() => location.reload()),
+        myApi("session", { method: "DELETE" }).finally(() => location.reload()),
       ),
     ),
   );
@@ -175,7 +174,7 @@ async function start() {
   /** @type {typeof showAllConfirmations} */
   const confirm = (from) => (id ? showConfirmation(id, from) : showAllConfirmations(from));
   if (isConfirmation && returned.decision) return confirm(returned);
-  const begin = () => api("session", { body: { code, verifier } });
+  const begin = () => myApi("session", { body: { code, verifier } });
   if (error) await signIn(error);
   // Programs that scan mail open links too, so only a press on the button uses this one up.
   if (code && !verifier)

@@ -6,9 +6,8 @@ import { notice } from "./layout.js";
 
 /** @type {(since?: number | "") => Promise<string | null | undefined>} */
 export async function missingHistory(since) {
-  /** @type {Api["MissingHistory"]} */
-  const { missing } = await centralApi(address("audit/missing", { since }), {});
-  return missing;
+  const history = await centralApi(address("audit/missing", { since }), undefined);
+  return history?.missing;
 }
 
 /** @type {(missing?: string | null) => Child} */

@@ -1,7 +1,7 @@
 // The Overview page: calls and latency over a period, the busiest callers, and what needs attention.
 
 import { filters } from "./actions.js";
-import { api, may } from "./api.js";
+import { api, may, readerWith } from "./api.js";
 import { needsAttention } from "./attention.js";
 import { callsChart, latencyChart, meter, stillCounting } from "./charts.js";
 import {
@@ -47,8 +47,7 @@ export async function page({ query, me, signal }) {
     part.matches(":focus-within, :has([open])") || fill(part, children);
   /** @type {(inBackground: boolean) => Promise<void>} */
   const update = async (inBackground) => {
-    /** @type {typeof api} */
-    const get = (path) => api(path, { signal, inBackground });
+    const get = readerWith({ signal, inBackground });
     /** @type {(by: string, step?: string) => Promise<Api["CallCounts"]>} */
     const count = (by, step) => get(address("counts", { by, since, step }));
     const [totals, series] = await Promise.all([
@@ -70,7 +69,6 @@ export async function page({ query, me, signal }) {
   /** @type {(error: Error) => unknown} */
   const outdated = (error) =>
     fill(state, notice("unsure", `These figures are out of date. ${error.message}`));
-  /** @type {[Api["Status"], void]} */
   const [status] = await Promise.all([api("status"), update(false)]);
   const again = async () => {
     if (signal.aborted) return;

@@ -9,7 +9,6 @@ import { dataTable } from "./table.js";
 /** @type {Page} */
 export async function page(view) {
   if (view.query.name) return (await import("./policy.js")).page(view);
-  /** @type {Api["Policy"][]} */
   const all = await api("policies");
   const create = dialogButton("New policy", "primary", () => ({
     label: "Create draft",

@@ -21,7 +21,6 @@ export async function page(view) {
     query: { name, at },
     me,
   } = view;
-  /** @type {[Api["Policy"] | undefined, (name: string) => Child]} */
   const [policy, warningOf] = await Promise.all([
     api(path("policies", name)).catch(ifMissing),
     managed("policy", name),
@@ -148,7 +147,6 @@ async function shadow({ policy: { name, revision, shadow: digest }, me, warning 
       ),
     );
   const route = path("policies", name, "shadow");
-  /** @type {Api["Shadow"]} */
   const { text, differences, applied, author_label, outdated } = await api(route);
   const enforce = dialogButton("Enforce", "primary", () =>
     applyDialog({ name, text, revision, me, warning }),

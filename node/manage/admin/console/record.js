@@ -6,7 +6,6 @@ import { outcomeBadge } from "./outcomes.js";
 
 /** @type {(index: string | number) => Promise<Fields>} */
 export async function fetchRecord(index) {
-  /** @type {Api["RecordPage"]} */
   const { records } = await api(address("audit/pages", { from: index, before: +index + 1 }));
   if (!records.length)
     throw new Error("This record is not in the node's audit log. It may have been pruned.");

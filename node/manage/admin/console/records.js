@@ -81,7 +81,6 @@ export async function page({ query }) {
   const { view, before, day = "", ...wanted } = query;
   const isChanges = view === "changes";
   const since = day && Date.parse(day) * 1000;
-  /** @type {{records: Fields[], before: number | null}} */
   const found = await api(
     address("audit/pages", {
       ...wanted,
@@ -118,10 +117,15 @@ export async function page({ query }) {
     panel(
       search,
       missingNotice(await missingHistory(since)),
-      dataTable(found.records, isChanges ? CHANGE_COLUMNS : RECORD_COLUMNS, none, {
-        hasFilter: false,
-        pageRows: ROWS,
-      }),
+      dataTable(
+        /** @type {Fields[]} */ (found.records),
+        isChanges ? CHANGE_COLUMNS : RECORD_COLUMNS,
+        none,
+        {
+          hasFilter: false,
+          pageRows: ROWS,
+        },
+      ),
       !!found.before &&
         line(link("Older records", "audit-log", { ...query, before: found.before })),
     ),

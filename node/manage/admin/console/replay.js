@@ -30,7 +30,6 @@ const PATHS = {
 
 /** @type {(name: string, text: string, since: string) => Promise<Child>} */
 export async function replayCalls(name, text, since) {
-  /** @type {Api["Rehearsal"]} */
   const found = await api(address(path("policies", name, "rehearsal"), { since }), { body: text });
   return [numbers(found), picture(found)];
 }

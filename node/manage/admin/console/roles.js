@@ -40,16 +40,15 @@ const roleWords = (verb, { person: user, servers, further, role, ...rest }) => [
   ...names(servers).map((one) => `--server=${one}`),
 ];
 
-/** @type {(values: Record<string, string>) => object} */
-const bodyOf = ({ servers, further, ...rest }) => ({
-  ...rest,
+/** @param {Record<string, string>} values */
+const bodyOf = ({ role, servers, further }) => ({
+  role: /** @type {Api["RoleChange"]["role"]} */ (role),
   servers: names(servers),
   further_roles: names(further),
 });
 
 /** @type {Page} */
 export async function page({ me }) {
-  /** @type {[Api["RoleHolder"][], (name: string) => Child]} */
   const [all, warning] = await Promise.all([api("admins"), managed("role")]);
   const isAdministrator = may(me, "administrator");
   const add = dialogButton("Assign role", "primary", () => ({
@@ -60,7 +59,10 @@ export async function page({ me }) {
       field("Valid for", { name: "expires", value: "90d", required: true }),
     ],
     words: (values) => roleWords("add", values),
-    run: (values) => api("admins", { body: bodyOf(values) }).then(({ token }) => shownOnce(token)),
+    run: (values) =>
+      api("admins", {
+        body: { person: values.person, expires: values.expires, ...bodyOf(values) },
+      }).then(({ token }) => token && shownOnce(token)),
   }));
   return [
     title(
@@ -124,7 +126,8 @@ function changeButtons(holder, warning) {
         label: "Create new token",
         danger: true,
         words: () => ["role", "rotate", user],
-        run: () => api(`${route}/rotate`, { body: {} }).then(({ token }) => shownOnce(token)),
+        run: () =>
+          api(`${route}/rotate`, { body: {} }).then(({ token }) => token && shownOnce(token)),
       })),
     ],
     dialogButton("Remove", "danger", () => ({

@@ -8,7 +8,6 @@ import { dataTable } from "./table.js";
 
 /** @type {(me: Viewer) => Promise<Child>} */
 export async function scimCard(me) {
-  /** @type {Api["ScimStatus"]} */
   const status = await api("scim");
   const { enabled, groups, refused = [], not_provisioned = [] } = status;
   const buttons = [enabled && [tokenButton(), disableButton(status)], editButton(status)];
@@ -119,7 +118,6 @@ const tokenButton = () =>
     fields: field("Token hash (optional)", { name: "hash" }),
     words: ({ hash }) => ["scim", "token", hash && `--token-hash=${hash}`],
     run: async ({ hash }) => {
-      /** @type {Api["ScimTokenIssued"]} */
       const { token } = await api("scim/token", { body: { token_hash: hash || null } });
       return token ? shownOnce(token) : refresh("SCIM token replaced.");
     },

@@ -8,7 +8,6 @@ import { dataTable } from "./table.js";
 /** @type {Page} */
 export async function page({ query }) {
   const wanted = (query.q ?? "").trim();
-  /** @type {[{name: string}[], {name: string}[], {name: string}[], Api["UsagePage"]]} */
   const [servers, policies, users, usage] = await Promise.all([
     api("servers"),
     api("policies"),

@@ -19,7 +19,6 @@ const RESULTS = new Map([
 /** The versions of each server, by its ID.
  * @type {() => Promise<Map<string, Api["SoftwareVersion"][]>>} */
 export async function fetchVersions() {
-  /** @type {Api["ServerSoftware"][]} */
   const all = await api("inventory");
   return new Map(all.map(({ id, versions }) => [id, versions]));
 }
@@ -78,13 +77,12 @@ export const connectionsSection = (server) =>
 /** @type {(server: Api["Server"]) => Promise<Child>} */
 async function connections({ id, name }) {
   const wanted = { kind: "connection", server: id };
-  /** @type {{records: Fields[], before: number | null}} */
   const { records, before } = await api(
     address("audit/pages", { ...wanted, limit: CONNECTION_ROWS }),
   );
   return [
     dataTable(
-      records,
+      /** @type {Fields[]} */ (records),
       [
         [
           "Time",

@@ -178,7 +178,7 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
     connection = {
       program: { ...server?.program, command, environment: references(texts.environment, "=") },
       sandbox: sandboxOf(texts),
-      state: texts.state,
+      state: /** @type {Api["ServerNew"]["state"]} */ (texts.state),
     };
   } else {
     const headers = references(texts.headers, ":").filter(
@@ -187,13 +187,17 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
     if (secret) headers.push({ name: "Authorization", from: await storeSecret(name, secret) });
     connection = {
       url,
-      transport,
+      transport: /** @type {Api["ServerNew"]["transport"]} */ (transport),
       headers,
       networks: server?.networks,
       pass_headers: server?.pass_headers,
     };
   }
-  const body = { name, on_change, ...connection };
+  const body = {
+    name,
+    on_change: /** @type {Api["ServerNew"]["on_change"]} */ (on_change),
+    ...connection,
+  };
   return server
     ? api(path("servers", name), { method: "PUT", body, revision: server.revision })
     : api("servers", { body });

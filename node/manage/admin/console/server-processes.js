@@ -9,7 +9,6 @@ import { card, notice } from "./layout.js";
 export async function processesCard(server, me) {
   const { name, transport } = server;
   if (!server.program && transport !== "sse") return null;
-  /** @type {Api["ServerExits"]} */
   const { exits, silent_nodes } = await api(path("servers", name, "exits"));
   const mayReveal = me.roles.includes("auditor") && exits.some((exit) => exit.stderr === null);
   return card(
@@ -42,7 +41,6 @@ const revealButton = (name) =>
   action({
     label: "Show stderr",
     run: async () => {
-      /** @type {Api["ServerExits"]} */
       const { exits } = await api(path("servers", name, "stderr"), { body: {} });
       return exits.map((exit) => [line(`Node ${exit.node}`), el("pre", {}, exit.stderr)]);
     },
@@ -58,7 +56,6 @@ const restartButton = (name) =>
     label: "Restart server",
     words: () => ["server", "restart", name],
     run: async () => {
-      /** @type {Api["ServerRestart"]} */
       const { ended, silent_nodes } = await api(path("servers", name, "restart"), { body: {} });
       return silent_nodes.length
         ? refresh(`No response from node ${silent_nodes.join(", ")}. Try again.`, "unsure")

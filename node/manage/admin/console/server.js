@@ -34,10 +34,8 @@ export const classBadges = (classes) =>
 
 /** @type {Page} */
 export async function page({ query, me }) {
-  /** @type {Api["Server"]} */
   const server = await api(path("servers", query.name));
   const { name, hooks } = server;
-  /** @type {[Api["ServerTools"], Api["CallCounts"], (name: string) => Child]} */
   const [inventory, counts, warning] = await Promise.all([
     api(path("servers", name, "tools")),
     api(address("counts", { by: "outcome,execution", step: "1m", server: name })),
@@ -154,7 +152,6 @@ const connectionTest = (name) =>
   action({
     label: "Test connection",
     run: async () => {
-      /** @type {Api["Server"]} */
       const { warnings = [], tools } = await api(path("servers", name, "test"), { body: {} });
       return warnings.length
         ? warnings.map((one) => notice("unsure", prose(one)))

@@ -3,7 +3,7 @@
 import { dialogButton } from "./actions.js";
 import { api, may, request } from "./api.js";
 import { stillCounting } from "./charts.js";
-import { counted, duration, line, link, number, save } from "./dom.js";
+import { address, counted, duration, line, link, number, save } from "./dom.js";
 import { badge, panel, primaryLink, title } from "./layout.js";
 import { callsIn, healthOf } from "./outcomes.js";
 import { currentVersions, fetchVersions } from "./server-evidence.js";
@@ -12,10 +12,9 @@ import { dataTable } from "./table.js";
 /** @type {Page} */
 export async function page(view) {
   if (view.query.name) return (await import("./server.js")).page(view);
-  /** @type {[Api["Server"][], Api["CallCounts"]]} */
   const [all, counts] = await Promise.all([
     api("servers"),
-    api("counts?by=server,outcome,execution"),
+    api(address("counts", { by: "server,outcome,execution" })),
   ]);
   const versions = await fetchVersions();
   const outcomes = Map.groupBy(counts.rows, ({ server }) => server);

@@ -19,7 +19,6 @@ const KINDS = {
 /** @type {Page} */
 export async function page({ query: { name, user, grant }, me }) {
   const holder = { user, grant };
-  /** @type {Api["SetList"]} */
   const { sets, supplied_percent } = await api(address("sets", holder));
   const [maySee, mayChange] = [may(me, "approver"), may(me, "administrator")];
   return [
@@ -61,7 +60,6 @@ export async function page({ query: { name, user, grant }, me }) {
 
 /** @type {(holder: Holder, name: string, mayChange: boolean) => Promise<Child>} */
 async function valueCard(holder, name, mayChange) {
-  /** @type {Api["KnownSet"] | undefined} */
   const set = await api(address(path("sets", name), holder)).catch(ifMissing);
   return card(
     `Values of ${name}`,
@@ -110,8 +108,11 @@ const addButton = (holder, name = "") =>
       ...valuesIn(values),
     ],
     run: async ({ set, values, kind, expires }) => {
-      const body = { values: valuesIn(values), kind: kind || null, expires: expires || null };
-      /** @type {Api["SetChanged"]} */
+      const body = {
+        values: valuesIn(values),
+        kind: /** @type {Api["SetAddition"]["kind"]} */ (kind || null),
+        expires: expires || null,
+      };
       const { changed, warnings } = await api(address(path("sets", set, "add"), holder), { body });
       const notes = warnings.map((warning) => ` Note that ${warning}.`);
       return refresh(

@@ -49,7 +49,6 @@ export async function page({ me }) {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 async function twoPerson(mayChange) {
-  /** @type {Api["SecondPersonSetting"]} */
   const { setting, approvers, glass_broken, reason } = await api("second-person");
   const change = dialogButton("Change", "", () => ({
     title: "Two-person approval",
@@ -61,7 +60,8 @@ async function twoPerson(mayChange) {
       TWO_PERSON,
     ),
     words: (values) => ["two-person", values.setting],
-    run: async (body) => {
+    run: async (values) => {
+      const body = { setting: /** @type {Api["SecondPersonNew"]["setting"]} */ (values.setting) };
       const { request } = await api("second-person", { method: "PUT", body });
       return request ? pending(request) : refresh("Setting saved.");
     },
@@ -95,7 +95,6 @@ function daysField(days) {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 async function capture(mayChange) {
-  /** @type {Api["CaptureStatus"]} */
   const { level, limit_bytes, retention_seconds } = await api("audit/capture");
   const days = `${+(retention_seconds / DAY_SECONDS).toFixed(3)}`;
   const change = dialogButton("Change", "", () => ({
@@ -134,7 +133,6 @@ async function capture(mayChange) {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 async function retention(mayChange) {
-  /** @type {[Api["RetentionSetting"], Api["HoldConfig"][]]} */
   const [setting, holds] = await Promise.all([api("audit/retention"), api("audit/holds")]);
   const change = dialogButton("Change", "", () => ({
     title: "Audit log retention",
@@ -147,8 +145,10 @@ async function retention(mayChange) {
       required: true,
     }),
     words: (values) => ["audit", "retention", values.retention],
-    run: (body) =>
-      api("audit/retention", { method: "PUT", body }).then(() => refresh("Setting saved.")),
+    run: ({ retention }) =>
+      api("audit/retention", { method: "PUT", body: { retention } }).then(() =>
+        refresh("Setting saved."),
+      ),
   }));
   const place = dialogButton("Add legal hold", "", () => ({
     about: line("A legal hold stops pruning and erasure."),
@@ -159,8 +159,8 @@ async function retention(mayChange) {
       field("User (empty for all users)", { name: "user" }),
     ],
     words: ({ name, ...rest }) => ["audit", "hold", "add", name || "NAME", ...flags(rest)],
-    run: ({ user, ...rest }) =>
-      api("audit/holds", { body: { ...rest, users: user ? [user] : [] } }).then(() =>
+    run: ({ name, reason, user }) =>
+      api("audit/holds", { body: { name, reason, users: user ? [user] : [] } }).then(() =>
         refresh("Hold placed."),
       ),
   }));
@@ -204,7 +204,6 @@ async function retention(mayChange) {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 async function logKey(mayChange) {
-  /** @type {Api["LogKeyStatus"]} */
   const { key, plugin_key, changes } = await api("log-key");
   const rotate = dialogButton("Rotate key", "", () => ({
     title: "Rotate the audit log's key",

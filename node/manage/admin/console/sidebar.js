@@ -76,7 +76,7 @@ export function markCurrent(page) {
 }
 
 /** Only a change is drawn, so that a screen reader announces it once.
- * @type {(status: Api["Status"]) => void} */
+ * @type {(status: Pick<Api["Status"], "locks">) => void} */
 function showLocks({ locks = 0 }) {
   if (locks === activeLocks) return;
   activeLocks = locks;
@@ -90,8 +90,7 @@ function showLocks({ locks = 0 }) {
 export async function pollStatus(signal) {
   for (; !signal.aborted; await new Promise((again) => setTimeout(again, AGAIN_MS))) {
     if (document.hidden) continue;
-    centralApi("status", {}, { signal, inBackground: true }).then(showLocks, () => {});
-    /** @type {Api["AskedCall"][] | undefined} */
+    centralApi("status", { locks: 0 }, { signal, inBackground: true }).then(showLocks, () => {});
     const all = await api("approvals", { signal, inBackground: true }).catch(() => undefined);
     const pending = all?.filter(({ status }) => status === "waiting").length;
     if (!signal.aborted) fill(count, pending === undefined ? "?" : pending > 0 && number(pending));

@@ -34,13 +34,14 @@ async function signInWithSso(ssoUrl) {
 /** Resolves when a user has signed in.
  * @type {(why: string) => Promise<void>} */
 export async function ask(why) {
-  /** @type {Api["SignInWays"]} */
   const { people: ssoUrl, has_provider } = await api("session");
   const byToken = action({
     label: "Sign in",
     fields: field("Your token", { name: "token", type: "password", required: true, size: 48 }),
-    run: async (body) => {
-      dispatchEvent(new CustomEvent("signed-in", { detail: await api("session", { body }) }));
+    run: async ({ token }) => {
+      dispatchEvent(
+        new CustomEvent("signed-in", { detail: await api("session", { body: { token } }) }),
+      );
       dialog.close("done");
       return null;
     },

@@ -21,7 +21,6 @@ const EXAMPLE = {
 
 /** @type {Page} */
 export async function page({ me }) {
-  /** @type {[Api["RulesInForce"] | undefined, Api["SignIn"][], (name: string) => Child]} */
   const [active, signIns, warning] = await Promise.all([
     api("sign-in").catch(ifMissing),
     centralApi("sign-ins", []),

@@ -8,7 +8,6 @@ import { dataTable } from "./table.js";
 
 /** @type {Page} */
 export async function page({ me }) {
-  /** @type {[Api["Team"][], Api["AttachedGuardrail"][]]} */
   const [teams, guardrails] = await Promise.all([api("teams"), api("guardrails")]);
   const isCentral = may(me, "administrator") && !sessionStorage.team;
   const add = dialogButton("Add team", "primary", () => ({
@@ -18,8 +17,10 @@ export async function page({ me }) {
       field("Description (optional)", { name: "description" }),
     ],
     words: ({ name, ...rest }) => ["team", "add", name || "NAME", ...flags(rest)],
-    run: ({ name, ...body }) =>
-      api(path("teams", name), { method: "PUT", body }).then(() => refresh("Team created.")),
+    run: ({ name, description }) =>
+      api(path("teams", name), { method: "PUT", body: { description } }).then(() =>
+        refresh("Team created."),
+      ),
   }));
   return [
     title("Teams", "A team manages its own servers, policies and credentials."),
@@ -86,7 +87,6 @@ const attachButton = (old) =>
     ],
     run: async ({ policy, all, teams, servers }) => {
       const body = { all: !!all, teams: names(teams), servers: names(servers) };
-      /** @type {Api["AttachedGuardrail"]} */
       const { warnings } = await api(path("guardrails", policy), { method: "PUT", body });
       return [
         notice("allow", "Guardrail saved."),
@@ -118,10 +118,13 @@ const moveForm = (teams) =>
       field("Policies to move", { name: "policies" }),
       field("Credentials to move", { name: "credentials" }),
     ],
-    run: async ({ to, ...lists }) => {
-      const objects = Object.entries(lists).map(([kind, text]) => [kind, names(text)]);
-      const body = { ...Object.fromEntries(objects), to: to || null };
-      /** @type {Api["TeamMoved"]} */
+    run: async ({ to, servers, policies, credentials }) => {
+      const body = {
+        servers: names(servers),
+        policies: names(policies),
+        credentials: names(credentials),
+        to: to || null,
+      };
       const { effects } = await api("team-moves", { body });
       const move = dialogButton("Move", "danger", () => ({
         about: el("pre", {}, effects.join("\n")),

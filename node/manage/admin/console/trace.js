@@ -56,6 +56,8 @@ export const tryCall = (name, text) =>
         field("Arguments as JSON", { name: "arguments", value: "{}", size: 36, required: true }),
       ],
       run: (values) =>
-        api(path("policies", name, "trace"), { body: { ...values, policy: text() } }).then(shown),
+        api(path("policies", name, "trace"), {
+          body: { tool: values.tool, arguments: values.arguments, policy: text() },
+        }).then(shown),
     }),
   );

@@ -1,4 +1,4 @@
-// Types for the JSDoc of the pages. `make console` makes ./openapi.d.ts from ../openapi.json.
+// Types for the JSDoc of the pages. `bash tests/lint/console-types` generates ./openapi.d.ts.
 
 type Api = import("./openapi").components["schemas"];
 /** A string always becomes a text node. */

@@ -21,7 +21,6 @@ const statusOf = ({ removed, suspended }) =>
 /** @type {Page} */
 export async function page({ query: { name }, me, signal }) {
   if (name) return oneUser(name, me, signal);
-  /** @type {Api["UserSummary"][]} */
   const all = await api("owners");
   return [
     title("Users", `${counted(all.length, "user")} with a grant, a role or an SSO account.`),
@@ -52,10 +51,8 @@ export async function page({ query: { name }, me, signal }) {
 
 /** @type {(asked: string, me: Viewer, signal: AbortSignal) => Promise<Child[]>} */
 async function oneUser(asked, me, signal) {
-  /** @type {Api["Owner"]} */
   const user = await api(path("owners", asked));
   const { id, name, account } = user;
-  /** @type {Api["SignIn"][]} */
   const signIns = account ? await api(address("sign-ins", { owner: name })) : [];
   return [
     title(
@@ -129,9 +126,8 @@ const eraseButton = (user, name) =>
       field("Last day (UTC)", { name: "to", type: "date", required: true }),
     ],
     words: (period) => ["audit", "erase", ...flags({ user, ...period })],
-    run: async (period) => {
-      /** @type {Api["Erased"]} */
-      const done = await api("audit/erasures", { body: { user, ...period } });
+    run: async ({ from, to }) => {
+      const done = await api("audit/erasures", { body: { user, from, to } });
       return [
         notice("allow", `Erased ${counted(done.records.length, "day key")}.`),
         done.warnings?.map((warning) => notice("unsure", warning)),
@@ -157,9 +153,9 @@ function changeButtons({ id, name, grants, credentials, role, account }) {
       label: "Rename user",
       fields: field("New name", { name: "name", value: name, required: true }),
       words: (values) => ["user", "rename", user, values.name],
-      run: (body) =>
-        api(path("owners", user, "rename"), { body }).then(() =>
-          leave("User renamed.", "users", body),
+      run: ({ name }) =>
+        api(path("owners", user, "rename"), { body: { name } }).then(() =>
+          leave("User renamed.", "users", { name }),
         ),
     })),
     dialogButton("Offboard", "danger", () => ({
@@ -170,7 +166,6 @@ function changeButtons({ id, name, grants, credentials, role, account }) {
       label: "Offboard user",
       words: () => ["user", "remove", user],
       run: async () => {
-        /** @type {Api["OwnerRemoved"]} */
         const done = await api(path("owners", user), { method: "DELETE" });
         return [
           notice(

@@ -8,7 +8,6 @@ import { address, box, choice, details, el, field, line, number, save, section }
 
 /** @type {Page} */
 export async function page({ signal }) {
-  /** @type {Api["Status"]} */
   const { records, signed } = await api("status");
   return [
     ...auditTitle(
@@ -40,7 +39,6 @@ export async function page({ signal }) {
 
 /** @type {() => Promise<CheckJob>} */
 async function filesAtNode() {
-  /** @type {Api["BookFiles"]} */
   const { files, trust } = await api("audit/log");
   const source = new Blob([trust]);
   return {
