@@ -48,8 +48,7 @@ pub(crate) async fn apply<E: Engine>(
             }
             ChangeMembers::RemoveNodes(BTreeSet::from([node]))
         }
-        // openraft would reject proposals until another node leads, which never happens in a
-        // single-node cluster.
+        // openraft would reject proposals until the transfer times out, and then hold an election.
         MemberChange::Transfer { node } if raft.metrics().borrow_watched().id == node => {
             return Ok(());
         }
@@ -79,9 +78,10 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> ChangeError {
         ClientWriteError::ForwardToLeader(forward) => {
             ChangeError::NotLeader { leader: forward.leader_id }
         }
-        ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
-            ChangeError::Busy
-        }
+        // A new leader accepts changes once its first entry is committed.
+        ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+        ) => ChangeError::Busy,
         ClientWriteError::ChangeMembershipError(error) => {
             ChangeError::Impossible { reason: error.to_string() }
         }

@@ -298,7 +298,7 @@ impl<E: Engine> RunningNode<E> {
         }
         stop.cancel();
         transport.close().await;
-        if let Err(error) = raft.shutdown().await {
+        if let Err(error) = raft.try_shutdown().await {
             tracing::error!(%error, "the consensus core failed while the node was stopping");
         }
         // This is the last handle. The log store and the state machine were dropped with the core.

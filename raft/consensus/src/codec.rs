@@ -317,6 +317,10 @@ impl<'a> StoredBytes<'a> {
                 ascending(config.last(), id)?;
                 config.insert(id);
             }
+            // openraft accepts a set without voters here, although it can have no quorum.
+            if config.is_empty() {
+                return Err(StoredBytesError::Malformed);
+            }
             configs.push(config);
         }
         let mut nodes = BTreeMap::new();
@@ -476,6 +480,17 @@ mod tests {
         let golden = [&[1], &[3, 7].map(u64::to_be_bytes).concat()[..], &[1]].concat();
         let check = crc32fast::hash(&golden).to_be_bytes();
         assert_eq!(encode_vote(&vote), [&golden[..], &check].concat());
+    }
+
+    #[test]
+    fn an_empty_set_of_voters_is_rejected() {
+        let nodes = BTreeMap::from([(1, Peer::default())]);
+        let membership = RaftMembership::new(vec![BTreeSet::new()], nodes).unwrap();
+        let entry = LogEntry {
+            log_id: LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index: 4 },
+            payload: EntryPayload::Membership(membership),
+        };
+        assert_eq!(decode_entry(4, &encode_entry(&entry)), Err(StoredBytesError::Malformed));
     }
 
     #[test]

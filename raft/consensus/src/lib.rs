@@ -7,6 +7,7 @@
 mod apply_entry;
 pub mod backfill;
 mod batch;
+mod candidacy;
 mod certs;
 mod change;
 mod clocks;

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, stream};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -217,43 +216,12 @@ impl<E: Engine> RaftLogReader<TypeConfig> for LogReader<E> {
         self.entries(start..end, READ_BYTES_LIMIT)
     }
 
-    /// Reads in bounded chunks, because after a crash the range covers the whole replay.
-    async fn entries_stream<RB>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = Result<LogEntry, io::Error>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        pieces(self.clone(), half_open(&range))
-    }
-
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
         let Some(row) = self.meta(MetaKey::Vote)? else {
             return Ok(None);
         };
         codec::decode_vote(&row).map(Some).map_err(|error| self.failed(error))
     }
-}
-
-/// Streams the entries of `range`, and stops early at the end of the log.
-fn pieces<E: Engine>(
-    log: LogReader<E>,
-    range: Range<u64>,
-) -> impl Stream<Item = Result<LogEntry, io::Error>> {
-    let begin = (log, range, Vec::new().into_iter());
-    stream::try_unfold(begin, |(log, mut range, mut piece)| async move {
-        if let Some(entry) = piece.next() {
-            return Ok(Some((entry, (log, range, piece))));
-        }
-        if range.is_empty() {
-            return Ok(None);
-        }
-        let mut piece = log.entries(range.clone(), READ_BYTES_LIMIT)?.into_iter();
-        let last = piece.as_slice().last().map(|last: &LogEntry| last.log_id.index);
-        range.start = last.map_or(range.end, |last| last + 1);
-        Ok(piece.next().map(|entry| (entry, (log, range, piece))))
-    })
 }
 
 impl<E: Engine> RaftLogStorage<TypeConfig> for LogStore<E> {

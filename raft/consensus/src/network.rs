@@ -4,14 +4,13 @@
 use std::future::Future;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
-use openraft::entry::RaftEntry;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -71,7 +70,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 type NetworkFailure = RPCError<TypeConfig>;
-type Appended = Result<StreamAppendResult<TypeConfig>, NetworkFailure>;
+type Appended = Result<AppendResult<TypeConfig>, NetworkFailure>;
 
 impl PeerNetwork {
     async fn ask(
@@ -87,7 +86,7 @@ impl PeerNetwork {
         &self,
         append: AppendEntriesRequest<TypeConfig>,
         within: Duration,
-    ) -> Result<StreamAppendResult<TypeConfig>, LinkError> {
+    ) -> Result<AppendResult<TypeConfig>, LinkError> {
         let request = PeerRequest::Append(append);
         let PeerAnswer::Appended(result) = self.ask(request, Urgency::Urgent, within).await? else {
             return Err(unexpected(self.node));
@@ -214,16 +213,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, NetworkFailure> {
-        let last = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
+    ) -> Appended {
         let within = option.hard_ttl().max(APPEND_ANSWERED_WITHIN);
-        let appended = self.append(rpc, within).await.map_err(|error| failed(&error))?;
-        Ok(match appended {
-            Ok(flushed) if flushed == last => AppendEntriesResponse::Success,
-            Ok(flushed) => AppendEntriesResponse::PartialSuccess(flushed),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        self.append(rpc, within).await.map_err(|error| failed(&error))
     }
 
     fn stream_append<'s, S>(
@@ -248,8 +240,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 return Ok(beat.filter_map(std::future::ready).boxed());
             }
             let network: &'s Self = self;
-            // Open the stream only for the first message. openraft's backoff delays that message,
-            // so a failure to open the stream any earlier would bypass the backoff.
+            // Open the stream only for the first message, which openraft may hold back or not send.
             let opened = stream::once(async move {
                 let Some(first) = input.next().await else {
                     return stream::empty().boxed();
@@ -277,7 +268,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, NetworkFailure> {
-        self.vote_on(PeerRequest::Vote(rpc), option.hard_ttl()).await
+        self.vote_on(PeerRequest::Vote(rpc.into()), option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -285,7 +276,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, NetworkFailure> {
-        self.vote_on(PeerRequest::PreVote(rpc), option.hard_ttl()).await
+        self.vote_on(PeerRequest::PreVote(rpc.into()), option.hard_ttl()).await
     }
 
     async fn full_snapshot(
@@ -339,7 +330,7 @@ where
     // The timeout of each outstanding append. Responses are awaited only for these.
     let (sent, unanswered) = tokio::sync::mpsc::channel(crate::transport::CHANNEL_MESSAGES);
     let peers = network.peers.clone();
-    let pump = stream::once(async move {
+    let pump = async move {
         let mut input = input;
         while let Some(append) = input.next().await {
             let message = PeerRequest::Append(append).encode(&peers.header());
@@ -348,7 +339,7 @@ where
                 break;
             }
         }
-    });
+    };
     let answers = stream::unfold(Some((receive, unanswered)), move |state| async move {
         let (mut receive, mut unanswered) = state?;
         let within = unanswered.recv().await?;
@@ -365,7 +356,10 @@ where
             Err(error) => Some((Err(failed(&error)), None)),
         }
     });
-    stream::select(pump.map(|()| None), answers.map(Some)).filter_map(std::future::ready).boxed()
+    // openraft reads a cancelled stream to its end, so a pump that is blocked by a dead peer must
+    // not outlive the responses.
+    let pump = pump.then(|()| std::future::pending::<()>());
+    answers.take_until(pump).boxed()
 }
 
 /// Timeout for sending an append of this size and receiving its response.

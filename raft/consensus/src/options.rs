@@ -173,7 +173,8 @@ impl ClusterOptions {
             // followers can elect another.
             quorum_loss_probe_interval: Some(millis(election_max).saturating_mul(2).max(1200)),
             enable_pre_vote: Some(true),
-            // The default restores a leader without an election, and assumes durable applies.
+            // By default a restarted leader starts an election without a pre-vote, which can depose
+            // its successor.
             enable_leader_restore: Some(false),
             allow_log_reversion: Some(false),
             install_snapshot_timeout: 60_000,

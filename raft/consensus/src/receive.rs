@@ -134,10 +134,18 @@ impl<E: Engine> SnapshotReceiver<E> {
         meta.last_log_id <= self.raft.metrics().borrow_watched().last_applied
     }
 
-    /// The response to the leader of `vote` for a snapshot that this node does not need.
-    pub(crate) fn settled(&self, vote: Vote) -> PeerAnswer {
-        let newest = self.raft.metrics().borrow_watched().vote;
-        PeerAnswer::Snapshot(if newest > vote { newest } else { vote })
+    /// Responds to a snapshot whose entries are already applied. They may not be synced yet, and
+    /// the leader counts them as durable. openraft waits for the sync, and reads no content.
+    pub(crate) async fn skip(
+        &self,
+        vote: Vote,
+        meta: SnapshotMeta,
+    ) -> Result<PeerAnswer, PeerRefusal> {
+        place_of(&vote, &meta).ok_or(PeerRefusal::Malformed)?;
+        let snapshot = Snapshot { meta, snapshot: SnapshotContent::Later };
+        let skipped = self.raft.install_full_snapshot(vote, snapshot).await;
+        let response = skipped.map_err(|_| PeerRefusal::Stopping)?;
+        Ok(PeerAnswer::Snapshot(response.vote))
     }
 
     /// Installs the received snapshot as this node's state.
@@ -149,7 +157,7 @@ impl<E: Engine> SnapshotReceiver<E> {
     ) -> Result<PeerAnswer, PeerRefusal> {
         let _one_at_a_time = self.installs.lock().await;
         if self.has(&meta) {
-            return Ok(self.settled(vote));
+            return self.skip(vote, meta).await;
         }
         let (from, engine) = (gathered.name.from, Arc::clone(&self.engine));
         let staged = move || StagedSnapshot::new(&*engine, gathered.pieces);

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::entry::RaftEntry;
 use openraft::errors::RaftError;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::mpsc;
@@ -76,8 +75,7 @@ impl<E: Engine> PeerMessageHandler for PeerService<E> {
     }
 
     fn open(&self, from: NodeId, channel: Channel) -> BoxFuture<'static, ()> {
-        let served = self.clone();
-        Box::pin(async move { served.stream(from, channel).await })
+        Box::pin(self.clone().stream(from, channel))
     }
 }
 
@@ -102,20 +100,22 @@ impl<E: Engine> PeerService<E> {
         metrics.membership_config.membership().get_node(&node).is_some()
     }
 
+    fn current_vote(&self) -> Vote {
+        self.raft.metrics().borrow_watched().vote
+    }
+
     async fn answer(&self, from: NodeId, request: PeerRequest) -> PeerAnswer {
         match request {
             PeerRequest::Append(append) => {
-                let (prev, last) = (append.prev_log_id, last_log_id(&append));
-                or_stopping(self.raft.append_entries(append).await, |response| {
-                    PeerAnswer::Appended(response.into_stream_result(prev, last))
-                })
+                or_stopping(self.raft.append_entries(append).await, PeerAnswer::Appended)
             }
             PeerRequest::Ask(bytes) => PeerAnswer::Asked((self.on_ask)(from, bytes).await),
             PeerRequest::Change(change) => {
                 PeerAnswer::Changed(change::apply(&self.raft, &self.peers, change).await)
             }
             PeerRequest::Forward(batch) => self.forwarded(from, batch).await,
-            PeerRequest::PreVote(request) => {
+            PeerRequest::PreVote(candidacy) => {
+                let request = candidacy.into_request(self.current_vote());
                 or_stopping(self.raft.pre_vote(request).await, PeerAnswer::Vote)
             }
             PeerRequest::Segments(message) => {
@@ -129,7 +129,8 @@ impl<E: Engine> PeerService<E> {
                 .handle_transfer_leader(request)
                 .await
                 .map_or(PeerAnswer::Refused(PeerRefusal::Stopping), PeerAnswer::Transfer),
-            PeerRequest::Vote(request) => {
+            PeerRequest::Vote(candidacy) => {
+                let request = candidacy.into_request(self.current_vote());
                 or_stopping(self.raft.vote(request).await, PeerAnswer::Vote)
             }
             // These are only valid on streams.
@@ -164,7 +165,7 @@ impl<E: Engine> PeerService<E> {
             Ok(PeerRequest::Snapshot { vote, meta, bytes, again }) => {
                 let pieces = Channel { send: send.clone(), receive };
                 let taken = if again && self.receiver.is_already_applied(&meta).await {
-                    Ok(self.receiver.settled(vote))
+                    self.receiver.skip(vote, meta).await
                 } else {
                     match self.receiver.begin(from, &vote, &meta, bytes, again) {
                         Ok(gathered) => self.take(vote, meta, gathered, pieces, again).await,
@@ -246,11 +247,6 @@ impl<E: Engine> PeerService<E> {
         }
         self.receiver.install(vote, meta, gathered).await
     }
-}
-
-fn last_log_id(append: &AppendEntriesRequest<TypeConfig>) -> Option<crate::types::LogId> {
-    let last = append.entries.last().map(RaftEntry::log_id);
-    last.or(append.prev_log_id)
 }
 
 fn or_stopping<T, A>(

@@ -7,10 +7,11 @@
 
 use bytes::{BufMut, Bytes};
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 
+use crate::candidacy::Candidacy;
 use crate::codec::{self, StoredBytes, StoredBytesError, put_bytes, put_membership, put_option};
 use crate::types::{LogId, NodeId, Peer, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
@@ -48,7 +49,7 @@ pub(crate) enum PeerRequest {
     /// A batch for the leader to propose.
     Forward(Bytes),
     /// Asks whether the peer would grant a vote.
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(Candidacy),
     /// Asks the leader for the index that must be applied for a linearizable read.
     ReadIndex,
     /// A request for audit log segments or payloads, as encoded by `backfill`.
@@ -69,7 +70,7 @@ pub(crate) enum PeerRequest {
     /// The leader transfers leadership, and asks the peer to start an election.
     Transfer(TransferLeaderRequest<TypeConfig>),
     /// Requests a vote.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(Candidacy),
 }
 
 /// A change of the cluster's membership or leader.
@@ -94,7 +95,7 @@ pub enum MemberChange {
 #[derive(Clone, Debug)]
 pub(crate) enum PeerAnswer {
     /// How far the peer's log is flushed, or why it rejected the append.
-    Appended(StreamAppendResult<TypeConfig>),
+    Appended(AppendResult<TypeConfig>),
     /// An application-level response.
     Asked(Bytes),
     /// The change is committed, or the leadership transfer has begun.
@@ -393,8 +394,10 @@ impl PeerAnswer {
         let header = PeerHeader::take(&mut cursor)?;
         let answer = match cursor.u8()? {
             0 => Self::Appended(Ok(cursor.option()?)),
-            1 => Self::Appended(Err(StreamAppendError::Conflict(cursor.log_id()?))),
-            2 => Self::Appended(Err(StreamAppendError::HigherVote(vote(&mut cursor)?))),
+            1 => {
+                Self::Appended(Err(AppendError::Conflict { log_id: cursor.log_id()?, hint: None }))
+            }
+            2 => Self::Appended(Err(AppendError::HigherVote(vote(&mut cursor)?))),
             3 => Self::Asked(message.slice_ref(cursor.rest())),
             4 => Self::Changed(Ok(())),
             5 => Self::Changed(Err(ChangeError::Impossible { reason: cursor.text()? })),
@@ -469,17 +472,18 @@ fn append(
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-fn put_appended(out: &mut Vec<u8>, result: &StreamAppendResult<TypeConfig>) {
+fn put_appended(out: &mut Vec<u8>, result: &AppendResult<TypeConfig>) {
     match result {
         Ok(flushed) => {
             out.put_u8(0);
             put_option(out, flushed.as_ref());
         }
-        Err(StreamAppendError::Conflict(log_id)) => {
+        // The protocol has no field for the hint. Without it, the leader bisects its log.
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
             out.put_u8(1);
             codec::put_log_id(out, log_id);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             out.put_u8(2);
             put_vote(out, vote);
         }
@@ -602,16 +606,18 @@ fn vote(cursor: &mut StoredBytes<'_>) -> Result<Vote, StoredBytesError> {
     Ok(Vote { leader_id: cursor.leader_id()?, committed: cursor.bool()? })
 }
 
-fn put_vote_request(out: &mut Vec<u8>, request: &VoteRequest<TypeConfig>) {
+fn put_vote_request(out: &mut Vec<u8>, request: &Candidacy) {
     put_vote(out, &request.vote);
     put_option(out, request.last_log_id.as_ref());
-    out.put_u8(u8::from(request.leadership_transfer));
+    out.put_u8(u8::from(request.is_transfer));
 }
 
-fn vote_request(cursor: &mut StoredBytes<'_>) -> Result<VoteRequest<TypeConfig>, StoredBytesError> {
-    let mut request = VoteRequest::new(vote(cursor)?, cursor.option()?);
-    request.leadership_transfer = cursor.bool()?;
-    Ok(request)
+fn vote_request(cursor: &mut StoredBytes<'_>) -> Result<Candidacy, StoredBytesError> {
+    Ok(Candidacy {
+        vote: vote(cursor)?,
+        last_log_id: cursor.option()?,
+        is_transfer: cursor.bool()?,
+    })
 }
 
 fn snapshot_meta(cursor: &mut StoredBytes<'_>) -> Result<SnapshotMeta, StoredBytesError> {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use proptest::prelude::*;
 
@@ -81,7 +81,7 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
     let node = 4;
     let learner = MemberChange::AddLearner { node, peer: peer() };
     let wanted = request.clone();
-    request.leadership_transfer = true;
+    request.leadership_transfer_from = Some(vote());
     let snapshot =
         |again| PeerRequest::Snapshot { vote: vote(), meta: meta.clone(), bytes: 1 << 33, again };
     let bytes = Bytes::from_static(b"some bytes");
@@ -95,7 +95,7 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
         ("remove", PeerRequest::Change(MemberChange::Remove { node })),
         ("hand over", PeerRequest::Change(MemberChange::Transfer { node })),
         ("forward", PeerRequest::Forward(bytes.clone())),
-        ("pre-vote", PeerRequest::PreVote(wanted)),
+        ("pre-vote", PeerRequest::PreVote(wanted.into())),
         ("read index", PeerRequest::ReadIndex),
         ("segments", PeerRequest::Segments(bytes.clone())),
         ("snapshot", snapshot(false)),
@@ -105,7 +105,7 @@ fn requests() -> Vec<(&'static str, PeerRequest)> {
             "transfer",
             PeerRequest::Transfer(TransferLeaderRequest::new(vote(), 3, Some(log_id(41)))),
         ),
-        ("vote", PeerRequest::Vote(request)),
+        ("vote", PeerRequest::Vote(request.into())),
     ]
 }
 
@@ -117,8 +117,8 @@ fn answers() -> Vec<(String, PeerAnswer)> {
     let flushed = TransferLeaderError::LogNotFlushed { expected: Some(log_id(2)), actual: None };
     let mut answers = vec![
         PeerAnswer::Appended(Ok(Some(log_id(41)))),
-        PeerAnswer::Appended(Err(StreamAppendError::Conflict(log_id(41)))),
-        PeerAnswer::Appended(Err(StreamAppendError::HigherVote(vote()))),
+        PeerAnswer::Appended(Err(AppendError::Conflict { log_id: log_id(41), hint: None })),
+        PeerAnswer::Appended(Err(AppendError::HigherVote(vote()))),
         PeerAnswer::Asked(bytes.clone()),
         PeerAnswer::Changed(Ok(())),
         PeerAnswer::Changed(Err(impossible)),
