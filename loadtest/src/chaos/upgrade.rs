@@ -2,6 +2,7 @@
 //! the same clients, witness and invariants as `loadtest chaos`.
 
 mod features;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -59,9 +60,11 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, HarnessError> {
     let holders = set_up(&nodes, home, &witness, upgrade.limit)?;
     let first = nodes.first().ok_or_else(|| HarnessError::new("no node".into()))?;
     let free = first.grant("free", "free")?;
-    let calls = Calls::default();
-    let mut broken =
-        under_load(&nodes, &calls, &holders, &free, || one_by_one(&nodes, &calls, &free))?;
+    // A call to a starting node waits until that is ready, which takes longer with a snapshot.
+    let calls = Calls::with_timeout(HEALED_WITHIN);
+    let mut broken = under_load(&nodes, &calls, &holders, &free, || {
+        one_by_one(&upgrade.from, &nodes, &calls, &free)
+    })?;
     broken.extend(nodes.iter().filter_map(Node::ended));
     let asking = features::write(first, &calls)?;
     for holder in &holders {
@@ -134,6 +137,7 @@ fn call_any_node(
 
 /// Upgrades each node as described in docs/how-to/upgrade.md, and checks the cluster after each.
 fn one_by_one(
+    older: &Path,
     nodes: &[Node],
     calls: &Calls,
     free: &GrantAccess,
@@ -142,6 +146,9 @@ fn one_by_one(
     broken.extend(all_serve(nodes, calls, free));
     let before = version(nodes);
     let new = executable()?;
+    for node in nodes {
+        node.change_log_level(snapshots::LOG_LEVEL);
+    }
     for (place, node) in nodes.iter().enumerate() {
         let began = Instant::now();
         node.command(&["cluster", "drain"])?;
@@ -152,6 +159,10 @@ fn one_by_one(
         broken.extend(all_serve(nodes, calls, free));
         broken.extend(same_audit_logs(nodes)?);
         println!("{} upgraded, all serve after {} ms", node.name, began.elapsed().as_millis());
+        if place == 0 {
+            snapshots::exchange(nodes, older)?;
+            broken.extend(all_serve(nodes, calls, free));
+        }
         // A cluster of 0.7.0 already has the features that `is_refused` tries.
         if let Some(old @ [_, ..]) = nodes.get(place + 1..)
             && before < Some(tollbook_state::command::SERVER_OPTIONS.into())

@@ -58,6 +58,8 @@ pub(crate) struct RecordedClientCall {
 pub(crate) struct Calls {
     next: AtomicU64,
     made: Mutex<Vec<RecordedClientCall>>,
+    /// Overrides [`REPLY_WITHIN`].
+    reply_within: Option<Duration>,
 }
 
 /// A client of one node that records its calls.
@@ -72,6 +74,7 @@ pub(crate) struct Caller<'a> {
 pub(crate) struct NodeConnection {
     address: String,
     stream: Option<BufReader<TcpStream>>,
+    reply_within: Duration,
 }
 
 impl GrantAccess {
@@ -83,9 +86,14 @@ impl GrantAccess {
 }
 
 impl Calls {
+    pub(crate) fn with_timeout(reply_within: Duration) -> Self {
+        Self { reply_within: Some(reply_within), ..Self::default() }
+    }
+
     /// A caller of the node at `address`.
     pub(crate) fn at(&self, address: &str) -> Caller<'_> {
-        Caller { calls: self, line: NodeConnection::to(address) }
+        let reply_within = self.reply_within.unwrap_or(REPLY_WITHIN);
+        Caller { calls: self, line: NodeConnection { reply_within, ..NodeConnection::to(address) } }
     }
 
     pub(crate) fn made(&self) -> Vec<RecordedClientCall> {
@@ -111,7 +119,7 @@ impl Caller<'_> {
 
 impl NodeConnection {
     pub(crate) fn to(address: &str) -> Self {
-        Self { address: address.to_owned(), stream: None }
+        Self { address: address.to_owned(), stream: None, reply_within: REPLY_WITHIN }
     }
 
     /// Connects if necessary. An error means that nothing was sent.
@@ -121,7 +129,7 @@ impl NodeConnection {
             None => {
                 let stream = TcpStream::connect(&self.address)?;
                 stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(REPLY_WITHIN))?;
+                stream.set_read_timeout(Some(self.reply_within))?;
                 BufReader::new(stream)
             }
         };

@@ -29,6 +29,8 @@ pub(crate) struct Node {
     peer: String,
     /// The `tollbook` binary that the node runs.
     executable: Mutex<PathBuf>,
+    /// Overrides `log.level`.
+    log_level: Mutex<Option<&'static str>>,
     child: Mutex<Option<Child>>,
 }
 
@@ -111,6 +113,7 @@ pub(crate) fn make(
         peer: at(ports.peer),
         name: name.clone(),
         executable: Mutex::new(executable.to_owned()),
+        log_level: Mutex::new(None),
         child: Mutex::new(None),
     };
     let listens = ["--listen", &node.data, "--admin", &node.admin];
@@ -157,6 +160,17 @@ impl Node {
         executable.clone_into(&mut self.executable.lock());
     }
 
+    /// Sets the filter of the process log from the node's next start.
+    pub(crate) fn change_log_level(&self, level: &'static str) {
+        *self.log_level.lock() = Some(level);
+    }
+
+    /// How often `text` is in the process log, over all starts.
+    pub(crate) fn times_logged(&self, text: &str) -> std::io::Result<usize> {
+        let log = std::fs::read(self.dir.with_extension("log"))?;
+        Ok(String::from_utf8_lossy(&log).matches(text).count())
+    }
+
     fn executable(&self) -> PathBuf {
         self.executable.lock().clone()
     }
@@ -164,10 +178,12 @@ impl Node {
     /// Starts the process. The channel signals readiness. The process log is written next to the
     /// data directory.
     pub(crate) fn serve(&self) -> Result<Receiver<()>, HarnessError> {
+        let log_level = *self.log_level.lock();
         let mut child = Command::new(self.executable())
             .args(["serve", "--dir"])
             .arg(&self.dir)
             .envs(clock::environment(&self.dir))
+            .envs(log_level.map(|level| ("TOLLBOOK_LOG_LEVEL", level)))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
