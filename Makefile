@@ -33,7 +33,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
-	connections
+	connections advisories
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -312,6 +312,9 @@ custody: toolchain #suite The archive in MinIO under faults, keys in SoftHSM and
 	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
 
+advisories: toolchain #suite Our dependencies against the RustSec database; skipped if that cannot be fetched
+	bash tests/lint/advisories
+
 fuzz: toolchain #suite Run each fuzz target, or those in ONLY, for FUZZ_SECONDS (60)
 	bash tests/fuzz/run $(ONLY)
 
@@ -350,7 +353,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 

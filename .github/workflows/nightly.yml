@@ -24,3 +24,5 @@ jobs:
       - uses: ./.github/actions/setup
       # The crash tests mount file systems, which needs root.
       - run: sudo --preserve-env env PATH="$PATH" HOME="$HOME" make --keep-going nightly
+        env:
+          ADVISORY_DB_REQUIRED: "1"

@@ -25,6 +25,9 @@ jobs:
           version=$(cargo pkgid --package tollbook | sed 's/.*[@#]//')
           test "$GITHUB_REF_NAME" = "v$version"
           grep -F "$version" CHANGELOG.md
+      - run: make advisories
+        env:
+          ADVISORY_DB_REQUIRED: "1"
       - run: make lint test
       - run: make deploy-test
       - uses: actions/upload-artifact@v4
