@@ -98,6 +98,10 @@ impl ResponseDecoder {
         self.position = match list(headers, &TRANSFER_ENCODING).last() {
             _ if has_no_body => BodyPosition::Done,
             Some(_) if is_old => return Err(MalformedResponse::Length),
+            // Other parsers do not look for `chunked` in such a value.
+            Some(_) if !list(headers, &TRANSFER_ENCODING).all(<[u8]>::is_ascii) => {
+                return Err(MalformedResponse::Length);
+            }
             Some(coding) if coding.eq_ignore_ascii_case(b"chunked") => {
                 // A proxy on the way may have believed the other length.
                 self.closes |= headers.contains_key(CONTENT_LENGTH);
@@ -280,7 +284,13 @@ fn trailer_length(bytes: &[u8]) -> Result<Option<usize>, MalformedResponse> {
         return Ok(Some(2));
     }
     match httparse::parse_headers(bytes, &mut [EMPTY_HEADER; HEADERS_MAX]) {
-        Ok(Status::Complete((length, _fields))) => Ok(Some(length)),
+        Ok(Status::Complete((length, _fields))) => {
+            // `httparse` ends a line at a bare line feed. Other parsers read on, past this end.
+            let trailer = bytes.get(..length).unwrap_or(bytes);
+            let mut lines = trailer.split_inclusive(|byte| *byte == b'\n');
+            let is_strict = lines.all(|line| line.ends_with(b"\r\n"));
+            if is_strict { Ok(Some(length)) } else { Err(MalformedResponse::Chunk) }
+        }
         Ok(Status::Partial) => Ok(None),
         Err(_invalid) => Err(MalformedResponse::Chunk),
     }

@@ -55,6 +55,7 @@ fn the_headers_decide_where_a_body_ends() {
         ("content-length: 2\r\nconnection: x, Close", "ok", last()),
         ("content-length: 3", "ok", Decoded::Incomplete),
         ("x: y", "ok", last()),
+        ("transfer-encoding: \u{e9}, chunked", "2\r\nok\r\n0\r\n\r\n", invalid()),
         ("transfer-encoding: gzip, Chunked", "2\r\nok\r\n0\r\n\r\n", kept()),
         ("transfer-encoding: chunked\r\ncontent-length: 1", "2\r\nok\r\n0\r\n\r\n", last()),
         ("transfer-encoding: chunked, gzip\r\ncontent-length: 1", "ok", last()),
@@ -102,6 +103,8 @@ fn chunks_are_read_strictly() {
         "2\r\nok\n0\r\n\r\n",
         "10000000000000000\r\n",
         "0\r\nno colon\r\n\r\n",
+        "0\r\n\n",
+        "0\r\nx: y\n\r\n",
     ] {
         check(&format!("{CHUNKED}{chunks}"), &Decoded::Malformed(MalformedResponse::Chunk));
     }
