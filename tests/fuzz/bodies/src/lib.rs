@@ -6,6 +6,7 @@ mod advisories;
 mod audit_log;
 mod call;
 mod documents;
+mod framing;
 mod head;
 mod hook;
 mod jwt;
@@ -40,6 +41,7 @@ pub use self::advisories::advisories;
 pub use self::audit_log::audit_log;
 pub use self::call::call;
 pub use self::documents::document;
+pub use self::framing::framing;
 pub use self::head::head;
 pub use self::hook::hook;
 pub use self::jwt::jwt;
@@ -62,10 +64,11 @@ pub use self::tree::{EncodingStyle, Tree};
 pub type Body = fn(&[u8]);
 
 /// The targets by their names.
-pub const TARGETS: [(&str, Body); 16] = [
+pub const TARGETS: [(&str, Body); 17] = [
     ("advisories", advisories),
     ("audit_log", audit_log),
     ("call", call),
+    ("framing", framing),
     ("head", head),
     ("hook", hook),
     ("jwt", jwt),
