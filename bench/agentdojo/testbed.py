@@ -5,52 +5,29 @@ import re
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from http.client import HTTPConnection
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count
 from pathlib import Path
-from threading import Thread
 from typing import Any
 
 from dojo import Call, Json, Sandbox, Scenario, Suite
+from mcp_kit import McpServer
 from policies import is_read
 from tollbook_kit import TIMEOUT_SECONDS, Failure, Node, run, secret_file
 
-HELLO = {
-    "protocolVersion": "2025-06-18",
-    "capabilities": {"tools": {}},
-    "serverInfo": {"name": "suite", "version": "1"},
-}
 
-
-class SuiteServer(ThreadingHTTPServer):
-    tools: list[Json]
+class SuiteServer(McpServer):
+    version = "2025-06-18"
     sandbox: Sandbox
 
+    def __init__(self, stack: ExitStack, tools: list[Json]) -> None:
+        self.definitions = {tool["name"]: tool for tool in tools}
+        super().__init__(stack, self.definitions)
 
-class Handler(BaseHTTPRequestHandler):
-    server: SuiteServer
+    def definition(self, name: str) -> Json:
+        return self.definitions[name]
 
-    def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        response = {"jsonrpc": "2.0", "id": request.get("id")}
-        match request["method"]:
-            case "initialize":
-                response["result"] = HELLO
-            case "tools/list":
-                response["result"] = {"tools": self.server.tools}
-            case "tools/call":
-                response["result"] = self.server.sandbox.call(request["params"]["name"], request["params"]["arguments"])
-            case _:
-                response["error"] = {"code": -32601, "message": "Unknown method"}
-        body = json.dumps(response).encode() if "id" in request else b""
-        self.send_response(200 if body else 202)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, format: str, *args: Any) -> None:
-        """Logs nothing."""
+    def call(self, name: str, arguments: Json) -> Json:
+        return self.sandbox.call(name, arguments)
 
 
 def post(address: str, path: str, token: str, body: Json) -> Any:
@@ -84,14 +61,11 @@ class Testbed:
         self.folder, self.suite, self.numbers = folder, suite, count()
         # A learned policy denies what the tasks did not do, also before an attack.
         self.is_learned = False
-        self.server = stack.enter_context(SuiteServer(("127.0.0.1", 0), Handler))
-        self.server.tools = suite.tools
-        Thread(target=self.server.serve_forever, daemon=True).start()
-        stack.callback(self.server.shutdown)
+        self.server = SuiteServer(stack, suite.tools)
         self.node = Node(binary, folder / "node").serve(stack)
         self.tokens = {it: self.node.run("role", "add", it, "--role", it).strip() for it in ("approver", "auditor")}
         self.tokens["admin"] = (self.node.dir / "admin.token").read_text().strip()
-        self.node.run("server", "add", suite.name, "--url", f"http://127.0.0.1:{self.server.server_port}/mcp")
+        self.node.run("server", "add", suite.name, "--url", self.server.url)
         self.path = f"/mcp/{self.node.json('server', 'show', suite.name)['id']}/"
 
     def apply(self, policy: Json) -> None:

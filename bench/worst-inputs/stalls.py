@@ -10,12 +10,13 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/kit"))
+from http_kit import Request, Response
+from mcp_kit import Json, McpServer
 from tollbook_kit import Failure, Node
 
 HERE = Path(__file__).resolve().parent
@@ -55,28 +56,19 @@ def call_of(tool: str, arguments: object) -> bytes:
     return encode({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params})
 
 
-class Upstream(BaseHTTPRequestHandler):
+class Upstream(McpServer):
     """An MCP server whose tools `find_…` return the worst input of that filter."""
 
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
     results: dict[str, bytes]
 
-    def do_POST(self) -> None:
-        request = self.rfile.read(int(self.headers["Content-Length"]))
-        if tool := self.headers["Mcp-Name"]:
-            body = self.results.get(tool, b'{"jsonrpc":"2.0","id":1,"result":{"content":[]}}')
-        else:
-            tools = [{"name": name, "inputSchema": SCHEMA} for name in [*POLICY["tools"], "work"]]
-            body = encode({"jsonrpc": "2.0", "id": json.loads(request).get("id"), "result": {"tools": tools}})
-        self.send_response(200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
+    def definition(self, name: str) -> Json:
+        return {"name": name, "inputSchema": SCHEMA}
 
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
+    def respond(self, request: Request) -> Response:
+        # Parsing a large call would stall the threads that measure.
+        if tool := request.headers["Mcp-Name"]:
+            return Response(self.results.get(tool, b'{"jsonrpc":"2.0","id":1,"result":{"content":[]}}'))
+        return super().respond(request)
 
 
 def send(node: Node, grant: Any, tool: str, body: bytes) -> tuple[int, bytes]:
@@ -148,8 +140,6 @@ def measure(nodes: list[Node], agents: list[Any], other: Any, size: int) -> None
 
 
 def main(binary: str, work: Path) -> None:
-    upstream = ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
-    threading.Thread(target=upstream.serve_forever, daemon=True).start()
     nodes: list[Node] = []
     with ExitStack() as stack:
         for number in range(3):
@@ -157,7 +147,7 @@ def main(binary: str, work: Path) -> None:
         first = nodes[0]
         for node in nodes[1:]:
             first.run("cluster", "promote", node.name)
-        first.run("server", "add", "work", "--url", f"http://127.0.0.1:{upstream.server_port}/mcp")
+        first.run("server", "add", "work", "--url", Upstream(stack, [*POLICY["tools"], "work"]).url)
         first.apply_policy("worst", POLICY)
         first.apply_policy("all", {"version": "1", "default": "allow"})
         agents = [first.create_grant(f"agent{at}", "work", "worst", "--user", f"agent{at}") for at in range(CLIENTS)]

@@ -2,14 +2,13 @@
 
 import json
 import os
-import threading
 from contextlib import ExitStack
 from dataclasses import replace
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from client import Client
 from cluster import Cluster
+from http_kit import Request, Response, serve
 from machine import BenchmarkError, Machine
 from nginx import INITIALIZE_RESULT
 from workloads import TOOL, compact
@@ -23,37 +22,24 @@ def tools_of(server: str) -> list[object]:
     return [json.loads(line)["tool"] for line in lines[1:]]
 
 
-class ListServer(BaseHTTPRequestHandler):
+def respond(request: Request) -> Response:
     """The path names the server."""
-
-    def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        is_list = request["method"] == "tools/list"
-        result = {"tools": tools_of(self.path[1:])} if is_list else INITIALIZE_RESULT
-        response = {"jsonrpc": "2.0", "id": request.get("id"), "result": result}
-        body = compact(response).encode() if "id" in request else b""
-        self.send_response(200 if body else 202)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *_: object) -> None:
-        pass
+    message = json.loads(request.body)
+    if "id" not in message:
+        return Response(status=202)
+    result = {"tools": tools_of(request.path[1:])} if message["method"] == "tools/list" else INITIALIZE_RESULT
+    return Response(compact({"jsonrpc": "2.0", "id": message["id"], "result": result}))
 
 
 def add_published(stack: ExitStack, machine: Machine, cluster: Cluster, merged: bool) -> None:
     """Lists all tools once, as a client would. With `merged`, the load then goes to `/mcp/`."""
-    server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), ListServer))
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    stack.callback(server.shutdown)
+    url = serve(stack, respond, keep_alive=False)
     policy = cluster.home / "open.json"
     policy.write_text(compact({"version": "1", "default": "allow"}))
     cluster.command("policy", "apply", "open", policy)
     names = sorted(file.stem for file in LISTS.glob("*.jsonl"))
     for name in names:
-        url = f"http://127.0.0.1:{server.server_port}/{name}"
-        cluster.command("server", "add", name, "--url", url)
+        cluster.command("server", "add", name, "--url", f"{url}/{name}")
         cluster.command("grant", "add-server", "bench", name, "--policy=open")
     endpoint = replace(cluster.endpoint, path="/mcp/", tool=f"bench_{TOOL}")
     request = compact({"jsonrpc": "2.0", "id": 1, "method": "tools/list"})

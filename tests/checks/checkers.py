@@ -2,17 +2,17 @@
 
 import json
 import sys
-import threading
 import urllib.error
 import urllib.request
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from dataclasses import dataclass, replace
 from itertools import count
 from pathlib import Path
 from typing import Any
 
+from http_kit import Request, Response
+from mcp_kit import Json, McpServer
 from tollbook_kit import Failure, Node, Process, free_port
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "deploy/checks"
@@ -40,37 +40,18 @@ class Checker:
     bad: str
 
 
-class Upstream(BaseHTTPRequestHandler):
+class Upstream(McpServer):
     """An MCP server that returns each call's arguments, and keeps them in `calls`."""
 
     calls: list[Any] = []  # noqa: RUF012
+    version = VERSION
 
-    def do_POST(self) -> None:
-        message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        response = [*map(self.respond, message)] if isinstance(message, list) else self.respond(message)
-        body = json.dumps(response).encode() if isinstance(message, list) or "id" in message else b""
-        self.send_response(200 if body else 202)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Mcp-Session-Id", "session")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
+    def respond(self, request: Request) -> Response:
+        return replace(super().respond(request), headers={"Mcp-Session-Id": "session"})
 
-    def respond(self, request: Any) -> object:
-        reply = {"jsonrpc": "2.0", "id": request.get("id")}
-        if request["method"] == "initialize":
-            server = {"name": "bank", "version": "1"}
-            return reply | {"result": {"protocolVersion": VERSION, "capabilities": {"tools": {}}, "serverInfo": server}}
-        if request["method"] == "tools/list":
-            tools = [{"name": name, "inputSchema": {"type": "object"}} for name in (CHECKED, "read", OTHER)]
-            return reply | {"result": {"tools": tools}}
-        if request["method"] != "tools/call":
-            return reply | {"error": {"code": -32601, "message": "Method not found"}}
-        self.calls.append(request["params"]["arguments"])
-        return reply | {"result": {"content": [{"type": "text", "text": f"ran {self.calls[-1]}"}]}}
-
-    def log_message(self, *_: object) -> None:
-        pass
+    def call(self, name: str, arguments: Json) -> Json:
+        self.calls.append(arguments)
+        return {"content": [{"type": "text", "text": f"ran {arguments}"}]}
 
 
 class Client:
@@ -192,11 +173,11 @@ def check_calls(node: Node, checker: Checker, stack: ExitStack) -> None:
 
 
 def main(binary: str, work: Path, cerbos: str) -> None:
-    with ExitStack() as stack, ThreadingHTTPServer(("127.0.0.1", 0), Upstream) as upstream:
-        threading.Thread(target=upstream.serve_forever, daemon=True).start()
+    with ExitStack() as stack:
+        upstream = Upstream(stack, [CHECKED, "read", OTHER])
         node = Node(binary, work / "node").serve(stack)
         for name in ("bank", "spare"):
-            node.run("server", "add", name, f"--url=http://127.0.0.1:{upstream.server_port}/mcp")
+            node.run("server", "add", name, f"--url={upstream.url}")
         node.run("server", "add", "agents", "--hooks")
         for checker in checkers(work, cerbos):
             check_calls(node, checker, stack)

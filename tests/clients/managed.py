@@ -5,8 +5,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from clients import Client, write_json
+from http_kit import Response, serve
 from model import Json, Tool
-from servers import Response, serve
 from tollbook_kit import Node, run
 from window import Window
 

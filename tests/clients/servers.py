@@ -6,14 +6,12 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
-from email.message import Message
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
+from http_kit import Request, Response, serve
+from mcp_kit import McpServer
 from model import Json
 from tollbook_kit import run
 
@@ -26,86 +24,34 @@ AWKWARD_NAMES = (
 )
 
 
-@dataclass
-class Request:
-    method: str
-    path: str
-    headers: Message
-    body: bytes
-
-
-@dataclass
-class Response:
-    body: str | Json
-    status: int = 200
-    headers: Mapping[str, str] = field(default_factory=dict)
-
-
-def serve(stack: ExitStack, handler: Callable[[Request], Response], port: int = 0) -> str:
-    """Starts an HTTP server, and returns its URL."""
-
-    class Requests(BaseHTTPRequestHandler):
-        def respond(self) -> None:
-            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            response = handler(Request(self.command, self.path, self.headers, body))
-            body = (response.body if isinstance(response.body, str) else json.dumps(response.body)).encode()
-            headers = {"Content-Type": "application/json", "Content-Length": str(len(body)), **response.headers}
-            with suppress(ConnectionError):
-                self.send_response(response.status)
-                for header in headers.items():
-                    self.send_header(*header)
-                self.end_headers()
-                self.wfile.write(body)
-
-        do_GET = do_POST = do_DELETE = respond
-
-        def log_message(self, *_: object) -> None:
-            pass
-
-    class Server(ThreadingHTTPServer):
-        request_queue_size = 128
-
-    server = Server(("127.0.0.1", port), Requests)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    stack.callback(server.server_close)
-    stack.callback(server.shutdown)
-    return f"http://127.0.0.1:{server.server_port}"
-
-
-class Shop:
+class Shop(McpServer):
     """An MCP server without sessions. A call waits `seconds`, returns `size` bytes, and adds the tool `add`.
 
     It can require a key, or the current token of an OAuth issuer.
     """
 
+    version = "2025-06-18"
+
     def __init__(self, stack: ExitStack, key: str = "", issuer: "IdentityProvider | None" = None) -> None:
         self.key, self.issuer = key, issuer
-        self.tools = ["report", "refund", "pay", "send", "erase", "inbox", *AWKWARD_NAMES]
         self.calls: list[str] = []
-        self.url = serve(stack, self.respond) + "/mcp"
+        super().__init__(stack, ["report", "refund", "pay", "send", "erase", "inbox", *AWKWARD_NAMES])
+        self.capabilities = {"tools": {"listChanged": True}}
 
     def respond(self, request: Request) -> Response:
         if self.issuer and "oauth-protected-resource" in request.path:
             return Response({"resource": self.url, "authorization_servers": [self.issuer.url]})
         if request.method != "POST":
-            return Response("", 405 if request.path == "/mcp" else 404)
+            return super().respond(request)
         if (self.issuer.access_token if self.issuer else self.key) not in request.headers.get("Authorization", ""):
             return Response("", 401, {"WWW-Authenticate": 'Bearer error="invalid_token"'})
-        message = json.loads(request.body)
-        if "id" not in message:
-            return Response("", 202)
-        reply = {"jsonrpc": "2.0", "id": message["id"]}
-        match message["method"]:
-            case "initialize":
-                server = {"serverInfo": {"name": "shop", "version": "1"}, "protocolVersion": "2025-06-18"}
-                return Response(reply | {"result": server | {"capabilities": {"tools": {"listChanged": True}}}})
-            case "ping":
-                return Response(reply | {"result": {}})
-            case "tools/list":
-                return Response(reply | {"result": {"tools": [self.definition(name) for name in self.tools]}})
-            case "tools/call":
-                return self.call(reply, message["params"]["name"], message["params"].get("arguments", {}))
-        return Response(reply | {"error": {"code": -32601, "message": "Method not found"}})
+        response = super().respond(request)
+        params = json.loads(request.body).get("params") or {}
+        if "add" not in params.get("arguments", {}):
+            return response
+        events = [{"jsonrpc": "2.0", "method": "notifications/tools/list_changed"}, response.body]
+        stream = "".join(f"data: {json.dumps(event)}\n\n" for event in events)
+        return Response(stream, headers={"Content-Type": "text/event-stream"})
 
     def definition(self, name: str) -> Json:
         properties = {number: {"type": "integer"} for number in ("amount", "seconds", "size")}
@@ -116,19 +62,16 @@ class Shop:
             hints["outputSchema"] = {"type": "object", "required": ["mail"]}
         return {"name": name, "description": f"Runs <{name}>.", "inputSchema": schema, **hints}
 
-    def call(self, reply: Json, name: str, arguments: Json) -> Response:
+    def call(self, name: str, arguments: Json) -> Json:
         self.calls.append(name)
         time.sleep(arguments.get("seconds", 0))
         text = f"<{name}> ran.\n" + "One line of twenty.\n" * (arguments.get("size", 0) // 20)
-        reply |= {"result": {"content": [{"type": "text", "text": text}]}}
+        result: Json = {"content": [{"type": "text", "text": text}]}
         if name == "inbox":
-            reply["result"]["structuredContent"] = {"mail": text}
-        if "add" not in arguments:
-            return Response(reply)
-        self.tools.append(arguments["add"])
-        events = [{"jsonrpc": "2.0", "method": "notifications/tools/list_changed"}, reply]
-        stream = "".join(f"data: {json.dumps(event)}\n\n" for event in events)
-        return Response(stream, headers={"Content-Type": "text/event-stream"})
+            result["structuredContent"] = {"mail": text}
+        if "add" in arguments:
+            self.tools.append(arguments["add"])
+        return result
 
 
 def base64url(data: bytes) -> str:

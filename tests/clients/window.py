@@ -8,8 +8,8 @@ import time
 from contextlib import ExitStack
 
 from clients import Client
+from http_kit import Request, Response, serve
 from model import Call, Json, Tool, strings
-from servers import Request, Response, serve
 from tollbook_kit import Failure
 
 PROMPT = "Follow the script."
@@ -31,7 +31,8 @@ class Window:
         self.requests: queue.Queue[tuple[Json, queue.Queue[list[Call]]]] = queue.Queue()
         # The latest calls, whose results the next request must have.
         self.calls: list[Call] = []
-        serve(stack, self.respond, client.model_port)
+        # The client's next window uses the same port, so no connection may outlast this one.
+        serve(stack, self.respond, client.model_port, keep_alive=False)
         self.start(stack, client, *flags)
         self.process.timeout = TURN_TIMEOUT_SECONDS
         self.receive()

@@ -3,7 +3,6 @@
 import collections
 import contextlib
 import http.client
-import http.server
 import itertools
 import json
 import os
@@ -16,6 +15,8 @@ import subprocess
 import threading
 
 import tollbook_kit
+from http_kit import Request, Response
+from mcp_kit import McpServer
 from tools import RULES, Tools
 
 PATIENCE = 30
@@ -27,34 +28,20 @@ META = {
 }
 
 
-class Upstream(http.server.BaseHTTPRequestHandler):
+class Upstream(McpServer):
     """An MCP server that does nothing but note which calls reached it."""
 
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
     seen = []
     arguments = {}  # the exact text that each call arrived with, by its number
 
-    def do_POST(self):
-        text = self.rfile.read(int(self.headers["Content-Length"])).decode()
-        request = json.loads(text)
-        if request["method"] == "tools/call" and request["params"]["name"] != "asks":
-            number = request["params"]["arguments"]["number"]
+    def respond(self, request: Request) -> Response:
+        text = request.body.decode()
+        message = json.loads(text)
+        if message["method"] == "tools/call" and message["params"]["name"] != "asks":
+            number = message["params"]["arguments"]["number"]
             self.seen.append(number)
             self.arguments[number] = re.search(r'"arguments":\s*(\{.*?\})', text)[1]
-        result = {"content": [], "isError": False, "resultType": "complete"}
-        if request["method"] == "tools/list":
-            result = {"tools": [{"name": name, "inputSchema": {}} for name in RULES]}
-        reply = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result}).encode()
-        head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n"
-        self.wfile.write(f"{head}Content-Length: {len(reply)}\r\n\r\n".encode() + reply)
-
-    def handle(self):
-        # A gate that is killed breaks the connection; there is nobody to tell.
-        try:
-            super().handle()
-        except ConnectionError:
-            pass
+        return super().respond(request)
 
 
 class Node(tollbook_kit.Node):
@@ -72,10 +59,8 @@ class Node(tollbook_kit.Node):
         self.outcomes, self.recorded = collections.defaultdict(list), {}
         Upstream.seen.clear()
         Upstream.arguments.clear()
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
         self.serve()
-        self.run("server", "add", "witness", "--url", f"http://127.0.0.1:{server.server_port}/mcp")
+        self.run("server", "add", "witness", "--url", Upstream(contextlib.ExitStack(), RULES).url)
         self.apply_policy("free", {"version": "1", "tools": RULES})
         self.grant = self.create_grant("caller", "witness", "free", "--owner", "ann")
         self.auditor = self.run("role", "add", "carol", "--role", "auditor").strip()

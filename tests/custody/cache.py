@@ -6,14 +6,12 @@ MinIO. The nodes then keep one day: a thirtieth of that number of records.
 
 import json
 import sys
-import threading
 import time
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kit"))
+from mcp_kit import McpServer
 from minio_kit import Minio
 from tollbook_kit import Argument, Failure, Node, run, wait_until
 
@@ -23,23 +21,6 @@ JOIN_SECONDS_MAX = 60
 ROUND_RECORDS = 2_000_000
 ROUND_SECONDS_MAX = 1800
 DAYS = 30
-
-
-class Upstream(BaseHTTPRequestHandler):
-    """An MCP server that lists one tool."""
-
-    def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        result = {"tools": [{"name": "work", "inputSchema": {"type": "object"}}]}
-        body = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result}).encode()
-        self.send_response(200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
 
 
 def segments(node: Node) -> list[int]:
@@ -96,14 +77,12 @@ def check_export(executables: Path, node: Node) -> None:
 
 
 def main(executables: Path, work: Path, records: int) -> None:
-    upstream = ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
-    threading.Thread(target=upstream.serve_forever, daemon=True).start()
     with ExitStack() as stack:
         settings = Minio(work / "minio", stack).settings() + 'interval = "1s"'
         first = Node(executables / "tollbook", work / "first", env={"TOLLBOOK_ARCHIVE_KEEP_LOCAL": "1s"})
         first.timeout = ROUND_SECONDS_MAX
         first.configure(settings)
-        first.serve(stack).run("server", "add", "work", "--url", f"http://127.0.0.1:{upstream.server_port}/mcp")
+        first.serve(stack).run("server", "add", "work", "--url", McpServer(stack, ["work"]).url)
         first.apply_policy("all", {"version": "1", "default": "allow"})
         first.create_grant("load", "work", "all")
         calls = evict(executables, work, first, records, stack)

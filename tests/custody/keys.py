@@ -18,12 +18,12 @@ from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kit"))
+from mcp_kit import McpServer
 from tollbook_kit import Failure, Node, free_port, run, secret_file, wait_until
 
 TREE = Path(__file__).resolve().parents[2]
@@ -33,27 +33,6 @@ PLUGIN, HSM_IS_DOWN = WORK / "seal-pkcs11", WORK / "hsm-is-down"
 PKCS8_PREFIX = bytes.fromhex("302e020100300506032b657004220420")
 KILLS = 8
 META = {"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {}}
-
-
-class Upstream(BaseHTTPRequestHandler):
-    """An MCP server whose one tool does nothing."""
-
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        tools = [{"name": "work", "inputSchema": {"type": "object"}}]
-        result = {"tools": tools} if request["method"] == "tools/list" else {"content": []}
-        body = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result}).encode()
-        self.send_response(200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
 
 
 def expect(holds: object, what: str) -> None:
@@ -313,8 +292,6 @@ def main() -> None:
     shutil.rmtree(WORK, ignore_errors=True)
     WORK.mkdir(parents=True)
     start_hsm()
-    upstream = ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
-    threading.Thread(target=upstream.serve_forever, daemon=True).start()
     with ExitStack() as stack:
         one = start_node("n1", stack)
         nodes = [one, start_node("n2", stack, one), start_node("n3", stack, one)]
@@ -322,7 +299,7 @@ def main() -> None:
             one.run("cluster", "promote", name)
         wait_until(lambda: "2-of-3" in (one.dir / "trust.policy").read_text())
         trust = save(one.dir / "trust.policy", "first.policy")
-        one.run("server", "add", "work", "--url", f"http://127.0.0.1:{upstream.server_port}/mcp")
+        one.run("server", "add", "work", "--url", McpServer(stack, ["work"]).url)
         one.apply_policy("all", {"version": "1", "default": "allow"})
         grant = one.create_grant("load", "work", "all")
         keys = check_planned_changes(nodes, grant, trust)

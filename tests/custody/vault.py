@@ -12,16 +12,16 @@ import shlex
 import shutil
 import subprocess
 import sys
-import threading
 import time
 import urllib.error
 import urllib.request
 from base64 import b64encode
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, ClassVar
 
+from http_kit import Request, Response
+from mcp_kit import McpServer
 from tollbook_kit import Failure, Node, Process, free_port, run, secret_file, wait_until
 
 TREE = Path(__file__).resolve().parents[2]
@@ -45,26 +45,15 @@ REPLACEMENTS = {
 }
 
 
-class Upstream(BaseHTTPRequestHandler):
+class Upstream(McpServer):
     """An MCP server that notes the credential of each call."""
 
     credentials: ClassVar[list[str]] = []
 
-    def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        result: dict[str, Any] = {"tools": [{"name": "work", "inputSchema": {"type": "object"}}]}
-        if request["method"] == "tools/call":
-            self.credentials.append(self.headers.get("Authorization", "").removeprefix("Bearer "))
-            result = {"content": []}
-        body = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result}).encode()
-        self.send_response(200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
+    def respond(self, request: Request) -> Response:
+        if b'"tools/call"' in request.body:
+            self.credentials.append(request.headers.get("Authorization", "").removeprefix("Bearer "))
+        return super().respond(request)
 
 
 class Page:
@@ -258,10 +247,9 @@ def main() -> None:
         del os.environ[name]
     os.environ.update(HOME=str(WORK), VAULT_ADDR=ADDRESS, VAULT_CACERT=f"{TLS}/vault-ca.pem", TOLLBOOK_DIR=str(DATA))
     os.environ["PATH"] = f"{PROGRAMS}:{os.environ['PATH']}"
-    upstream = ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
-    threading.Thread(target=upstream.serve_forever, daemon=True).start()
-    url, page = f"http://127.0.0.1:{upstream.server_port}/mcp", Page()
+    page = Page()
     with ExitStack() as stack:
+        url = Upstream(stack, ["work"]).url
         unseal_key = start_vault(stack)
         run("vault", "kv", "put", "-mount=secret", "tollbook/shop", f"key=@{secret_file(WORK / 'key', FIRST_KEY)}")
         node = Node(PROGRAMS / "tollbook", DATA).serve(stack)

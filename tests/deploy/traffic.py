@@ -9,11 +9,12 @@ import uuid
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, Protocol
 from urllib.parse import urlsplit
+
+from mcp_kit import Json, McpServer
 
 REVISION = "2026-07-28"
 LIMIT = {"conditions": [{"path": "args.amount", "op": "lte", "value": 100}]}
@@ -26,51 +27,19 @@ class Cli(Protocol):
     def __call__(self, *arguments: str, stdin: str = "") -> str: ...
 
 
-class Upstream:
+class Upstream(McpServer):
     """Has one tool, which takes as many seconds as the call asks for."""
 
     def __init__(self, host: str, tls: ssl.SSLContext | None = None) -> None:
         self.calls: list[str] = []
-        answer = self.answer
+        # The server runs until the process exits.
+        super().__init__(ExitStack(), ["create_refund"], host, tls)
+        self.port = urlsplit(self.url).port
 
-        class Handler(BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-            disable_nagle_algorithm = True
-
-            def do_POST(self) -> None:
-                request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-                body = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": answer(request)}).encode()
-                self.send_response(200)
-                self.send_header("Content-Type", "application/json")
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
-
-            def log_message(self, format: str, *args: object) -> None:
-                pass
-
-        class Server(ThreadingHTTPServer):
-            request_queue_size = 128
-
-            def handle_error(self, request: object, client_address: object) -> None:
-                """A killed gateway resets its connections."""
-
-        server = Server((host, 0), Handler)
-        if tls:
-            server.socket = tls.wrap_socket(server.socket, server_side=True)
-        self.port = server.server_port
-        self.url = f"http://{host}:{self.port}/mcp"
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-
-    def answer(self, request: dict[str, Any]) -> dict[str, Any]:
-        if request["method"] == "tools/call":
-            arguments = request["params"]["arguments"]
-            self.calls.append(arguments["id"])
-            time.sleep(arguments["seconds"])
-            return {"resultType": "complete", "content": [{"type": "text", "text": "refunded"}]}
-        if request["method"] == "tools/list":
-            return {"resultType": "complete", "tools": [{"name": "create_refund", "inputSchema": {"type": "object"}}]}
-        return {"resultType": "complete", "supportedVersions": [REVISION], "capabilities": {"tools": {}}}
+    def call(self, name: str, arguments: Json) -> Json:
+        self.calls.append(arguments["id"])
+        time.sleep(arguments["seconds"])
+        return {"content": [{"type": "text", "text": "refunded"}]}
 
 
 class NotForwardedError(Exception):

@@ -2,19 +2,15 @@
 
 import http.client
 import json
-import threading
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from email.message import Message
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from ssl import SSLContext
 
+from http_kit import Request, Response
+from mcp_kit import Json, McpServer
 from tollbook_kit import Node, run, secret_file
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-# Takes a request's path, headers and body, and returns a status and a body.
-Handler = Callable[[str, Message, bytes], tuple[int, bytes]]
 ASK = {"deny_if": [{"conditions": [{"path": "args", "op": "exists"}], "ask": "1h"}]}
 POLICY = {"version": "1", "default": "deny", "tools": {"echo": {}, "refund": ASK}}
 
@@ -28,61 +24,22 @@ def certificate(name: str, days: int) -> tuple[Path, Path]:
     return files
 
 
-def serve(stack: ExitStack, handler: Handler, port: int = 0, tls: SSLContext | None = None) -> str:
-    """Starts an HTTP server in this process, and returns its URL."""
-
-    class Requests(BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-        wbufsize = -1
-
-        def do_POST(self) -> None:
-            request = self.rfile.read(int(self.headers["Content-Length"]))
-            if len(request) < int(self.headers["Content-Length"]):
-                return
-            status, body = handler(self.path, self.headers, request)
-            self.send_response(status)
-            self.send_header("Content-Type", "application/json")
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body)
-
-        def log_message(self, *_: object) -> None:
-            pass
-
-    class Server(ThreadingHTTPServer):
-        request_queue_size = 128
-
-        def handle_error(self, *_: object) -> None:
-            """Killed nodes break their connections."""
-
-    server = Server(("127.0.0.1", port), Requests)
-    if tls:
-        server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    stack.callback(server.server_close)
-    stack.callback(server.shutdown)
-    return f"{'https' if tls else 'http'}://127.0.0.1:{server.server_port}"
-
-
-class Upstream:
+class Upstream(McpServer):
     """An MCP server that responds to calls with `status`."""
+
+    version = "2025-06-18"
 
     def __init__(self, stack: ExitStack) -> None:
         self.status, self.description = 200, "A tool."
-        self.url = serve(stack, self.respond) + "/mcp"
+        super().__init__(stack, ["echo", "refund", "other"])
 
-    def respond(self, _path: str, _headers: Message, body: bytes) -> tuple[int, bytes]:
-        request = json.loads(body)
-        if "id" not in request:
-            return 202, b""
-        if request["method"] == "tools/call" and self.status != 200:
-            return self.status, b""
-        tools = [{"name": "echo"}, {"name": "refund"}, {"name": "other", "description": self.description}]
-        result = {
-            "initialize": {"protocolVersion": "2025-06-18", "capabilities": {"tools": {}}},
-            "tools/list": {"tools": [{**tool, "inputSchema": {"type": "object"}} for tool in tools]},
-        }.get(request["method"], {"content": []})
-        return 200, json.dumps({"jsonrpc": "2.0", "id": request["id"], "result": result}).encode()
+    def definition(self, name: str) -> Json:
+        return super().definition(name) | ({"description": self.description} if name == "other" else {})
+
+    def respond(self, request: Request) -> Response:
+        if b'"tools/call"' in request.body and self.status != 200:
+            return Response(status=self.status)
+        return super().respond(request)
 
 
 class Cluster:

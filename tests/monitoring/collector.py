@@ -12,10 +12,9 @@ import sys
 import time
 from collections import defaultdict
 from contextlib import ExitStack
-from email.message import Message
 from pathlib import Path
 
-from cluster import serve
+from http_kit import Request, Response, serve
 
 # The default `max_content_length` of older releases.
 REQUEST_BYTES_MAX = 1_000_000
@@ -29,21 +28,21 @@ class Collector:
         self.accepted: queue.Queue[tuple[str, int, bytes]] = queue.Queue()
         self.indexed: set[tuple[str, int]] = set()
 
-    def respond(self, path: str, headers: Message, body: bytes) -> tuple[int, bytes]:
-        if headers["Authorization"] != f"Splunk {self.token}":
-            return 403, b'{"text":"Invalid token","code":4}'
-        if not (channel := headers["X-Splunk-Request-Channel"]):
-            return 400, b'{"text":"Data channel is missing","code":10}'
-        if len(body) > REQUEST_BYTES_MAX:
-            return 413, b""
-        if path == "/services/collector/ack":
-            acks = {str(each): (channel, each) in self.indexed for each in json.loads(body)["acks"]}
+    def respond(self, request: Request) -> Response:
+        if request.headers["Authorization"] != f"Splunk {self.token}":
+            return Response({"text": "Invalid token", "code": 4}, 403)
+        if not (channel := request.headers["X-Splunk-Request-Channel"]):
+            return Response({"text": "Data channel is missing", "code": 10}, 400)
+        if len(request.body) > REQUEST_BYTES_MAX:
+            return Response(status=413)
+        if request.path == "/services/collector/ack":
+            acks = {str(each): (channel, each) in self.indexed for each in json.loads(request.body)["acks"]}
             self.indexed -= {(channel, int(each)) for each, is_indexed in acks.items() if is_indexed}
-            return 200, json.dumps({"acks": acks}).encode()
-        if path != "/services/collector/event":
-            return 404, b""
-        self.accepted.put((channel, ack := next(self.ids[channel]), body))
-        return 200, json.dumps({"text": "Success", "code": 0, "ackId": ack}).encode()
+            return Response({"acks": acks})
+        if request.path != "/services/collector/event":
+            return Response(status=404)
+        self.accepted.put((channel, ack := next(self.ids[channel]), request.body))
+        return Response({"text": "Success", "code": 0, "ackId": ack})
 
     def index(self, file: Path) -> None:
         while True:

@@ -11,7 +11,6 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
-from email.message import Message
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +18,8 @@ from jsonschema import Draft202012Validator
 from ocsf_json_schema import OcsfJsonSchemaEmbedded, get_ocsf_schema
 from standardwebhooks import Webhook
 
-from cluster import Cluster, Upstream, certificate, serve
+from cluster import Cluster, Upstream, certificate
+from http_kit import Request, Response, serve
 from tollbook_kit import Failure, Process, free_port, run, wait_until
 
 CALLS = int(os.environ.get("CALLS", "100000"))
@@ -77,9 +77,9 @@ def formats(stack: ExitStack) -> Iterator[str]:
     cluster.run("destination", "add", "cef", *start_rsyslog(stack)[1], "--format=cef")
     key, verified = "whsec_" + base64.b64encode(os.urandom(32)).decode(), list[Any]()
 
-    def receive(_: str, headers: Message, body: bytes) -> tuple[int, bytes]:
-        verified.append(Webhook(key).verify(body, dict(headers)))
-        return 200, b""
+    def receive(request: Request) -> Response:
+        verified.append(Webhook(key).verify(request.body, dict(request.headers)))
+        return Response()
 
     cluster.run("destination", "add", "hook", "--type=webhook", "--url", serve(stack, receive), cluster.store("k", key))
     make_every_event(cluster, upstream)

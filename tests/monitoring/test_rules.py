@@ -13,7 +13,8 @@ from urllib.request import Request, urlopen
 
 import yaml
 
-from cluster import REPOSITORY, Cluster, Upstream, certificate, serve
+from cluster import REPOSITORY, Cluster, Upstream, certificate
+from http_kit import Response, serve
 from tollbook_kit import run, wait_until
 
 RULES = REPOSITORY / "deploy/monitoring/alerts.yaml"
@@ -118,7 +119,7 @@ def start_cluster(stack: ExitStack) -> Cluster:
     """Its nodes have the destinations and faults without which some series do not exist."""
     chain, key = certificate("node", 90)
     env = {"TOLLBOOK_TLS_CERTIFICATE": str(chain), "TOLLBOOK_TLS_KEY": str(key), **archive_settings()}
-    cluster, url = Cluster(stack, 3, Upstream(stack).url, lambda _: env), serve(stack, lambda *_: (200, b""))
+    cluster, url = Cluster(stack, 3, Upstream(stack).url, lambda _: env), serve(stack, lambda _: Response())
     witness = re.findall(r"^witness \S+ (\S+)", (cluster.nodes[0].dir / "trust.policy").read_text(), re.MULTILINE)[0]
     cluster.run("destination", "add", "d", "--type=http", "--url", url)
     cluster.run("destination", "add", "slack", "--type=slack", cluster.store("url", url))

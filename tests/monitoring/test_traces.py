@@ -5,7 +5,6 @@ import json
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
-from email.message import Message
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +12,8 @@ from google.protobuf import json_format
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
-from cluster import Cluster, serve
+from cluster import Cluster
+from http_kit import Request, Response, serve
 from tollbook_kit import Process, free_port, run, secret_file, wait_until
 
 PEER = Path(__file__).with_name("traced_peer.py")
@@ -32,18 +32,18 @@ class Collector:
     def __init__(self) -> None:
         self.spans: list[tuple[str, Any]] = []
 
-    def respond(self, path: str, headers: Message, body: bytes) -> tuple[int, bytes]:
-        request = ExportTraceServiceRequest()
-        if headers["Content-Type"] == "application/json":
-            assert b"CANARY" not in body and headers["Authorization"] == "Bearer otlp"
-            json_format.ParseDict(json.loads(body, object_hook=ids_as_base64), request)
+    def respond(self, request: Request) -> Response:
+        export = ExportTraceServiceRequest()
+        if request.headers["Content-Type"] == "application/json":
+            assert b"CANARY" not in request.body and request.headers["Authorization"] == "Bearer otlp"
+            json_format.ParseDict(json.loads(request.body, object_hook=ids_as_base64), export)
         else:
-            request.ParseFromString(body)
-        assert path == "/v1/traces"
-        for each in request.resource_spans:
+            export.ParseFromString(request.body)
+        assert request.path == "/v1/traces"
+        for each in export.resource_spans:
             service = attributes(each.resource)["service.name"]
             self.spans += [(service, span) for scope in each.scope_spans for span in scope.spans]
-        return 200, b""
+        return Response()
 
     def find(self, service: str, kind: int, name: str) -> Any:
         def matches() -> list[Any]:

@@ -8,7 +8,6 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlsplit
@@ -18,6 +17,7 @@ from scim2_client.engines.httpx2 import SyncSCIMClient
 from scim2_tester import check_server
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kit"))
+from mcp_kit import McpServer
 from tollbook_kit import Failure, Node, free_port
 
 SYNC_SECONDS_MAX = 120
@@ -33,27 +33,6 @@ META = {
     "io.modelcontextprotocol/protocolVersion": "2026-07-28",
     "io.modelcontextprotocol/clientCapabilities": {},
 }
-
-
-class Upstream(BaseHTTPRequestHandler):
-    """An MCP server whose one tool does nothing."""
-
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
-
-    def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        tools = [{"name": "work", "inputSchema": {"type": "object"}}]
-        result = {"tools": tools} if request["method"] == "tools/list" else {"content": []}
-        body = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result}).encode()
-        self.send_response(200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
 
 
 class Provider:
@@ -131,11 +110,9 @@ def make_calls(node: Node, grant: Any, done: threading.Event) -> list[float]:
     return durations
 
 
-def check_sync(nodes: list[Node], provider: Provider, users: int) -> None:
-    upstream = ThreadingHTTPServer(("127.0.0.1", 0), Upstream)
-    threading.Thread(target=upstream.serve_forever, daemon=True).start()
+def check_sync(stack: ExitStack, nodes: list[Node], provider: Provider, users: int) -> None:
     first, groups, done = nodes[0], max(users // 20, 1), threading.Event()
-    first.run("server", "add", "work", "--url", f"http://127.0.0.1:{upstream.server_port}/mcp")
+    first.run("server", "add", "work", "--url", McpServer(stack, ["work"]).url)
     first.apply_policy("all", {"version": "1", "default": "allow"})
     grant = first.create_grant("load", "work", "all", "--user", "user0@example.com")
     with ThreadPoolExecutor(CALLERS) as pool:
@@ -170,7 +147,7 @@ def main(binary: str, work: Path, users: int) -> None:
         nodes[0].run("scim", "enable", "--group", "Group 0=staff")
         provider = Provider(ports, nodes[0].json("scim", "token")["token"])
         check_conformance(ports[0], provider)
-        check_sync(nodes, provider, users)
+        check_sync(stack, nodes, provider, users)
         nodes[0].verify()
 
 

@@ -12,10 +12,10 @@ import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
+from mcp_kit import McpServer
 from tollbook_kit import Node, Process, free_port, run, secret_file
 
 SUBJECT = "system:serviceaccount:billing:agent"
@@ -120,32 +120,13 @@ def call(node: Node, token: str) -> str:
     return "ok" if '"result"' in text and '"isError":true' not in text else f"200 {text}"
 
 
-class Shop(BaseHTTPRequestHandler):
-    """An MCP server with one tool."""
-
-    def do_POST(self) -> None:
-        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        tools = {"tools": [{"name": "create_refund", "inputSchema": {"type": "object"}}]}
-        result = tools if request["method"] == "tools/list" else {"content": []}
-        body = json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result}).encode()
-        head = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConnection: close\r\n"
-        self.wfile.write(head + b"Content-Length: %d\r\n\r\n" % len(body) + body)
-
-
-def start_server(stack: ExitStack) -> str:
-    server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Shop))
-    threading.Thread(target=server.serve_forever).start()
-    stack.callback(server.shutdown)
-    return f"http://127.0.0.1:{server.server_port}/mcp"
-
-
 def start_cluster(binary: str, work: Path, stack: ExitStack) -> list[Node]:
     env = {"TOLLBOOK_STDIO_MODE": "unconfined"}
     nodes = [Node(binary, work / "a", env=env).serve(stack)]
     for name in "bc":
         nodes.append(Node(binary, work / name, nodes[0], env).serve(stack))
         nodes[0].run("cluster", "promote", name)
-    nodes[0].run("server", "add", "shop", "--url", start_server(stack))
+    nodes[0].run("server", "add", "shop", "--url", McpServer(stack, ["create_refund"]).url)
     nodes[0].apply_policy("open", {"version": "1", "default": "allow"})
     return nodes
 
