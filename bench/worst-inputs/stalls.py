@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/kit"))
 from http_kit import Request, Response
 from mcp_kit import Json, McpServer
-from tollbook_kit import Failure, Node
+from tollbook_kit import Failure, Node, start_cluster
 
 HERE = Path(__file__).resolve().parent
 CLIENTS = 8
@@ -140,13 +140,9 @@ def measure(nodes: list[Node], agents: list[Any], other: Any, size: int) -> None
 
 
 def main(binary: str, work: Path) -> None:
-    nodes: list[Node] = []
     with ExitStack() as stack:
-        for number in range(3):
-            nodes.append(Node(binary, work / f"n{number}", nodes[0] if nodes else None).serve(stack))
+        nodes = start_cluster(stack, binary, work)
         first = nodes[0]
-        for node in nodes[1:]:
-            first.run("cluster", "promote", node.name)
         first.run("server", "add", "work", "--url", Upstream(stack, [*POLICY["tools"], "work"]).url)
         first.apply_policy("worst", POLICY)
         first.apply_policy("all", {"version": "1", "default": "allow"})

@@ -22,7 +22,7 @@ from clients import Client, write_json
 from managed import ManagedMachine, add_managed_servers
 from model import Json
 from servers import REMOTE_HOST, Balancer, IdentityProvider, Shop
-from tollbook_kit import Failure, Node, Process, free_port, run, secret_file
+from tollbook_kit import Failure, Node, Process, free_port, run, secret_file, start_cluster
 from window import Window
 
 W = TypeVar("W", bound=Window)
@@ -51,10 +51,7 @@ class Scenario:
     def __init__(self, stack: ExitStack, work: Path, kind: type[Client], checks: Collection[str]) -> None:
         self.stack, self.work, self.client, self.checks = stack, work, kind(work / "home"), checks
         self.data, self.sso = Balancer(stack), Balancer(stack)
-        self.nodes: list[Node] = []
-        self.sso_ports = {f"n{number}": free_port() for number in (1, 2, 3)}
-        for name in self.sso_ports:
-            self.add_node(name)
+        self.start_nodes()
         # Commands go to the first node.
         self.run, self.json = self.nodes[0].run, self.nodes[0].json
         self.add_servers()
@@ -73,16 +70,14 @@ class Scenario:
         self.failures: dict[str, Failure] = {}
         self.window = self.open_first_window()
 
-    def add_node(self, name: str) -> None:
+    def start_nodes(self) -> None:
         env = {"TOLLBOOK_STDIO_MODE": "confined", "TOLLBOOK_HTTP_PUBLIC_URL": self.data.url}
-        first = self.nodes[0] if self.nodes else None
-        (self.work / name).mkdir()
-        node = Node("tollbook", self.work / name / "data", first, env, self.work / f"{name}.log")
-        node.configure(f'[sso]\nlisten = "127.0.0.1:{self.sso_ports[name]}"\nurl = "{self.sso.url}"')
-        self.nodes.append(node.serve(self.stack))
-        if first:
-            first.run("cluster", "promote", name)
-        self.add_to_balancers(node)
+        ports = [free_port() for _ in range(3)]
+        sso = [f'[sso]\nlisten = "127.0.0.1:{port}"\nurl = "{self.sso.url}"' for port in ports]
+        self.nodes = start_cluster(self.stack, "tollbook", self.work, env=lambda _: env, settings=lambda at: sso[at])
+        self.sso_ports = {node.name: port for node, port in zip(self.nodes, ports, strict=True)}
+        for node in self.nodes:
+            self.add_to_balancers(node)
 
     def add_to_balancers(self, node: Node) -> None:
         self.data.add(node.data_port)

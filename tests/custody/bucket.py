@@ -18,7 +18,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from minio_kit import ARCHIVE, GATEWAY, KEYS, Minio
-from tollbook_kit import Argument, Failure, Node, Process, run, secret_file, wait_until
+from tollbook_kit import Argument, Failure, Node, Process, run, secret_file, start_cluster, wait_until
 
 TREE = Path(__file__).resolve().parents[2]
 FAULT_SECONDS = int(os.environ.get("CHAOS_SECONDS", "90"))
@@ -71,16 +71,12 @@ class Site:
         self.config, self.trust, self.key = work / "archive.toml", work / "trust.policy", work / "recovery.key"
         self.config.write_text(self.minio.settings())
 
-    def node(self, name: str, settings: str, first: Node | None = None) -> Node:
-        node = Node(self.binary, self.work / name, first)
-        node.configure(settings)
-        node.serve(self.stack)
-        if first:
-            first.run("cluster", "promote", name)
-        else:
-            node.run("server", "add", "shop", "--url", f"http://{self.upstream}/mcp")
-            node.apply_policy("refunds", POLICY)
-        return node
+    def cluster(self, name: str, settings: str, size: int = 1) -> list[Node]:
+        (self.work / name).mkdir()
+        nodes = start_cluster(self.stack, self.binary, self.work / name, size, settings=lambda _: settings)
+        nodes[0].run("server", "add", "shop", "--url", f"http://{self.upstream}/mcp")
+        nodes[0].apply_policy("refunds", POLICY)
+        return nodes
 
     def archive(self, *words: Argument, code: int = 0) -> Any:
         return json.loads(run(self.binary, "archive", *words, "--config", self.config, "--output=json", code=code))
@@ -101,12 +97,12 @@ def wait_for_finding(node: Node, text: str) -> None:
 
 def check_wrong_buckets(site: Site) -> None:
     """Uses each bucket in place of the other, and then makes MinIO hang."""
-    node = site.node("swapped", site.minio.settings(archive=KEYS))
+    (node,) = site.cluster("swapped", site.minio.settings(archive=KEYS))
     wait_for_finding(node, "has no Object Lock")
     require(not site.minio.versions(f"{KEYS}/records"), "a bucket without Object Lock gets no records")
     node.kill()
     site.minio.mc("rm", "--recursive", "--force", f"root/{KEYS}")
-    node = site.node("versioned", site.minio.settings(archive=f"{ARCHIVE}/other", keys=ARCHIVE))
+    (node,) = site.cluster("versioned", site.minio.settings(archive=f"{ARCHIVE}/other", keys=ARCHIVE))
     wait_for_finding(node, "has versioning")
     require(not site.minio.versions(f"{ARCHIVE}/keys"), "a bucket with versioning gets no keys")
     grant = node.create_grant("bot", "shop", "refunds")
@@ -210,8 +206,7 @@ def main(binaries: Path, work: Path, seed: int) -> None:
     with ExitStack() as stack:
         site = Site(binaries, work, stack)
         check_wrong_buckets(site)
-        nodes = [site.node("n1", site.minio.settings())]
-        nodes += [site.node(name, site.minio.settings(), nodes[0]) for name in ("n2", "n3")]
+        nodes = site.cluster("lost", site.minio.settings(), size=3)
         grant = nodes[0].create_grant("bot", "shop", "refunds", "--user", "anna@example.com")
         nodes[0].run("credential", "set", "api", "--from", f"file:{secret_file(work / 'api', 'secret')}")
         secret_file(site.key, nodes[0].run("seal", "recovery-key"))

@@ -24,7 +24,7 @@ from urllib.parse import urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kit"))
 from mcp_kit import McpServer
-from tollbook_kit import Failure, Node, free_port, run, secret_file, wait_until
+from tollbook_kit import Failure, Node, free_port, run, secret_file, start_cluster, wait_until
 
 TREE = Path(__file__).resolve().parents[2]
 PROGRAMS, WORK = Path(sys.argv[1]).absolute(), Path(sys.argv[2]).absolute() / "keys"
@@ -92,12 +92,6 @@ def start_hsm() -> None:
     settings = f"MODULE={MODULE}\nTOKEN=gate\nKEY=01\nPIN_FILE={secret_file(WORK / 'pin', '1234')}\n"
     settings += f"export SOFTHSM2_CONF={WORK}/softhsm2.conf\n[ ! -e {HSM_IS_DOWN} ] || sleep 60\n"
     Path(f"{PLUGIN}.conf").write_text(settings)
-
-
-def start_node(name: str, stack: ExitStack, first: Node | None = None) -> Node:
-    node = Node(PROGRAMS / "tollbook", WORK / name, first)
-    node.env["TOLLBOOK_SEAL_PROGRAM"] = str(PLUGIN)
-    return node.serve(stack)
 
 
 def checkpoint(node: Node) -> str:
@@ -293,10 +287,8 @@ def main() -> None:
     WORK.mkdir(parents=True)
     start_hsm()
     with ExitStack() as stack:
-        one = start_node("n1", stack)
-        nodes = [one, start_node("n2", stack, one), start_node("n3", stack, one)]
-        for name in ["n2", "n3"]:
-            one.run("cluster", "promote", name)
+        nodes = start_cluster(stack, PROGRAMS / "tollbook", WORK, env=lambda _: {"TOLLBOOK_SEAL_PROGRAM": str(PLUGIN)})
+        one = nodes[0]
         wait_until(lambda: "2-of-3" in (one.dir / "trust.policy").read_text())
         trust = save(one.dir / "trust.policy", "first.policy")
         one.run("server", "add", "work", "--url", McpServer(stack, ["work"]).url)
@@ -304,10 +296,10 @@ def main() -> None:
         grant = one.create_grant("load", "work", "all")
         keys = check_planned_changes(nodes, grant, trust)
         check_failing_hsm(nodes, grant)
-        late = start_node("n4", stack, one)
+        late = Node(one.binary, WORK / "late", one, one.env).serve(stack)
         wait_until(lambda: (late.dir / "log/checkpoint").exists() and (late.dir / "trust.policy").read_text())
         expect(not private_key(late), "a node got a private key that is in the HSM")
-        one.run("cluster", "remove", "n4")
+        one.run("cluster", "remove", late.name)
         late.kill()
         keys += check_crashes(nodes, trust)
         check_backup(one, trust, keys)

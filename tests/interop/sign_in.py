@@ -15,7 +15,7 @@ import urllib.request
 from pathlib import Path
 
 import tollbook_kit
-from tollbook_kit import Node, Process, free_port, secret_file
+from tollbook_kit import Node, Process, free_port, secret_file, start_cluster
 
 HERE = Path(__file__).resolve().parent
 PEERS, TOLLBOOK = (Path(name).resolve() for name in sys.argv[1:])
@@ -73,15 +73,11 @@ def start_services() -> Process:
 
 
 def start_nodes() -> list[Node]:
-    nodes: list[Node] = []
-    for name, port in zip("abc", NODES, strict=True):
-        node = Node(TOLLBOOK, Path(name), nodes[0] if nodes else None)
-        node.configure(f'[sso]\nlisten = "127.0.0.1:{port}"\nurl = "{GATEWAY}"\naccount_check = "1s"\ndpop = true')
-        nodes.append(node.serve(STACK))
-    os.environ["TOLLBOOK_DIR"] = "a"
+    sso = f'[sso]\nurl = "{GATEWAY}"\naccount_check = "1s"\ndpop = true'
+    nodes = start_cluster(STACK, TOLLBOOK, Path(), settings=lambda at: f'{sso}\nlisten = "127.0.0.1:{NODES[at]}"')
+    os.environ["TOLLBOOK_DIR"] = str(nodes[0].dir)
     Path("all.json").write_text('{"version": "1", "default": "allow"}')
-    shell(f"""for node in b c; do tollbook cluster promote $node; done
-        for policy in refunds shop-read; do tollbook policy apply $policy all.json; done
+    shell(f"""for policy in refunds shop-read; do tollbook policy apply $policy all.json; done
         tollbook server add shop --url http://127.0.0.1:{SHOP}/mcp""")
     return nodes
 

@@ -1,4 +1,4 @@
-"""Tollbook nodes and other child processes, for the Python test suites and benchmarks."""
+"""Tollbook nodes, clusters and other child processes, for the Python test suites and benchmarks."""
 
 import json
 import os
@@ -182,3 +182,28 @@ class Node(Process):
     def verify(self) -> str:
         """Requires a valid audit log, and returns the report as JSON text."""
         return run(self.binary, "audit", "verify", self.dir, "--json", env=self.command_env)
+
+
+def start_cluster(
+    stack: ExitStack,
+    binary: Argument,
+    work: Path,
+    size: int = 3,
+    env: Callable[[int], Variables] = lambda _: None,
+    settings: Callable[[int], str] = lambda _: "",
+) -> list[Node]:
+    """Starts the voters `n0`, `n1` and so on. `env` and `settings` give the variables and the TOML for each number.
+
+    A data directory is `n0/data` below `work`, so that a test can mount a file system at `n0`.
+    """
+    nodes: list[Node] = []
+    for number in range(size):
+        home = work / f"n{number}"
+        home.mkdir(exist_ok=True)
+        first = nodes[0] if nodes else None
+        node = Node(binary, home / "data", first, env(number), home.with_suffix(".log"))
+        node.configure(settings(number))
+        nodes.append(node.serve(stack))
+        if first:
+            first.run("cluster", "promote", node.name)
+    return nodes

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from http_kit import Request, Response
 from mcp_kit import Json, McpServer
-from tollbook_kit import Node, run, secret_file
+from tollbook_kit import run, secret_file, start_cluster
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 ASK = {"deny_if": [{"conditions": [{"path": "args", "op": "exists"}], "ask": "1h"}]}
@@ -46,14 +46,7 @@ class Cluster:
     """Nodes with the server `shop` and a grant for it. `env` gives each node's settings."""
 
     def __init__(self, stack: ExitStack, size: int, server: str, env: Callable[[int], Mapping[str, str]]) -> None:
-        self.nodes: list[Node] = []
-        for number in range(size):
-            Path(f"n{number}").mkdir(exist_ok=True)
-            first = self.nodes[0] if number else None
-            node = Node("tollbook", Path(f"n{number}/data"), first, env(number), Path(f"n{number}.out"))
-            self.nodes.append(node.serve(stack))
-            if first:
-                first.run("cluster", "promote", node.name)
+        self.nodes = start_cluster(stack, "tollbook", Path(), size, env)
         # Commands go to the first node.
         self.run, self.json = self.nodes[0].run, self.nodes[0].json
         self.run("server", "add", "shop", "--url", server)

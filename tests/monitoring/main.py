@@ -30,7 +30,7 @@ def passes(name: str) -> bool:
                 print(f"ok    {name}: {result}", flush=True)
         except Exception:
             traceback.print_exc()
-            for log in sorted(Path().glob("*.out")):
+            for log in sorted([*Path().glob("*.out"), *Path().glob("n?.log")]):
                 print(f"--- {log}", *log.read_text(errors="replace").splitlines()[-20:], sep="\n", file=sys.stderr)
             print(f"FAIL  {name}", flush=True)
             return False

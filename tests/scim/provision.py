@@ -18,7 +18,7 @@ from scim2_tester import check_server
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kit"))
 from mcp_kit import McpServer
-from tollbook_kit import Failure, Node, free_port
+from tollbook_kit import Failure, Node, free_port, start_cluster
 
 SYNC_SECONDS_MAX = 120
 CONNECTIONS = 12
@@ -135,15 +135,10 @@ def check_sync(stack: ExitStack, nodes: list[Node], provider: Provider, users: i
 
 
 def main(binary: str, work: Path, users: int) -> None:
-    nodes: list[Node] = []
     ports = [free_port() for _ in range(3)]
+    sso = [f'[sso]\nlisten = "127.0.0.1:{port}"\nurl = "http://127.0.0.1:{ports[0]}"' for port in ports]
     with ExitStack() as stack:
-        for number, port in enumerate(ports):
-            node = Node(binary, work / f"n{number}", nodes[0] if nodes else None)
-            node.configure(f'[sso]\nlisten = "127.0.0.1:{port}"\nurl = "http://127.0.0.1:{ports[0]}"')
-            nodes.append(node.serve(stack))
-        for node in nodes[1:]:
-            nodes[0].run("cluster", "promote", node.name)
+        nodes = start_cluster(stack, binary, work, settings=lambda number: sso[number])
         nodes[0].run("scim", "enable", "--group", "Group 0=staff")
         provider = Provider(ports, nodes[0].json("scim", "token")["token"])
         check_conformance(ports[0], provider)

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from mcp_kit import McpServer
-from tollbook_kit import Node, Process, free_port, run, secret_file
+from tollbook_kit import Node, Process, free_port, run, secret_file, start_cluster
 
 SUBJECT = "system:serviceaccount:billing:agent"
 VERSION = "2026-07-28"
@@ -120,12 +120,8 @@ def call(node: Node, token: str) -> str:
     return "ok" if '"result"' in text and '"isError":true' not in text else f"200 {text}"
 
 
-def start_cluster(binary: str, work: Path, stack: ExitStack) -> list[Node]:
-    env = {"TOLLBOOK_STDIO_MODE": "unconfined"}
-    nodes = [Node(binary, work / "a", env=env).serve(stack)]
-    for name in "bc":
-        nodes.append(Node(binary, work / name, nodes[0], env).serve(stack))
-        nodes[0].run("cluster", "promote", name)
+def start_gateway(binary: str, work: Path, stack: ExitStack) -> list[Node]:
+    nodes = start_cluster(stack, binary, work, env=lambda _: {"TOLLBOOK_STDIO_MODE": "unconfined"})
     nodes[0].run("server", "add", "shop", "--url", McpServer(stack, ["create_refund"]).url)
     nodes[0].apply_policy("open", {"version": "1", "default": "allow"})
     return nodes
@@ -176,7 +172,7 @@ def rotate_under_load(api: ApiServer, nodes: list[Node]) -> list[str]:
 
 def main(binary: str, work: Path) -> None:
     with ExitStack() as stack:
-        api, nodes = ApiServer(work, stack), start_cluster(binary, work, stack)
+        api, nodes = ApiServer(work, stack), start_gateway(binary, work, stack)
         api.set_up()
         first = nodes[0]
         assert "token" not in first.create_grant("billing", "shop", "open", "--issuer", "k8s")

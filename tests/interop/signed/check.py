@@ -20,7 +20,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from tollbook_kit import Node, Process, free_port, run
+from tollbook_kit import Process, free_port, run, start_cluster
 
 ROOT = Path(__file__).resolve().parents[3]
 PEERS, TOLLBOOK = (Path(name).resolve() for name in sys.argv[1:])
@@ -69,14 +69,11 @@ def start_nodes() -> list[str]:
         done
         cat gateway.pem gateway.key > both.pem; chmod 600 both.pem""")
     here = Path.cwd()
-    nodes: list[Node] = []
-    os.environ.update(SSL_CERT_FILE=f"{here}/ca.pem", NODE_EXTRA_CA_CERTS=f"{here}/ca.pem", TOLLBOOK_DIR="a")
-    for name in "abc":
-        node = Node(TOLLBOOK, Path(name), nodes[0] if nodes else None)
-        node.configure(f'[tls]\ncertificate = "{here}/host.pem"\nkey = "{here}/host.key"')
-        node.configure(f'client_ca_file = "{here}/ca.pem"\nclient_certificate_optional = true')
-        nodes.append(node.serve(STACK))
-    shell("tollbook cluster promote b; tollbook cluster promote c")
+    os.environ.update(SSL_CERT_FILE=f"{here}/ca.pem", NODE_EXTRA_CA_CERTS=f"{here}/ca.pem")
+    tls = f'[tls]\ncertificate = "{here}/host.pem"\nkey = "{here}/host.key"\n'
+    tls += f'client_ca_file = "{here}/ca.pem"\nclient_certificate_optional = true'
+    nodes = start_cluster(STACK, TOLLBOOK, here, settings=lambda _: tls)
+    os.environ["TOLLBOOK_DIR"] = str(nodes[0].dir)
     nodes[0].apply_policy("all", {"version": "1", "default": "allow"})
     return [f"https://{node.data}" for node in nodes]
 
