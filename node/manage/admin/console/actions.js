@@ -166,18 +166,33 @@ export async function managed(kind, only = "") {
   const sources = await api(address("configuration/managed", { prefix: `${kind}/${only}` }));
   return (name) => {
     const source = sources[`${kind}/${name}`];
-    return (
-      source !== undefined &&
-      notice(
-        "unsure",
-        "Managed by configuration files",
-        source && [" (", foreign(source), ")"],
-        ". The next ",
-        el("code", {}, "tollbook apply"),
-        " can undo a change made here.",
-      )
-    );
+    return source !== undefined && managedNotice(source && [" (", foreign(source), ")"]);
   };
+}
+
+/** One warning for a page with several objects. `labels` has the words for each of their kinds.
+ * @type {(labels: Record<string, string>) => Promise<Child>} */
+export async function allManaged(labels) {
+  const ofKinds = Object.entries(labels).map(async ([kind, label]) => {
+    const sources = await api(address("configuration/managed", { prefix: `${kind}/` }));
+    return Object.keys(sources).map((key) =>
+      label.replace("NAME", () => key.slice(kind.length + 1)),
+    );
+  });
+  const names = (await Promise.all(ofKinds)).flat();
+  return names.length > 0 && managedNotice([": ", foreign(names.join(", "))]);
+}
+
+/** @type {(detail: Child) => Child} */
+function managedNotice(detail) {
+  return notice(
+    "unsure",
+    "Managed by configuration files",
+    detail,
+    ". The next ",
+    el("code", {}, "tollbook apply"),
+    " can undo a change made here.",
+  );
 }
 
 /** A form whose fields go into the URL. Choosing from a list submits it if it has no button.

@@ -1,6 +1,6 @@
 // The SCIM section of the SSO page: provisioning by the identity provider, and its mapped groups.
 
-import { dialogButton, refresh, shownOnce } from "./actions.js";
+import { allManaged, dialogButton, refresh, shownOnce } from "./actions.js";
 import { api, may } from "./api.js";
 import { facts, field, foreign, line, lines, number, textField } from "./dom.js";
 import { badge, card, empty } from "./layout.js";
@@ -14,6 +14,7 @@ export async function scimCard(me) {
   return card(
     "SCIM provisioning",
     may(me, "administrator") && buttons,
+    await allManaged({ scim: "the SCIM setting" }),
     !enabled && empty("SCIM is off."),
     (enabled || status.suspended_users > 0) &&
       facts({

@@ -1,6 +1,6 @@
 // The Known values page: the shared sets, or those of a user or grant.
 
-import { dialogButton, filters, flags, refresh } from "./actions.js";
+import { allManaged, dialogButton, filters, flags, refresh } from "./actions.js";
 import { api, ifMissing, may, path } from "./api.js";
 import { address, choice, counted, field, foreign, line, link, textField, time } from "./dom.js";
 import { card, notice, panel, title } from "./layout.js";
@@ -27,6 +27,7 @@ export async function page({ query: { name, user, grant }, me }) {
       "Policies can treat a known recipient, host, account or ID as safe. Opening a set is recorded.",
       mayChange && addButton(holder, name),
     ),
+    !user && !grant && (await allManaged({ set: "set NAME" })),
     (supplied_percent ?? 0) >= 50 &&
       notice(
         "unsure",

@@ -1,7 +1,7 @@
 // The Settings page: two-person approval, payload capture, retention, backups, destinations
 // and the audit log's key.
 
-import { command, dialogButton, flags, pending, refresh } from "./actions.js";
+import { allManaged, command, dialogButton, flags, pending, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
 import { checks } from "./checks.js";
 import { destinations } from "./destinations.js";
@@ -42,6 +42,14 @@ export async function page({ me }) {
   );
   return [
     title("Settings", "These settings apply to the whole cluster."),
+    await allManaged({
+      two_person: "two-person approval",
+      capture: "payload capture",
+      retention: "retention",
+      destination: "destination NAME",
+      issuer: "issuer NAME",
+      check: "check NAME",
+    }),
     box("columns", first, second, third, card("Backups", null, later(api("health").then(backups)))),
     rest,
   ];

@@ -1,6 +1,6 @@
 // The Teams page: teams with their objects, and the guardrails that apply to their calls.
 
-import { action, dialogButton, flags, refresh } from "./actions.js";
+import { action, allManaged, dialogButton, flags, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
 import { box, checkbox, choice, details, el, field, line, names, prose, section } from "./dom.js";
 import { card, notice, title } from "./layout.js";
@@ -24,6 +24,7 @@ export async function page({ me }) {
   }));
   return [
     title("Teams", "A team manages its own servers, policies and credentials."),
+    await allManaged({ team: "team NAME", guardrails: "guardrail NAME" }),
     card(
       "Teams",
       isCentral && add,
