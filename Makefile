@@ -325,8 +325,7 @@ sim: toolchain #suite Simulated clusters under faults, of SEEDS (0..600)
 planted: toolchain #suite Bugs planted one at a time, and the seeds that find each
 	$(CARGO) run --locked --profile $(PROFILE) -p tollbook-sim --features planted -- --planted
 
-# The first part of `chaos`, which `.ci/run` runs alone.
-cluster-faults: setup
+cluster-faults: setup #suite The first part of `chaos` alone
 	$(call programs,tollbook loadtest)
 	$(PROGRAMS)/loadtest chaos --seed $(or $(SEED),1) --seconds $(or $(CHAOS_SECONDS),60)
 
@@ -353,6 +352,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 	$(PROGRAMS)/loadtest speed $(or $(SPEED),$(call if_release,--figures docs/figures))
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
+nightly: export TOLLBOOK_THOROUGH := 1
 nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening

@@ -8,7 +8,7 @@ use std::thread;
 use tollbook_sim::{Fault, Outcome, Setting, run};
 
 /// `make sim`, which is part of `make nightly`, runs more.
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 20;
 
 fn holds(seed: u64, setting: &Setting) -> Outcome {
     let outcome = run(seed, setting, None);

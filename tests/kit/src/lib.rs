@@ -25,3 +25,8 @@ pub use command::{
 };
 pub use node::{Node, NodeBuilder};
 pub use wait::{eventually, retry};
+
+/// How many cases a test tries: `quick` in `make test`, and `thorough` in `make nightly`.
+pub fn cases(quick: usize, thorough: usize) -> usize {
+    if std::env::var_os("TOLLBOOK_THOROUGH").is_some() { thorough } else { quick }
+}

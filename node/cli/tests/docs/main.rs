@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
+use tollbook_audit::actions::AdminAction;
 use tollbook_kit::manual::{NEEDS_NPM, run_page};
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{Counters, Pin, Policy, check};
@@ -34,6 +35,17 @@ fn blocks(text: &str) -> Vec<(String, String)> {
     }
     assert!(open.is_none(), "a fence is not closed");
     blocks
+}
+
+#[test]
+fn the_reference_lists_exactly_the_actions_that_are_recorded() {
+    let page = page("docs/reference/audit-events.md");
+    let (_, table) = page.split_once("| `action` | Change |\n").unwrap();
+    let cells = table.lines().map_while(|row| row.split('|').nth(1));
+    let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+    let mut listed = Vec::from_iter(names.map(AdminAction::parse));
+    listed.sort();
+    assert_eq!(listed, AdminAction::ALL);
 }
 
 #[test]

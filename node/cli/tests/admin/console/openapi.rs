@@ -1,9 +1,10 @@
 //! Checks `openapi.json` against real responses and against `docs/reference/api.md`.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use regex::Regex;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use tollbook_kit::{assert_has, http};
 use tollbook_policy::Schema;
@@ -90,12 +91,8 @@ pub(crate) fn operations() -> Vec<(String, String, Value)> {
 /// Validates `text` against `schema`. Undocumented fields count as errors.
 #[track_caller]
 pub(crate) fn assert_fits(schema: &Value, text: &str) {
-    let mut all: Value = serde_json::from_str(DESCRIPTION).unwrap();
-    let named = all["components"]["schemas"].as_object_mut().unwrap();
-    named
-        .values_mut()
-        .filter(|one| one["properties"].is_object())
-        .for_each(|one| one["additionalProperties"] = false.into());
+    let mut named = Map::new();
+    add_referenced(schema, &mut named);
     let whole = json!({"allOf": [schema], "$defs": named})
         .to_string()
         .replace("#/components/schemas/", "#/$defs/");
@@ -103,6 +100,23 @@ pub(crate) fn assert_fits(schema: &Value, text: &str) {
     let compiled = Schema::compile(&whole, &mut 0).unwrap();
     assert_eq!(compiled.unchecked().0, []);
     assert_eq!(compiled.validate(value.root()), Ok(()), "{schema}: {text}");
+}
+
+/// Adds the schemas that `schema` refers to, closed to unknown fields. Compiling all of them for
+/// each response would take most of a test's time.
+fn add_referenced(schema: &Value, named: &mut Map<String, Value>) {
+    static ALL: LazyLock<Value> = LazyLock::new(|| DESCRIPTION.parse().unwrap());
+    for rest in schema.to_string().split("#/components/schemas/").skip(1) {
+        let (name, _) = rest.split_once('"').unwrap();
+        if !named.contains_key(name) {
+            let found = &ALL["components"]["schemas"][name];
+            let copy = named.entry(name).or_insert_with(|| found.clone());
+            if copy["properties"].is_object() {
+                copy["additionalProperties"] = false.into();
+            }
+            add_referenced(found, named);
+        }
+    }
 }
 
 /// Creates the objects that `REQUESTS` needs. Returns an administrator's token and the requests

@@ -79,7 +79,7 @@ fn concurrent_refreshes_agree_and_a_stale_token_ends_the_sign_in() {
     let fixture = SsoFixture::start(3, "requests_per_second = 100000");
     let first = fixture.sign_in("ann", "shop");
     let mut tokens = first.clone();
-    for _ in 0..1000 {
+    for _ in 0..tollbook_kit::cases(50, 1000) {
         let all = std::thread::scope(|scope| {
             [(); 5]
                 .map(|()| scope.spawn(|| fixture.refresh(&tokens)))
