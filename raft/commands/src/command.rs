@@ -627,7 +627,6 @@ impl Command {
     /// The lowest cluster version in which this command is applied. Older members can decode
     /// neither the command nor a batch that contains it.
     #[must_use]
-    #[expect(clippy::too_many_lines, reason = "an arm for each command")]
     pub fn version(&self) -> u16 {
         match self {
             Self::ServerPut(put) => put.upstream.version(),

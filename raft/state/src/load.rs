@@ -172,7 +172,6 @@ impl State {
     }
 
     /// The stored value of a row, none where there is no such row.
-    #[expect(clippy::too_many_lines, reason = "an arm for each row")]
     pub(crate) fn value(&self, row: &Row) -> Option<Vec<u8>> {
         match row {
             Row::Baseline => encoded(self.baseline.as_ref()),

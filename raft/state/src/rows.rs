@@ -690,7 +690,6 @@ pub(crate) const CHECK: u8 = b'?';
 
 impl Row {
     /// The row's key in the store's column family for the state.
-    #[expect(clippy::too_many_lines, reason = "an arm for each row")]
     pub(crate) fn key(&self) -> Vec<u8> {
         match self {
             Self::Baseline => joined(BASELINE, &[]),

@@ -20,7 +20,6 @@ use tollbook_state::command::Permission::{Administer, Approve, Read, ReadPayload
 
 use crate::web::route::{AdminRoute, BYTES, LINES, TEXT, get, post, schema_of};
 
-#[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get(

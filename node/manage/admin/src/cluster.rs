@@ -12,7 +12,6 @@ use tollbook_state::command::Permission::{Administer, Backup, CopyLog, Monitor, 
 
 use crate::web::route::{AdminRoute, BYTES, TEXT, delete, get, open, post};
 
-#[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         open(Method::GET, "/healthz", health::alive, "Check that the process is running")

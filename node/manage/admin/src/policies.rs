@@ -16,7 +16,6 @@ use tollbook_state::command::Permission::{Administer, Approve, Read};
 
 use crate::web::route::{AdminRoute, AnyObject, delete, get, post, put};
 
-#[expect(clippy::too_many_lines, reason = "a table of routes")]
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("policies", Read, handlers::list, "List policies")

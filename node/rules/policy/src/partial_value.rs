@@ -30,7 +30,7 @@ impl<'a> PartialValue<'a> {
     pub(crate) fn answers(&self, steps: &[PathStep]) -> bool {
         self.json.is_some()
             || matches!(steps, [PathStep::Key { exact, .. }, rest @ ..]
-if self.members.get(&**exact).is_some_and(|member| member.answers(rest)))
+                if self.members.get(&**exact).is_some_and(|member| member.answers(rest)))
     }
 
     pub(crate) fn write(&self, out: &mut String) {

@@ -8,7 +8,7 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-/// A verifier that accepts a server if `judge` accepts its certificate and intermediates at the
+/// A verifier that accepts a server if `check` accepts its certificate and intermediates at the
 /// current time. The server's possession of the certificate's key is always verified.
 pub fn callback_verifier<J>(provider: &Arc<CryptoProvider>, check: J) -> Arc<dyn ServerCertVerifier>
 where
@@ -26,7 +26,7 @@ struct CallbackVerifier<J> {
 
 impl<J> fmt::Debug for CallbackVerifier<J> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("KnownBy")
+        f.write_str("CallbackVerifier")
     }
 }
 

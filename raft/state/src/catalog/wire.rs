@@ -29,7 +29,6 @@ const RESTORE: StateChange<'static> = StateChange::Cluster(ClusterChange::Restor
 
 impl<'a> StateChange<'a> {
     #[must_use]
-    #[expect(clippy::too_many_lines, reason = "an arm for each command")]
     pub fn of(command: &'a Command) -> Self {
         match command {
             Command::Intent(_)

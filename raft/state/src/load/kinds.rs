@@ -85,7 +85,6 @@ impl State {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "an arm for each row")]
 pub(super) fn kind(row: &Row) -> RowKind {
     match row {
         Row::Cluster

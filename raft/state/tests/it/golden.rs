@@ -370,7 +370,6 @@ fn refused_workload() -> tollbook_state::command::RefusedWorkload {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a line for each command")]
 fn every_command_is_read_as_it_was_written() {
     for (name, command) in all_commands() {
         // No wildcard: a new command must be put in the list above.

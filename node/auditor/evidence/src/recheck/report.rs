@@ -117,7 +117,6 @@ pub enum UncheckedReason {
 impl UncheckedReason {
     /// Explains the reason, and how to resolve it.
     #[must_use]
-    #[expect(clippy::too_many_lines, reason = "a table of texts")]
     pub const fn explanation(self) -> &'static str {
         match self {
             Self::Unsigned => "no checkpoint signs their records yet; export again later",

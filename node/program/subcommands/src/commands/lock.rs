@@ -118,9 +118,12 @@ fn add(args: LockAddArgs, output: Output) -> Result<(), Failure> {
     let placed = args.node.client()?.send(Method::POST, &["locks"], &new);
     let lock: LockInfo = placed.inspect_err(|error: &ClientError| {
         if error.code() == "TB-ADMIN-PATH" {
-note("this node runs a version without locks; stop an agent with `tollbook grant revoke`");
-}
-if matches!(error.code(), "TB-ADMIN-NOT-LEADER" | "TB-ADMIN-UNKNOWN") {
+            note(
+                "this node runs a version without locks; stop an agent with `tollbook grant \
+                 revoke`",
+            );
+        }
+        if matches!(error.code(), "TB-ADMIN-NOT-LEADER" | "TB-ADMIN-UNKNOWN") {
             note(
                 "this node cannot reach a quorum, and without one it admits no call; try another \
                  node, or repeat this command as soon as the quorum is back",
