@@ -1,18 +1,19 @@
 //! Cluster membership changes, as carried out by the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ChangeMembers;
 use openraft::async_runtime::instant::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::{ChangeMembers, Precondition};
 
 use tollbook_storage::Engine;
 
 use crate::peers::Peers;
 use crate::state_machine::ConsensusCore;
-use crate::types::{NodeId, TypeConfig};
+use crate::types::{EntryPayload, NodeId, RaftMembership, TypeConfig};
 use crate::wire::{ChangeError, MemberChange};
 
 /// Commits a membership change and waits until it is applied locally. Fails unless this node is the
@@ -39,12 +40,16 @@ pub(crate) async fn apply<E: Engine>(
                 ChangeMembers::AddNodes(BTreeMap::from([(node, peer)]))
             }
         }
-        MemberChange::Promote { node } => ChangeMembers::AddVoterIds(BTreeSet::from([node])),
+        MemberChange::Promote { node } => {
+            enter_joint(raft, |voters| voters.insert(node)).await?;
+            ChangeMembers::AddVoterIds(BTreeSet::from([node]))
+        }
         MemberChange::Remove { node } => {
             let voter = raft.voter_ids().any(|voter| voter == node);
             if voter {
+                enter_joint(raft, |voters| voters.remove(&node)).await?;
                 let ids = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
-                commit(raft, ids).await?;
+                commit(raft.change_membership(ids, true)).await?;
             }
             ChangeMembers::RemoveNodes(BTreeSet::from([node]))
         }
@@ -57,16 +62,33 @@ pub(crate) async fn apply<E: Engine>(
             return asked.map_err(|_| ChangeError::NoLeader);
         }
     };
-    commit(raft, members).await
+    commit(raft.change_membership(members, true)).await
 }
 
-async fn commit<E: Engine>(
+/// Commits a joint configuration, which needs a majority of both the present and the new voters.
+/// openraft would change one voter in a single step, so that one node of two could remove the
+/// other. `edit` returns whether it has changed the voters.
+async fn enter_joint<E: Engine>(
     raft: &ConsensusCore<E>,
-    members: ChangeMembers<NodeId, crate::types::Peer>,
+    edit: impl FnOnce(&mut BTreeSet<NodeId>) -> bool,
 ) -> Result<(), ChangeError> {
-    let changed =
-        tokio::time::timeout(CHANGE_COMMITTED_WITHIN, raft.change_membership(members, true));
-    match changed.await {
+    let stored = Arc::clone(&raft.metrics().borrow_watched().membership_config);
+    let present = stored.membership().get_joint_config().last().cloned().unwrap_or_default();
+    let mut new = present.clone();
+    if !edit(&mut new) {
+        return Ok(());
+    }
+    let nodes = stored.membership().nodes().map(|(id, peer)| (*id, peer.clone()));
+    let joint = RaftMembership::new(vec![present, new], BTreeMap::from_iter(nodes))
+        .map_err(|error| ChangeError::Impossible { reason: error.to_string() })?;
+    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
+    commit(raft.append_membership(joint, EntryPayload::Blank, [unchanged])).await
+}
+
+async fn commit<T>(
+    entry: impl Future<Output = Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>>,
+) -> Result<(), ChangeError> {
+    match tokio::time::timeout(CHANGE_COMMITTED_WITHIN, entry).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(error))) => Err(refused(&error)),
         Ok(Err(RaftError::Fatal(_))) | Err(_) => Err(ChangeError::NoLeader),
@@ -85,9 +107,9 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> ChangeError {
         ClientWriteError::ChangeMembershipError(error) => {
             ChangeError::Impossible { reason: error.to_string() }
         }
-        ClientWriteError::LogEntryDiscarded(_) | ClientWriteError::PreconditionFailed(_) => {
-            ChangeError::NoLeader
-        }
+        // Another change came first.
+        ClientWriteError::PreconditionFailed(_) => ChangeError::Busy,
+        ClientWriteError::LogEntryDiscarded(_) => ChangeError::NoLeader,
     }
 }
 
