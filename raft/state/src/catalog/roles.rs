@@ -68,7 +68,7 @@ impl<'a> ChangeRules<'a> for RoleChange<'a> {
                 user: Some(NamedUser::Beneficiary(&role.user)),
                 gives: None,
                 voids_approvals: true,
-                managed: None,
+                managed: Some(ManagedName::Role(&role.user)),
             },
             Self::Remove(user) => Consequences {
                 user: Some(NamedUser::Selected(user)),

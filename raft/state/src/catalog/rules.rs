@@ -80,6 +80,8 @@ pub(crate) enum ManagedName<'a> {
     Setting(ObjectKind),
     Server(ServerId),
     Grant(GrantId),
+    /// The role of this user, by a command that release 1.1.0 does not mark.
+    Role(&'a str),
     CentralSsoRules,
 }
 

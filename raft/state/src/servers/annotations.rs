@@ -105,6 +105,7 @@ impl State {
             // Members of an earlier version mark only the objects above.
             _ if self.version() < RELEASE_1_2 => return None,
             ManagedName::Named(kind, name) => (kind, name),
+            ManagedName::Role(user) => (Role, user),
             ManagedName::Setting(kind) => (kind, "setting"),
             // A new object is marked by the command that creates it.
             ManagedName::Server(id) => (Server, &*self.server(&id)?.name),

@@ -54,7 +54,8 @@ impl State {
         let name = &server.name.clone();
         self.server_names.insert(name.clone(), id);
         self.servers.insert(id, server);
-        let act = ServerEvent { actor: &actor, action: AdminAction::ServerPut, name, revision };
+        let act =
+            ServerAdminEvent { actor: &actor, action: AdminAction::ServerPut, name, revision };
         self.server_record(entry, id, before, act);
         CommandResult::Put { revision, changed: true }
     }
@@ -93,7 +94,8 @@ impl State {
         if self.software.remove(&id).is_some() {
             entry.touch(Row::Software(id));
         }
-        let act = ServerEvent { actor, action: AdminAction::ServerRemove, name: &name, revision };
+        let act =
+            ServerAdminEvent { actor, action: AdminAction::ServerRemove, name: &name, revision };
         self.server_record(entry, id, before, act);
         CommandResult::Put { revision, changed: true }
     }
@@ -126,7 +128,7 @@ impl State {
         entry: &mut Entry,
         id: ServerId,
         (before, old): (Option<[u8; 32]>, DescribedFields),
-        act: ServerEvent<'_>,
+        act: ServerAdminEvent<'_>,
     ) {
         let row = Row::Server(id);
         let after = self.row_digest(&row);
@@ -134,7 +136,7 @@ impl State {
         if !entry.changed.servers.contains(&id) {
             entry.changed.servers.push(id);
         }
-        let ServerEvent { actor, action, name, revision } = act;
+        let ServerAdminEvent { actor, action, name, revision } = act;
         let target = &text::server(&id);
         self.described_change(
             entry,
@@ -186,7 +188,7 @@ impl State {
 
 /// The actor, action and object of an `admin` record about a server.
 #[derive(Clone, Copy)]
-struct ServerEvent<'a> {
+struct ServerAdminEvent<'a> {
     actor: &'a str,
     action: AdminAction,
     name: &'a str,

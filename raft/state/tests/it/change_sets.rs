@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use tollbook_state::command::{
     ANNOTATIONS, AdminCommand, CHANGE_SETS, ChangeKind, ChangeSet, Command, ConsoleCommand,
-    GrantId, GrantPut, Micros, PlanOrigin, PolicyDigest, ProposedChange, RoleAssignment,
-    ScopedRole, StaffRole, Ticket, TicketHolder, TokenHash, ToolCommand, TwoPersonMode,
+    GrantId, GrantPut, Micros, PlanOrigin, PolicyDigest, ProposedChange, RELEASE_1_1, RELEASE_1_2,
+    RoleAssignment, ScopedRole, StaffRole, TeamCommand, Ticket, TicketHolder, TokenHash,
+    ToolCommand, TwoPersonMode,
 };
 use tollbook_state::{CommandResult, Rejection};
 
@@ -176,4 +177,18 @@ fn a_rename_keeps_grants_and_role_and_rejects_a_taken_name() {
     assert_eq!(world.state.grant(&GRANT).unwrap().owner.as_deref(), Some("anne"));
     assert_eq!(world.state.role_servers("anne"), ["chat"]);
     world.check_objects();
+}
+
+#[test]
+fn further_kinds_are_marked_as_managed_only_once_all_nodes_do_so() {
+    for (version, marked) in
+        [(RELEASE_1_1, &["grant/new-1"][..]), (RELEASE_1_2, &["grant/new-1", "team/red"])]
+    {
+        let mut world = World::of_version(version);
+        let team =
+            TeamCommand::Put { actor: "root".into(), name: "red".into(), description: "d".into() };
+        let basis = Some(world.state.configuration_digest());
+        world.one(propose("a", set("root", basis, &[new_grant(1), team.into()])));
+        assert_eq!(Vec::from_iter(world.state.managed().map(|(name, _)| name.as_str())), marked);
+    }
 }
