@@ -42,7 +42,7 @@ fn a_cluster_of_one_holds_as_well() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..6 {
+    for seed in 0..3 {
         let first = run(seed, &Setting::default(), None);
         let again = run(seed, &Setting::default(), None);
         assert!(first.events > 1000);

@@ -134,6 +134,7 @@ impl Bank {
             self.act(self.node(), &line);
             return;
         }
+        // The same line succeeds below, so it is the team that is refused.
         let (exit, output) = self.run_as("FOREIGN", &line);
         assert!(![0, PENDING].contains(&exit), "a foreign team ran `{line}`: {output}");
         if sample["waits"] == false {

@@ -81,12 +81,7 @@ fn the_page_of_settings_has_each_key_with_its_default_and_no_other() {
 #[test]
 fn the_error_reference_lists_exactly_the_existing_codes() {
     let mut codes = BTreeSet::new();
-    for entry in fs::read_dir(root().join("node")).expect("the folder is there") {
-        let sources = entry.expect("it can be listed").path().join("src");
-        if sources.exists() {
-            collect_codes(&sources, &mut codes);
-        }
-    }
+    collect_codes(&root().join("node"), &mut codes);
     assert!(codes.len() > 90, "the sources name their codes");
     let text = page("docs/reference/errors.md");
     let explained: BTreeSet<String> = codes_of(&text).into_iter().collect();
@@ -99,7 +94,8 @@ fn the_error_reference_lists_exactly_the_existing_codes() {
 fn collect_codes(folder: &Path, codes: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).expect("the folder is there") {
         let path = entry.expect("it can be listed").path();
-        if path.is_dir() {
+        let is_test_folder = path.ends_with("tests") && folder.join("Cargo.toml").exists();
+        if path.is_dir() && !is_test_folder {
             collect_codes(&path, codes);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let text = fs::read_to_string(&path).expect("a source is text");

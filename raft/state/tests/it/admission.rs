@@ -469,10 +469,14 @@ fn assert_open_calls_bounded(mut world: World, full: usize) {
         element
     };
     let batch = limits::ELEMENTS;
-    for from in (0..full - batch + 1).step_by(batch) {
-        let elements = (from..(from + batch).min(full - 1)).map(id).collect();
-        let result = world.one(Command::Intent(intent(elements)));
-        assert!(matches!(result, CommandResult::Admitted(_)), "{result:?}");
+    let intents = Vec::from_iter((0..full - batch + 1).step_by(batch).map(|from| {
+        Command::Intent(intent((from..(from + batch).min(full - 1)).map(id).collect()))
+    }));
+    // Few entries, because the whole state is checked after each one.
+    for commands in intents.chunks(limits::BATCH_COMMANDS) {
+        for result in world.run(commands.to_vec()) {
+            assert!(matches!(result, CommandResult::Admitted(_)), "{result:?}");
+        }
     }
     assert_eq!(world.state.open_count_of(&GRANT), full - 1);
     let before = world.records().len();
