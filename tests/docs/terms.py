@@ -46,8 +46,8 @@ NAMES = {
 # The glossary maps former terms to new ones, and the changelog announces the new names.
 GLOSSARY = Path("docs/reference/glossary.md")
 CHANGELOG = Path("CHANGELOG.md")
-# Frozen names stand in code spans, paths and JSON strings. Hidden tests and records are data.
-NOT_PROSE = re.compile(r"<!--.*?-->|```(json event|rows)\n.*?```|(?<!`)`[^`\n]+`|\]\([^)]*\)|\"[\w-]+\"", re.DOTALL)
+# Frozen names stand in code spans, paths and JSON strings. Hidden tests, records and folder trees are data.
+NOT_PROSE = re.compile(r"<!--.*?-->|```(json event|rows|text tree)\n.*?```|(?<!`)`[^`\n]+`|\]\([^)]*\)|\"[\w-]+\"", re.DOTALL)
 
 
 def findings(text: str, *, check_names: bool = True) -> list[tuple[int, str, str]]:
