@@ -47,7 +47,9 @@ NAMES = {
 GLOSSARY = Path("docs/reference/glossary.md")
 CHANGELOG = Path("CHANGELOG.md")
 # Frozen names stand in code spans, paths and JSON strings. Hidden tests, records and folder trees are data.
-NOT_PROSE = re.compile(r"<!--.*?-->|```(json event|rows|text tree)\n.*?```|(?<!`)`[^`\n]+`|\]\([^)]*\)|\"[\w-]+\"", re.DOTALL)
+NOT_PROSE = re.compile(
+    r"<!--.*?-->|```(json event|rows|text tree)\n.*?```|(?<!`)`[^`\n]+`|\]\([^)]*\)|\"[\w-]+\"", re.DOTALL
+)
 
 
 def findings(text: str, *, check_names: bool = True) -> list[tuple[int, str, str]]:
