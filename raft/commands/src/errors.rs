@@ -1,9 +1,8 @@
 //! Why a command is not committed, or not applied.
 
-use core::fmt;
-
 use thiserror::Error;
 
+pub use crate::bounds::{Bound, SystemLimit};
 use crate::codec::CodecError;
 use crate::limits;
 
@@ -25,120 +24,6 @@ pub enum CommitError {
     /// The command was proposed, but it is unknown whether it committed. Assume that it did.
     #[error("the outcome of the commit is unknown: it may have been applied")]
     Unknown,
-}
-
-/// The system limit that a command has reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Bound {
-    /// `limits::COUNTERS`.
-    Counters,
-    /// `limits::CREDENTIALS`.
-    Credentials,
-    /// `limits::CREDENTIALS_BYTES`.
-    CredentialsBytes,
-    /// `limits::DAY_KEYS`.
-    DayKeys,
-    /// `limits::DESTINATIONS`.
-    Destinations,
-    /// `limits::LEGAL_HOLDS`.
-    LegalHolds,
-    /// `limits::GRANT_SERVERS`.
-    GrantServers,
-    /// `limits::GRANTS`.
-    Grants,
-    /// `limits::JOIN_TOKENS`.
-    JoinTokens,
-    /// `limits::STARTS`, or no node id is left.
-    Nodes,
-    /// `limits::OPEN`, or its value in this cluster version.
-    Open(usize),
-    /// `limits::OPEN_PER_GRANT`, or its value in this cluster version.
-    OpenPerGrant(usize),
-    /// `limits::OWNER_LABELS`.
-    OwnerLabels,
-    /// Users with label counters: at most `limits::GRANTS`.
-    OwnersWithSums,
-    /// `limits::CHANGES`.
-    Changes,
-    /// `limits::TICKETS`.
-    Tickets,
-    /// `limits::STAFF`.
-    Staff,
-    /// `limits::POLICIES`.
-    Policies,
-    /// `limits::SERVERS`.
-    Servers,
-    /// `limits::ALL_GROUPS_BYTES`.
-    Groups,
-    /// `limits::SSO_USERS`.
-    SsoUsers,
-    /// `limits::SIGN_INS`.
-    SignIns,
-    /// `limits::TOKEN_ROWS`.
-    TokenRows,
-    /// `limits::TOKEN_ROWS_BYTES`.
-    TokenRowsBytes,
-    /// `limits::USED_PROOFS`.
-    UsedProofs,
-    /// `limits::LOCKS`.
-    Locks,
-    /// `limits::KNOWN_VALUES`.
-    KnownValues,
-    /// `limits::SET_VALUES`.
-    SetValues,
-    /// `limits::ISSUERS`.
-    Issuers,
-    /// `limits::MARKS`.
-    Marks,
-    /// `limits::CHECKS`.
-    Checks,
-}
-
-/// Formats the limit with its unit: `262144 grants`.
-impl fmt::Display for Bound {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (limit, what) = self.limit();
-        write!(f, "{limit} {what}")
-    }
-}
-
-impl Bound {
-    /// The limit's value, and the name of what it counts.
-    pub fn limit(self) -> (usize, &'static str) {
-        match self {
-            Self::Counters => (limits::COUNTERS, "quota counters"),
-            Self::Credentials => (limits::CREDENTIALS, "credentials"),
-            Self::CredentialsBytes => (limits::CREDENTIALS_BYTES, "bytes of encrypted credentials"),
-            Self::DayKeys => (limits::DAY_KEYS, "day keys"),
-            Self::Destinations => (limits::DESTINATIONS, "destinations"),
-            Self::LegalHolds => (limits::LEGAL_HOLDS, "legal holds"),
-            Self::Issuers => (limits::ISSUERS, "trusted issuers"),
-            Self::Marks => (limits::MARKS, "marks"),
-            Self::Checks => (limits::CHECKS, "external checks"),
-            Self::Locks => (limits::LOCKS, "locks"),
-            Self::KnownValues => (limits::KNOWN_VALUES, "known values"),
-            Self::SetValues => (limits::SET_VALUES, "values of one set"),
-            Self::GrantServers => (limits::GRANT_SERVERS, "servers of one grant"),
-            Self::Grants => (limits::GRANTS, "grants"),
-            Self::JoinTokens => (limits::JOIN_TOKENS, "join tokens"),
-            Self::Nodes => (limits::STARTS, "nodes"),
-            Self::Open(limit) => (limit, "open calls"),
-            Self::OpenPerGrant(limit) => (limit, "open calls of one grant"),
-            Self::OwnerLabels => (limits::OWNER_LABELS, "labels of one owner"),
-            Self::OwnersWithSums => (limits::GRANTS, "users with label counters"),
-            Self::Changes => (limits::CHANGES, "changes pending two-person approval"),
-            Self::Tickets => (limits::TICKETS, "open links and sessions"),
-            Self::Staff => (limits::STAFF, "users with roles"),
-            Self::Policies => (limits::POLICIES, "policies"),
-            Self::Servers => (limits::SERVERS, "servers"),
-            Self::Groups => (limits::ALL_GROUPS_BYTES, "bytes of SSO group names"),
-            Self::SsoUsers => (limits::SSO_USERS, "SSO users"),
-            Self::SignIns => (limits::SIGN_INS, "sign-ins"),
-            Self::UsedProofs => (limits::USED_PROOFS, "recent DPoP proofs"),
-            Self::TokenRows => (limits::TOKEN_ROWS, "sets of OAuth tokens"),
-            Self::TokenRowsBytes => (limits::TOKEN_ROWS_BYTES, "bytes of OAuth tokens"),
-        }
-    }
 }
 
 /// What is wrong with a batch or a command.

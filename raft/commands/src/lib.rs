@@ -8,6 +8,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod bounds;
 pub mod codec;
 pub mod command;
 pub mod errors;

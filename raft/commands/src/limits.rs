@@ -1,5 +1,9 @@
 //! The system limits of the replicated state. Reaching one rejects the command with a specific
 //! variant.
+//!
+//! They fit 100,000 SSO users with ten servers, three clients and two connected accounts each,
+//! 1,000 servers and 200 teams. Ask the state for a limit that has a `Bound`, because its value
+//! depends on the cluster version.
 
 /// Commands that share one entry.
 pub const BATCH_COMMANDS: usize = 256;
@@ -23,8 +27,6 @@ pub const BOOTS: usize = 1024;
 pub const OPEN_PER_GRANT: usize = 32_768;
 /// Open intents in all. It also bounds what one `NodeStart` closes.
 pub const OPEN: usize = 131_072;
-/// `OPEN_PER_GRANT` and `OPEN` in clusters before `MORE_OPEN_CALLS`.
-pub const FORMER_OPEN: (usize, usize) = (4096, 32_768);
 /// Calls that ended `unknown` or `detached` and may still get a late outcome; the oldest is
 /// forgotten first.
 pub const SETTLED: usize = 32_768;
@@ -33,7 +35,7 @@ pub const SETTLE_CALLS: usize = 1024;
 
 /// Grants, including revoked and expired ones until they are deleted. At the limit, the grant that
 /// ended first is deleted early to make room.
-pub const GRANTS: usize = 262_144;
+pub const GRANTS: usize = 1 << 21;
 /// How long a revoked or expired grant is retained. Until then it is still shown, and its token is
 /// rejected with the specific reason.
 pub const GRANT_KEEP_US: u64 = 30 * 86_400_000_000;
@@ -42,9 +44,9 @@ pub const FORGET_GRANTS: usize = 64;
 pub const POLICIES: usize = 4096;
 pub const SERVERS: usize = 4096;
 /// Counters of all windows together, past ones until they are removed.
-pub const COUNTERS: usize = 1_048_576;
+pub const COUNTERS: usize = 1 << 23;
 /// Handles that servers have issued to grants. The oldest is evicted first.
-pub const HANDLES: usize = 65_536;
+pub const HANDLES: usize = 1 << 20;
 /// Handles that one command stores.
 pub const HANDLES_PUT: usize = 64;
 /// Encrypted day keys that one command stores.
@@ -61,6 +63,8 @@ pub const PAYLOAD_BYTES: usize = 16 << 20;
 pub const QUERY_BYTES: usize = 1024;
 /// Grants that one `Census` covers.
 pub const CENSUS_GRANTS: usize = 4096;
+/// Grants that one `Census` reads to find them.
+pub const CENSUS_READS: usize = 32_768;
 /// Counters that one command imports.
 pub const COUNTERS_PUT: usize = 256;
 /// Former revisions of a policy that are remembered by digest.
@@ -81,9 +85,9 @@ pub const ROUNDS: usize = 32_768;
 pub const ROUND_KEEP_US: u64 = 7 * 86_400_000_000;
 
 /// Credentials of servers.
-pub const CREDENTIALS: usize = 10_000;
+pub const CREDENTIALS: usize = 1 << 19;
 /// Total bytes of the encrypted values of credentials.
-pub const CREDENTIALS_BYTES: usize = 32 << 20;
+pub const CREDENTIALS_BYTES: usize = 512 << 20;
 /// Bytes of one encrypted value.
 pub const SEALED_BYTES: usize = 16_494;
 /// Bytes of one set of OAuth tokens, from `OAUTH_OPTIONS` on. A token may list a user's groups.
@@ -166,18 +170,18 @@ pub const ORIGIN_BYTES: usize = tollbook_audit::limits::ORIGIN_BYTES_MAX;
 pub const GENESIS_TEXT_BYTES: usize = 340;
 
 /// SSO users. Removed users count too, but a removal is stored even at the limit.
-pub const SSO_USERS: usize = 100_000;
+pub const SSO_USERS: usize = 262_144;
 /// Credentials that hold OAuth tokens of the identity provider or of servers. They are counted
 /// separately from other credentials.
-pub const TOKEN_ROWS: usize = 100_000;
+pub const TOKEN_ROWS: usize = 1 << 19;
 /// Total bytes of the encrypted values of OAuth tokens.
-pub const TOKEN_ROWS_BYTES: usize = 256 << 20;
+pub const TOKEN_ROWS_BYTES: usize = 2 << 30;
 /// Bytes of one user's group names, plus one byte for each group.
 pub const GROUPS_BYTES: usize = 32 << 10;
 /// Bytes of the group names of all users together.
 pub const ALL_GROUPS_BYTES: usize = 256 << 20;
 /// Sign-ins and unredeemed authorization codes together.
-pub const SIGN_INS: usize = 131_072;
+pub const SIGN_INS: usize = 1 << 19;
 /// Sign-ins of one grant. The least recently refreshed one is evicted.
 pub const SIGN_INS_PER_GRANT: usize = 16;
 /// Pairs of tokens that a sign-in remembers, for processes that share it.
@@ -222,15 +226,15 @@ pub const LABELS_BYTES: usize = 256;
 /// Label counters of one user.
 pub const OWNER_LABELS: usize = 256;
 /// Users with roles.
-pub const STAFF: usize = 1024;
+pub const STAFF: usize = 16_384;
 /// Servers that one approver can be limited to.
 pub const ROLE_SERVERS: usize = 256;
 /// Hashes that can be set in advance for one tool.
 pub const TOOL_HASHES: usize = 64;
 /// Approval requests, including decided ones until they expire.
-pub const REQUESTS: usize = 32_768;
+pub const REQUESTS: usize = 131_072;
 /// Total bytes of the encrypted arguments in approval requests.
-pub const REQUESTS_BYTES: usize = 64 << 20;
+pub const REQUESTS_BYTES: usize = 256 << 20;
 /// Pending approval requests of one grant.
 pub const WAITING_PER_GRANT: usize = 32;
 /// Bytes of the arguments of a call that is to be approved, however high the capture limit is.
@@ -267,7 +271,7 @@ pub const TICKETS: usize = 262_144;
 pub const BASELINE_BYTES: usize = 256 << 10;
 
 /// Destinations for audit events, notifications and checkpoints.
-pub const DESTINATIONS: usize = 32;
+pub const DESTINATIONS: usize = 512;
 /// Bytes of one destination's encoded settings.
 pub const DESTINATION_BYTES: usize = 2 * CA_BYTES;
 pub const LEGAL_HOLDS: usize = 256;
@@ -277,13 +281,13 @@ pub const HOLD_USERS: usize = 64;
 /// A user with more former names than this cannot be renamed.
 pub const FORMER_NAMES: usize = 256;
 /// Users provisioned through SCIM, including deleted ones whose names are still suspended.
-pub const SCIM_USERS: usize = 100_000;
+pub const SCIM_USERS: usize = 262_144;
 /// Groups provisioned through SCIM.
-pub const SCIM_GROUPS: usize = 20_000;
+pub const SCIM_GROUPS: usize = 131_072;
 /// Members of all those groups together.
-pub const SCIM_MEMBERSHIPS: usize = 2_000_000;
+pub const SCIM_MEMBERSHIPS: usize = 1 << 23;
 /// SCIM groups that are mapped to a name in rules.
-pub const SCIM_MAPPED_GROUPS: usize = 1024;
+pub const SCIM_MAPPED_GROUPS: usize = 16_384;
 /// Bytes of a `userName`, an `externalId`, or a group's `displayName`.
 pub const SCIM_NAME_BYTES: usize = 256;
 /// Bytes of a provisioned user's stored attributes, as JSON.
@@ -315,7 +319,7 @@ pub const LOCK_DENIALS: usize = 100;
 pub const FORGET_LOCKS: usize = 64;
 
 /// Known values in all sets.
-pub const KNOWN_VALUES: usize = 1 << 21;
+pub const KNOWN_VALUES: usize = 1 << 23;
 /// Values in one set.
 pub const SET_VALUES: usize = 100_000;
 /// Values that one command adds or removes.
@@ -326,7 +330,7 @@ pub const SEALED_VALUE_BYTES: usize = 512;
 pub const SUPPLIED_WORDS: u16 = 8_192;
 
 /// Facts of one kind that link hook requests. The oldest is evicted first.
-pub const HOOK_FACTS: usize = 65_536;
+pub const HOOK_FACTS: usize = 1 << 20;
 /// The same for one user or grant.
 pub const HOOK_FACTS_PER_HOLDER: usize = 1024;
 /// How long a session's first directory is stored: 30 days.
@@ -368,7 +372,7 @@ pub const SCIM_REFUSALS: usize = 100;
 pub const SCIM_REASON_BYTES: usize = 512;
 
 /// Teams.
-pub const TEAMS: usize = 256;
+pub const TEAMS: usize = 512;
 
 /// The bytes of a team's name.
 pub const TEAM_NAME_BYTES: usize = 24;
@@ -392,7 +396,7 @@ pub const TEAM_RULES_BYTES: usize = 32 << 10;
 pub const TEAM_CHANGES: usize = 16;
 
 /// Stored access requests.
-pub const ACCESS_REQUESTS: usize = 4096;
+pub const ACCESS_REQUESTS: usize = 16_384;
 
 /// One user's stored access requests.
 pub const USER_ACCESS_REQUESTS: usize = 16;
@@ -401,7 +405,7 @@ pub const USER_ACCESS_REQUESTS: usize = 16;
 pub const ACCESS_SECONDS: u32 = 30 * 86_400;
 
 /// Marks of all users.
-pub const MARKS: usize = 1 << 20;
+pub const MARKS: usize = 1 << 23;
 /// Marks of one user, or of one grant without an owner.
 pub const MARKS_PER_USER: usize = 100_000;
 /// Marks in one `MarksRestore`.

@@ -1,5 +1,6 @@
 //! Applies one Raft entry: updates the state, and writes its payloads, frames and rows. This is
 //! where records are encoded and hashed, so a large entry is applied off the consensus thread.
+//! So is any entry that may take long, and on a copy of the state, so that no reader waits for it.
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
@@ -8,7 +9,9 @@ use std::sync::Arc;
 use tollbook_audit::frame::Frame;
 use tollbook_state::codec::{CodecError, decode_batch};
 use tollbook_state::command::{Batch, BatchId, MAX_CLUSTER_VERSION, Micros};
-use tollbook_state::{Effects, EntryMeta, Member, MemberRole, Membership, Payload, Rejection};
+use tollbook_state::{
+    Effects, EntryMeta, Member, MemberRole, Membership, Payload, Rejection, State,
+};
 use tollbook_storage::{Engine, FrameWriteResult, MetaKey, SegmentFrame};
 
 use crate::fatal::{Fatal, FatalFailure};
@@ -24,20 +27,50 @@ pub(crate) struct EntryApplier<E> {
     pub(crate) fatal: Fatal,
 }
 
+/// What is known of an entry before it is applied.
+pub(crate) struct DecodedEntry {
+    pub(crate) place: Option<BatchId>,
+    /// `None` if it has no batch, or one that is invalid or too large to decode on the way.
+    pub(crate) batch: Option<Batch>,
+}
+
+impl DecodedEntry {
+    pub(crate) fn is_brief(&self, state: &SharedState) -> bool {
+        self.batch.as_ref().is_none_or(|batch| state.read().is_brief(batch))
+    }
+
+    /// Decodes the batch, unless this node has proposed it and still has it.
+    pub(crate) fn decode(&mut self, entry: &LogEntry) {
+        if let EntryPayload::Normal(proposal) = &entry.payload
+            && self.batch.is_none()
+        {
+            self.batch = decode_batch(&proposal.batch).ok();
+        }
+    }
+}
+
 impl<E: Engine> EntryApplier<E> {
-    /// `proposed` is the entry's batch, if this node still has it in memory. `mark` is stored with
-    /// the entry's rows. Returns the entry's effects, and the number of bytes that were added to
-    /// the audit log and its payloads.
+    /// `mark` is stored with the entry's rows. Returns the entry's effects, and the number of bytes
+    /// that were added to the audit log and its payloads.
     pub(crate) fn apply(
         &self,
         entry: &LogEntry,
-        place: Option<BatchId>,
-        proposed: Option<Batch>,
+        mut decoded: DecodedEntry,
         mark: &[u8],
     ) -> io::Result<(Effects, u64)> {
         self.fatal.check()?;
         let index = entry.log_id.index;
-        let (effects, versions) = self.change_state(entry, place, proposed);
+        decoded.decode(entry);
+        let (effects, versions) = if decoded.is_brief(&self.state) {
+            Self::change_state(&mut self.state.write(), entry, decoded)
+        } else {
+            // Calls share the consensus thread, so one that waited for the lock would stop the
+            // heartbeats. Nothing else writes to the state meanwhile.
+            let mut copy = self.state.read().clone();
+            let changed = Self::change_state(&mut copy, entry, decoded);
+            std::mem::swap(&mut *self.state.write(), &mut copy);
+            changed
+        };
         self.reach(versions, index)?;
         if let Some(Rejection::Undecodable(CodecError::UnknownVersion { .. })) = effects.rejected {
             return Err(self.fatal.fail(FatalFailure::Newer { index }));
@@ -58,23 +91,21 @@ impl<E: Engine> EntryApplier<E> {
     /// Applies the entry to the in-memory state. Returns its effects, and the cluster version
     /// before and after it.
     fn change_state(
-        &self,
+        state: &mut State,
         entry: &LogEntry,
-        place: Option<BatchId>,
-        proposed: Option<Batch>,
+        decoded: DecodedEntry,
     ) -> (Effects, (u16, u16)) {
         let leader = node_number(entry.log_id.leader_id.node_id);
-        let node = place.map_or(leader, |place| place.node);
+        let node = decoded.place.map_or(leader, |place| place.node);
         let LogId { leader_id, index } = entry.log_id;
         let mut meta = EntryMeta { term: leader_id.term, log_index: index, node, stamp: None };
-        let mut state = self.state.write();
         let before = state.version();
         let effects = match &entry.payload {
             EntryPayload::Blank => state.apply(meta, Payload::Blank),
             EntryPayload::Normal(proposal) => {
                 meta.stamp = Some(Micros(proposal.stamp));
                 let bytes = &proposal.batch;
-                match proposed {
+                match decoded.batch {
                     Some(batch) => {
                         debug_assert!(
                             decode_batch(bytes).as_ref() == Ok(&batch),

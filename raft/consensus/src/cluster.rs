@@ -175,9 +175,9 @@ impl Cluster {
         self.replica.commit(command)
     }
 
-    /// See [`Replica::read`].
+    /// Reads a [copy](Replica::copy) of the state.
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        self.replica.read(look)
+        self.replica.read_copy(look)
     }
 
     /// See [`Replica::applied`].

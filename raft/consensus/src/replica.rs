@@ -60,9 +60,21 @@ impl Replica {
         self.queue.commit(command)
     }
 
-    /// Reads the state. This blocks apply, so copy what you need and return.
+    /// Reads a few rows, as a call does. This blocks apply. For anything else, use [`Self::copy`].
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         read_shared_state(&self.state, look)
+    }
+
+    /// The present state, which can be read for any time without delaying a call. A copy takes
+    /// microseconds, and holds on to the rows that change while it exists.
+    #[must_use]
+    pub fn copy(&self) -> State {
+        self.read(State::clone)
+    }
+
+    /// Like [`Self::read`], on a [copy](Self::copy).
+    pub fn read_copy<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+        look(&self.copy())
     }
 
     /// The state on disk, which also has the keys of past days.

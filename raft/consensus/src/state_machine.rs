@@ -17,7 +17,7 @@ use tollbook_state::command::BatchId;
 use tollbook_state::{Effects, State};
 use tollbook_storage::Engine;
 
-use crate::apply_entry::EntryApplier;
+use crate::apply_entry::{DecodedEntry, EntryApplier};
 use crate::backfill::{self, head_place};
 use crate::codec::{self, AppliedMark};
 use crate::error::StartError;
@@ -128,10 +128,15 @@ impl<E: Engine> StateMachine<E> {
         let (place, logged) = (place_of(&entry.payload), codec::payload_bytes(&entry));
         let (index, mark) = (entry.log_id.index, codec::encode_mark(self.advance(&entry)));
         let applier = Arc::clone(&self.applier);
-        let proposed = place.and_then(|place| self.outlets.waiters.take_proposed(place));
-        let apply = move || applier.apply(&entry, place, proposed, &mark);
-        let away = &self.outlets.away;
-        let applied = away.run_if(logged >= OFFLOADED_APPLY_BYTES, apply).await?;
+        let batch = place.and_then(|place| self.outlets.waiters.take_proposed(place));
+        let mut decoded = DecodedEntry { place, batch };
+        let is_large = logged >= OFFLOADED_APPLY_BYTES;
+        if !is_large {
+            decoded.decode(&entry);
+        }
+        let may_take_long = is_large || !decoded.is_brief(&self.state);
+        let apply = move || applier.apply(&entry, decoded, &mark);
+        let applied = self.outlets.away.run_if(may_take_long, apply).await?;
         // Waiters are notified on this thread, where many of them run.
         let notify = |(effects, frame_bytes)| {
             self.count((index, logged), &effects, frame_bytes);

@@ -12,11 +12,12 @@ use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::entry::{BatchProposer, Entry, EntryMeta};
 use crate::catalog::StateChange;
+use crate::catalog::wire::is_brief;
 use crate::command::{
     APPROVAL_TERMS, AdminCommand, Batch, Command, GARBAGE_COLLECTION, IntentField, IntentParts,
     Micros, OutcomeField, OutcomeParts,
 };
-use crate::effects::{ApprovalFailure, CommandResult, Effects, Receipts, Rejection, Write};
+use crate::effects::{ApprovalFailure, Bound, CommandResult, Effects, Receipts, Rejection, Write};
 use crate::planted::{self, Bug};
 use crate::rows::{AppliedEntry, Membership, Row};
 use crate::{State, codec, limits};
@@ -28,13 +29,20 @@ pub enum Payload<'a> {
     Blank,
     /// A batch of commands, as `codec::encode_batch` writes it.
     Batch(&'a [u8]),
-    /// The same, at the node that encoded these bytes from this batch, which it need not decode.
+    /// The same, for a caller that already has the batch that these bytes encode.
     OwnBatch(&'a [u8], Batch),
     /// The new cluster membership.
     Membership(&'a Membership),
 }
 
 impl State {
+    /// Whether applying this batch is known to be quick in a state of any size.
+    #[must_use]
+    pub fn is_brief(&self, batch: &Batch) -> bool {
+        // The last step of a sweep deletes the names of all pruned grants.
+        self.sweep.is_none() && batch.commands.iter().all(is_brief)
+    }
+
     /// Applies one entry. Never panics on what the payload holds: one bad command would stop every
     /// replica at once.
     ///
@@ -67,6 +75,7 @@ impl State {
         if !lasting {
             self.prune_counters(&mut entry);
         }
+        self.update_basis(&entry);
         self.close_frames(&mut entry);
         self.effects(entry)
     }
@@ -127,9 +136,16 @@ impl State {
                     return CommandResult::NotDecided(ApprovalFailure::Alone);
                 }
                 let may_void = change.rules().consequences().voids_approvals;
+                if !is_brief(&command) {
+                    // It may have a plan, which the entry's earlier commands can make stale.
+                    self.update_basis(entry);
+                }
                 let result = self.command(entry, place.into(), command);
                 if may_void && self.version() >= APPROVAL_TERMS {
-                    self.void_outdated_requests(entry, None);
+                    self.void_outdated_requests(entry);
+                }
+                if core::mem::take(&mut entry.may_outdate_requests) {
+                    self.void_requests_of_changed_rows(entry);
                 }
                 result
             })
@@ -170,7 +186,8 @@ impl State {
             Command::Lock(command) => self.lock_command(entry, *command).unwrap_or_else(identity),
             Command::Known(command) => self.known_command(entry, *command).unwrap_or_else(identity),
             Command::HookPut(key, fact) => {
-                self.hooks.put(entry, key, fact).unwrap_or_else(identity)
+                let most = self.limit(Bound::HookFacts).max;
+                self.hooks.put(entry, key, fact, most).unwrap_or_else(identity)
             }
             Command::Connections(reports) => {
                 self.connections(entry, &reports).unwrap_or_else(identity)

@@ -109,8 +109,8 @@ impl State {
         if expected != revision {
             return Err(CommandResult::Conflict { revision });
         }
-        if old.is_none() && self.checks.len() >= limits::CHECKS {
-            return Err(CommandResult::Full(Bound::Checks));
+        if old.is_none() && self.is_full(Bound::Checks) {
+            return Err(self.full(Bound::Checks));
         }
         let (revision, before) = (self.next_index(entry), self.check_fields(&name));
         self.checks.insert(name.clone(), ExternalCheck { name: name.clone(), revision, settings });

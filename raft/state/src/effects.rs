@@ -10,7 +10,7 @@ use thiserror::Error;
 use crate::command::{BatchId, CallId, Cause, Ciphertext, GrantId, LockId, Micros, ServerId};
 use tollbook_audit::frame::Frame;
 
-pub use crate::errors::{Bound, Rejection};
+pub use crate::errors::{Bound, Rejection, SystemLimit};
 
 /// A row's key and its new value; `None` deletes the row.
 pub type Write = (Vec<u8>, Option<Vec<u8>>);
@@ -70,7 +70,7 @@ pub enum CommandResult {
     /// At least one element is denied, so none may be forwarded.
     Denied(Vec<ElementResult>),
     /// A system limit is reached. Nothing was recorded or charged.
-    Full(Bound),
+    Full(SystemLimit),
     /// The server or policy cannot be removed, because grants still use it.
     InUse {
         /// The first of those grants.

@@ -50,8 +50,8 @@ impl State {
     pub(crate) fn forget_grants(&mut self, entry: &mut Entry, before: Micros, most: usize) {
         // Scan only a bounded prefix: few grants wait for an open call or a census, and not for
         // long.
-        let ended = self.ended.iter().take(limits::FORGET_GRANTS.saturating_mul(4));
-        let ended = ended.take_while(|(end, _)| *end <= before);
+        let ended = self.ended.due(|(end, _)| *end <= before);
+        let ended = ended.take(limits::FORGET_GRANTS.saturating_mul(4));
         let ended = ended.filter(|(_, id)| self.is_done_with(id));
         let ended: BTreeSet<GrantId> = ended.map(|(_, id)| *id).take(most).collect();
         if ended.is_empty() {
@@ -79,16 +79,11 @@ impl State {
     fn forget_grant(&mut self, entry: &mut Entry, id: GrantId) {
         let row = Row::Grant(id);
         let (before, old) = (self.row_digest(&row), self.grant_fields(&id));
-        let Some(grant) = self.grants.remove(&id) else {
+        let Some(grant) = self.remove_grant(id) else {
             return;
         };
         entry.touch(row);
-        if let Some(end) = grant.end() {
-            self.ended.remove(&(end, id));
-        }
-        if self.grant_labels.get(&grant.label) == Some(&id) {
-            self.grant_labels.remove(&grant.label);
-        }
+        self.forget_managed_grant(entry, &grant.label);
         let gs = self.gs.remove(&id);
         if gs.is_some() {
             entry.touch(Row::Gs(id));
@@ -169,14 +164,15 @@ mod tests {
     use alloc::string::String;
     use alloc::vec::Vec;
 
+    use crate::State;
     use crate::audit::entry::{Entry, EntryMeta};
     use crate::command::{
         GARBAGE_COLLECTION, GrantId, GrantPut, Micros, ServerId, TokenHash, Upstream,
     };
     use crate::effects::{Bound, CommandResult};
     use crate::rows::Server;
-    use crate::{State, limits};
 
+    const MOST: usize = 10;
     const SERVER: ServerId = ServerId([7; 16]);
 
     fn put(n: usize, expires: Option<Micros>) -> GrantPut {
@@ -202,6 +198,8 @@ mod tests {
     fn at_the_grant_limit_the_oldest_ended_grant_is_deleted_early() {
         let mut state = State::new();
         state.cluster.version = GARBAGE_COLLECTION;
+        state.lower_limit(Bound::Grants, MOST);
+        let full = state.full(Bound::Grants);
         let server = Server {
             id: SERVER,
             name: String::new(),
@@ -218,13 +216,12 @@ mod tests {
         let made = CommandResult::Put { revision: 1, changed: true };
         assert_eq!(add(0, Some(Micros(999))), made);
         assert_eq!(add(1, Some(Micros(1_001))), made);
-        for n in 2..limits::GRANTS {
+        for n in 2..MOST {
             assert_eq!(add(n, None), made);
         }
-        assert_eq!(add(limits::GRANTS, None), made, "there was one that had ended");
-        let full = CommandResult::Full(Bound::Grants);
-        assert_eq!(add(limits::GRANTS + 1, None), full);
-        assert_eq!(format!("{}", Bound::Grants), "262144 grants");
-        assert_eq!(state.grants().count(), limits::GRANTS);
+        assert_eq!(add(MOST, None), made, "there was one that had ended");
+        assert_eq!(add(MOST + 1, None), full);
+        assert_eq!(format!("{}", state.limit(Bound::Grants)), "10 grants");
+        assert_eq!(state.grants().count(), MOST);
     }
 }

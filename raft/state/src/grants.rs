@@ -1,5 +1,6 @@
 //! Grants, their servers and their sender bindings.
 
+pub(crate) mod indexes;
 pub(crate) mod issuers;
 pub(crate) mod lifecycle;
 pub(crate) mod parts;

@@ -50,11 +50,12 @@ impl State {
         max: u32,
         source: ValueSource,
     ) -> usize {
-        let share = if matches!(source, ValueSource::Result(_)) { 2 } else { 1 };
-        let room = |most: usize, used: usize| most.div_ceil(share).saturating_sub(used);
-        let max = (max as usize).min(limits::SET_VALUES);
-        room(max, self.known_values(holder, set).len())
-            .min(room(limits::KNOWN_VALUES, self.known.count))
+        let is_learned = matches!(source, ValueSource::Result(_));
+        let max = (max as usize).min(self.limit(Bound::SetValues).max);
+        let of_set = if is_learned { max.div_ceil(2) } else { max };
+        let in_all = self.limit(if is_learned { Bound::LearnedValues } else { Bound::KnownValues });
+        let room = of_set.saturating_sub(self.known_values(holder, set).len());
+        room.min(in_all.max.saturating_sub(self.known.count))
     }
 
     pub(crate) fn known_command(
@@ -162,11 +163,9 @@ impl State {
         self.check_values(&new)?;
         let stored = self.known_values(new.holder, &new.set);
         let more = new.values.iter().filter(|(hash, _)| !stored.contains_key(hash)).count();
-        if self.known.count.saturating_add(more) > limits::KNOWN_VALUES {
-            return Err(CommandResult::Full(Bound::KnownValues));
-        }
+        self.check_room(Bound::KnownValues, more)?;
         if more > self.room_in_set(new.holder, &new.set, new.max, ValueSource::Administrator) {
-            return Err(CommandResult::Full(Bound::SetValues));
+            return Err(self.full(Bound::SetValues));
         }
         Ok(self.store_values(entry, actor, source, new))
     }
@@ -329,7 +328,7 @@ impl State {
             commands
                 .push(KnownCommand::SuppliedRestore(holder, self.known.supplied(holder).collect()));
             for (set, values) in self.sets_of(holder).filter(|_| keeps(holder)) {
-                let mut values = Vec::from_iter(values);
+                let mut values = Vec::from_iter(values.iter());
                 values.sort_by_key(|(_, value)| value.added);
                 let groups = values.chunk_by(|one, two| one.1.has_terms_of(two.1));
                 commands.extend(

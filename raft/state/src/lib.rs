@@ -15,6 +15,7 @@ mod apply_helpers;
 mod approvals;
 mod audit;
 mod calls;
+mod capacity;
 pub mod catalog;
 mod checks;
 mod cluster;
@@ -22,6 +23,7 @@ mod dispatch;
 mod effects;
 mod gc;
 mod grants;
+mod index;
 mod known;
 mod load;
 mod locks;
@@ -32,11 +34,12 @@ mod rows;
 mod scim;
 mod servers;
 mod settings;
+mod table;
 mod teams;
 mod users;
 pub mod windows;
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -49,6 +52,7 @@ pub use self::audit::destinations::Destination;
 pub use self::audit::entry::EntryMeta;
 pub use self::audit::payloads::PayloadFile;
 
+pub use self::capacity::LimitUse;
 pub use self::checks::ExternalCheck;
 pub use self::cluster::keys::LogKeyChange;
 pub use self::dispatch::console::{TOKEN_ACTOR, link_actor};
@@ -60,6 +64,7 @@ pub use self::locks::StoredLock;
 pub use self::policies::shadows::ShadowPolicy;
 pub use self::scim::SCIM_ACTOR;
 pub use self::servers::credentials::{SHARED, sealed_by};
+pub use self::table::{StateTable, ValueSlot};
 pub use self::teams::check::is_name_of_team;
 pub use self::teams::guardrails::StoredStack;
 pub use self::teams::{is_team_name, join_sso_rules, split_sso_rules};
@@ -70,8 +75,8 @@ pub use command::payload_secret;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned, ToolState};
 pub use effects::{
     AdmittedCall, ApprovalFailure, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy,
-    Effects, ElementResult, JoinRefusal, PayloadWrite, Receipts, Rejection, TreeHead, Unauthorised,
-    Write,
+    Effects, ElementResult, JoinRefusal, PayloadWrite, Receipts, Rejection, SystemLimit, TreeHead,
+    Unauthorised, Write,
 };
 pub use load::{
     ArchivedRows, DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, digest_of_objects,
@@ -102,12 +107,15 @@ use self::rows::{
 };
 use self::servers::annotations;
 use self::servers::credentials::CredentialTables;
+use self::table::{InlineTable, KeyTable};
 use self::users::directory;
 
 /// Identifies an input round by its grant and the handle with which the client resumes it.
 type RoundKey = (GrantId, Handle);
 
 /// The replicated state. Two states are equal exactly if their digests are.
+///
+/// A clone takes microseconds, so a field that can be large must be a table or an `Arc`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     meta: StateMeta,
@@ -115,39 +123,40 @@ pub struct State {
     origin: Option<AuditLogOrigin>,
     /// `None` until the genesis command is applied.
     head: Option<Head>,
-    servers: BTreeMap<ServerId, Server>,
+    servers: StateTable<ServerId, Server>,
     /// An index of `servers`.
-    server_names: BTreeMap<String, ServerId>,
-    policies: BTreeMap<String, Policy>,
-    grants: BTreeMap<GrantId, Grant>,
+    server_names: InlineTable<String, ServerId>,
+    policies: StateTable<String, Policy>,
+    grants: StateTable<GrantId, Grant>,
     /// An index of the grants that are not revoked.
-    grant_labels: BTreeMap<String, GrantId>,
+    grant_labels: InlineTable<String, GrantId>,
     /// An index of `grants` by the time of their revocation or expiry, if they have one.
-    ended: BTreeSet<(Micros, GrantId)>,
+    ended: KeyTable<(Micros, GrantId)>,
+    grant_indexes: grants::indexes::GrantIndexes,
     /// The latest record sequence number of each grant that has a record.
-    gs: BTreeMap<GrantId, u64>,
-    counters: BTreeMap<CounterKey, u64>,
-    open: BTreeMap<CallId, OpenCall>,
+    gs: InlineTable<GrantId, u64>,
+    counters: InlineTable<CounterKey, u64>,
+    open: StateTable<CallId, OpenCall>,
     /// The number of calls in `open` for each grant. No value is zero.
-    open_of: BTreeMap<GrantId, usize>,
-    settled: BTreeMap<CallId, SettledCall>,
+    open_of: InlineTable<GrantId, usize>,
+    settled: InlineTable<CallId, SettledCall>,
     /// An index of `settled`, oldest first.
-    settled_order: BTreeMap<u64, CallId>,
+    settled_order: InlineTable<u64, CallId>,
     seen: BTreeMap<(u32, u64), AppliedSequences>,
     starts: BTreeMap<u32, NodeBoot>,
     join_tokens: BTreeMap<JoinTokenId, JoinToken>,
     /// Each handle with its insertion order.
-    handles: BTreeMap<(GrantId, Handle), u64>,
+    handles: InlineTable<(GrantId, Handle), u64>,
     /// An index of `handles`, oldest first.
-    handle_order: BTreeMap<u64, (GrantId, Handle)>,
+    handle_order: InlineTable<u64, (GrantId, Handle)>,
     /// The day keys that are not encrypted yet, by grant and day; `None` for an erased key.
-    day_keys: BTreeMap<(GrantId, u32), Option<DayKey>>,
+    day_keys: InlineTable<(GrantId, u32), Option<DayKey>>,
     sealed_keys: day_keys::SealedKeyTables,
     /// The hash of each server's most recent tool list.
-    manifests: BTreeMap<ServerId, [u8; 32]>,
-    software: BTreeMap<ServerId, SoftwareHistory>,
+    manifests: InlineTable<ServerId, [u8; 32]>,
+    software: StateTable<ServerId, SoftwareHistory>,
     /// Each grant's `gs` at the last census that included the grant.
-    counted: BTreeMap<GrantId, u64>,
+    counted: InlineTable<GrantId, u64>,
     census: Option<CensusProgress>,
     /// The progress of an unfinished baseline.
     baseline: Option<baseline_cursor::BaselineCursor>,
@@ -156,9 +165,9 @@ pub struct State {
     /// The progress of deleting the day keys of pruned records.
     sweep: Option<DayKeySweep>,
     /// Calls whose server has asked for more input.
-    rounds: BTreeMap<RoundKey, InputRound>,
+    rounds: StateTable<RoundKey, InputRound>,
     /// An index of `rounds` by the time at which the server asked.
-    round_order: BTreeSet<(Micros, RoundKey)>,
+    round_order: KeyTable<(Micros, RoundKey)>,
     credentials: CredentialTables,
     vault: Option<VaultRow>,
     oauth: oauth::OAuthTables,
@@ -167,28 +176,30 @@ pub struct State {
     /// None until the setting is first changed.
     settings: settings::SettingTables,
     payload_file: Option<PayloadFile>,
-    destinations: BTreeMap<String, Destination>,
-    legal_holds: BTreeMap<String, LegalHold>,
+    destinations: StateTable<String, Destination>,
+    legal_holds: StateTable<String, LegalHold>,
     parts: parts::PartTables,
-    shadows: BTreeMap<String, ShadowPolicy>,
+    shadows: StateTable<String, ShadowPolicy>,
     senders: senders::SenderTables,
-    issuers: BTreeMap<String, Arc<TrustedIssuer>>,
+    issuers: InlineTable<String, Arc<TrustedIssuer>>,
     annotations: annotations::Annotations,
     directory: directory::UserTables,
-    task_calls: BTreeMap<(GrantId, Handle), calls::tasks::TaskCall>,
+    task_calls: StateTable<(GrantId, Handle), calls::tasks::TaskCall>,
     hooks: calls::hooks::HookFacts,
     locks: locks::table::LockTable,
     known: known::table::KnownTables,
     scim: scim::table::ScimTables,
-    denials: BTreeMap<GrantId, locks::denials::DenialCounts>,
+    denials: StateTable<GrantId, locks::denials::DenialCounts>,
     log_key_changes: Vec<LogKeyChange>,
     teams: teams::table::TeamTables,
     marks: marks::MarkTable,
-    checks: BTreeMap<String, ExternalCheck>,
+    checks: StateTable<String, ExternalCheck>,
     /// An index of `grants` by the end of their requested access.
-    access_ends: BTreeSet<(Micros, GrantId)>,
+    access_ends: KeyTable<(Micros, GrantId)>,
     /// A running digest of all writes, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
+    /// Only in tests.
+    lowered_limit: Option<SystemLimit>,
 }
 
 impl State {
@@ -196,39 +207,6 @@ impl State {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// A copy for reading, without the large tables that calls fill, such as quota counters.
-    #[must_use]
-    pub fn without_calls(&self) -> Self {
-        Self {
-            meta: self.meta.clone(),
-            cluster: self.cluster.clone(),
-            starts: self.starts.clone(),
-            servers: self.servers.clone(),
-            server_names: self.server_names.clone(),
-            policies: self.policies.clone(),
-            grants: self.grants.clone(),
-            grant_labels: self.grant_labels.clone(),
-            credentials: self.credentials.clone(),
-            oauth: self.oauth.clone(),
-            tools: self.tools.clone(),
-            console: self.console.clone(),
-            settings: self.settings.clone(),
-            destinations: self.destinations.clone(),
-            parts: self.parts.clone(),
-            shadows: self.shadows.clone(),
-            senders: self.senders.configuration(),
-            issuers: self.issuers.clone(),
-            directory: self.directory.clone(),
-            legal_holds: self.legal_holds.clone(),
-            locks: self.locks.clone(),
-            known: self.known.configuration(),
-            scim: self.scim.clone(),
-            teams: self.teams.clone(),
-            checks: self.checks.clone(),
-            ..Self::default()
-        }
     }
 
     /// The last applied Raft entry. After a restart, applying resumes with the next one.

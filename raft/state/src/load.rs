@@ -73,6 +73,7 @@ impl State {
         if any && !meta {
             return Err(LoadError::Meta);
         }
+        state.build_basis();
         Ok(state)
     }
 
@@ -229,7 +230,10 @@ impl State {
             Row::Parts(grant) => encoded(self.parts.rows.get(grant)),
             Row::Shadow(name) => encoded(self.shadows.get(name)),
             Row::Sender(row) => encoded(self.senders.get(*row).as_ref()),
-            Row::Annotations => encoded(self.annotations.stored()),
+            Row::Annotations => self.stored_annotations(),
+            Row::Managed(object) => {
+                self.annotations.managed.get(object).map(|source| codec::encode(&(object, source)))
+            }
             Row::User(id) => encoded(self.user(id)),
             Row::GrantHistory(id) => encoded(self.grant_history(id)),
             Row::UserImport => encoded(self.user_import_is_due().then_some(&true)),
@@ -319,7 +323,7 @@ impl State {
             .chain(self.parts.rows.keys().copied().map(Row::Parts))
             .chain(self.shadows.keys().cloned().map(Row::Shadow))
             .chain(self.senders.rows())
-            .chain(self.annotations.stored().map(|_| Row::Annotations))
+            .chain(self.stored_annotations().map(|_| Row::Annotations))
             .chain(self.directory.rows())
             .chain(self.sealed_keys.grants.keys().copied().map(Row::GrantDays))
             .chain(written)
@@ -342,6 +346,7 @@ impl State {
             .chain(self.teams.rows())
             .chain(self.marks.rows())
             .chain(self.checks.keys().cloned().map(Row::Check))
+            .chain(self.managed_rows())
     }
 
     /// Loads one row and returns its identity.
@@ -565,9 +570,11 @@ impl State {
                 Row::LegalHold(name)
             }
             Some(rows::PARTS) => self.parts.insert(row.decode()?),
-            Some(rows::ANNOTATIONS) => {
-                self.annotations = row.decode()?;
-                Row::Annotations
+            Some(rows::ANNOTATIONS) => self.annotations.load(row.decode()?),
+            Some(rows::MANAGED) => {
+                let (object, source): (String, String) = row.decode()?;
+                self.annotations.managed.insert(object.clone(), source);
+                Row::Managed(object)
             }
             Some(rows::TEAM) => self.teams.insert(row.decode()?),
             Some(rows::SENDER) => self.senders.insert(row.decode()?),

@@ -132,10 +132,13 @@ impl State {
             let of = self.team_of(&TeamObject::Lock(lock.terms.id));
             lock.terms.source == terms.source && (of.is_none() || of == team)
         };
-        let same_source = self.locks.all().filter(competes).count();
+        let most = self.limit(Bound::Locks).max;
         let is_manual = matches!(terms.source, LockSource::Administrator | LockSource::Responder);
-        if is_manual && same_source >= limits::LOCKS {
-            return Err(CommandResult::Full(Bound::Locks));
+        if is_manual
+            && self.locks.len() >= most
+            && self.locks.all().filter(competes).count() >= most
+        {
+            return Err(self.full(Bound::Locks));
         }
         let (id, placed) = (terms.id, entry.t);
         self.store_lock(entry, actor, AdminAction::LockAdd, id, Some(StoredLock { terms, placed }))

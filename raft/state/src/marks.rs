@@ -2,7 +2,6 @@
 //! did not run.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -13,9 +12,10 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{CallId, Command, Mark, Micros, RELEASE_1_2, SetHolder, ValueHash};
-use crate::effects::{Bound, CommandResult};
+use crate::effects::Bound;
 use crate::rows::Row;
 use crate::rows::tools::ApprovalRequest;
+use crate::table::{InlineTable, KeyTable};
 use crate::{State, limits};
 
 /// As many marks as fit in one field of a record.
@@ -26,12 +26,12 @@ type MarkId = (CallId, ValueHash);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct MarkTable {
-    all: BTreeMap<MarkId, Mark>,
+    pub(crate) all: InlineTable<MarkId, Mark>,
     /// The value is the expiry.
-    by_hash: BTreeMap<(ValueHash, SetHolder, CallId), Micros>,
-    by_end: BTreeSet<(Micros, MarkId)>,
+    by_hash: InlineTable<(ValueHash, SetHolder, CallId), Micros>,
+    by_end: KeyTable<(Micros, MarkId)>,
     /// No value is zero.
-    counts: BTreeMap<SetHolder, usize>,
+    counts: InlineTable<SetHolder, usize>,
 }
 
 fn row(id: MarkId) -> Row {
@@ -52,7 +52,7 @@ impl MarkTable {
         self.take(id);
         self.by_hash.insert((mark.hash, mark.holder, mark.call), mark.until);
         self.by_end.insert((mark.until, id));
-        let count = self.counts.entry(mark.holder).or_default();
+        let count = self.counts.get_or_default(mark.holder);
         *count = count.saturating_add(1);
         self.all.insert(id, mark);
         row(id)
@@ -97,7 +97,7 @@ impl MarkTable {
 
 impl State {
     /// All marks. Some may have just expired.
-    pub fn marks(&self) -> impl ExactSizeIterator<Item = &Mark> {
+    pub fn marks(&self) -> impl Iterator<Item = &Mark> {
         self.marks.all.values()
     }
 
@@ -156,9 +156,7 @@ impl State {
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         within("marks", marks.len(), limits::MARKS_PUT)?;
-        if self.marks.all.len().saturating_add(marks.len()) > limits::MARKS {
-            return Err(CommandResult::Full(Bound::Marks));
-        }
+        self.check_room(Bound::Marks, marks.len())?;
         let key = self.holder_key(SetHolder::Marks).map(|key| hex(&key.id)).unwrap_or_default();
         let of_holders = marks.chunk_by(|one, two| one.holder == two.holder);
         for some in of_holders.flat_map(|marks| marks.chunks(MARKS_PER_RECORD)) {

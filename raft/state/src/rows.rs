@@ -57,7 +57,7 @@
 //! | `Y` | the parts of a grant | grant id |
 //! | `0` | [`ShadowPolicy`](crate::ShadowPolicy) | name |
 //! | `1` | binding of a grant, key of a sign-in, or used proof | `b`, `k` or `p`, and its ID |
-//! | `2` | rejected tool definitions, and objects from configuration files | |
+//! | `2` | rejected tool definitions, and before version 29 the rows `$` | |
 //! | `3` | [`User`](crate::command::User) | user ID (8 bytes, big endian) |
 //! | `4` | [`GrantHistory`](crate::command::GrantHistory) | grant id |
 //! | `5` | users have yet to be imported from the audit log | |
@@ -76,6 +76,7 @@
 //! | `#` | a team, its object, guardrails or further roles | an encoded `TeamRow` |
 //! | `*` | [`Mark`](crate::command::Mark) | call id, hash |
 //! | `?` | [`ExternalCheck`](crate::ExternalCheck) | name |
+//! | `$` | an object from configuration files, and their source | `KIND/NAME` |
 
 pub(crate) mod console;
 mod groups;
@@ -612,6 +613,7 @@ pub(crate) enum Row {
     Team(Box<TeamRow>),
     Mark(Box<(CallId, ValueHash)>),
     Check(String),
+    Managed(String),
 }
 
 /// A row about the senders of tokens.
@@ -687,6 +689,7 @@ pub(crate) const EVICTED: u8 = b'<';
 pub(crate) const TEAM: u8 = b'#';
 pub(crate) const MARK: u8 = b'*';
 pub(crate) const CHECK: u8 = b'?';
+pub(crate) const MANAGED: u8 = b'$';
 
 impl Row {
     /// The row's key in the store's column family for the state.
@@ -766,6 +769,7 @@ impl Row {
             Self::Team(row) => joined(TEAM, &encode(row)),
             Self::Mark(id) => [&[MARK][..], &id.0.0, &id.1.0].concat(),
             Self::Check(name) => joined(CHECK, name.as_bytes()),
+            Self::Managed(object) => joined(MANAGED, object.as_bytes()),
         }
     }
 }

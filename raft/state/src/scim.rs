@@ -20,7 +20,7 @@ use crate::audit::describe::BaselineObject;
 use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
 use crate::command::{Command, GrantId, ScimCommand, ScimRecord, ScimSetting, ScimUser};
-use crate::effects::{CommandResult, Unauthorised};
+use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::{State, UserKey, limits};
 
 /// The actor of the identity provider's changes.
@@ -70,8 +70,8 @@ impl State {
 
     /// The SCIM setting; `None` if it was never changed.
     #[must_use]
-    pub const fn scim_setting(&self) -> Option<&ScimSetting> {
-        self.scim.setting.as_ref()
+    pub fn scim_setting(&self) -> Option<&ScimSetting> {
+        self.scim.setting.as_deref()
     }
 
     /// The commands that give a new cluster these rows, with or without the token.
@@ -99,6 +99,7 @@ impl State {
         let mut setting = ScimSetting::default();
         match command {
             ScimCommand::Configure { actor, is_enabled, groups } => {
+                within("mapped groups", groups.len(), self.limit(Bound::ScimMappedGroups).max)?;
                 check_mapping(&groups)?;
                 setting.token = self.scim_setting().and_then(|it| it.token);
                 setting.token = setting.token.filter(|_| is_enabled);
@@ -199,7 +200,6 @@ impl State {
 }
 
 fn check_mapping(groups: &BTreeMap<String, String>) -> Result<(), CommandResult> {
-    within("mapped groups", groups.len(), limits::SCIM_MAPPED_GROUPS)?;
     for (group, name) in groups {
         within("displayName", group.len(), limits::SCIM_NAME_BYTES)?;
         within("group name", name.len(), limits::NAME_BYTES)?;

@@ -7,7 +7,7 @@ mod sso_rules;
 pub(crate) mod table;
 mod view;
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -25,6 +25,7 @@ use crate::audit::entry::BatchProposer;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{Command, GuardrailScope, ServerId, TeamCommand, TeamObject};
+use crate::effects::Bound;
 use crate::errors::TeamFault;
 use crate::rows::TeamRow;
 use crate::{CommandResult, Grant, Rejection, State, limits};
@@ -126,7 +127,17 @@ impl State {
     ) -> impl Iterator<Item = &'s Grant> {
         let moved = BTreeSet::from_iter(objects);
         let team = move |object| if moved.contains(&object) { to } else { self.team_of(&object) };
-        self.grants_after("").filter(move |grant| {
+        let mut affected = BTreeMap::new();
+        let by_name = |grant: &'s Grant| (&grant.label, grant);
+        for object in objects {
+            if let TeamObject::Server(id) = object {
+                let active = self.grants_on(*id).filter(|grant| grant.revoked_at.is_none());
+                affected.extend(active.map(by_name));
+            } else if let TeamObject::Policy(name) = object {
+                affected.extend(self.grants_with_policy(name).map(by_name));
+            }
+        }
+        affected.into_values().filter(move |grant| {
             let of_policy = grant.policy.clone().and_then(|name| team(TeamObject::Policy(name)));
             of_policy.is_some() && of_policy != team(TeamObject::Server(grant.server))
         })
@@ -208,7 +219,11 @@ impl State {
             Some(old) if *old == description => return Ok(UNCHANGED),
             Some(_) => {}
             None => {
-                within("teams", self.teams.descriptions.len().saturating_add(1), limits::TEAMS)?;
+                within(
+                    "teams",
+                    self.teams.descriptions.len().saturating_add(1),
+                    self.limit(Bound::Teams).max,
+                )?;
             }
         }
         let before = self.team_fields(name);
@@ -276,7 +291,7 @@ impl State {
         for object in others.into_iter().chain(policies) {
             self.set_team(entry, actor, object, to);
         }
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
         Ok(DONE)
     }
 

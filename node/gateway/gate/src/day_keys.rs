@@ -7,7 +7,7 @@
 use tollbook_audit::commitment::commit as keyed_hash;
 use tollbook_raft::Replica;
 use tollbook_state::command::{Command, DayKey, GrantId, SEALED_DAY_KEYS, SealedDayKey};
-use tollbook_state::{CommandResult, State, StoredDayKey, limits};
+use tollbook_state::{Bound, CommandResult, State, StoredDayKey};
 
 use crate::answer::refusal::Refusal;
 use crate::payload::PayloadSecret;
@@ -108,7 +108,7 @@ fn new_key(state: &State, grant: GrantId, day: u32, bytes: [u8; 32]) -> Option<C
             replaces: false,
         }),
         Some(_) | None => {
-            let (key, has_room) = (DayKey(bytes), state.plain_day_keys().len() < limits::DAY_KEYS);
+            let (key, has_room) = (DayKey(bytes), !state.is_full(Bound::DayKeys));
             has_room.then_some(Command::DayKeyPut { grant, day, key })
         }
     }

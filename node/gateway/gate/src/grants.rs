@@ -228,8 +228,8 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
     // A server's OAuth tokens are looked up through a grant.
     let any = || {
         state
-            .grants()
-            .filter(|grant| grant.server == id && grant.revoked_at.is_none())
+            .grants_on(id)
+            .filter(|grant| grant.revoked_at.is_none())
             .find(|grant| !state.is_grant_suspended(&grant.id))
     };
     Some(Grant(Arc::new(GrantSnapshot {

@@ -2,11 +2,10 @@
 //! what each server needs, and from failed requests. A failed request without an intent is also
 //! counted in a `refused` record.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_state::command::{GrantId, Micros, ServerId};
+use tollbook_state::command::GrantId;
 use tollbook_state::{PROVIDER_TOKENS, Server, State, server_tokens};
 use tollbook_upstream::stdio::{ProcessLimit, ProcessOwner};
 use tollbook_upstream::tls::certificate_validity;
@@ -40,31 +39,16 @@ pub async fn check(gateway: &Arc<Gateway>) {
 
 fn check_all(gateway: &Gateway) {
     let now = gateway.replica.now();
-    let servers: Vec<_> = gateway.replica.read(|state| {
-        let granted = granted_servers(state, now).into_iter();
-        granted.filter_map(|(id, grant)| Some((state.server(&id)?.clone(), grant))).collect()
+    let state = gateway.replica.copy();
+    let is_active = |grant: &&tollbook_state::Grant| {
+        grant.revoked_at.is_none() && grant.expires.is_none_or(|end| now < end)
+    };
+    let found = state.servers().filter_map(|server| {
+        let grant = state.grants_on(server.id).find(is_active)?;
+        Some((server.id, check_server(gateway, server, grant.id)?))
     });
-    let found = servers
-        .iter()
-        .filter_map(|(server, grant)| Some((server.id, check_server(gateway, server, *grant)?)));
     let found = found.collect();
     gateway.replica.read(|state| gateway.ledger.outages.set_checked(state, found));
-}
-
-/// Each server that has active grants, with one of them.
-fn granted_servers(state: &State, now: Micros) -> BTreeMap<ServerId, GrantId> {
-    let (mut found, servers) = (BTreeMap::new(), state.servers().count());
-    for grant in state.grants() {
-        let is_active = grant.revoked_at.is_none() && grant.expires.is_none_or(|end| now < end);
-        if is_active && !found.contains_key(&grant.server) && state.server(&grant.server).is_some()
-        {
-            found.insert(grant.server, grant.id);
-            if found.len() == servers {
-                break;
-            }
-        }
-    }
-    found
 }
 
 fn check_server(gateway: &Gateway, server: &Server, grant: GrantId) -> Option<ServerOutage> {

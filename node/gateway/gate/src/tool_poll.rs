@@ -19,7 +19,6 @@ use tollbook_base::clock::Moment;
 use tollbook_mcp::list::{self, ListReply};
 use tollbook_mcp::methods::TOOLS_LIST;
 use tollbook_mcp::{ClientCapabilities, Era, FollowedCursors, Id, Message, Version, Wire};
-use tollbook_state::State;
 use tollbook_state::command::{GrantId, ServerId, TOOL_CONTROL};
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 use tollbook_upstream::routes::Route;
@@ -198,7 +197,7 @@ pub(crate) fn confirm(gateway: &Arc<Gateway>, server: ServerId) -> BoxFuture<'st
 
 /// Polls the servers that are in use while this node is the leader, until the node stops.
 pub(crate) async fn poll_periodically(gateway: Arc<Gateway>) {
-    let mut counted = gateway.replica.read(records_by_server);
+    let mut counted = records_by_server(&gateway).await;
     let mut in_use_until: BTreeMap<ServerId, Moment> = BTreeMap::new();
     let mut now = gateway.clock.moment();
     while !gateway
@@ -207,7 +206,7 @@ pub(crate) async fn poll_periodically(gateway: Arc<Gateway>) {
         .await
     {
         now = gateway.clock.moment();
-        let before = std::mem::replace(&mut counted, gateway.replica.read(records_by_server));
+        let before = std::mem::replace(&mut counted, records_by_server(&gateway).await);
         let used =
             counted.iter().filter(|(server, count)| before.get(server).unwrap_or(&0) != *count);
         in_use_until.extend(used.map(|(server, _)| (*server, now.after(IN_USE_FOR))));
@@ -229,12 +228,16 @@ async fn survey_or_warn(gateway: &Arc<Gateway>, server: ServerId) {
 }
 
 /// The number of records of each server. It grows with every call, on any node.
-fn records_by_server(state: &State) -> BTreeMap<ServerId, u64> {
-    let mut counted = BTreeMap::new();
-    for grant in state.grants() {
-        *counted.entry(grant.server).or_default() += state.gs(&grant.id);
-    }
-    counted
+async fn records_by_server(gateway: &Gateway) -> BTreeMap<ServerId, u64> {
+    let state = gateway.replica.copy();
+    let counting = tokio::task::spawn_blocking(move || {
+        let mut counted = BTreeMap::new();
+        for grant in state.grants() {
+            *counted.entry(grant.server).or_default() += state.gs(&grant.id);
+        }
+        counted
+    });
+    counting.await.unwrap_or_default()
 }
 
 /// The fields of a response that are read in addition to its tools.

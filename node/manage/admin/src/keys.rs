@@ -110,7 +110,7 @@ async fn rotate_token(
     let tokens = Arc::clone(&context.admins);
     let rotated = RotatedAdminToken {
         node: node.name.clone(),
-        token_id: tokens.rotate(context.replica.whole(), admin.0).await?,
+        token_id: tokens.rotate(context.replica.unscoped(), admin.0).await?,
         token_file: dir.admin_token_file().display().to_string(),
     };
     respond::object(StatusCode::OK, &rotated, None)

@@ -91,7 +91,8 @@ struct AdminContext {
     connecting: Arc<oauth::PendingAuthorizations>,
     admins: Arc<NodeAdminTokens>,
     readers: Arc<Semaphore>,
-    /// Held while a copy of the configuration is in use.
+    turns: Arc<web::turns::RequestTurns>,
+    /// Held while a plan or an export is made.
     planning: Arc<Semaphore>,
     console: Arc<ConsoleParts>,
     /// Under `tollbook dev`, administrators also read payloads.
@@ -142,6 +143,7 @@ impl AdminService {
             connecting: Arc::default(),
             admins: Arc::new(NodeAdminTokens::open(&audit_log.identity.dir)?),
             readers: Arc::new(Semaphore::new(READERS)),
+            turns: Arc::new(web::turns::RequestTurns::new()),
             planning: Arc::new(Semaphore::new(1)),
             is_dev,
             console: Arc::new(ConsoleParts {

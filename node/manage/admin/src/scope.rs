@@ -2,6 +2,7 @@
 //!
 //! Handlers read and commit through [`ScopedReplica`], and need not know for whom they run. For a
 //! team, every read is answered from its view, and the state machine checks every command.
+//! No read holds the lock that calls wait for: each has a copy of the state.
 
 use std::sync::Arc;
 
@@ -26,6 +27,14 @@ struct TeamScope {
     view: Mutex<Option<Arc<State>>>,
 }
 
+pub(crate) struct WholeState<'a>(&'a Replica);
+
+impl WholeState<'_> {
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+        self.0.read_copy(look)
+    }
+}
+
 impl ScopedReplica {
     pub(crate) const fn new(whole: Replica) -> Self {
         Self { whole, team: None }
@@ -42,7 +51,12 @@ impl ScopedReplica {
     }
 
     /// The whole state, whoever asks. Find the object with [`Self::read`] first.
-    pub(crate) const fn whole(&self) -> &Replica {
+    pub(crate) const fn whole(&self) -> WholeState<'_> {
+        WholeState(&self.whole)
+    }
+
+    /// For the parts of a node that commit by themselves, or read the disk.
+    pub(crate) const fn unscoped(&self) -> &Replica {
         &self.whole
     }
 
@@ -52,9 +66,9 @@ impl ScopedReplica {
 
     pub(crate) fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         let Some(team) = &self.team else {
-            return self.whole.read(look);
+            return self.whole().read(look);
         };
-        let build = || Arc::new(self.whole.read(|state| state.team_view(&team.name)));
+        let build = || Arc::new(self.whole().read(|state| state.team_view(&team.name)));
         let view = Arc::clone(team.view.lock().get_or_insert_with(build));
         look(&view)
     }
@@ -83,7 +97,8 @@ impl ScopedReplica {
     /// Whether these commands of a team must wait for a central administrator.
     pub(crate) fn needs_central(&self, commands: &[Command]) -> bool {
         self.team.as_ref().is_some_and(|team| {
-            let checked = self.whole.read(|state| state.check_team_commands(&team.name, commands));
+            let checked =
+                self.whole().read(|state| state.check_team_commands(&team.name, commands));
             checked == Ok(true) && !team.is_central
         })
     }
@@ -91,6 +106,6 @@ impl ScopedReplica {
     /// Whether these commands must wait for an approver.
     pub(crate) fn needs_approval(&self, commands: &[Command]) -> bool {
         self.needs_central(commands)
-            || self.whole.read(|state| commands.iter().any(|one| state.needs_approval(one)))
+            || self.whole().read(|state| commands.iter().any(|one| state.needs_approval(one)))
     }
 }

@@ -7,3 +7,4 @@ pub(crate) mod problem;
 pub(crate) mod respond;
 pub(crate) mod route;
 pub(crate) mod team_choice;
+pub(crate) mod turns;

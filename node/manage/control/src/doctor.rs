@@ -65,7 +65,7 @@ pub async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<
     let reports = probe.ask_all().await;
     let mut found = quick(probe, &reports);
     for check in [users::check, scim::check, policies::check] {
-        found.extend(probe.gateway.replica.read(check));
+        found.extend(probe.cluster.read(check));
     }
     found.extend(expiry::check(&probe.gateway));
     let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();

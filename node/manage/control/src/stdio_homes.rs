@@ -9,7 +9,7 @@ use tollbook_upstream::stdio::StdioServer;
 /// an owner counts as a user. `None` for any other server.
 pub fn users_of_shared_home(state: &State, server: &Server) -> Option<usize> {
     let stdio = StdioServer::new(server.upstream.stdio()?).ok()?;
-    let grants = state.grants().filter(|it| it.server == server.id && it.revoked_at.is_none());
+    let grants = state.grants_on(server.id).filter(|it| it.revoked_at.is_none());
     let users = || BTreeSet::from_iter(grants.map(|grant| state.account_of(grant))).len();
     (!stdio.has_home_per_user()).then(users)
 }

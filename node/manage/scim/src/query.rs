@@ -162,7 +162,7 @@ impl ScimReader {
     }
 
     fn matching(&self, kind: ScimResourceKind, filter: Option<&ScimFilter>) -> Vec<ScimId> {
-        let mut ids = self.replica.read(|state| candidates(state, kind, filter));
+        let mut ids = candidates(&self.replica.copy(), kind, filter);
         if let Some(filter) = filter {
             let members = filter.named_members();
             ids.retain(|id| {
@@ -200,7 +200,7 @@ impl ScimReader {
     }
 
     fn group(&self, id: ScimId, only: Option<&[&str]>) -> Option<(ScimObject, Micros, Micros)> {
-        let (group, members) = self.replica.read(|state| {
+        let (group, members) = self.replica.read_copy(|state| {
             let members: Vec<ScimId> = match only {
                 Some(only) => {
                     let users = only.iter().filter_map(|text| ScimId::parse(text));

@@ -5,7 +5,7 @@ use std::error::Error as _;
 
 use thiserror::Error;
 
-use tollbook_commands::errors::{Bound, CommitError, Rejection};
+use tollbook_commands::errors::{CommitError, Rejection, SystemLimit};
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::vault::VaultError;
 use tollbook_upstream::{NotSent, ResponseReadError};
@@ -50,7 +50,7 @@ pub enum OAuthError {
     #[error("the cluster did not confirm the change; try again")]
     Commit(#[from] CommitError),
     #[error("the cluster has reached its limit of {0}")]
-    Full(Bound),
+    Full(SystemLimit),
     #[error("the user's groups cannot be read from the claim `{claim}`: {why}")]
     Groups { claim: String, why: &'static str },
     #[error("the identity provider's ID token was rejected: {why}")]

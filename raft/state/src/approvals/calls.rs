@@ -30,6 +30,13 @@ const ID_CHARS: usize = 6;
 /// An approval that is given late can still be used for this long.
 const USABLE_US: u64 = 15 * 60 * 1_000_000;
 
+/// A call's request has the first of these IDs that was free.
+fn possible_ids(call: CallId) -> Vec<String> {
+    let letter = |byte: &u8| ALPHABET.get(usize::from(byte & 31)).copied().map(char::from);
+    let random = Sha256::digest(call.0);
+    random.windows(ID_CHARS).map(|bytes| bytes.iter().filter_map(letter).collect()).collect()
+}
+
 impl ApprovalRequest {
     /// Whether the request stores arguments from this day, counted from the Unix epoch.
     #[must_use]
@@ -72,6 +79,9 @@ impl ToolTables {
         self.requests_by_grant.insert((request.grant, id.clone()));
         self.requests_by_end.insert((request.until, id.clone()));
         self.request_bytes = self.request_bytes.saturating_add(request.bytes());
+        if !request.approvers.is_empty() && request.status != ApprovalStatus::Void {
+            self.voted_requests.insert(id.clone());
+        }
         self.requests.insert(id.clone(), request);
         ToolRow::Request(id)
     }
@@ -80,6 +90,7 @@ impl ToolTables {
         if let Some(request) = self.requests.remove(id) {
             self.request_bytes = self.request_bytes.saturating_sub(request.bytes());
             self.requests_by_grant.remove(&(request.grant, id.into()));
+            self.voted_requests.remove(&request.id);
             self.requests_by_end.remove(&(request.until, request.id));
         }
     }
@@ -114,11 +125,7 @@ impl State {
 
     /// The ID for the request of this call.
     pub(crate) fn next_request_id(&self, call: CallId) -> Option<String> {
-        let letter = |byte: &u8| ALPHABET.get(usize::from(byte & 31)).copied().map(char::from);
-        let random = Sha256::digest(call.0);
-        let mut ids =
-            random.windows(ID_CHARS).map(|bytes| bytes.iter().filter_map(letter).collect());
-        ids.find(|id: &String| self.request(id).is_none())
+        possible_ids(call).into_iter().find(|id| self.request(id).is_none())
     }
 
     /// Stores a request. Its arguments are retained only while it is pending.
@@ -358,19 +365,6 @@ impl State {
         })
     }
 
-    /// Voids the outdated requests of one grant or, for `None`, of all grants. Reverting the change
-    /// does not revive them.
-    pub(crate) fn void_outdated_requests(&mut self, entry: &mut Entry, of: Option<GrantId>) {
-        let is_outdated = |request: &&ApprovalRequest| {
-            request.status != ApprovalStatus::Void && !self.is_current(request)
-        };
-        let outdated = match of {
-            Some(grant) => self.requests_of(grant).filter(is_outdated).cloned().collect(),
-            None => self.requests().filter(is_outdated).cloned().collect(),
-        };
-        self.void(entry, outdated);
-    }
-
     /// Voids the requests that store arguments from a grant's day, and returns whether there were
     /// any.
     pub(crate) fn erase_requests(&mut self, entry: &mut Entry, grant: GrantId, day: u32) -> bool {
@@ -392,16 +386,18 @@ impl State {
     }
 
     pub(crate) fn reseal_request(&mut self, entry: &mut Entry, value: Resealed) -> Option<()> {
-        let mut request =
-            self.requests().find(|request| request.call.0 == value.credential.0)?.clone();
+        let call = CallId(value.credential.0);
+        let candidates = possible_ids(call).into_iter().filter_map(|id| self.request(&id));
+        let of_call = candidates.filter(|request| request.call == call);
+        let mut request = of_call.min_by_key(|request| &request.id)?.clone();
         *request.parts.get_mut(usize::try_from(value.version).ok()?)? = value.sealed;
         self.request_put(entry, request);
         Some(())
     }
 
     pub(crate) fn forget_requests(&mut self, entry: &mut Entry) {
-        let oldest = self.tools.requests_by_end.iter().take(limits::FORGET_ROWS);
-        let over: Vec<_> = oldest.take_while(|(until, _)| *until <= entry.t).cloned().collect();
+        let over = self.tools.requests_by_end.due(|(until, _)| *until <= entry.t);
+        let over: Vec<_> = over.take(limits::FORGET_ROWS).cloned().collect();
         for (_, id) in over {
             self.request_remove(entry, id);
         }

@@ -3,15 +3,12 @@
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
 
-use sha2::{Digest as _, Sha256};
-
-use tollbook_audit::actions::{AdminAction, ObjectKind};
+use tollbook_audit::actions::AdminAction;
 
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe;
 use crate::audit::entry::{BatchProposer, Entry};
-use crate::catalog::kinds::{all_in_order, rules_of};
 use crate::catalog::rules::{ApprovalClass, NamedUser};
 use crate::catalog::wire::postpone;
 use crate::catalog::{ApprovalChange, StateChange};
@@ -22,24 +19,6 @@ use crate::{State, limits};
 
 /// A placeholder: no command of a change set uses its proposer.
 const NO_PROPOSER: BatchProposer = BatchProposer { node: 0, boot: 0 };
-
-/// The order in which pending plans of earlier releases were hashed.
-const DIGEST_ORDER: &[ObjectKind] = &[
-    ObjectKind::Server,
-    ObjectKind::Policy,
-    ObjectKind::Grant,
-    ObjectKind::Role,
-    ObjectKind::Shadow,
-    ObjectKind::Scim,
-    ObjectKind::Set,
-    ObjectKind::Destination,
-    ObjectKind::Retention,
-    ObjectKind::Endpoint,
-    ObjectKind::Issuer,
-    ObjectKind::Check,
-    ObjectKind::Team,
-    ObjectKind::TwoPerson,
-];
 
 /// Whether a change of the set applies to the holder of this name.
 pub(crate) fn names_user(set: &ChangeSet, user: &str, version: u16) -> bool {
@@ -53,15 +32,6 @@ pub(crate) fn names_user(set: &ChangeSet, user: &str, version: u16) -> bool {
 }
 
 impl State {
-    /// A digest of all that configuration files can describe. It does not change with calls,
-    /// sign-ins or new tokens.
-    #[must_use]
-    pub fn configuration_digest(&self) -> [u8; 32] {
-        let digests = all_in_order(DIGEST_ORDER).filter_map(|kind| rules_of(kind).digest);
-        let parts = digests.flat_map(|digest| digest(self));
-        parts.fold(Sha256::new(), Sha256::chain_update).finalize().into()
-    }
-
     /// Whether this is an administrator's change that neither contains nor approves other changes.
     fn fits_in_a_set(&self, command: &Command) -> bool {
         let change = StateChange::of(command);
@@ -84,8 +54,7 @@ impl State {
         within("bytes of changes", bytes, limits::SET_BYTES)?;
         if let Some(plan) = &set.plan {
             within("source", plan.source.len(), limits::REASON_BYTES)?;
-            let view = team.map(|team| self.team_view(team));
-            if plan.basis != view.as_ref().unwrap_or(self).configuration_digest() {
+            if !self.has_basis(team, &plan.basis) {
                 return Err(CommandResult::Stale);
             }
         }
@@ -130,7 +99,7 @@ impl State {
             };
             self.described_record(entry, event, &fields);
         }
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
         Ok(DONE)
     }
 

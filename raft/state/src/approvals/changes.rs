@@ -223,13 +223,13 @@ impl State {
     ) -> Result<(), CommandResult> {
         let of = |one: &&ChangeRequest| ChangeQueue::of(&one.change, one.team_name()) == queue;
         match queue {
-            ChangeQueue::Central => self.drop_decided(entry, of, limits::CHANGES),
-            ChangeQueue::Team(_) => self.drop_decided(entry, of, limits::TEAM_CHANGES),
+            ChangeQueue::Central => self.drop_decided(entry, of, Bound::Changes),
+            ChangeQueue::Team(_) => self.drop_decided(entry, of, Bound::TeamChanges),
             ChangeQueue::AccessOf(_) => {
-                self.drop_decided(entry, of, limits::USER_ACCESS_REQUESTS)?;
+                self.drop_decided(entry, of, Bound::AccessRequestsOfUser)?;
                 let is_access =
                     |one: &&ChangeRequest| matches!(one.change, ProposedChange::Access(_));
-                self.drop_decided(entry, is_access, limits::ACCESS_REQUESTS)
+                self.drop_decided(entry, is_access, Bound::AccessRequests)
             }
         }
     }
@@ -238,13 +238,13 @@ impl State {
         &mut self,
         entry: &mut Entry,
         is_counted: impl Fn(&&ChangeRequest) -> bool,
-        most: usize,
+        bound: Bound,
     ) -> Result<(), CommandResult> {
-        if self.change_requests().filter(&is_counted).count() >= most {
+        if self.change_requests().filter(&is_counted).count() >= self.limit(bound).max {
             let all = self.change_requests().filter(&is_counted);
             let decided = all.filter(|one| one.status != ApprovalStatus::Waiting);
             let oldest = decided.min_by_key(|one| one.asked);
-            let id = oldest.ok_or(CommandResult::Full(Bound::Changes))?.id.clone();
+            let id = oldest.ok_or_else(|| self.full(bound))?.id.clone();
             self.console.remove_change(entry, id);
         }
         Ok(())
@@ -543,23 +543,30 @@ impl State {
             involved.any(|user| may_be_same_user(user, name))
         };
         self.void_changes_where(entry, is_involved);
-        for request in self.console.changes.values_mut() {
+        self.void_stored_changes(entry, |request| {
             let is_action = matches!(request.change, ProposedChange::Action(..));
-            if is_action && request.status == ApprovalStatus::Approved && is_involved(request) {
-                request.status = ApprovalStatus::Void;
-                entry.touch(Row::Console(ConsoleRow::Change(request.id.clone())));
-            }
-        }
+            is_action && request.status == ApprovalStatus::Approved && is_involved(request)
+        });
     }
 
     fn void_changes_where(&mut self, entry: &mut Entry, ends: impl Fn(&ChangeRequest) -> bool) {
-        for request in self.console.changes.values_mut() {
-            if request.status == ApprovalStatus::Waiting && ends(request) {
-                request.status = ApprovalStatus::Void;
-                request.drop_decided_commands();
-                entry.touch(Row::Console(ConsoleRow::Change(request.id.clone())));
-            }
-        }
+        self.void_stored_changes(entry, |request| {
+            request.status == ApprovalStatus::Waiting && ends(request)
+        });
+    }
+
+    fn void_stored_changes(&mut self, entry: &mut Entry, ends: impl Fn(&ChangeRequest) -> bool) {
+        self.console.changes.change_where(ends, |request| {
+            request.status = ApprovalStatus::Void;
+            request.drop_decided_commands();
+            entry.touch(Row::Console(ConsoleRow::Change(request.id.clone())));
+        });
+    }
+
+    /// The queue of each pending request. Decided ones make room.
+    pub(crate) fn queues_of_pending(&self) -> impl Iterator<Item = ChangeQueue<'_>> {
+        let pending = self.change_requests().filter(|one| one.status == ApprovalStatus::Waiting);
+        pending.map(|request| ChangeQueue::of(&request.change, request.team_name()))
     }
 
     pub(crate) fn forget_changes(&mut self, entry: &mut Entry) {
@@ -572,8 +579,8 @@ impl State {
 }
 
 /// Requests that share a limit, so that no team and no user can crowd out the others.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ChangeQueue<'a> {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ChangeQueue<'a> {
     Central,
     Team(&'a str),
     AccessOf(&'a str),

@@ -6,13 +6,12 @@ use alloc::vec::Vec;
 
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, RELEASE_1_1};
+use crate::effects::Bound;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
 use crate::{State, limits};
 
 /// The largest part of a request that needs no more room than a credential.
 const SMALL_PART_BYTES: usize = limits::SEALED_BYTES - limits::SEAL_OVERHEAD_BYTES;
-/// Large requests cannot fill the last quarter of the room, so that small ones always find some.
-const LARGE_REQUESTS_BYTES: usize = limits::REQUESTS_BYTES / 4 * 3;
 
 impl State {
     /// The most bytes of arguments that can be approved.
@@ -44,8 +43,10 @@ impl State {
             displaced.push(request.id.clone());
         }
         let is_large = parts.iter().any(|part| part.len() > limits::SEALED_BYTES);
-        let most = if is_large { LARGE_REQUESTS_BYTES } else { limits::REQUESTS_BYTES };
-        (total < most && self.tools.requests.len() < limits::REQUESTS).then_some(displaced)
+        let room = self.limit(Bound::RequestsBytes).max;
+        // Large requests cannot fill the last quarter, so that small ones always find room.
+        let most = if is_large { (room / 4).saturating_mul(3) } else { room };
+        (total < most && !self.is_full(Bound::Requests)).then_some(displaced)
     }
 
     /// Stores a new request, for which [`Self::displaced_by`] has found room.

@@ -46,14 +46,15 @@ impl State {
         server: ServerId,
         user: Option<&str>,
     ) {
-        let is_affected = |grant: &Grant| {
-            grant.server == server
-                && user.is_none_or(|user| self.is_owned_by(grant.owner.as_deref(), user))
+        let mut affected = match user {
+            Some(user) => {
+                let grants = self.grants_of_owner(user).filter(|grant| grant.server == server);
+                grants.flat_map(|grant| self.requests_of(grant.id)).collect()
+            }
+            None => self.requests_among(self.grant_indexes.by_server.get(&server)),
         };
-        let affected = self.requests().filter(|request| {
-            request.terms.is_some() && self.grant(&request.grant).is_some_and(is_affected)
-        });
-        let affected = affected.cloned().collect();
+        affected.retain(|request| request.terms.is_some());
+        let affected = affected.into_iter().cloned().collect();
         self.void(entry, affected);
     }
 

@@ -211,7 +211,7 @@ impl State {
 
     /// Describes the role of the first user from `from` on. Returns the next such user.
     fn describe_role(&self, entry: &mut Entry, from: &str) -> Option<String> {
-        let mut all = self.staff().skip_while(|staff| *staff.user < *from);
+        let mut all = self.tools.staff.range(String::from(from)..).map(|(_, staff)| staff);
         let staff = all.next()?;
         let object = BaselineObject {
             kind: ObjectKind::Role.name(),

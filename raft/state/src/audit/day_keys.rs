@@ -7,7 +7,6 @@
 mod day_set;
 mod disk_rows;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +19,7 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::command::{DayKey, GrantId, SealedDayKey};
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
+use crate::table::{KeyTable, StateTable};
 use crate::{State, codec, limits};
 
 /// How the key of a grant's day is stored.
@@ -73,8 +73,8 @@ impl GrantDays {
 /// The in-memory index of encrypted day keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SealedKeyTables {
-    pub(crate) grants: BTreeMap<GrantId, GrantDays>,
-    by_oldest_day: BTreeSet<(u32, GrantId)>,
+    pub(crate) grants: StateTable<GrantId, GrantDays>,
+    by_oldest_day: KeyTable<(u32, GrantId)>,
     /// Only in the state of a backup, which has no store. Ordered by grant and day.
     pub(crate) backed_up: Vec<DiskDayKey>,
 }
@@ -157,7 +157,7 @@ impl State {
     }
 
     /// The keys that are not encrypted yet, by grant and day. `None` stands for an erased key.
-    pub fn plain_day_keys(&self) -> impl ExactSizeIterator<Item = (GrantId, u32, Option<DayKey>)> {
+    pub fn plain_day_keys(&self) -> impl Iterator<Item = (GrantId, u32, Option<DayKey>)> {
         let keys = self.day_keys.iter();
         keys.map(|((grant, day), key)| (*grant, *day, *key))
     }
@@ -175,8 +175,8 @@ impl State {
         }
         let changed = !self.has_had_day_key(&grant, day);
         if changed {
-            if self.day_keys.len() >= limits::DAY_KEYS {
-                return CommandResult::Full(Bound::DayKeys);
+            if self.is_full(Bound::DayKeys) {
+                return self.full(Bound::DayKeys);
             }
             self.day_keys.insert((grant, day), Some(key));
             entry.touch(Row::DayKey(grant, day));

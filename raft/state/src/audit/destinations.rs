@@ -120,8 +120,8 @@ impl State {
                 return Err(CommandResult::Conflict { revision });
             }
             Some(old) => old.position,
-            None if self.destinations.len() >= limits::DESTINATIONS => {
-                return Err(CommandResult::Full(Bound::Destinations));
+            None if self.is_full(Bound::Destinations) => {
+                return Err(self.full(Bound::Destinations));
             }
             None if !kind.is_export() => position_at(entry.t.0),
             None if skips_existing => position_at(revision),
@@ -186,15 +186,15 @@ impl State {
     /// records.
     pub(crate) fn skip_exports_to(&mut self, entry: &mut Entry, before: u64) -> Vec<String> {
         let mut skipped = Vec::new();
-        for (name, destination) in &mut self.destinations {
-            let position = &mut destination.position;
-            if destination.settings.kind.is_export() && position.oldest_needed < before {
-                position.oldest_needed = before;
-                position.next = position.next.max(before);
-                entry.touch(Row::Destination(name.clone()));
-                skipped.push(name.clone());
-            }
-        }
+        let is_behind = |destination: &Destination| {
+            destination.settings.kind.is_export() && destination.position.oldest_needed < before
+        };
+        self.destinations.change_where(is_behind, |Destination { name, position, .. }| {
+            position.oldest_needed = before;
+            position.next = position.next.max(before);
+            entry.touch(Row::Destination(name.clone()));
+            skipped.push(name.clone());
+        });
         skipped
     }
 

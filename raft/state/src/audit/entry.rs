@@ -33,6 +33,8 @@ pub(crate) struct Entry {
     pub(crate) t: Micros,
     /// Rows to write when the entry is done.
     pub(crate) dirty: BTreeSet<Row>,
+    /// The present command may have broken the terms of approval requests.
+    pub(crate) may_outdate_requests: bool,
     /// Writes to rows that are not in memory, in order.
     pub(crate) disk_writes: Vec<Write>,
     /// Records that have no frame yet.
@@ -64,6 +66,7 @@ impl Entry {
             meta,
             t,
             dirty: BTreeSet::new(),
+            may_outdate_requests: false,
             disk_writes: Vec::new(),
             pending: Vec::new(),
             frames: Vec::new(),

@@ -19,8 +19,11 @@ use crate::{State, limits};
 impl State {
     /// All grants that a user has had, including parts, and revoked and deleted grants.
     pub fn grants_of_user(&self, user: UserId) -> impl Iterator<Item = GrantId> {
-        let theirs = self.grant_histories().filter(move |it| it.user == Some(user));
-        theirs.map(|history| history.grant)
+        let holder = SetHolder::User(user);
+        let all = (holder, GrantId([0; 12]))..=(holder, GrantId([u8::MAX; 12]));
+        let present = self.directory.by_holder.range(all.clone());
+        let theirs = present.chain(self.directory.deleted.range(all));
+        BTreeSet::from_iter(theirs.map(|(_, grant)| *grant)).into_iter()
     }
 
     /// The days of these grants that have a key, or arguments that wait for approval.

@@ -13,7 +13,7 @@ use super::entry::Entry;
 use super::text;
 use crate::apply_helpers::CommandStepResult;
 use crate::cluster::genesis::too_large;
-use crate::command::{CUSTODY, Evicted, GrantId, Micros, Pruned, ServerId};
+use crate::command::{CUSTODY, Evicted, GrantId, Micros, Pruned, RELEASE_1_2, ServerId};
 use crate::effects::{CommandResult, Rejection};
 use crate::rows::{CensusProgress, Row};
 use crate::{State, limits};
@@ -109,14 +109,21 @@ impl State {
         let first = self.next_index(entry);
         let upto = self.census.and_then(|census| census.upto);
         let after = upto.map_or(ops::Bound::Unbounded, ops::Bound::Excluded);
-        let untold = self.gs.range((after, ops::Bound::Unbounded));
-        let untold = untold.filter(|(grant, gs)| self.counted.get(*grant) != Some(*gs));
-        let untold: Vec<(GrantId, u64)> =
-            untold.map(|(grant, gs)| (*grant, *gs)).take(limits::CENSUS_GRANTS).collect();
+        // Members of an earlier version read on until they have a whole batch.
+        let most = if self.version() >= RELEASE_1_2 { limits::CENSUS_READS } else { usize::MAX };
+        let mut untold = Vec::new();
+        let mut upto = None;
+        for (read, (grant, gs)) in (1..).zip(self.gs.range((after, ops::Bound::Unbounded))) {
+            if self.counted.get(grant) != Some(gs) {
+                untold.push((*grant, *gs));
+            }
+            if untold.len() == limits::CENSUS_GRANTS || read == most {
+                upto = Some(*grant);
+                break;
+            }
+        }
         self.write_census(entry, &untold);
         let today = day_of(entry.t);
-        let rest = untold.last().filter(|_| untold.len() == limits::CENSUS_GRANTS);
-        let upto = rest.map(|(grant, _)| *grant);
         let day = today.saturating_sub(u32::from(upto.is_some()));
         self.census = Some(CensusProgress { day, upto });
         entry.touch(Row::Census);

@@ -153,8 +153,8 @@ impl State {
         within("reason", hold.reason.len(), limits::REASON_BYTES)?;
         match self.legal_holds.get(&hold.name) {
             Some(old) if *old == hold => return Ok(UNCHANGED),
-            None if self.legal_holds.len() >= limits::LEGAL_HOLDS => {
-                return Err(CommandResult::Full(Bound::LegalHolds));
+            None if self.is_full(Bound::LegalHolds) => {
+                return Err(self.full(Bound::LegalHolds));
             }
             Some(_) | None => {}
         }

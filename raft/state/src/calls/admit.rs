@@ -28,8 +28,8 @@ use crate::cluster::genesis::too_large;
 use crate::command::AppliedStack;
 use crate::command::{
     CallId, Captured, Cause, ClaimedStage, Decision, Element, GrantId, Intent, IntentParts,
-    IssuerProof, List, LockId, MORE_OPEN_CALLS, NotCaptured, PlaintextArgument, PolicyDigest,
-    RefusedWorkload, RejectionCounts, Scope, ServerId, Window,
+    IssuerProof, List, LockId, NotCaptured, PlaintextArgument, PolicyDigest, RefusedWorkload,
+    RejectionCounts, Scope, ServerId, Window,
 };
 use crate::effects::{
     AdmittedCall, Bound, CommandResult, Denial, DenialHint, DeniedBy, ElementResult, Rejection,
@@ -172,7 +172,7 @@ impl State {
         }
         let bound = self.bound_reached(&intent.grant, evaluated.len(), &tally);
         if let Some(bound) = bound.or_else(|| self.label_limit_reached(parties.grant, controls)) {
-            return CommandResult::Full(bound);
+            return self.full(bound);
         }
         let added = tally.into_added().collect();
         self.charge(entry, added);
@@ -331,17 +331,11 @@ impl State {
         calls: usize,
         tally: &PendingCharges<'_>,
     ) -> Option<Bound> {
-        let over = |now: usize, more: usize, limit| now.saturating_add(more) > limit;
-        let (of_grant, in_all) = if self.version() >= MORE_OPEN_CALLS {
-            (limits::OPEN_PER_GRANT, limits::OPEN)
-        } else {
-            limits::FORMER_OPEN
-        };
-        if over(self.open_count_of(grant), calls, of_grant) {
-            Some(Bound::OpenPerGrant(of_grant))
-        } else if over(self.open.len(), calls, in_all) {
-            Some(Bound::Open(in_all))
-        } else if over(self.counters.len(), tally.new_counters(), limits::COUNTERS) {
+        if self.open_count_of(grant).saturating_add(calls) > self.limit(Bound::OpenPerGrant).max {
+            Some(Bound::OpenPerGrant)
+        } else if !self.has_room(Bound::Open, calls) {
+            Some(Bound::Open)
+        } else if !self.has_room(Bound::Counters, tally.new_counters()) {
             Some(Bound::Counters)
         } else {
             None
@@ -582,7 +576,7 @@ impl State {
     /// Increments and returns `gs`, the gapless sequence number of the grant's audit records.
     pub(crate) fn next_gs(&mut self, entry: &mut Entry, grant: &GrantId) -> u64 {
         entry.touch(Row::Gs(*grant));
-        let gs = self.gs.entry(*grant).or_default();
+        let gs = self.gs.get_or_default(*grant);
         *gs = gs.saturating_add(1);
         *gs
     }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
 use crate::command::{GrantId, Handle};
-use crate::effects::{CommandResult, Rejection};
+use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::Row;
 use crate::{State, limits};
 
@@ -30,7 +30,7 @@ impl State {
         for handle in handles {
             let key = (grant, handle);
             // Continue from the newest remaining number. All evicted handles were older.
-            let newest = self.handle_order.last_key_value();
+            let newest = self.handle_order.iter().next_back();
             let Some(order) = newest.map_or(Some(0), |(order, _)| order.checked_add(1)) else {
                 return CommandResult::Rejected(Rejection::Sequence);
             };
@@ -41,7 +41,7 @@ impl State {
             self.handle_order.insert(order, key);
             entry.touch(Row::Handle(grant, handle));
             changed = true;
-            if self.handles.len() > limits::HANDLES
+            if self.handles.len() > self.limit(Bound::Handles).max
                 && let Some((_, (grant, handle))) = self.handle_order.pop_first()
             {
                 self.handles.remove(&(grant, handle));

@@ -10,6 +10,7 @@ use crate::command::{
     CallContext, CallId, GrantId, HookFact, HookFactKind, HookKey, Micros, SetHolder,
 };
 use crate::rows::Row;
+use crate::table::{KeyTable, StateTable};
 use crate::times::micros;
 use crate::{State, limits};
 
@@ -22,18 +23,23 @@ pub(crate) struct StoredHookFact {
     since: Micros,
 }
 
-type OldestFirst = BTreeSet<(Micros, HookKey)>;
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct HookFacts {
-    facts: BTreeMap<HookKey, StoredHookFact>,
-    /// For each kind, all its facts (`None`), and those of each holder. No queue is empty.
-    queues: BTreeMap<(Option<SetHolder>, HookFactKind), OldestFirst>,
+    facts: StateTable<HookKey, StoredHookFact>,
+    /// The facts of each kind, oldest first. No queue is empty.
+    queues: BTreeMap<HookFactKind, KeyTable<(Micros, HookKey)>>,
+    /// The same for each holder. These are short.
+    of_holders: StateTable<(SetHolder, HookFactKind), BTreeSet<(Micros, HookKey)>>,
 }
 
 impl HookFacts {
     pub(crate) fn get(&self, key: &HookKey) -> Option<&StoredHookFact> {
         self.facts.get(key)
+    }
+
+    /// The most facts that one kind has.
+    pub(crate) fn highest_count(&self) -> usize {
+        self.queues.values().map(KeyTable::len).max().unwrap_or(0)
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
@@ -42,10 +48,9 @@ impl HookFacts {
 
     pub(crate) fn insert(&mut self, stored: StoredHookFact) -> Row {
         let key = stored.key;
-        for holder in [None, Some(key.holder)] {
-            let queue = self.queues.entry((holder, key.kind)).or_default();
-            queue.insert((stored.since, key));
-        }
+        let place = (stored.since, key);
+        self.queues.entry(key.kind).or_default().insert(place);
+        self.of_holders.get_or_default((key.holder, key.kind)).insert(place);
         self.facts.insert(key, stored);
         Row::Hook(key.into())
     }
@@ -54,12 +59,13 @@ impl HookFacts {
         let Some(stored) = self.facts.remove(&key) else {
             return;
         };
-        for holder in [None, Some(key.holder)] {
-            let queue = self.queues.entry((holder, key.kind)).or_default();
-            queue.remove(&(stored.since, key));
-            if queue.is_empty() {
-                self.queues.remove(&(holder, key.kind));
-            }
+        let place = (stored.since, key);
+        self.queues.entry(key.kind).or_default().remove(&place);
+        self.queues.retain(|_, queue| !queue.is_empty());
+        let own = self.of_holders.get_or_default((key.holder, key.kind));
+        own.remove(&place);
+        if own.is_empty() {
+            self.of_holders.remove(&(key.holder, key.kind));
         }
         entry.touch(Row::Hook(key.into()));
     }
@@ -71,6 +77,7 @@ impl HookFacts {
         entry: &mut Entry,
         key: HookKey,
         fact: Option<HookFact>,
+        most: usize,
     ) -> CommandStepResult {
         match &fact {
             Some(HookFact::Workspace { .. }) if self.facts.contains_key(&key) => return Ok(DONE),
@@ -81,13 +88,11 @@ impl HookFacts {
         }
         self.remove(entry, key);
         let Some(fact) = fact else { return Ok(DONE) };
-        for (holder, most) in
-            [(Some(key.holder), limits::HOOK_FACTS_PER_HOLDER), (None, limits::HOOK_FACTS)]
-        {
-            let full = self.queues.get(&(holder, key.kind)).filter(|queue| queue.len() >= most);
-            if let Some(&(_, oldest)) = full.and_then(BTreeSet::first) {
-                self.remove(entry, oldest);
-            }
+        let own = self.of_holders.get(&(key.holder, key.kind));
+        let own = own.filter(|queue| queue.len() >= limits::HOOK_FACTS_PER_HOLDER);
+        let all = self.queues.get(&key.kind).filter(|queue| queue.len() >= most);
+        if let Some(&(_, oldest)) = own.and_then(BTreeSet::first).or_else(|| all?.first()) {
+            self.remove(entry, oldest);
         }
         let since = entry.t;
         entry.touch(self.insert(StoredHookFact { key, fact, since }));
@@ -96,8 +101,7 @@ impl HookFacts {
 
     /// Removes one expired fact, if there is any.
     pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
-        let of_kinds = self.queues.iter().take_while(|((holder, _), _)| holder.is_none());
-        let expired = of_kinds.filter_map(|(_, queue)| queue.first()).find(|(since, key)| {
+        let expired = self.queues.values().filter_map(KeyTable::first).find(|(since, key)| {
             let lifetime = match key.kind {
                 HookFactKind::Workspace => limits::HOOK_WORKSPACE_US,
                 HookFactKind::Call | HookFactKind::Conversation => limits::HOOK_CALL_US,

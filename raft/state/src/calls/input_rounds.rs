@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, Handle, IntentFrom, IntentParts};
+use crate::effects::Bound;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
 use crate::rows::{InputRound, OpenCall, Row};
 use crate::{RoundKey, State, limits};
@@ -49,7 +50,7 @@ impl State {
         }
         let key = (open.grant, asks);
         self.forget_round(entry, key);
-        if self.rounds.len() >= limits::ROUNDS
+        if self.is_full(Bound::Rounds)
             && let Some(oldest) = self.round_order.first().map(|(_, oldest)| *oldest)
         {
             self.forget_round(entry, oldest);

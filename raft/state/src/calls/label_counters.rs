@@ -21,7 +21,7 @@ use crate::dispatch::tools::ToolTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult, Rejection};
 use crate::rows::tools::ToolRow;
 use crate::rows::{Grant, OpenCall, Row};
-use crate::users::names::{AccountMove, USER_KEYS, keyed};
+use crate::users::names::{USER_KEYS, keyed};
 use crate::{GATEWAY_ACTOR, State, limits};
 
 /// One user's counter for one label.
@@ -94,7 +94,7 @@ impl ToolTables {
     }
 
     /// Moves the label counters of one account to another, adding to any that it has.
-    fn move_sums(&mut self, entry: &mut Entry, old: Account, new: Account) {
+    pub(crate) fn move_sums(&mut self, entry: &mut Entry, old: Account, new: Account) {
         let Some(packed) = self.sums.get(&old).cloned() else {
             return;
         };
@@ -159,7 +159,7 @@ impl State {
     /// The account of the user with this name, or else of the ownerless grant with this name or ID.
     #[must_use]
     pub fn account_named(&self, name: &str) -> Option<Account> {
-        let owned = self.grants().find(|grant| self.is_owned_by(grant.owner.as_deref(), name));
+        let owned = self.grants_of_owner(name).next();
         let by_id = || self.grant(&GrantId(name.as_bytes().try_into().ok()?));
         let ownerless =
             self.grant_by_label(name).or_else(by_id).filter(|grant| grant.owner.is_none());
@@ -169,6 +169,11 @@ impl State {
     /// The label counters of all users in their stored encoding, for a restore.
     pub fn stored_sums(&self) -> impl Iterator<Item = (&Account, &[u8])> {
         self.tools.sums.iter().map(|(account, packed)| (account, &**packed))
+    }
+
+    /// The most labels that one user has.
+    pub(crate) fn highest_label_count(&self) -> usize {
+        self.stored_sums().map(|(_, packed)| in_place::count(packed)).max().unwrap_or(0)
     }
 
     /// The system limit that these calls' labels would exceed, if any. Only admission is limited:
@@ -183,7 +188,8 @@ impl State {
         let account = self.account_of(grant);
         let stored = self.tools.sums.get(&account);
         let count = stored.map_or(0, |packed| in_place::count(packed));
-        if count < limits::OWNER_LABELS && self.tools.sums.len() < limits::GRANTS {
+        let most = self.limit(Bound::OwnerLabels).max;
+        if count < most && !self.is_full(Bound::OwnersWithSums) {
             return None;
         }
         let is_new = |label: &Label| self.label_total(&account, label) == 0;
@@ -191,10 +197,10 @@ impl State {
             return None;
         }
         let seen = self.label_totals(&account, self.now());
-        if seen.is_empty() && self.tools.sums.len() >= limits::GRANTS {
+        if seen.is_empty() && self.is_full(Bound::OwnersWithSums) {
             return Some(Bound::OwnersWithSums);
         }
-        (seen.len() >= limits::OWNER_LABELS).then_some(Bound::OwnerLabels)
+        (seen.len() >= most).then_some(Bound::OwnerLabels)
     }
 
     /// Adds to the label counters of a grant's owner. Call it before writing the record that
@@ -326,20 +332,11 @@ impl State {
         Ok(DONE)
     }
 
-    /// See [`State::migrate_user_accounts`].
-    pub(crate) fn migrate_sums(&mut self, entry: &mut Entry, moved: AccountMove<'_>) {
-        let all = self.tools.sums.keys();
-        let moves = all.filter_map(|old| Some((old.clone(), moved(old)?)));
-        for (old, new) in moves.collect::<Vec<_>>() {
-            self.tools.move_sums(entry, old, new);
-        }
-    }
-
     /// Removes the label counters of users whose counted hours have all expired.
     pub(crate) fn forget_sums(&mut self, entry: &mut Entry) {
-        let oldest = self.tools.sums_by_hour.iter().take(limits::FORGET_ROWS);
-        let past = oldest.take_while(|(hour, _)| hours_between(*hour, hour_of(entry.t)) == HOURS);
-        for (_, account) in past.cloned().collect::<Vec<_>>() {
+        let now = hour_of(entry.t);
+        let past = self.tools.sums_by_hour.due(|(hour, _)| hours_between(*hour, now) == HOURS);
+        for (_, account) in past.take(limits::FORGET_ROWS).cloned().collect::<Vec<_>>() {
             self.tools.change_sums(entry, account, Vec::new(), |_| {});
         }
     }

@@ -18,7 +18,7 @@ use crate::command::{
     CallId, Captured, FilteringExtent, GrantId, InspectionSummary, Micros, Outcome, OutcomeParts,
     RELEASE_1_2, STDIO_SERVERS, Status,
 };
-use crate::effects::CommandResult;
+use crate::effects::{Bound, CommandResult};
 use crate::planted::{self, Bug};
 use crate::rows::{OpenCall, QuotaReservation, Row, SettledCall};
 use crate::{State, limits};
@@ -240,7 +240,7 @@ impl State {
     }
 
     pub(crate) fn open_insert(&mut self, open: OpenCall) {
-        let of = self.open_of.entry(open.grant).or_default();
+        let of = self.open_of.get_or_default(open.grant);
         *of = of.saturating_add(1);
         let before = self.open.insert(open.call, open);
         assert!(before.is_none(), "call ids are unique among open calls");
@@ -258,7 +258,7 @@ impl State {
     }
 
     fn remember_settled(&mut self, entry: &mut Entry, call: CallId, grant: GrantId) {
-        if self.settled.len() >= limits::SETTLED
+        if self.is_full(Bound::Settled)
             && let Some((_, oldest)) = self.settled_order.pop_first()
         {
             self.settled.remove(&oldest);

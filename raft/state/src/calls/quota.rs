@@ -220,7 +220,7 @@ impl State {
     pub(crate) fn charge(&mut self, entry: &mut Entry, added: Vec<(CounterKey, u64)>) {
         for (key, amount) in added {
             entry.touch(Row::Counter(key.clone()));
-            let used = self.counters.entry(key).or_default();
+            let used = self.counters.get_or_default(key);
             *used = used.checked_add(amount).expect("the tally kept it within `max`");
         }
     }
@@ -262,8 +262,8 @@ impl State {
         }
         let new = |counter: &&Counter| !self.counters.contains_key(&counter.key);
         let new = counters.iter().filter(new).count();
-        if self.counters.len().saturating_add(new) > limits::COUNTERS {
-            return CommandResult::Full(Bound::Counters);
+        if !self.has_room(Bound::Counters, new) {
+            return self.full(Bound::Counters);
         }
         let first = self.next_index(entry);
         let count = u64::try_from(counters.len()).unwrap_or(u64::MAX);
@@ -271,7 +271,7 @@ impl State {
         let (old, mut raised) = (side(self.counters.len()), 0_usize);
         for Counter { key, used } in counters {
             entry.touch(Row::Counter(key.clone()));
-            let now = self.counters.entry(key).or_default();
+            let now = self.counters.get_or_default(key);
             raised = raised.saturating_add(usize::from(used > *now));
             *now = used.max(*now);
         }
@@ -287,28 +287,20 @@ impl State {
     /// Removes a bounded number of counters whose window has ended. Nothing is charged to them any
     /// more, and each open call stores the amounts that it would refund.
     pub(crate) fn forget_counters(&mut self, entry: &mut Entry) {
-        for _ in 0..limits::FORGET_COUNTERS {
-            let oldest = self.counters.first_entry();
-            let Some(over) = oldest.filter(|oldest| oldest.key().end <= entry.t) else {
-                return;
-            };
-            entry.touch(Row::Counter(over.key().clone()));
-            over.remove();
-        }
+        self.remove_counters(entry, 0, limits::FORGET_COUNTERS);
     }
 
     /// Like `forget_counters`, but an hour after the window ends, as clusters before
     /// `GARBAGE_COLLECTION` do.
     pub(crate) fn prune_counters(&mut self, entry: &mut Entry) {
-        for _ in 0..limits::PRUNE_COUNTERS {
-            let Some(oldest) = self.counters.first_entry() else {
-                return;
-            };
-            if oldest.key().end.0.saturating_add(limits::COUNTER_KEEP_US) > entry.t.0 {
-                return;
-            }
-            entry.touch(Row::Counter(oldest.key().clone()));
-            oldest.remove();
+        self.remove_counters(entry, limits::COUNTER_KEEP_US, limits::PRUNE_COUNTERS);
+    }
+
+    fn remove_counters(&mut self, entry: &mut Entry, over_us: u64, most: usize) {
+        let over = self.counters.due(|key| key.end.0.saturating_add(over_us) <= entry.t.0);
+        for key in Vec::from_iter(over.take(most).cloned()) {
+            self.counters.remove(&key);
+            entry.touch(Row::Counter(key));
         }
     }
 }

@@ -49,10 +49,10 @@ impl ToolTables {
     /// Removes the oldest texts until there is room for one more.
     fn make_room_for_policy(&mut self, entry: &mut Entry) {
         loop {
-            let all = self.task_policies.values();
-            let bytes: usize = all.clone().map(|policy| policy.text.len()).sum();
+            let all = &self.task_policies;
+            let bytes: usize = all.values().map(|policy| policy.text.len()).sum();
             let is_full = all.len() >= limits::POLICIES || bytes > limits::TASK_POLICIES_BYTES;
-            let oldest = all.min_by_key(|policy| policy.kept).filter(|_| is_full);
+            let oldest = all.values().min_by_key(|policy| policy.kept).filter(|_| is_full);
             let Some(digest) = oldest.map(|policy| policy.digest) else {
                 return;
             };

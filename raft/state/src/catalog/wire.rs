@@ -27,6 +27,26 @@ use crate::command::{
 const ROUTINE: StateChange<'static> = StateChange::Cluster(ClusterChange::Routine);
 const RESTORE: StateChange<'static> = StateChange::Cluster(ClusterChange::Restore);
 
+/// Whether this is a step of a call or a sign-in, which touches only one user's rows. Any other
+/// command may take long.
+#[expect(clippy::wildcard_enum_match_arm, reason = "a new command is not assumed to be brief")]
+pub(crate) fn is_brief(command: &Command) -> bool {
+    match command {
+        // These are routine, but not for one user.
+        Command::Census
+        | Command::CensusOf { .. }
+        | Command::Baseline
+        | Command::NodeStart { .. }
+        | Command::NodeStop { .. }
+        | Command::Settle { .. }
+        | Command::Version { .. }
+        | Command::User(_)
+        | Command::Vault(_)
+        | Command::Team(_) => false,
+        _ => matches!(StateChange::of(command), StateChange::Cluster(ClusterChange::Routine)),
+    }
+}
+
 impl<'a> StateChange<'a> {
     #[must_use]
     pub fn of(command: &'a Command) -> Self {

@@ -36,7 +36,7 @@ impl State {
             };
         }
         if !self.room_for_join_token(entry) {
-            return CommandResult::Full(Bound::JoinTokens);
+            return self.full(Bound::JoinTokens);
         }
         let token = JoinToken {
             id: put.id,
@@ -94,7 +94,7 @@ impl State {
             return CommandResult::JoinRefused(refusal);
         }
         let Some(node) = self.cluster.highest.checked_add(1) else {
-            return CommandResult::Full(Bound::Nodes);
+            return self.full(Bound::Nodes);
         };
         self.cluster.highest = node;
         entry.touch(Row::Cluster);
@@ -189,7 +189,7 @@ impl State {
     }
 
     fn room_for_join_token(&mut self, entry: &mut Entry) -> bool {
-        if self.join_tokens.len() < limits::JOIN_TOKENS {
+        if !self.is_full(Bound::JoinTokens) {
             return true;
         }
         let oldest = self.join_tokens.values().map(|t| (t.expires, t.id)).min();

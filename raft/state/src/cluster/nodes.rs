@@ -11,7 +11,7 @@ use tollbook_audit::record::NodeRecord;
 use super::genesis::too_large;
 use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::{BatchProposer, Entry};
-use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS, USER_IDS};
+use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS, RELEASE_1_2, USER_IDS};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::{NodeBoot, Row};
 use crate::users::names::USER_KEYS;
@@ -39,7 +39,7 @@ impl State {
             }
             new.refused.clone_from(&known.refused);
         } else if !self.room_for_start(entry) {
-            return CommandResult::Full(Bound::Nodes);
+            return self.full(Bound::Nodes);
         }
         let by = BatchProposer { node: new.node, boot: new.boot };
         self.start_record(entry, "start", &new);
@@ -109,7 +109,7 @@ impl State {
     /// Makes room for a start record by evicting the non-member with the lowest ID, which is the
     /// oldest.
     fn room_for_start(&mut self, entry: &mut Entry) -> bool {
-        if self.starts.len() < limits::STARTS {
+        if !self.is_full(Bound::Nodes) {
             return true;
         }
         let members = &self.cluster.members.nodes;
@@ -159,6 +159,9 @@ impl State {
         let reaches = |step| current < step && version >= step;
         if reaches(USER_IDS) {
             self.migrate_user_ids(entry);
+        }
+        if reaches(RELEASE_1_2) {
+            self.migrate_managed(entry);
         }
         let revision = u64::from(version);
         let change = AdminChange {

@@ -1,6 +1,5 @@
 //! Tables and command dispatch for two-person approval, policy history and tickets.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -11,20 +10,24 @@ use crate::audit::entry::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{ConsoleCommand, Micros, Ticket};
 use crate::effects::CommandResult;
+use crate::index::NameIndex;
 use crate::rows::console::{
     self as rows, ChangeControl, ChangeRequest, ConsoleRow, FormerText, PolicyAuthors,
 };
+use crate::table::{KeyTable, StateTable};
 
 /// The stored rows and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ConsoleTables {
     pub(crate) control: Option<ChangeControl>,
-    pub(crate) changes: BTreeMap<String, ChangeRequest>,
-    pub(crate) changes_by_end: BTreeSet<(Micros, String)>,
-    pub(crate) former: BTreeMap<(String, u64), FormerText>,
-    pub(crate) authors: BTreeMap<String, PolicyAuthors>,
-    pub(crate) tickets: BTreeMap<[u8; 32], Ticket>,
-    pub(crate) tickets_by_end: BTreeSet<(Micros, [u8; 32])>,
+    pub(crate) changes: StateTable<String, ChangeRequest>,
+    pub(crate) changes_by_end: KeyTable<(Micros, String)>,
+    pub(crate) former: StateTable<(String, u64), FormerText>,
+    pub(crate) former_bytes: usize,
+    pub(crate) authors: StateTable<String, PolicyAuthors>,
+    pub(crate) tickets: StateTable<[u8; 32], Ticket>,
+    pub(crate) tickets_by_user: NameIndex<[u8; 32]>,
+    pub(crate) tickets_by_end: KeyTable<(Micros, [u8; 32])>,
 }
 
 impl ConsoleTables {

@@ -1,7 +1,8 @@
 //! Tables and command dispatch for single sign-on and upstream OAuth.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::State;
@@ -12,7 +13,9 @@ use crate::command::{
     SsoUser,
 };
 use crate::effects::CommandResult;
+use crate::index::NameIndex;
 use crate::rows::oauth::{self as rows, OAuthRow, RenewalLease, SignIn, SignInRules};
+use crate::table::{KeyTable, StateTable};
 use crate::users::names::UserKey;
 use crate::users::token_access::AccessRules;
 
@@ -22,27 +25,29 @@ pub const GATEWAY_ACTOR: &str = "tollbook";
 /// The stored rows and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct OAuthTables {
-    pub(crate) rules: Option<SignInRules>,
+    pub(crate) rules: Option<Arc<SignInRules>>,
     /// Parsed from `rules`.
-    pub(crate) access: Option<AccessRules>,
+    pub(crate) access: Option<Arc<AccessRules>>,
     /// The oldest revision of the rules whose tokens may still work.
     pub(crate) tokens_since: Option<u64>,
     /// By key, then by the name as spelled.
-    pub(crate) sso_users: BTreeMap<(UserKey, String), SsoUser>,
+    pub(crate) sso_users: StateTable<(UserKey, String), SsoUser>,
+    /// The names of SSO users by the claim `sub`.
+    pub(crate) by_subject: NameIndex<String>,
     pub(crate) groups_bytes: usize,
-    pub(crate) codes: BTreeMap<SignInId, AuthorizationCode>,
-    pub(crate) sign_ins: BTreeMap<SignInId, SignIn>,
-    pub(crate) by_grant: BTreeSet<(GrantId, SignInId)>,
+    pub(crate) codes: StateTable<SignInId, AuthorizationCode>,
+    pub(crate) sign_ins: StateTable<SignInId, SignIn>,
+    pub(crate) by_grant: KeyTable<(GrantId, SignInId)>,
     /// Authorization codes and sign-ins, ordered by expiry.
-    pub(crate) by_end: BTreeSet<(Micros, SignInId)>,
-    pub(crate) connectors: BTreeMap<ServerId, Connector>,
-    pub(crate) leases: BTreeMap<CredentialId, RenewalLease>,
+    pub(crate) by_end: KeyTable<(Micros, SignInId)>,
+    pub(crate) connectors: StateTable<ServerId, Connector>,
+    pub(crate) leases: StateTable<CredentialId, RenewalLease>,
 }
 
 impl OAuthTables {
     pub(crate) fn set_rules(&mut self, rules: SignInRules) {
-        self.access = serde_json::from_str(&rules.text).ok();
-        self.rules = Some(rules);
+        self.access = AccessRules::parse(&rules.text).map(Arc::new);
+        self.rules = Some(Arc::new(rules));
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = OAuthRow> {
@@ -64,7 +69,7 @@ impl OAuthTables {
             OAuthRow::Connector(server) => self.connectors.get(server).map(encode),
             OAuthRow::Lease(id) => self.leases.get(id).map(encode),
             OAuthRow::SsoUser(owner) => self.sso_users.get(&sso_user_key(owner)).map(encode),
-            OAuthRow::Rules => self.rules.as_ref().map(encode),
+            OAuthRow::Rules => self.rules.as_deref().map(encode),
             OAuthRow::SignIn(id) => self.sign_ins.get(id).map(encode),
         }
     }

@@ -2,7 +2,6 @@
 //! tasks.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -12,40 +11,46 @@ use crate::audit::entry::Entry;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{
     Account, GrantId, Handle, Inventory, Micros, PolicyDigest, RoleAssignment, ServerId,
-    TaskOrigin, Tool, ToolCommand, ToolVariants,
+    TaskOrigin, TokenHash, Tool, ToolCommand, ToolVariants,
 };
 use crate::effects::CommandResult;
+use crate::index::NameIndex;
 use crate::rows::tools::{
     self as rows, ApprovalRequest, PinnedHashes, RoleTerms, TaskPolicy, ToolRow,
 };
+use crate::table::{InlineTable, KeyTable, StateTable};
 
 /// The stored rows and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ToolTables {
-    pub(crate) inventories: BTreeMap<ServerId, Inventory>,
+    pub(crate) inventories: StateTable<ServerId, Inventory>,
     /// No server has an empty map.
-    pub(crate) listed: BTreeMap<ServerId, BTreeMap<String, Tool>>,
+    pub(crate) listed: InlineTable<ServerId, StateTable<String, Tool>>,
     /// Only for tools that have further definitions. No server has an empty map.
-    pub(crate) variants: BTreeMap<ServerId, BTreeMap<String, ToolVariants>>,
-    pub(crate) requests: BTreeMap<String, ApprovalRequest>,
-    pub(crate) requests_by_grant: BTreeSet<(GrantId, String)>,
-    pub(crate) requests_by_end: BTreeSet<(Micros, String)>,
+    pub(crate) variants: InlineTable<ServerId, StateTable<String, ToolVariants>>,
+    pub(crate) requests: StateTable<String, ApprovalRequest>,
+    pub(crate) requests_by_grant: KeyTable<(GrantId, String)>,
+    pub(crate) requests_by_end: KeyTable<(Micros, String)>,
+    /// The requests that have an approver, and are not void.
+    pub(crate) voted_requests: KeyTable<String>,
     pub(crate) request_bytes: usize,
     /// Label counters. They stay encoded, because there are many and most numbers are small.
-    pub(crate) sums: BTreeMap<Account, Box<[u8]>>,
+    pub(crate) sums: StateTable<Account, Box<[u8]>>,
     /// An index of `sums` by each account's latest hour.
-    pub(crate) sums_by_hour: BTreeSet<(u64, Account)>,
-    pub(crate) staff: BTreeMap<String, RoleAssignment>,
-    pub(crate) role_terms: BTreeMap<String, RoleTerms>,
-    pub(crate) pinned: BTreeMap<ServerId, PinnedHashes>,
-    pub(crate) tasks: BTreeMap<(GrantId, Handle), TaskOrigin>,
-    pub(crate) task_policies: BTreeMap<PolicyDigest, TaskPolicy>,
+    pub(crate) sums_by_hour: KeyTable<(u64, Account)>,
+    pub(crate) staff: StateTable<String, RoleAssignment>,
+    pub(crate) staff_by_name: NameIndex<String>,
+    pub(crate) staff_by_token: KeyTable<(TokenHash, String)>,
+    pub(crate) role_terms: StateTable<String, RoleTerms>,
+    pub(crate) pinned: StateTable<ServerId, PinnedHashes>,
+    pub(crate) tasks: StateTable<(GrantId, Handle), TaskOrigin>,
+    pub(crate) task_policies: StateTable<PolicyDigest, TaskPolicy>,
 }
 
 impl ToolTables {
     pub(crate) fn rows(&self) -> impl Iterator<Item = ToolRow> {
-        let tools = self.listed.values().flat_map(BTreeMap::values);
-        let variants = self.variants.values().flat_map(BTreeMap::values);
+        let tools = self.listed.values().flat_map(StateTable::values);
+        let variants = self.variants.values().flat_map(StateTable::values);
         tools
             .map(|tool| ToolRow::Tool(tool.server, tool.name.clone()))
             .chain(variants.map(|one| ToolRow::Variants(one.server, one.name.clone())))

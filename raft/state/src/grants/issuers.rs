@@ -207,8 +207,8 @@ impl State {
         if expected != revision {
             return Err(CommandResult::Conflict { revision });
         }
-        if old.is_none() && self.issuers.len() >= limits::ISSUERS {
-            return Err(CommandResult::Full(Bound::Issuers));
+        if old.is_none() && self.is_full(Bound::Issuers) {
+            return Err(self.full(Bound::Issuers));
         }
         let revision = self.next_index(entry);
         let subjects = settings.rules.iter().map(|rule| {

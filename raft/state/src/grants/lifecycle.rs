@@ -48,7 +48,7 @@ impl State {
             return TeamFault::ForeignPolicy.into();
         }
         if self.version() >= GARBAGE_COLLECTION
-            && self.grants.len() >= limits::GRANTS
+            && self.is_full(Bound::Grants)
             && !self.grants.contains_key(&put.grant)
         {
             self.forget_grants(entry, entry.t, 1);
@@ -67,8 +67,8 @@ impl State {
         if let Some(grant) = holder.filter(|id| **id != put.grant).copied() {
             return CommandResult::LabelTaken { grant };
         }
-        if old.is_none() && self.grants.len() >= limits::GRANTS {
-            return CommandResult::Full(Bound::Grants);
+        if old.is_none() && self.is_full(Bound::Grants) {
+            return self.full(Bound::Grants);
         }
         let created = old.map_or(entry.t, |grant| grant.created);
         let same_token = old.filter(|grant| grant.token == put.token);
@@ -184,7 +184,10 @@ impl State {
         if is_active {
             self.register_grant(entry, id);
         }
-        self.void_outdated_requests(entry, Some(id));
+        if let Some(former) = &former {
+            self.forget_managed_grant(entry, &former.label);
+        }
+        self.void_outdated_requests_of(entry, id);
         let after = self.row_digest(&row);
         if entry.dirty.insert(row) {
             entry.changed.grants.push(id);
@@ -199,26 +202,6 @@ impl State {
             self.update_parts(entry, actor, &former);
         }
         CommandResult::Put { revision, changed: true }
-    }
-
-    /// Stores a grant and updates the indexes. Returns the grant that it replaces.
-    pub(crate) fn insert_grant(&mut self, grant: Grant) -> Option<Grant> {
-        let id = grant.id;
-        if let Some(old) = self.grants.get(&id) {
-            self.grant_labels.remove(&old.label);
-            if let Some(end) = old.end() {
-                self.ended.remove(&(end, id));
-            }
-            if let Some(end) = old.access_end() {
-                self.access_ends.remove(&end);
-            }
-        }
-        self.ended.extend(grant.end().map(|end| (end, id)));
-        self.access_ends.extend(grant.access_end());
-        if grant.revoked_at.is_none() {
-            self.grant_labels.insert(grant.label.clone(), id);
-        }
-        self.grants.insert(id, grant)
     }
 }
 

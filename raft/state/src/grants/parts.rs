@@ -5,7 +5,6 @@
 //! an SSO grant for all servers are the grants that its user has for each server.
 
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,10 +19,11 @@ use crate::audit::admin_records::AdminEvent;
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
-use crate::command::{GrantId, GrantPut, NewPart, PartCommand, ServerId, TokenHash};
+use crate::command::{GrantId, GrantPut, NewPart, PartCommand, RELEASE_1_2, ServerId, TokenHash};
 use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::errors::TeamFault;
 use crate::rows::{Grant, Row};
+use crate::table::{InlineTable, StateTable};
 use crate::{GATEWAY_ACTOR, State, limits};
 
 /// The placeholder token hash of a further part. No token hashes to it.
@@ -40,6 +40,10 @@ pub(crate) struct GrantParts {
 }
 
 impl GrantParts {
+    pub(crate) fn prefix_of(&self, part: GrantId) -> Option<&str> {
+        self.parts.iter().find(|(_, id)| *id == part).map(|(prefix, _)| &**prefix)
+    }
+
     /// The row with only some of its parts.
     pub(crate) fn only(&self, is_kept: impl Fn(&GrantId) -> bool) -> Self {
         let parts = self.parts.iter().filter(|(_, part)| is_kept(part));
@@ -50,8 +54,8 @@ impl GrantParts {
 /// The rows, and an index of them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PartTables {
-    pub(crate) rows: BTreeMap<GrantId, GrantParts>,
-    parent_of: BTreeMap<GrantId, GrantId>,
+    pub(crate) rows: StateTable<GrantId, GrantParts>,
+    parent_of: InlineTable<GrantId, GrantId>,
 }
 
 impl PartTables {
@@ -164,6 +168,15 @@ impl State {
         core::iter::once(grant).chain(parts.filter(move |id| *id != grant))
     }
 
+    /// The most servers that one grant has.
+    pub(crate) fn highest_part_count(&self) -> usize {
+        self.parts.rows.values().fold(0, |most, row| {
+            // A row also lists removed parts, but only a longer one can have more present ones.
+            let grant = (row.parts.len() > most).then(|| self.grant(&row.grant)).flatten();
+            grant.map_or(most, |grant| self.parts_of(grant).count().max(most))
+        })
+    }
+
     fn has_day_keys(&self, grant: GrantId) -> bool {
         self.days_with_keys(grant).next().is_some()
     }
@@ -217,6 +230,9 @@ impl State {
         (prefix, new): (String, NewPart),
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
+        if self.version() >= RELEASE_1_2 && self.is_full(Bound::Grants) {
+            self.forget_grants(entry, entry.t, 1);
+        }
         let (grant, mut row) = self.parts_to_change(id)?;
         let is_own = new.id == id;
         let others = self.parts_of(&grant).filter(|(_, part)| part.id != new.id);
@@ -242,8 +258,10 @@ impl State {
         if new.policy.as_ref().is_some_and(|name| !self.may_use_policy(new.server, name)) {
             return Err(TeamFault::ForeignPolicy.into());
         }
-        if others.len() >= limits::GRANT_SERVERS || row.parts.len() >= 4 * limits::GRANT_SERVERS {
-            return Err(CommandResult::Full(Bound::GrantServers));
+        if others.len() >= self.limit(Bound::GrantServers).max
+            || row.parts.len() >= 4 * limits::GRANT_SERVERS
+        {
+            return Err(self.full(Bound::GrantServers));
         }
         let (label, before) = (format!("{}/{prefix}", grant.label), self.endpoint_fields(&grant));
         if !is_own {
@@ -251,8 +269,8 @@ impl State {
             if let Some(holder) = self.grant_by_label(&label) {
                 return Err(CommandResult::LabelTaken { grant: holder.id });
             }
-            if self.grants.len() >= limits::GRANTS {
-                return Err(CommandResult::Full(Bound::Grants));
+            if self.is_full(Bound::Grants) {
+                return Err(self.full(Bound::Grants));
             }
         }
         row.parts.retain(|(_, part)| *part != new.id);
@@ -313,14 +331,22 @@ impl State {
         let id = self.sso_user_grant(entry, owner, ServerId::ALL, new, None)?;
         let grant = self.grant(&id).ok_or(CommandResult::NotFound)?.clone();
         let mut ids = Vec::new();
+        let mut refusal = None;
         for part in allowed {
             match self.sso_user_grant(entry, owner, part.server, part.id, part.policy) {
                 Ok(id) => ids.push((id, part.server)),
                 Err(
                     CommandResult::Unauthorised(Unauthorised::Revoked) | CommandResult::NotFound,
                 ) => {}
+                Err(full @ CommandResult::Full(_)) if self.version() >= RELEASE_1_2 => {
+                    refusal = Some(full);
+                }
                 Err(failure) => return Err(failure),
             }
+        }
+        // A user who gains a server for which there is no room keeps their other servers.
+        if let Some(full) = refusal.filter(|_| ids.is_empty()) {
+            return Err(full);
         }
         self.set_sso_parts(entry, &grant, ids)
     }
@@ -438,8 +464,10 @@ impl State {
 
     /// Removes a deleted grant from the parts tables.
     pub(crate) fn forget_parts(&mut self, entry: &mut Entry, id: GrantId) {
-        if self.parts.remove(&id).is_some() {
+        if let Some(row) = self.parts.remove(&id) {
             entry.touch(Row::Parts(id));
+            // Its expired parts may be deleted only later, and now have no prefix or binding.
+            self.update_basis_of(row.parts.into_iter().map(|(_, part)| part));
         }
         let parent = self.parts.parent_of.get(&id).copied();
         let parent = parent.filter(|_| !self.has_day_keys(id));

@@ -1,7 +1,6 @@
 //! Ties tokens to their senders: the bindings of grants, the keys of sign-ins, and the proofs of
 //! possession that are used up.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -13,15 +12,17 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, SenderBinding, SenderCommand, SignInAssertion, SignInId, UsedProof};
 use crate::effects::{Bound, CommandResult};
+use crate::errors::SystemLimit;
 use crate::rows::{Row, SenderRow};
+use crate::table::{KeyTable, StateTable};
 use crate::{State, limits};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SenderTables {
-    bindings: BTreeMap<GrantId, SenderBinding>,
-    keys: BTreeMap<SignInId, String>,
-    proofs: BTreeSet<UsedProof>,
-    assertions: BTreeMap<SignInId, SignInAssertion>,
+    bindings: StateTable<GrantId, SenderBinding>,
+    keys: StateTable<SignInId, String>,
+    pub(crate) proofs: KeyTable<UsedProof>,
+    assertions: StateTable<SignInId, SignInAssertion>,
 }
 
 /// A row's stored value. New variants go at the end.
@@ -34,11 +35,6 @@ pub(crate) enum StoredSender {
 }
 
 impl SenderTables {
-    /// A copy with only the bindings, which administrators configure.
-    pub(crate) fn configuration(&self) -> Self {
-        Self { bindings: self.bindings.clone(), ..Self::default() }
-    }
-
     pub(crate) fn insert(&mut self, stored: StoredSender) -> Row {
         Row::Sender(match stored {
             StoredSender::Binding(grant, binding) => {
@@ -64,7 +60,9 @@ impl SenderTables {
         Some(match row {
             SenderRow::Binding(id) => StoredSender::Binding(id, self.bindings.get(&id)?.clone()),
             SenderRow::Key(id) => StoredSender::Key(id, self.keys.get(&id)?.clone()),
-            SenderRow::Proof(proof) => StoredSender::Proof(*self.proofs.get(&proof)?),
+            SenderRow::Proof(proof) => {
+                self.proofs.contains(&proof).then_some(StoredSender::Proof(proof))?
+            }
             SenderRow::Assertion(id) => {
                 StoredSender::Assertion(id, self.assertions.get(&id)?.clone())
             }
@@ -102,15 +100,20 @@ impl SenderTables {
         }
     }
 
-    fn use_proof(&mut self, entry: &mut Entry, proof: UsedProof) -> CommandStepResult {
+    fn use_proof(
+        &mut self,
+        entry: &mut Entry,
+        proof: UsedProof,
+        limit: SystemLimit,
+    ) -> CommandStepResult {
         self.forget_proofs(entry);
         // Reject expired proofs by the replicated time, because they may have been removed from the
         // set.
         if proof.until <= entry.t || self.proofs.contains(&proof) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
-        if self.proofs.len() >= limits::USED_PROOFS {
-            return Err(CommandResult::Full(Bound::UsedProofs));
+        if self.proofs.len() >= limit.max {
+            return Err(CommandResult::Full(limit));
         }
         let row = self.insert(StoredSender::Proof(proof));
         entry.touch(row);
@@ -160,7 +163,9 @@ impl State {
                 }
                 Ok(result)
             }
-            SenderCommand::UseProof(proof) => self.senders.use_proof(entry, proof),
+            SenderCommand::UseProof(proof) => {
+                self.senders.use_proof(entry, proof, self.limit(Bound::UsedProofs))
+            }
         }
     }
 

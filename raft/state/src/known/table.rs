@@ -3,7 +3,7 @@
 //! The filter is a Bloom filter, which has a fixed size and forgets nothing. An agent that floods
 //! it only keeps results from adding values.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -14,6 +14,7 @@ use crate::command::{
     HolderKey, Label, Micros, SetHolder, ValueFingerprint, ValueHash, ValueSource,
 };
 use crate::rows::{KnownRow, Row};
+use crate::table::{InlineTable, KeyTable, StateTable};
 use crate::times::{micros, micros_option};
 use crate::{State, limits};
 
@@ -22,7 +23,7 @@ const BLOCK_WORDS: u16 = 32;
 
 type FilterBlock = [u64; BLOCK_WORDS as usize];
 type ValueId = (SetHolder, Label, ValueHash);
-type StoredSet = BTreeMap<ValueHash, KnownValue>;
+type StoredSet = StateTable<ValueHash, KnownValue>;
 
 /// Sorts before every value.
 pub(crate) const FIRST_VALUE: ValueId =
@@ -62,13 +63,15 @@ pub(crate) enum KnownRowValue {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct KnownTables {
-    keys: BTreeMap<SetHolder, HolderKey>,
+    keys: StateTable<SetHolder, HolderKey>,
     /// No set is empty.
-    sets: BTreeMap<(SetHolder, Label), StoredSet>,
-    filters: BTreeMap<(SetHolder, u16), FilterBlock>,
-    by_end: BTreeSet<(Micros, ValueId)>,
+    sets: InlineTable<(SetHolder, Label), StoredSet>,
+    filters: StateTable<(SetHolder, u16), FilterBlock>,
+    by_end: KeyTable<(Micros, ValueId)>,
     /// The number of values in all sets.
-    pub(super) count: usize,
+    pub(crate) count: usize,
+    /// Stands for every set that has no value.
+    empty: StoredSet,
 }
 
 impl KnownTables {
@@ -91,14 +94,9 @@ impl KnownTables {
         }
     }
 
-    /// A copy with only the keys and the shared sets.
-    pub(crate) fn configuration(&self) -> Self {
-        let shared = self.sets.iter().take_while(|((holder, _), _)| *holder == SetHolder::Shared);
-        Self {
-            keys: self.keys.clone(),
-            sets: shared.map(|(id, set)| (id.clone(), set.clone())).collect(),
-            ..Self::default()
-        }
+    /// The number of values in the largest set.
+    pub(crate) fn highest_count(&self) -> usize {
+        self.sets.values().map(StoredSet::len).max().unwrap_or(0)
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
@@ -155,7 +153,7 @@ impl KnownTables {
     pub(super) fn insert(&mut self, id: ValueId, value: KnownValue) -> Row {
         self.take(&id);
         self.by_end.extend(value.until.map(|until| (until, id.clone())));
-        self.sets.entry((id.0, id.1.clone())).or_default().insert(id.2, value);
+        self.sets.get_or_default((id.0, id.1.clone())).insert(id.2, value);
         self.count = self.count.saturating_add(1);
         KnownRow::Value(id).into()
     }
@@ -227,7 +225,7 @@ impl KnownTables {
             all.filter(|it| holder != SetHolder::Shared && it.word < limits::SUPPLIED_WORDS)
         {
             let at = word / BLOCK_WORDS;
-            let block = self.filters.entry((holder, at)).or_default();
+            let block = self.filters.get_or_default((holder, at));
             if let Some(word) = block.get_mut(usize::from(word % BLOCK_WORDS)) {
                 *word |= bits;
             }
@@ -250,7 +248,7 @@ impl KnownTables {
     }
 
     pub(super) fn clear_supplied(&mut self, entry: &mut Entry, holder: SetHolder) {
-        for ((_, at), _) in self.filters.extract_if((holder, 0)..=(holder, u16::MAX), |_, _| true) {
+        for ((_, at), _) in self.filters.remove_range((holder, 0)..=(holder, u16::MAX)) {
             entry.touch(KnownRow::Supplied(holder, at).into());
         }
     }
@@ -276,8 +274,7 @@ impl State {
     /// The values of one set. Some may have just expired.
     #[must_use]
     pub fn known_values(&self, holder: SetHolder, set: &str) -> &StoredSet {
-        static EMPTY: StoredSet = BTreeMap::new();
-        self.known.sets.get(&(holder, Label::new(set))).unwrap_or(&EMPTY)
+        self.known.sets.get(&(holder, Label::new(set))).unwrap_or(&self.known.empty)
     }
 
     #[must_use]

@@ -119,7 +119,7 @@ pub(super) fn kind(row: &Row) -> RowKind {
         },
         Row::Policy(_) => RowKind::Policy,
         Row::Console(ConsoleRow::Former(..) | ConsoleRow::Authors(_)) => RowKind::FormerPolicy,
-        Row::Annotations => RowKind::Request,
+        Row::Annotations | Row::Managed(_) => RowKind::Request,
         Row::User(_) => RowKind::User,
         Row::Shadow(_) => RowKind::Shadow,
         Row::Grant(_) | Row::Parts(_) | Row::Sender(SenderRow::Binding(_)) => RowKind::Grant,

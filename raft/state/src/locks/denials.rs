@@ -62,7 +62,7 @@ impl State {
         }
         let grant = self.whole_grant(intent.grant);
         entry.touch(Row::Denials(grant));
-        let recent = &mut self.denials.entry(grant).or_default().recent;
+        let recent = &mut self.denials.get_or_default(grant).recent;
         recent.retain(|threshold, times| {
             times.retain(|time| entry.t.0.saturating_sub(*time) < micros_of(threshold.seconds));
             !times.is_empty()
@@ -143,7 +143,7 @@ impl State {
         let used = today.map_or(0, |counts| counts.payload_bytes);
         let total = used.saturating_add(payload.0.len() as u64);
         if total <= *budget {
-            let counts = self.denials.entry(grant).or_default();
+            let counts = self.denials.get_or_default(grant);
             (counts.day, counts.payload_bytes) = (day, total);
             entry.touch(Row::Denials(grant));
         }

@@ -1,6 +1,6 @@
 //! The stored locks, indexed so that a call's cost does not grow with their number.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{GrantId, LockId, LockTarget, LockTerms, Micros, ServerId, UserId};
 use crate::rows::Row;
+use crate::table::{KeyTable, StateTable};
 use crate::times::micros;
 
 /// A lock as it is stored.
@@ -49,13 +50,13 @@ type LockIds = BTreeSet<LockId>;
 /// Each lock is in one index, that of its narrowest selector. No index has an empty set.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct LockTable {
-    rows: BTreeMap<LockId, StoredLock>,
-    by_grant: BTreeMap<GrantId, LockIds>,
-    by_user: BTreeMap<UserId, LockIds>,
-    by_tool: BTreeMap<String, LockIds>,
+    rows: StateTable<LockId, StoredLock>,
+    by_grant: StateTable<GrantId, LockIds>,
+    by_user: StateTable<UserId, LockIds>,
+    by_tool: StateTable<String, LockIds>,
     /// `None` has the locks on all calls.
-    by_server: BTreeMap<Option<ServerId>, LockIds>,
-    by_end: BTreeSet<(Micros, LockId)>,
+    by_server: StateTable<Option<ServerId>, LockIds>,
+    by_end: KeyTable<(Micros, LockId)>,
 }
 
 impl LockTable {
@@ -70,6 +71,10 @@ impl LockTable {
 
     pub(super) fn get(&self, id: LockId) -> Option<&StoredLock> {
         self.rows.get(&id)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -97,11 +102,11 @@ impl LockTable {
 
     fn index(&mut self, target: &LockTarget, change: impl FnOnce(&mut LockIds) -> bool) {
         fn at<K: Clone + Ord>(
-            index: &mut BTreeMap<K, LockIds>,
+            index: &mut StateTable<K, LockIds>,
             key: &K,
             change: impl FnOnce(&mut LockIds) -> bool,
         ) {
-            let ids = index.entry(key.clone()).or_default();
+            let ids = index.get_or_default(key.clone());
             if change(ids) && ids.is_empty() {
                 index.remove(key);
             }
@@ -131,7 +136,7 @@ impl LockTable {
 
     /// Up to `most` locks that have expired at `now`, earliest first.
     pub(super) fn expired(&self, now: Micros, most: usize) -> Vec<LockId> {
-        let ended = self.by_end.iter().take_while(|(until, _)| *until <= now);
+        let ended = self.by_end.due(|(until, _)| *until <= now);
         ended.take(most).map(|(_, id)| *id).collect()
     }
 }

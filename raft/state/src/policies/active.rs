@@ -11,6 +11,7 @@ use crate::command::TeamObject;
 use crate::command::{LimitRow, PolicyPut, RuleRow};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::errors::TeamFault;
+use crate::grants::indexes::in_use_by;
 use crate::rows::{PastRevision, Policy, Row};
 use crate::{State, limits};
 
@@ -27,8 +28,8 @@ impl State {
         if put.expected.is_some_and(|expected| expected != revision) {
             return CommandResult::Conflict { revision };
         }
-        if old.is_none() && self.policies.len() >= limits::POLICIES {
-            return CommandResult::Full(Bound::Policies);
+        if old.is_none() && self.is_full(Bound::Policies) {
+            return self.full(Bound::Policies);
         }
         let revision = revision.saturating_add(1);
         let policy = Policy {
@@ -48,7 +49,7 @@ impl State {
         }
         self.keep_author(entry, &put.name, (revision, put.actor.clone()));
         self.void_changes(entry, Some(&put.name));
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
         let after = self.row_digest(&row);
         entry.touch(row);
         if !entry.changed.policies.contains(&put.name) {
@@ -91,13 +92,8 @@ impl State {
         if expected.is_some_and(|expected| expected != revision) {
             return CommandResult::Conflict { revision };
         }
-        let mut users = self
-            .grants
-            .values()
-            .filter(|grant| grant.policy.as_ref() == Some(&name) && grant.revoked_at.is_none());
-        if let Some(first) = users.next() {
-            let others = u64::try_from(users.count()).expect("a count fits 64 bits");
-            return CommandResult::InUse { grant: first.id, count: others.saturating_add(1) };
+        if let Some(in_use) = in_use_by(self.grants_with_policy(&name)) {
+            return in_use;
         }
         if self.is_guardrail(&name) {
             return TeamFault::Attached.into();

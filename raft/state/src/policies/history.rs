@@ -13,6 +13,7 @@ use crate::{State, limits};
 impl ConsoleTables {
     pub(crate) fn insert_former(&mut self, former: FormerText) -> ConsoleRow {
         let row = ConsoleRow::Former(former.name.clone(), former.revision);
+        self.former_bytes = self.former_bytes.saturating_add(former.text.len());
         self.former.insert((former.name.clone(), former.revision), former);
         row
     }
@@ -72,8 +73,7 @@ impl State {
             text,
             replaced,
         })));
-        let bytes: usize = self.console.former.values().map(|former| former.text.len()).sum();
-        let mut excess = bytes.saturating_sub(limits::FORMER_TEXTS_BYTES);
+        let mut excess = self.console.former_bytes.saturating_sub(limits::FORMER_TEXTS_BYTES);
         if excess == 0 {
             return;
         }
@@ -96,7 +96,8 @@ impl State {
     /// Deletes a policy's former texts, up to and including revision `last`.
     pub(crate) fn forget_former(&mut self, entry: &mut Entry, name: &str, last: u64) {
         let old = (String::from(name), 0)..=(String::from(name), last);
-        for ((name, revision), _) in self.console.former.extract_if(old, |_, _| true) {
+        for ((name, revision), former) in self.console.former.remove_range(old) {
+            self.console.former_bytes = self.console.former_bytes.saturating_sub(former.text.len());
             entry.touch(Row::Console(ConsoleRow::Former(name, revision)));
         }
     }

@@ -12,7 +12,7 @@ use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::command::{ScimGroup, ScimGroupChange, ScimId, ScimRecord};
-use crate::effects::{CommandResult, Rejection};
+use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::ScimRow;
 use crate::{State, limits};
 
@@ -47,7 +47,7 @@ impl State {
         within("displayName", name.len(), limits::SCIM_NAME_BYTES)?;
         within("externalId", external_bytes, limits::SCIM_NAME_BYTES)?;
         let groups = self.scim.groups.len().saturating_add(is_new.into());
-        within("SCIM groups", groups, limits::SCIM_GROUPS)?;
+        within("SCIM groups", groups, self.limit(Bound::ScimGroups).max)?;
         if self.scim_group_named(name).is_some_and(|it| it.id != id) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
@@ -99,7 +99,7 @@ impl State {
         };
         let total = self.scim.members.len().saturating_add(added.len());
         let total = total.saturating_sub(removed.len());
-        within("SCIM memberships", total, limits::SCIM_MEMBERSHIPS)?;
+        within("SCIM memberships", total, self.limit(Bound::ScimMemberships).max)?;
         Ok((added, removed))
     }
 

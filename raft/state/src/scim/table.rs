@@ -1,31 +1,32 @@
 //! The stored rows about SCIM, and their indexes.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::command::{ScimGroup, ScimId, ScimRecord, ScimRefusal, ScimSetting, ScimUser};
 use crate::rows::{Row, ScimRow};
+use crate::table::{InlineTable, KeyTable, StateTable};
 use crate::{State, UserKey};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ScimTables {
-    pub(super) setting: Option<ScimSetting>,
-    pub(super) users: BTreeMap<ScimId, ScimUser>,
-    pub(super) groups: BTreeMap<ScimId, ScimGroup>,
+    pub(super) setting: Option<Arc<ScimSetting>>,
+    pub(crate) users: StateTable<ScimId, ScimUser>,
+    pub(crate) groups: StateTable<ScimId, ScimGroup>,
     /// Each group with each of its members.
-    pub(super) members: BTreeSet<(ScimId, ScimId)>,
+    pub(crate) members: KeyTable<(ScimId, ScimId)>,
     pub(super) refusals: Vec<ScimRefusal>,
     /// Each user with each of their groups.
-    memberships: BTreeSet<(ScimId, ScimId)>,
+    memberships: KeyTable<(ScimId, ScimId)>,
     /// The setting's mapping, by display name. Empty while SCIM is off.
-    pub(super) mapping: BTreeMap<UserKey, String>,
+    pub(super) mapping: StateTable<UserKey, String>,
     /// All names of the users who are not active.
-    pub(super) suspended: BTreeSet<UserKey>,
-    users_by_name: BTreeMap<UserKey, ScimId>,
-    groups_by_name: BTreeMap<UserKey, ScimId>,
+    pub(super) suspended: KeyTable<UserKey>,
+    users_by_name: InlineTable<UserKey, ScimId>,
+    groups_by_name: InlineTable<UserKey, ScimId>,
     /// Users and groups.
-    by_external_id: BTreeSet<(String, ScimId)>,
+    by_external_id: KeyTable<(String, ScimId)>,
 }
 
 impl ScimTables {
@@ -41,7 +42,7 @@ impl ScimTables {
 
     pub(crate) fn get(&self, row: ScimRow) -> Option<ScimRecord> {
         match row {
-            ScimRow::Setting => self.setting.clone().map(ScimRecord::Setting),
+            ScimRow::Setting => self.setting.as_deref().cloned().map(ScimRecord::Setting),
             ScimRow::User(id) => self.users.get(&id).cloned().map(ScimRecord::User),
             ScimRow::Group(id) => self.groups.get(&id).cloned().map(ScimRecord::Group),
             ScimRow::Member(group, user) => {
@@ -61,7 +62,7 @@ impl ScimTables {
                 let mapping = setting.groups.iter().filter(|_| setting.is_enabled);
                 let mapping = mapping.map(|(group, name)| (UserKey::of(group), name.clone()));
                 self.mapping = mapping.collect();
-                self.setting = Some(setting);
+                self.setting = Some(Arc::new(setting));
                 ScimRow::Setting
             }
             ScimRecord::User(user) => {

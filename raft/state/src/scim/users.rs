@@ -18,7 +18,7 @@ use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::command::{ScimId, ScimProfile, ScimRecord, ScimUser};
-use crate::effects::CommandResult;
+use crate::effects::{Bound, CommandResult};
 use crate::rows::ScimRow;
 use crate::{State, UserKey, limits};
 
@@ -58,7 +58,11 @@ impl State {
             return Err(NAME_TAKEN);
         }
         if old.is_none() && predecessor.is_none() {
-            within("SCIM users", self.scim.users.len(), limits::SCIM_USERS - 1)?;
+            within(
+                "SCIM users",
+                self.scim.users.len().saturating_add(1),
+                self.limit(Bound::ScimUsers).max,
+            )?;
         }
         let user = ScimUser {
             id,

@@ -1,6 +1,6 @@
 //! Encrypted server credentials and their wrapped keys. The state can decrypt neither.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -13,11 +13,13 @@ use crate::cluster::genesis::too_large;
 use crate::command::TeamObject;
 use crate::command::{
     CHANGE_SETS, CredentialId, CredentialPut, GrantId, Micros, OAUTH_OPTIONS, RELEASE_1_1,
-    Resealed, SetHolder, VaultCommand, VaultKeyPut, signing_key_name,
+    RELEASE_1_2, Resealed, SetHolder, VaultCommand, VaultKeyPut, signing_key_name,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
+use crate::index::NameIndex;
 use crate::rows::oauth::is_oauth;
 use crate::rows::{Credential, Row, VaultRow};
+use crate::table::{InlineTable, StateTable};
 use crate::users::names::UserKey;
 use crate::{State, limits};
 
@@ -34,21 +36,22 @@ fn credential_name(owner: Option<&str>, name: &str) -> CredentialName {
 /// All credentials and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct CredentialTables {
-    rows: BTreeMap<CredentialId, Credential>,
-    names: BTreeMap<CredentialName, CredentialId>,
+    rows: StateTable<CredentialId, Credential>,
+    names: InlineTable<CredentialName, CredentialId>,
+    by_name: NameIndex<CredentialId>,
     /// The usage of credentials that were not obtained by OAuth.
-    set: Usage,
+    pub(crate) set: Usage,
     /// The usage of credentials that were obtained by OAuth.
-    oauth: Usage,
+    pub(crate) oauth: Usage,
     /// The newest generation of the payload secret. Generations are never removed.
     payload_generation: Option<u32>,
 }
 
 /// A number of credentials, and the total bytes of their encrypted values.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Usage {
-    count: usize,
-    bytes: usize,
+pub(crate) struct Usage {
+    pub(crate) count: usize,
+    pub(crate) bytes: usize,
 }
 
 impl CredentialTables {
@@ -84,25 +87,12 @@ impl CredentialTables {
         usage.bytes = usage.bytes.saturating_add(credential.sealed.len());
         let name = credential_name(credential.owner.as_deref(), &credential.name);
         self.names.insert(name, credential.id);
+        self.by_name.set(&credential.name, credential.id, true);
         self.rows.insert(credential.id, credential);
     }
 
     fn usage(&mut self, of: &Credential) -> &mut Usage {
         if of.is_oauth() { &mut self.oauth } else { &mut self.set }
-    }
-
-    /// The system limit that `count` more credentials with `bytes` more bytes would exceed, if any.
-    /// `name` selects the kind of credential.
-    pub(crate) fn bound(&self, name: &str, count: usize, bytes: usize) -> Option<Bound> {
-        let (usage, of_count, of_bytes) = if is_oauth(name) {
-            (self.oauth, Bound::TokenRows, Bound::TokenRowsBytes)
-        } else {
-            (self.set, Bound::Credentials, Bound::CredentialsBytes)
-        };
-        if usage.count.saturating_add(count) > of_count.limit().0 {
-            return Some(of_count);
-        }
-        (usage.bytes.saturating_add(bytes) > of_bytes.limit().0).then_some(of_bytes)
     }
 
     pub(crate) fn remove(&mut self, id: &CredentialId) -> Option<Credential> {
@@ -111,6 +101,7 @@ impl CredentialTables {
         usage.count = usage.count.saturating_sub(1);
         usage.bytes = usage.bytes.saturating_sub(old.sealed.len());
         self.names.remove(&credential_name(old.owner.as_deref(), &old.name));
+        self.by_name.set(&old.name, old.id, false);
         Some(old)
     }
 }
@@ -123,6 +114,41 @@ pub fn sealed_by(sealed: &[u8]) -> Option<u32> {
 }
 
 impl State {
+    /// A user's credentials, ordered by ID.
+    pub fn credentials_of(&self, owner: &str) -> impl Iterator<Item = &Credential> {
+        let key = Some(UserKey::of(owner));
+        let later = self.credentials.names.range((key.clone(), String::new(), None)..);
+        let ids = BTreeSet::from_iter(later.map_while(|(name, id)| (name.0 == key).then_some(id)));
+        let similar = ids.into_iter().filter_map(|id| self.credentials.get(id));
+        similar.filter(move |credential| self.is_owned_by(credential.owner.as_deref(), owner))
+    }
+
+    /// All users' credentials of this name, and the shared one, ordered by ID.
+    pub fn credentials_named(&self, name: &str) -> impl Iterator<Item = &Credential> {
+        let ids = self.credentials.by_name.candidates(name);
+        ids.filter_map(|id| self.credentials.get(id)).filter(move |found| found.name == name)
+    }
+
+    /// Checks that there is room for `count` more credentials with `bytes` more bytes. `name`
+    /// selects the kind of credential.
+    pub(crate) fn check_credential_room(
+        &self,
+        name: &str,
+        count: usize,
+        bytes: usize,
+    ) -> Result<(), CommandResult> {
+        if !is_oauth(name) {
+            self.check_room(Bound::Credentials, count)?;
+            return self.check_room(Bound::CredentialsBytes, bytes);
+        }
+        // Renewed tokens may be longer, and their issuer has already ended the former ones.
+        if count == 0 && self.version() >= RELEASE_1_2 {
+            return Ok(());
+        }
+        self.check_room(Bound::TokenRows, count)?;
+        self.check_room(Bound::TokenRowsBytes, bytes)
+    }
+
     /// The credentials that hold signing keys, each with the time from which it signs, in that
     /// order.
     pub fn signing_keys(&self) -> impl Iterator<Item = (Micros, &Credential)> {
@@ -176,8 +202,8 @@ impl State {
             return CommandResult::Conflict { revision };
         }
         let more = put.sealed.len().saturating_sub(old.map_or(0, |old| old.sealed.len()));
-        if let Some(bound) = self.credentials.bound(&put.name, old.is_none().into(), more) {
-            return CommandResult::Full(bound);
+        if let Err(full) = self.check_credential_room(&put.name, old.is_none().into(), more) {
+            return full;
         }
         let revision = revision.saturating_add(1);
         let credential = Credential {
@@ -266,15 +292,13 @@ impl State {
 
     fn remove_access_of(&mut self, entry: &mut Entry, actor: &str, owner: &str) {
         let old = self.user_fields(owner);
-        let live = self.grants.values().filter(|grant| grant.revoked_at.is_none());
-        let live = live.filter(|grant| self.is_owned_by(grant.owner.as_deref(), owner));
+        let live = self.grants_of_owner(owner).filter(|grant| grant.revoked_at.is_none());
         let live = live.map(|grant| grant.id).take(limits::OWNER_GRANTS);
         let live: Vec<GrantId> = live.collect();
         for grant in live {
             self.grant_revoke(entry, actor, grant, None);
         }
-        let theirs = self.credentials.iter();
-        let theirs = theirs.filter(|one| self.is_owned_by(one.owner.as_deref(), owner));
+        let theirs = self.credentials_of(owner);
         let theirs: Vec<String> = theirs.map(|credential| credential.name.clone()).collect();
         for name in theirs {
             self.credential_remove(entry, actor, &name, Some(owner));
@@ -291,9 +315,7 @@ impl State {
     }
 
     pub(crate) fn rename_credentials(&mut self, entry: &mut Entry, from: &str, to: &str) {
-        let theirs = self.credentials.iter();
-        let theirs = theirs.filter(|one| self.is_owned_by(one.owner.as_deref(), from));
-        for mut credential in theirs.cloned().collect::<Vec<_>>() {
+        for mut credential in self.credentials_of(from).cloned().collect::<Vec<_>>() {
             credential.owner = Some(to.into());
             entry.touch(Row::Credential(credential.id));
             entry.changed.vault = true;
@@ -412,6 +434,9 @@ impl State {
         entry.touch(Row::Credential(id));
         self.forget_lease(entry, id);
         entry.changed.vault = true;
+        if !is_oauth(name) {
+            self.void_requests_with_credential(entry, owner);
+        }
         // Record no digest of the row, because it would be a digest of the secret value.
         let (target, before, after) = (owner.unwrap_or(SHARED), None, None);
         let (old, new) = match self.credentials.get(&id) {

@@ -19,6 +19,7 @@ use crate::command::{
     ServerId, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, Transport,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
+use crate::grants::indexes::in_use_by;
 use crate::rows::{Row, Server};
 use crate::{State, limits};
 
@@ -35,8 +36,8 @@ impl State {
         if let Some(holder) = self.server_names.get(&put.name).filter(|id| **id != put.server) {
             return CommandResult::NameTaken { server: *holder };
         }
-        if old.is_none() && self.servers.len() >= limits::SERVERS {
-            return CommandResult::Full(Bound::Servers);
+        if old.is_none() && self.is_full(Bound::Servers) {
+            return self.full(Bound::Servers);
         }
         let created = old.map_or(entry.t, |server| server.created);
         let ServerPut { actor, server: id, name, upstream, .. } = put;
@@ -75,11 +76,9 @@ impl State {
         if expected.is_some_and(|expected| expected != revision) {
             return CommandResult::Conflict { revision };
         }
-        let mut users =
-            self.grants.values().filter(|grant| grant.server == id && grant.revoked_at.is_none());
-        if let Some(first) = users.next() {
-            let others = u64::try_from(users.count()).expect("a count fits 64 bits");
-            return CommandResult::InUse { grant: first.id, count: others.saturating_add(1) };
+        let active = self.grants_on(id).filter(|grant| grant.revoked_at.is_none());
+        if let Some(in_use) = in_use_by(active) {
+            return in_use;
         }
         self.set_team(entry, actor, TeamObject::Server(id), None);
         self.set_guardrails(entry, (actor, ""), &GuardrailScope::Server(id), Default::default());

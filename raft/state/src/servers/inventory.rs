@@ -1,6 +1,6 @@
 //! Tool pinning: each server's accepted tool definitions, and the ones that it currently lists.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -23,6 +23,7 @@ use crate::dispatch::tools::ToolTables;
 use crate::effects::CommandResult;
 use crate::rows::Row;
 use crate::rows::tools::ToolRow;
+use crate::table::StateTable;
 use crate::{State, limits};
 
 const TOO_LARGE: &str = "too_large: it is over 1 MiB, or its server's tools are over 16 MiB";
@@ -46,14 +47,14 @@ impl ToolTables {
 
     pub(crate) fn insert_tool(&mut self, tool: Tool) -> ToolRow {
         let row = ToolRow::Tool(tool.server, tool.name.clone());
-        self.listed.entry(tool.server).or_default().insert(tool.name.clone(), tool);
+        self.listed.get_or_default(tool.server).insert(tool.name.clone(), tool);
         row
     }
 
     /// Stores a tool's variants, or removes the row if they are empty.
     pub(crate) fn insert_variants(&mut self, variants: ToolVariants) -> ToolRow {
         let (server, name) = (variants.server, variants.name.clone());
-        let all = self.variants.entry(server).or_default();
+        let all = self.variants.get_or_default(server);
         if variants.is_empty() {
             all.remove(&name);
         } else {
@@ -81,7 +82,7 @@ impl State {
 
     /// A server's tools, ordered by name.
     pub fn tools_of(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
-        self.tools.listed.get(&server).into_iter().flat_map(BTreeMap::values)
+        self.tools.listed.get(&server).into_iter().flat_map(StateTable::values)
     }
 
     /// The tools of all servers, ordered by server and name, from this one on.
@@ -182,7 +183,7 @@ impl State {
         let offered = tool.and_then(|tool| tool.offered.as_ref());
         let pin = self.standing(server, tool, offered.map(|one| (one.hash, one.shape)));
         // If the inventory is full, the server may list a tool that is not stored.
-        let has_room = || self.tools.listed.get(&server).map_or(0, BTreeMap::len) < limits::TOOLS;
+        let has_room = || self.tools.listed.get(&server).map_or(0, StateTable::len) < limits::TOOLS;
         if tool.is_none()
             && pin.0 == ToolState::New
             && self.version() >= TOOL_VARIANTS
@@ -333,7 +334,7 @@ impl State {
     pub(crate) fn decided_on(&mut self, entry: &mut Entry, mut inventory: Inventory) {
         inventory.decisions = inventory.decisions.saturating_add(1);
         entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
     }
 
     pub(crate) fn tools_listed(
@@ -366,7 +367,7 @@ impl State {
         for (name, definition) in listing.tools {
             self.tool_listed(entry, (server, name), definition, caller, takes_new);
         }
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
         Ok(self.recorded_since(entry, first))
     }
 
@@ -565,17 +566,17 @@ impl State {
         if self.tools.pinned.remove(&server).is_some() {
             entry.touch(Row::Tools(ToolRow::Pinned(server)));
         }
-        for (name, _) in self.tools.listed.remove(&server).unwrap_or_default() {
+        for name in self.tools.listed.remove(&server).unwrap_or_default().keys().cloned() {
             entry.touch(Row::Tools(ToolRow::Tool(server, name)));
         }
-        for (name, _) in self.tools.variants.remove(&server).unwrap_or_default() {
+        for name in self.tools.variants.remove(&server).unwrap_or_default().keys().cloned() {
             entry.touch(Row::Tools(ToolRow::Variants(server, name)));
         }
     }
 
     fn tool_remove(&mut self, entry: &mut Entry, server: ServerId, name: String) {
         self.variants_put(entry, ToolVariants::none(server, name.clone()));
-        let tools = self.tools.listed.entry(server).or_default();
+        let tools = self.tools.listed.get_or_default(server);
         tools.remove(&name);
         if tools.is_empty() {
             self.tools.listed.remove(&server);

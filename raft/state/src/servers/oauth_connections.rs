@@ -68,11 +68,7 @@ impl State {
         // Validate everything first, so that a rejected command leaves the old connection intact.
         credentials.iter().try_for_each(|put| self.check_sealed(put))?;
         let bytes = credentials.iter().map(|put| put.sealed.len()).sum();
-        if let Some(bound) =
-            self.credentials.bound(&server_tokens(&server), credentials.len(), bytes)
-        {
-            return Err(CommandResult::Full(bound));
-        }
+        self.check_credential_room(&server_tokens(&server), credentials.len(), bytes)?;
         let old = self.connector_fields(&server);
         let is_same = self.connector(&server).is_some_and(|old| old.id == connector.id);
         self.forget_tokens(entry, server, |one| !is_same || one.owner.is_none());
@@ -118,7 +114,8 @@ impl State {
         goes: impl Fn(&Credential) -> bool,
     ) {
         let names = [server_tokens(&server), client_secret(&server)];
-        let gone = self.credentials.iter().filter(|one| names.contains(&one.name) && goes(one));
+        let gone =
+            names.iter().flat_map(|name| self.credentials_named(name)).filter(|one| goes(one));
         for id in gone.map(|one| one.id).collect::<Vec<_>>() {
             self.credentials.remove(&id);
             self.forget_lease(entry, id);

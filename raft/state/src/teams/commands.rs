@@ -87,7 +87,7 @@ impl State {
             return Err(CommandResult::NotDecided(ApprovalFailure::Alone));
         }
         let result = self.run_for_team(entry, by, &team, command);
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
         result
     }
 

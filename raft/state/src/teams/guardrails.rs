@@ -112,7 +112,7 @@ impl State {
     #[must_use]
     pub fn guardrails(&self) -> BTreeMap<&str, BTreeSet<GuardrailScope>> {
         let mut all = BTreeMap::<_, BTreeSet<_>>::new();
-        for (scope, policies) in &self.teams.guardrails {
+        for (scope, policies) in self.teams.guardrails.iter() {
             for policy in policies {
                 all.entry(policy.as_str()).or_default().insert(scope.clone());
             }
@@ -167,7 +167,7 @@ impl State {
             }
             self.set_guardrails(entry, (actor, policy), scope, policies);
         }
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
         Ok(if old == *scopes { UNCHANGED } else { DONE })
     }
 

@@ -1,27 +1,31 @@
 //! The rows of teams, their objects, guardrails and further roles.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound::{Included, Unbounded};
 
 use serde::{Deserialize, Serialize};
 
 use crate::audit::entry::Entry;
 use crate::command::{FurtherRole, GrantId, GuardrailScope, TeamObject};
 use crate::rows::{Row, TeamRow};
+use crate::table::{KeyTable, StateTable};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TeamTables {
     /// By the team's name.
-    pub(crate) descriptions: BTreeMap<String, String>,
-    pub(crate) owners: BTreeMap<TeamObject, String>,
+    pub(crate) descriptions: StateTable<String, String>,
+    pub(crate) owners: StateTable<TeamObject, String>,
     /// The names of the policies. No set is empty.
-    pub(crate) guardrails: BTreeMap<GuardrailScope, BTreeSet<String>>,
+    pub(crate) guardrails: StateTable<GuardrailScope, BTreeSet<String>>,
     /// By the user's name in their role assignment.
-    pub(crate) roles: BTreeMap<String, Vec<FurtherRole>>,
+    pub(crate) roles: StateTable<String, Vec<FurtherRole>>,
     /// Only in a team's view: the grants that have further servers outside it.
-    pub(crate) shared_grants: BTreeSet<GrantId>,
+    pub(crate) shared_grants: KeyTable<GrantId>,
+    /// Only in a team's view: its grants' part in the basis of plans.
+    pub(crate) grants_digest: Option<[u8; 32]>,
 }
 
 /// A row's stored value. New variants go at the end.
@@ -109,12 +113,12 @@ impl TeamTables {
         let (teams, objects, guardrails) = match from {
             TeamRow::Team(name) => (
                 Some(self.descriptions.range(name.clone()..)),
-                Some(self.owners.range::<TeamObject, _>(..)),
+                Some(self.owners.range::<TeamObject, _>((Unbounded, Unbounded))),
                 Some(self.guardrails.range(GuardrailScope::All..)),
             ),
             TeamRow::Object(object) => (
                 None,
-                Some(self.owners.range(object.clone()..)),
+                Some(self.owners.range((Included(object.clone()), Unbounded))),
                 Some(self.guardrails.range(GuardrailScope::All..)),
             ),
             TeamRow::Guardrails(scope) => {

@@ -11,14 +11,25 @@ use crate::grants::senders::StoredSender;
 use crate::rows::SignInRules;
 use crate::{Grant, State};
 
-/// Copies one row, if it exists.
-fn copy<K: Ord + Clone, V: Clone>(from: &BTreeMap<K, V>, to: &mut BTreeMap<K, V>, key: &K) {
-    to.extend(from.get(key).map(|value| (key.clone(), value.clone())));
-}
-
 impl State {
     #[must_use]
     pub fn team_view(&self, team: &str) -> Self {
+        let mut view = self.team_objects(team);
+        self.copy_grants(&mut view, team);
+        for request in self.change_requests() {
+            if self.team_of_request(&request.id) == Some(team) {
+                view.console.insert_change(request.clone());
+            }
+        }
+        let holders = view.directory.grants.values().map(|history| history.set_holder());
+        let holders = BTreeSet::from_iter(holders.chain([SetHolder::Shared]));
+        view.known = self.known.part(&holders, |set| is_set_of_team(team, set));
+        view.annotations = self.annotations.within(&view);
+        view
+    }
+
+    /// A view without what grows with the team's users. It has the same basis as the whole view.
+    pub(crate) fn team_objects(&self, team: &str) -> Self {
         let mut view = Self {
             meta: self.meta.clone(),
             cluster: self.cluster.clone(),
@@ -30,7 +41,7 @@ impl State {
             ..Self::default()
         };
         view.console.control = self.console.control.clone();
-        copy(&self.teams.descriptions, &mut view.teams.descriptions, &team.into());
+        view.teams.descriptions.share(&self.teams.descriptions, &team.into());
         for object in self.objects_of(team) {
             view.teams.owners.insert(object.clone(), team.into());
             match object {
@@ -48,16 +59,8 @@ impl State {
                 }
             }
         }
-        self.copy_grants(&mut view, team);
-        for request in self.change_requests() {
-            if self.team_of_request(&request.id) == Some(team) {
-                view.console.insert_change(request.clone());
-            }
-        }
-        let holders = view.directory.grants.values().map(|history| history.set_holder());
-        let holders = BTreeSet::from_iter(holders.chain([SetHolder::Shared]));
-        view.known = self.known.part(&holders, |set| is_set_of_team(team, set));
-        view.annotations = self.annotations.within(&view);
+        view.known = self.known.part(&[SetHolder::Shared].into(), |set| is_set_of_team(team, set));
+        view.teams.grants_digest = Some(self.digest_of_grants_on(view.servers.keys()));
         if let Some((central, mut of_teams)) = self.sso_rule_parts() {
             let grants = of_teams.remove(team).unwrap_or_default();
             let provider = serde_json::json!({ "groups": central.pointer("/provider/groups") });
@@ -76,50 +79,54 @@ impl State {
     }
 
     fn copy_server(&self, view: &mut Self, id: ServerId) {
-        copy(&self.servers, &mut view.servers, &id);
+        view.servers.share(&self.servers, &id);
         view.server_names.extend(self.server(&id).map(|server| (server.name.clone(), id)));
-        copy(&self.software, &mut view.software, &id);
-        copy(&self.oauth.connectors, &mut view.oauth.connectors, &id);
-        copy(&self.tools.inventories, &mut view.tools.inventories, &id);
-        copy(&self.tools.listed, &mut view.tools.listed, &id);
-        copy(&self.tools.variants, &mut view.tools.variants, &id);
-        copy(&self.tools.pinned, &mut view.tools.pinned, &id);
+        view.software.share(&self.software, &id);
+        view.oauth.connectors.share(&self.oauth.connectors, &id);
+        view.tools.inventories.share(&self.tools.inventories, &id);
+        view.tools.listed.share(&self.tools.listed, &id);
+        view.tools.variants.share(&self.tools.variants, &id);
+        view.tools.pinned.share(&self.tools.pinned, &id);
     }
 
     fn copy_policy(&self, view: &mut Self, name: &alloc::string::String) {
-        copy(&self.policies, &mut view.policies, name);
-        copy(&self.shadows, &mut view.shadows, name);
-        copy(&self.console.authors, &mut view.console.authors, name);
+        view.policies.share(&self.policies, name);
+        view.shadows.share(&self.shadows, name);
+        view.console.authors.share(&self.console.authors, name);
         let former = self.console.former.range((name.clone(), 0)..=(name.clone(), u64::MAX));
         view.console.former.extend(former.map(|(key, text)| (key.clone(), text.clone())));
     }
 
     fn copy_grants(&self, view: &mut Self, team: &str) {
-        for grant in self.grants() {
-            let is_own = view.servers.contains_key(&grant.server)
-                || (grant.server == ServerId::ALL && self.team_of_grant(grant) == Some(team));
-            if is_own {
-                self.copy_grant(view, grant);
-            }
-        }
-        for (id, row) in &self.parts.rows {
-            if let Some(grant) = view.grants.get(id) {
+        let on_servers = view.servers.keys().flat_map(|server| self.grants_on(*server));
+        let mut own = BTreeMap::from_iter(on_servers.map(|grant| (grant.id, grant)));
+        // A grant whose servers are all in its parts is found through them.
+        let holders = own.values().map(|grant| self.token_holder(grant));
+        let holders = holders.filter(|holder| holder.server == ServerId::ALL);
+        let mut holders = BTreeMap::from_iter(holders.map(|holder| (holder.id, holder)));
+        holders.retain(|_, holder| self.team_of_grant(holder) == Some(team));
+        own.append(&mut holders);
+        for (id, grant) in &own {
+            self.copy_grant(view, grant);
+            if let Some(row) = self.parts.rows.get(id) {
                 if self.team_of_grant(grant) != Some(team) {
                     view.teams.shared_grants.insert(*id);
                 }
-                view.parts.insert(row.only(|part| view.grants.contains_key(part)));
+                view.parts.insert(row.only(|part| own.contains_key(part)));
             }
         }
     }
 
     fn copy_grant(&self, view: &mut Self, grant: &Grant) {
-        view.insert_grant(grant.clone());
+        view.grants.share(&self.grants, &grant.id);
+        view.index_grant(grant, true);
         if let Some(binding) = self.binding(&grant.id) {
             view.senders.insert(StoredSender::Binding(grant.id, binding.clone()));
         }
         if let Some(history) = self.grant_history(&grant.id) {
             view.directory.insert_grant(history.clone());
-            if let Some(user) = history.user.and_then(|id| self.user(&id)) {
+            let missing = history.user.filter(|id| view.user(id).is_none());
+            if let Some(user) = missing.and_then(|id| self.user(&id)) {
                 view.directory.insert(user.clone());
             }
         }
@@ -129,7 +136,7 @@ impl State {
         // The counters of a central policy may include other teams' calls.
         if grant.policy.as_ref().is_some_and(|name| view.policies.contains_key(name)) {
             for (_, key) in self.counter_keys(grant, self.now()) {
-                copy(&self.counters, &mut view.counters, &key);
+                view.counters.share(&self.counters, &key);
             }
         }
     }

@@ -3,7 +3,7 @@
 //! Grants, roles, credentials and counters are stored under their user's present name, and move
 //! with a rename. Every question about the past goes through the user's ID.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
@@ -13,19 +13,22 @@ use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::command::{GrantHistory, GrantId, SetHolder, Subject, USER_IDS, User, UserId};
 use crate::rows::Row;
+use crate::table::{KeyTable, StateTable};
 
 /// The rows, and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct UserTables {
-    pub(crate) users: BTreeMap<UserId, User>,
-    pub(crate) grants: BTreeMap<GrantId, GrantHistory>,
+    pub(crate) users: StateTable<UserId, User>,
+    pub(crate) grants: StateTable<GrantId, GrantHistory>,
     pub(crate) is_import_due: bool,
     /// The grants that are not deleted, by the holder of their sets.
-    pub(crate) by_holder: BTreeSet<(SetHolder, GrantId)>,
+    pub(crate) by_holder: KeyTable<(SetHolder, GrantId)>,
+    /// The deleted ones, in the same way.
+    pub(crate) deleted: KeyTable<(SetHolder, GrantId)>,
     /// By present and former names.
-    by_name: BTreeSet<(UserKey, UserId)>,
+    by_name: KeyTable<(UserKey, UserId)>,
     /// By the claim `sub`.
-    by_subject: BTreeSet<(String, UserId)>,
+    by_subject: KeyTable<(String, UserId)>,
 }
 
 impl UserTables {
@@ -52,12 +55,19 @@ impl UserTables {
 
     pub(crate) fn insert_grant(&mut self, history: GrantHistory) -> Row {
         let id = history.grant;
-        let indexed = history.deleted_on.is_none().then(|| (history.set_holder(), id));
-        if let Some(old) = self.grants.insert(id, history) {
-            self.by_holder.remove(&(old.set_holder(), id));
-        }
-        self.by_holder.extend(indexed);
+        self.remove_grant(id);
+        let index =
+            if history.deleted_on.is_some() { &mut self.deleted } else { &mut self.by_holder };
+        index.insert((history.set_holder(), id));
+        self.grants.insert(id, history);
         Row::GrantHistory(id)
+    }
+
+    fn remove_grant(&mut self, id: GrantId) -> Option<GrantHistory> {
+        let old = self.grants.remove(&id)?;
+        self.by_holder.remove(&(old.set_holder(), id));
+        self.deleted.remove(&(old.set_holder(), id));
+        Some(old)
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
@@ -69,7 +79,7 @@ impl UserTables {
 
     fn find<'s, K: Clone + Ord>(
         &'s self,
-        index: &'s BTreeSet<(K, UserId)>,
+        index: &'s KeyTable<(K, UserId)>,
         key: K,
     ) -> impl Iterator<Item = &'s User> {
         let found = index.range((key.clone(), UserId(0))..=(key, UserId(u64::MAX)));
@@ -258,10 +268,9 @@ impl State {
     }
 
     pub(crate) fn note_grant_deleted(&mut self, entry: &mut Entry, id: GrantId) {
-        if let Some(history) = self.directory.grants.get_mut(&id) {
+        if let Some(mut history) = self.directory.remove_grant(id) {
             history.deleted_on = Some(day_of(entry.t));
-            self.directory.by_holder.remove(&(history.set_holder(), id));
-            entry.touch(Row::GrantHistory(id));
+            entry.touch(self.directory.insert_grant(history));
         }
     }
 
@@ -270,17 +279,19 @@ impl State {
     pub(crate) fn forget_pruned_users(&mut self, entry: &mut Entry, day: u32) {
         let is_pruned = |history: &GrantHistory| history.deleted_on.is_some_and(|on| on < day);
         let mut unused = BTreeSet::new();
-        for (id, history) in self.directory.grants.extract_if(.., |_, it| is_pruned(it)) {
-            unused.extend(history.user);
+        let deleted = self.directory.deleted.iter().map(|(_, id)| *id);
+        let pruned = deleted.filter(|id| self.grant_history(id).is_some_and(is_pruned));
+        for id in Vec::from_iter(pruned) {
+            unused.extend(self.directory.remove_grant(id).and_then(|history| history.user));
             self.known.erase(entry, SetHolder::Grant(id));
             entry.touch(Row::GrantHistory(id));
         }
         let held = self.legal_holds().flat_map(|hold| &hold.users);
         let held = held.flat_map(|name| self.users_ever_named(name));
-        let owners = self.grant_histories().filter_map(|history| history.user);
-        for id in owners.chain(held.map(|user| user.id)) {
-            unused.remove(&id);
+        for user in held {
+            unused.remove(&user.id);
         }
+        unused.retain(|id| self.grants_of_user(*id).next().is_none());
         unused.retain(|id| self.user(id).is_some_and(|user| user.names.is_empty()));
         for id in unused {
             self.directory.remove(id);

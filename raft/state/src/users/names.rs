@@ -16,7 +16,7 @@ use tollbook_audit::fold_letter;
 use crate::State;
 use crate::apply_helpers::{CommandStepResult, DONE};
 use crate::audit::entry::Entry;
-use crate::command::{Account, CounterKey, UserCommand};
+use crate::command::{Account, CounterKey, GrantId, UserCommand};
 use crate::rows::{Grant, QuotaReservation, Row};
 
 /// From this cluster version on, user names are compared without letter case.
@@ -104,9 +104,9 @@ impl State {
     pub fn has_user(&self, name: &str) -> bool {
         let is_it = |owner: Option<&str>| owner == Some(name);
         self.sso_user(name).is_some_and(|one| one.owner == name)
-            || self.staff().any(|one| one.user == name)
-            || self.grants().any(|one| is_it(one.owner.as_deref()))
-            || self.credentials().any(|one| is_it(one.owner.as_deref()))
+            || self.tools.staff.contains_key(name)
+            || self.grants_of_owner(name).any(|one| is_it(one.owner.as_deref()))
+            || self.credentials_of(name).any(|one| is_it(one.owner.as_deref()))
     }
 
     /// The account that a grant's owner quotas and label counters are charged to.
@@ -140,35 +140,68 @@ impl State {
     /// Moves each user's counters to the user's key, and adds up those that were stored under
     /// several spellings. Runs once, when the cluster reaches [`USER_KEYS`].
     pub(crate) fn migrate_user_accounts(&mut self, entry: &mut Entry) {
-        self.move_accounts(entry, &keyed);
+        let accounts = self.counters.keys().map(|key| &key.account).chain(self.tools.sums.keys());
+        let open = self.open.values().flat_map(|open| &open.held);
+        let held = open.chain(self.rounds.values().flat_map(|round| &round.held));
+        let accounts = accounts.chain(held.map(|hold| &hold.key.account));
+        let moves = accounts.filter_map(|old| Some((old.clone(), keyed(old)?)));
+        self.move_accounts(entry, &moves.collect());
     }
 
     /// Adds quotas, reservations and label counters to those of other accounts.
-    pub(crate) fn move_accounts(&mut self, entry: &mut Entry, moved: AccountMove<'_>) {
-        let pair = |key: &CounterKey| Some((key.clone(), moved_counter(key, moved)?));
-        for (old, new) in self.counters.keys().filter_map(pair).collect::<Vec<_>>() {
-            let used = self.counters.remove(&old).unwrap_or_default();
-            let total = self.counters.entry(new.clone()).or_default();
-            *total = total.saturating_add(used);
-            entry.touch(Row::Counter(old));
-            entry.touch(Row::Counter(new));
+    pub(crate) fn move_accounts(&mut self, entry: &mut Entry, moves: &AccountMoves) {
+        for (from, to) in moves {
+            for old in self.counters_of(from) {
+                let new = CounterKey { account: to.clone(), ..old.clone() };
+                let used = self.counters.remove(&old).unwrap_or_default();
+                let total = self.counters.get_or_default(new.clone());
+                *total = total.saturating_add(used);
+                entry.touch(Row::Counter(old));
+                entry.touch(Row::Counter(new));
+            }
+            if self.tools.sums.contains_key(from) {
+                self.tools.move_sums(entry, from.clone(), to.clone());
+            }
         }
-        for open in self.open.values_mut() {
-            if move_holds(&mut open.held, moved) {
+        let is_moved = |hold: &QuotaReservation| moves.contains_key(&hold.key.account);
+        self.open.change_where(
+            |open| open.held.iter().any(is_moved),
+            |open| {
+                move_holds(&mut open.held, moves);
                 entry.touch(Row::Open(open.call));
-            }
-        }
-        for round in self.rounds.values_mut() {
-            if move_holds(&mut round.held, moved) {
+            },
+        );
+        self.rounds.change_where(
+            |round| round.held.iter().any(is_moved),
+            |round| {
+                move_holds(&mut round.held, moves);
                 entry.touch(Row::Round(round.grant, round.asks));
-            }
+            },
+        );
+    }
+
+    /// Counters are ordered by their window and then by account, and there are few windows.
+    fn counters_of(&self, account: &Account) -> Vec<CounterKey> {
+        let last_account = Account::Ownerless(GrantId([u8::MAX; 12]));
+        let window_of = |key: &CounterKey| (key.end, key.start, key.window);
+        let mut found = Vec::new();
+        let mut next = self.counters.first_key_value().map(|(key, _)| key);
+        while let Some(first) = next {
+            let from = |account: &Account| {
+                let key = CounterKey { account: account.clone(), counter: String::new(), ..*first };
+                self.counters.range(key..).map(|(key, _)| key)
+            };
+            let is_own =
+                |key: &&CounterKey| window_of(key) == window_of(first) && key.account == *account;
+            found.extend(from(account).take_while(is_own).cloned());
+            next = from(&last_account).find(|key| window_of(key) != window_of(first));
         }
-        self.migrate_sums(entry, moved);
+        found
     }
 }
 
-/// Maps an account to the one that replaces it; `None` if it stays.
-pub(crate) type AccountMove<'a> = &'a dyn Fn(&Account) -> Option<Account>;
+/// Accounts, each with the one that replaces it.
+type AccountMoves = BTreeMap<Account, Account>;
 
 /// The account under its user's key; none if it already is, or is not a user's.
 pub(crate) fn keyed(account: &Account) -> Option<Account> {
@@ -179,17 +212,10 @@ pub(crate) fn keyed(account: &Account) -> Option<Account> {
     (key != *name).then_some(Account::Owner(key))
 }
 
-fn moved_counter(key: &CounterKey, moved: AccountMove<'_>) -> Option<CounterKey> {
-    moved(&key.account).map(|account| CounterKey { account, ..key.clone() })
-}
-
-/// Returns whether any hold changed.
-fn move_holds(holds: &mut [QuotaReservation], moved: AccountMove<'_>) -> bool {
-    let mut changed = false;
+fn move_holds(holds: &mut [QuotaReservation], moves: &AccountMoves) {
     for hold in holds {
-        if let Some(key) = moved_counter(&hold.key, moved) {
-            (hold.key, changed) = (key, true);
+        if let Some(account) = moves.get(&hold.key.account) {
+            hold.key.account = account.clone();
         }
     }
-    changed
 }

@@ -1,6 +1,5 @@
 //! Renames a user. Quotas and label counters move too, so that a new name resets nothing.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use tollbook_audit::actions::AdminAction;
@@ -18,11 +17,10 @@ impl State {
     /// Whether an active grant, a credential, a role or an SSO account belongs to this user.
     #[must_use]
     pub fn knows_user(&self, name: &str) -> bool {
-        let is_theirs = |owner: &Option<String>| self.is_owned_by(owner.as_deref(), name);
         self.sso_user(name).is_some()
             || self.role_assignment_of(name).is_some()
-            || self.grants_after("").any(|one| is_theirs(&one.owner))
-            || self.credentials().any(|one| is_theirs(&one.owner))
+            || self.grants_of_owner(name).any(|grant| grant.revoked_at.is_none())
+            || self.credentials_of(name).next().is_some()
     }
 
     /// `Conflict`: the new name is another user's. `NotFound`: the user is unknown, or was removed.
@@ -39,9 +37,10 @@ impl State {
         if self.knows_user(to) && !self.is_same_user(from, to) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
-        let grants = self.grants_after("");
-        let grants = grants.filter(|one| self.is_owned_by(one.owner.as_deref(), from));
-        let grants: Vec<Grant> = grants.cloned().collect();
+        let grants = self.grants_of_owner(from).filter(|grant| grant.revoked_at.is_none());
+        let mut grants: Vec<Grant> = grants.cloned().collect();
+        // Every release writes their records in this order.
+        grants.sort_by(|one, other| one.label.cmp(&other.label));
         within("grants", grants.len(), limits::OWNER_GRANTS)?;
         let former = self.user_named(from).map(|user| user.former_names.len());
         within("former names", former.unwrap_or(0), limits::FORMER_NAMES)?;
@@ -66,11 +65,12 @@ impl State {
             self.grant_change(entry, actor, AdminAction::GrantPut, grant);
         }
         let [old, new] = [from, to].map(|name| Account::Owner(UserKey::of(name).into()));
-        let moved = |account: &Account| (*account == old && old != new).then(|| new.clone());
-        self.move_accounts(entry, &moved);
+        if old != new {
+            self.move_accounts(entry, &[(old, new)].into());
+        }
         // Under the new name, the user could approve their own earlier requests.
         self.void_changes_of(entry, from);
-        self.void_outdated_requests(entry, None);
+        self.void_outdated_requests(entry);
         let side = |name: &str| Vec::from([("name", name.into()), self.user_id_field(to)]);
         let fields = (side(from), side(to));
         let event = AdminEvent { actor, action: AdminAction::OwnerRename, target: from, name: to };

@@ -22,8 +22,21 @@ use crate::{GATEWAY_ACTOR, State, limits};
 impl ToolTables {
     pub(crate) fn insert_staff(&mut self, staff: RoleAssignment) -> ToolRow {
         let row = ToolRow::Staff(staff.user.clone());
+        self.remove_staff(&staff.user);
+        self.index_staff(&staff, true);
         self.staff.insert(staff.user.clone(), staff);
         row
+    }
+
+    fn remove_staff(&mut self, user: &str) {
+        if let Some(old) = self.staff.remove(user) {
+            self.index_staff(&old, false);
+        }
+    }
+
+    fn index_staff(&mut self, staff: &RoleAssignment, is_present: bool) {
+        self.staff_by_name.set(&staff.user, staff.user.clone(), is_present);
+        self.staff_by_token.set((staff.token, staff.user.clone()), is_present);
     }
 
     pub(crate) fn insert_role_terms(&mut self, terms: RoleTerms) -> ToolRow {
@@ -42,13 +55,18 @@ impl State {
     /// The role assignment of the user with this name, in any letter case.
     #[must_use]
     pub fn role_assignment_of(&self, user: &str) -> Option<&RoleAssignment> {
-        self.staff().find(|known| {
-            if self.version() >= USER_KEYS {
-                self.is_same_user(&known.user, user)
-            } else {
-                may_be_same_user(&known.user, user)
-            }
-        })
+        if self.version() < USER_KEYS {
+            return self.staff().find(|known| may_be_same_user(&known.user, user));
+        }
+        let mut names = self.tools.staff_by_name.candidates(user);
+        self.tools.staff.get(names.find(|name| self.is_same_user(name, user))?)
+    }
+
+    /// The role assignments with this token. Only an early release could store more than one.
+    pub fn roles_with_token(&self, token: TokenHash) -> impl Iterator<Item = &RoleAssignment> {
+        let later = self.tools.staff_by_token.range((token, String::new())..);
+        let found = later.take_while(move |(other, _)| *other == token);
+        found.filter_map(|(_, user)| self.tools.staff.get(user))
     }
 
     fn role_terms(&self, user: &str) -> Option<&RoleTerms> {
@@ -177,7 +195,7 @@ impl State {
         let current = self.role_assignment_of(&new.user).map(|known| known.token);
         let is_taken = self.version() >= CHANGE_SETS
             && current != Some(new.token)
-            && self.staff().any(|other| other.token == new.token);
+            && self.roles_with_token(new.token).next().is_some();
         if current != replaces || is_taken {
             return Err(CommandResult::Stale);
         }
@@ -246,13 +264,13 @@ impl State {
 
     /// At the limit, evicts an expired SSO role. Its user gets it back by signing in.
     fn make_room_for_role(&mut self, entry: &mut Entry) -> Result<(), CommandResult> {
-        if self.tools.staff.len() < limits::STAFF {
+        if !self.is_full(Bound::Staff) {
             return Ok(());
         }
         let all = self.staff();
         let expired = all.filter(|one| one.expires <= entry.t && self.is_sso_role(&one.user));
         let oldest = expired.min_by_key(|one| one.expires);
-        let oldest = oldest.ok_or(CommandResult::Full(Bound::Staff))?;
+        let oldest = oldest.ok_or_else(|| self.full(Bound::Staff))?;
         self.role_remove(entry, GATEWAY_ACTOR, &oldest.user.clone());
         Ok(())
     }
@@ -287,7 +305,7 @@ impl State {
         let Some(RoleAssignment { user, role, .. }) = self.role_assignment_of(user).cloned() else {
             return CommandResult::NotFound;
         };
-        self.tools.staff.remove(&user);
+        self.tools.remove_staff(&user);
         entry.touch(Row::Tools(ToolRow::Staff(user.clone())));
         self.remove_role_terms(entry, &user);
         let event =

@@ -112,10 +112,7 @@ impl State {
         if self.code(&code.id).is_some() || self.sign_in(&code.id).is_some() {
             return Err(CommandResult::Conflict { revision: 0 });
         }
-        if self.oauth.by_end.len() >= limits::SIGN_INS {
-            return Err(CommandResult::Full(Bound::SignIns));
-        }
-        Ok(())
+        self.check_room(Bound::SignIns, 1)
     }
 
     pub(crate) fn code_put(

@@ -12,7 +12,9 @@ use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::admin_records::{AdminChange, AdminEvent};
 use crate::audit::describe;
 use crate::audit::entry::Entry;
-use crate::command::{GrantId, OAUTH, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS};
+use crate::command::{
+    GrantId, OAUTH, RELEASE_1_2, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS,
+};
 use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables, sso_user_key};
 use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::rows::Row;
@@ -24,11 +26,28 @@ const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked)
 impl OAuthTables {
     pub(crate) fn insert_sso_user(&mut self, sso_user: SsoUser) -> OAuthRow {
         let owner = sso_user.owner.clone();
+        self.remove_sso_user(&owner);
         self.groups_bytes = self.groups_bytes.saturating_add(bytes(&sso_user.groups));
-        if let Some(old) = self.sso_users.insert(sso_user_key(&owner), sso_user) {
-            self.groups_bytes = self.groups_bytes.saturating_sub(bytes(&old.groups));
+        if let Some(subject) = &sso_user.subject {
+            self.by_subject.set(&subject.id, owner.clone(), true);
         }
+        self.sso_users.insert(sso_user_key(&owner), sso_user);
         OAuthRow::SsoUser(owner)
+    }
+
+    fn remove_sso_user(&mut self, owner: &str) -> Option<SsoUser> {
+        let old = self.sso_users.remove(&sso_user_key(owner))?;
+        self.groups_bytes = self.groups_bytes.saturating_sub(bytes(&old.groups));
+        if let Some(subject) = &old.subject {
+            self.by_subject.set(&subject.id, owner.into(), false);
+        }
+        Some(old)
+    }
+
+    fn with_subject(&self, subject: &Subject) -> impl Iterator<Item = &SsoUser> {
+        let names = self.by_subject.candidates(&subject.id);
+        let users = names.filter_map(|name| self.sso_users.get(&sso_user_key(name)));
+        users.filter(move |user| user.subject.as_ref() == Some(subject))
     }
 }
 
@@ -40,7 +59,7 @@ impl State {
     /// The SSO rules. Without them, no user can sign in.
     #[must_use]
     pub fn sign_in_rules(&self) -> Option<&SignInRules> {
-        self.oauth.rules.as_ref()
+        self.oauth.rules.as_deref()
     }
 
     /// The user of this name who has signed in, or who was removed. Of two accounts whose names
@@ -85,7 +104,7 @@ impl State {
         actor: &str,
         text: String,
     ) -> CommandStepResult {
-        within("rules", text.len(), limits::OAUTH_TEXT_BYTES)?;
+        within("rules", text.len(), self.limit(Bound::SsoRulesBytes).max)?;
         let digest = |text: &str| -> [u8; 32] { Sha256::digest(text).into() };
         let old = self.sign_in_rules();
         let (before, after) = (old.map(|old| digest(&old.text)), Some(digest(&text)));
@@ -182,16 +201,14 @@ impl State {
     fn new_sso_user(&self, owner: String, subject: Subject) -> Result<SsoUser, CommandResult> {
         within("issuer", subject.issuer.len(), limits::URL_BYTES)?;
         within("subject", subject.id.len(), limits::ADDRESS_BYTES)?;
-        if self.oauth.sso_users.len() >= limits::SSO_USERS {
-            return Err(CommandResult::Full(Bound::SsoUsers));
-        }
+        self.check_room(Bound::SsoUsers, 1)?;
         // A blocked account must not return under another name.
-        let subject = Some(subject);
-        let mut same = self.sso_users().filter(|other| other.subject == subject);
-        if same.any(|other| other.removed || other.grants.values().any(|id| self.is_revoked(id))) {
+        let is_blocked =
+            |other: &SsoUser| other.removed || other.grants.values().any(|id| self.is_revoked(id));
+        if self.oauth.with_subject(&subject).any(is_blocked) {
             return Err(BARRED);
         }
-        Ok(SsoUser { owner, subject, ..SsoUser::default() })
+        Ok(SsoUser { owner, subject: Some(subject), ..SsoUser::default() })
     }
 
     pub(super) fn check_groups(
@@ -200,11 +217,11 @@ impl State {
         groups: &[String],
     ) -> Result<(), CommandResult> {
         within("groups", bytes(groups), limits::GROUPS_BYTES)?;
-        let more = bytes(groups).saturating_sub(bytes(&sso_user.groups));
-        if self.oauth.groups_bytes.saturating_add(more) > limits::ALL_GROUPS_BYTES {
-            return Err(CommandResult::Full(Bound::Groups));
+        // A user who joins a group must not lose their access to a full table.
+        if self.version() >= RELEASE_1_2 && self.sso_user(&sso_user.owner).is_some() {
+            return Ok(());
         }
-        Ok(())
+        self.check_room(Bound::Groups, bytes(groups).saturating_sub(bytes(&sso_user.groups)))
     }
 
     pub(crate) fn check_not_suspended(&self, owner: &str) -> Result<(), CommandResult> {
@@ -271,10 +288,8 @@ impl State {
 
     pub(crate) fn rename_sso_user(&mut self, entry: &mut Entry, from: &str, to: &str) {
         self.remove_codes_of(entry, from);
-        let stored = self.sso_user(from).map(|sso_user| sso_user_key(&sso_user.owner));
-        if let Some(mut sso_user) = stored.and_then(|key| self.oauth.sso_users.remove(&key)) {
-            let groups = bytes(&sso_user.groups);
-            self.oauth.groups_bytes = self.oauth.groups_bytes.saturating_sub(groups);
+        let stored = self.sso_user(from).map(|sso_user| sso_user.owner.clone());
+        if let Some(mut sso_user) = stored.and_then(|name| self.oauth.remove_sso_user(&name)) {
             let old = core::mem::replace(&mut sso_user.owner, to.into());
             entry.touch(Row::OAuth(OAuthRow::SsoUser(old)));
             entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
@@ -300,12 +315,17 @@ impl State {
     ) -> CommandStepResult {
         let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
         let old = self.user_fields(owner);
-        let (removed, stored) = (sso_user.removed, sso_user_key(&sso_user.owner));
-        if removed && sso_user.subject.is_some() && self.version() >= USER_IDS {
+        let removed = sso_user.removed;
+        let stored = sso_user.owner.clone();
+        if removed
+            && self.version() >= USER_IDS
+            && let Some(subject) = &sso_user.subject
+        {
             // An account that was stored under several names was removed under all of them.
-            let is_same = |other: &SsoUser| other.removed && other.subject == sso_user.subject;
-            for (_, other) in self.oauth.sso_users.extract_if(.., |_, other| is_same(other)) {
-                entry.touch(Row::OAuth(OAuthRow::SsoUser(other.owner)));
+            let same = self.oauth.with_subject(subject).filter(|other| other.removed);
+            for name in Vec::from_iter(same.map(|other| other.owner.clone())) {
+                self.oauth.remove_sso_user(&name);
+                entry.touch(Row::OAuth(OAuthRow::SsoUser(name)));
             }
         }
         sso_user.grants.retain(|_, grant| !self.is_revoked(grant));
@@ -314,7 +334,7 @@ impl State {
         }
         entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
         if removed {
-            self.oauth.sso_users.remove(&stored);
+            self.oauth.remove_sso_user(&stored);
         }
         let fields = (old, self.user_fields(owner));
         let event =
@@ -326,11 +346,8 @@ impl State {
         let sso_user = self.sso_user(owner);
         let is_removed = sso_user.is_some_and(|sso_user| sso_user.removed);
         let status = if is_removed { "removed" } else { "allowed" };
-        let grants = self.grants.values().filter(|grant| {
-            grant.revoked_at.is_none() && self.is_owned_by(grant.owner.as_deref(), owner)
-        });
-        let credentials = self.credentials.iter();
-        let credentials = credentials.filter(|one| self.is_owned_by(one.owner.as_deref(), owner));
+        let grants = self.grants_of_owner(owner).filter(|grant| grant.revoked_at.is_none());
+        let credentials = self.credentials_of(owner);
         let by_sso = sso_user.into_iter().flat_map(|sso_user| sso_user.grants.values());
         let blocked = by_sso.filter(|grant| self.is_revoked(grant));
         Vec::from([

@@ -1,5 +1,7 @@
 //! One-time codes and the sessions of the "My access" page. Only their hashes are stored.
 
+use alloc::vec::Vec;
+
 use crate::apply_helpers::{CommandStepResult, DONE};
 use crate::audit::entry::Entry;
 use crate::command::{Ticket, TicketHolder, TokenHash};
@@ -13,8 +15,20 @@ impl ConsoleTables {
     pub(crate) fn insert_ticket(&mut self, ticket: Ticket) -> ConsoleRow {
         let hash = ticket.hash.0;
         self.tickets_by_end.insert((ticket.until, hash));
+        if let TicketHolder::User(user) = &ticket.holder {
+            self.tickets_by_user.set(user, hash, true);
+        }
         self.tickets.insert(hash, ticket);
         ConsoleRow::Ticket(hash)
+    }
+
+    fn remove_ticket(&mut self, entry: &mut Entry, hash: [u8; 32]) {
+        let Some(ticket) = self.tickets.remove(&hash) else { return };
+        self.tickets_by_end.remove(&(ticket.until, hash));
+        if let TicketHolder::User(user) = &ticket.holder {
+            self.tickets_by_user.set(user, hash, false);
+        }
+        entry.touch(Row::Console(ConsoleRow::Ticket(hash)));
     }
 }
 
@@ -29,8 +43,8 @@ impl State {
         if self.ticket(&ticket.hash).is_some() {
             return Err(CommandResult::Conflict { revision: 0 });
         }
-        if self.console.tickets.len() >= limits::TICKETS && !self.forget_ticket(entry, 0) {
-            return Err(CommandResult::Full(Bound::Tickets));
+        if self.is_full(Bound::Tickets) && !self.forget_ticket(entry, 0) {
+            return Err(self.full(Bound::Tickets));
         }
         entry.touch(Row::Console(self.console.insert_ticket(ticket)));
         Ok(DONE)
@@ -53,12 +67,12 @@ impl State {
 
     /// Ends the sessions and codes that were issued to the SSO user of this name.
     pub(crate) fn remove_tickets_of(&mut self, entry: &mut Entry, name: &str) {
-        let theirs = self.console.tickets.extract_if(.., |_, ticket| {
+        let hashes = self.console.tickets_by_user.candidates(name);
+        let theirs = hashes.filter_map(|hash| self.console.tickets.get(hash)).filter(|ticket| {
             matches!(&ticket.holder, TicketHolder::User(user) if UserKey::matches(user, name))
         });
-        for (hash, ticket) in theirs {
-            self.console.tickets_by_end.remove(&(ticket.until, hash));
-            entry.touch(Row::Console(ConsoleRow::Ticket(hash)));
+        for hash in Vec::from_iter(theirs.map(|ticket| ticket.hash.0)) {
+            self.console.remove_ticket(entry, hash);
         }
     }
 
@@ -73,14 +87,12 @@ impl State {
     /// Deletes the ticket that expires first, if it expired at least `over_us` ago.
     fn forget_ticket(&mut self, entry: &mut Entry, over_us: u64) -> bool {
         let oldest = self.console.tickets_by_end.first().copied();
-        let Some((until, hash)) =
+        let Some((_, hash)) =
             oldest.filter(|(until, _)| until.0.saturating_add(over_us) <= entry.t.0)
         else {
             return false;
         };
-        self.console.tickets_by_end.remove(&(until, hash));
-        self.console.tickets.remove(&hash);
-        entry.touch(Row::Console(ConsoleRow::Ticket(hash)));
+        self.console.remove_ticket(entry, hash);
         true
     }
 }

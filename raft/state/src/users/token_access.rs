@@ -1,21 +1,22 @@
 //! Decides whether an access token that was issued under earlier SSO rules still works. It does as
 //! long as the active rules give its user exactly the access that the token's grant has.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::Server;
+use super::names::UserKey;
 use crate::State;
 use crate::audit::entry::Entry;
 use crate::command::SsoUser;
 use crate::command::{
-    CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, ServerId,
+    CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, RELEASE_1_2, ServerId,
 };
 use crate::rows::{Row, SignInRules};
+use crate::{Bound, Server};
 
 /// The provider's settings that decide who a user is, and in which groups.
 const IDENTITY: [&str; 6] =
@@ -31,6 +32,13 @@ pub(crate) struct AccessRules {
     redirects: Vec<String>,
     #[serde(default)]
     client_documents: Vec<String>,
+    /// The positions in `grants` of the rules that name a group, a user, or nobody in particular.
+    #[serde(skip)]
+    by_group: BTreeMap<String, Vec<usize>>,
+    #[serde(skip)]
+    by_owner: BTreeMap<UserKey, Vec<(usize, String)>>,
+    #[serde(skip)]
+    for_everyone: Vec<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -60,6 +68,22 @@ pub struct AccessOffer<'s> {
 }
 
 impl AccessRules {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut rules: Self = serde_json::from_str(text).ok()?;
+        for (at, rule) in rules.grants.iter().enumerate() {
+            for group in rule.groups.iter().flatten() {
+                rules.by_group.entry(group.clone()).or_default().push(at);
+            }
+            for owner in rule.owners.iter().flatten() {
+                rules.by_owner.entry(UserKey::of(owner)).or_default().push((at, owner.clone()));
+            }
+            if rule.groups.is_none() && rule.owners.is_none() {
+                rules.for_everyone.push(at);
+            }
+        }
+        Some(rules)
+    }
+
     pub(crate) fn has_groups_claim(&self) -> bool {
         self.provider.get("groups").is_some_and(Value::is_string)
     }
@@ -124,15 +148,17 @@ impl State {
 
     /// The usable grant rules that match a user, in order.
     fn rules_of<'s>(&'s self, user: &'s SsoUser) -> impl Iterator<Item = &'s AccessRule> {
-        let provisioned = self.provisioned_groups(&user.owner);
-        let rules = self.oauth.access.iter().flat_map(|rules| &rules.grants);
-        rules.filter(move |rule| {
+        let matching = self.oauth.access.iter().flat_map(|rules| {
+            let provisioned = self.provisioned_groups(&user.owner);
             let groups = provisioned.as_ref().unwrap_or(&user.groups);
-            let matches = (rule.groups.is_none() && rule.owners.is_none())
-                || rule.groups.iter().flatten().any(|group| groups.contains(group))
-                || rule.owners.iter().flatten().any(|name| self.is_same_user(name, &user.owner));
-            matches && self.is_rule_usable(rule.team.as_deref(), &rule.server, &rule.policy)
-        })
+            let of_groups = groups.iter().filter_map(|group| rules.by_group.get(group)).flatten();
+            let named = rules.by_owner.get(&UserKey::of(&user.owner)).into_iter().flatten();
+            let named = named.filter(|(_, name)| self.is_same_user(name, &user.owner));
+            let all = of_groups.chain(named.map(|(at, _)| at)).chain(&rules.for_everyone);
+            BTreeSet::from_iter(all).into_iter().filter_map(|at| rules.grants.get(*at))
+        });
+        matching
+            .filter(|rule| self.is_rule_usable(rule.team.as_deref(), &rule.server, &rule.policy))
     }
 
     /// The policy that the rules give a user on a server without a request.
@@ -200,6 +226,10 @@ impl State {
         // A sign-in leaves out a server whose rule names a removed policy.
         if self.version() >= IDENTITY_VERSION {
             given.retain(|_, policy| policy.is_some_and(|name| self.policy(name).is_some()));
+        }
+        // So does one for whose grant there is no room. The user keeps their other servers.
+        if self.version() >= RELEASE_1_2 && self.is_full(Bound::Grants) {
+            given.retain(|server, _| user.grants.contains_key(server));
         }
         let parts = self.parts_of(grant).filter(|(_, part)| part.revoked_at.is_none());
         let held: BTreeMap<_, _> =

@@ -483,7 +483,7 @@ fn assert_open_calls_bounded(mut world: World, full: usize) {
     let mut charged = id(full);
     charged.decision = tollbook_state::command::Decision::Allow { charges: vec![charge(0, 1)] };
     let two = intent(vec![charged, id(full + 1)]);
-    assert_eq!(world.one(Command::Intent(two)), CommandResult::Full(Bound::OpenPerGrant(full)));
+    assert_eq!(world.one(Command::Intent(two)), world.state.full(Bound::OpenPerGrant));
     assert_eq!((world.records().len(), world.used()), (before, 0));
     let last = world.one(Command::Intent(intent(vec![id(full)])));
     assert!(matches!(last, CommandResult::Admitted(_)));

@@ -118,7 +118,7 @@ pub(crate) fn annotation_rows() -> impl Iterator<Item = (&'static str, (Vec<u8>,
     let mut world = World::of_version(ANNOTATIONS);
     let basis = world.state.configuration_digest();
     world.one(propose("a", set("ann", Some(basis), &[new_grant(1)])));
-    let managed = Vec::from_iter(world.state.managed().map(|(name, of)| [&**name, &**of]));
+    let managed = Vec::from_iter(world.state.managed("").map(|(name, of)| [&**name, &**of]));
     assert_eq!(managed, [["grant/new-1", "4f2a9c1"]]);
     let rows = world.rows.into_iter().filter(|(key, _)| key[0] == b'2');
     ["annotations"].into_iter().zip(rows)
@@ -189,6 +189,6 @@ fn further_kinds_are_marked_as_managed_only_once_all_nodes_do_so() {
             TeamCommand::Put { actor: "root".into(), name: "red".into(), description: "d".into() };
         let basis = Some(world.state.configuration_digest());
         world.one(propose("a", set("root", basis, &[new_grant(1), team.into()])));
-        assert_eq!(Vec::from_iter(world.state.managed().map(|(name, _)| name.as_str())), marked);
+        assert_eq!(Vec::from_iter(world.state.managed("").map(|(name, _)| name.as_str())), marked);
     }
 }

@@ -77,7 +77,7 @@ fn a_lagging_node_cannot_bypass_two_person_approval() {
 fn changes_are_bounded_and_end_after_a_week() {
     let mut world = World::of_version(CONSOLE);
     world.run((100..164).map(|digest| propose(digest, ChangeKind::Proposal)).collect());
-    assert_eq!(world.one(propose(200, ChangeKind::Proposal)), CommandResult::Full(Bound::Changes));
+    assert_eq!(world.one(propose(200, ChangeKind::Proposal)), world.state.full(Bound::Changes));
     world.wait(limits::WEEK_US);
     world.one(propose(200, ChangeKind::Proposal));
     assert_eq!(world.state.change_requests().count(), 1);

@@ -41,7 +41,8 @@ fn a_handle_belongs_to_one_grant_and_writes_no_record() {
 fn the_oldest_handle_is_evicted_first_even_after_a_restart() {
     let mut world = World::of_version(HANDLES);
     let each = limits::HANDLES_PUT;
-    let whole = limits::HANDLES / each;
+    let most = world.state.limit(tollbook_state::Bound::Handles).max;
+    let whole = most / each;
     for from in (0..whole).step_by(limits::BATCH_COMMANDS) {
         let puts = (from..from + limits::BATCH_COMMANDS).map(|at| put(GRANT, at * each, each));
         world.run(puts.collect());
@@ -49,7 +50,7 @@ fn the_oldest_handle_is_evicted_first_even_after_a_restart() {
     let is_known = |state: &State, number| state.owns_handle(&GRANT, &handle(number));
     assert!(is_known(&world.state, 0));
     world.state = State::load(world.rows.clone().into_iter()).unwrap();
-    assert_eq!(world.one(put(GRANT, limits::HANDLES, 2)), done(true));
-    let known = [0, 1, 2, limits::HANDLES + 1].map(|number| is_known(&world.state, number));
+    assert_eq!(world.one(put(GRANT, most, 2)), done(true));
+    let known = [0, 1, 2, most + 1].map(|number| is_known(&world.state, number));
     assert_eq!(known, [false, false, true, true]);
 }

@@ -138,7 +138,7 @@ fn node_ids_are_never_reused() {
     assert_eq!(ask(&mut other, 1, "n2"), CommandResult::Joined { node: 8 });
     other.membership(&members(&[8, u32::MAX]));
     other.one(Command::JoinTokenPut(join_token(2)));
-    let none = CommandResult::Full(Bound::Nodes);
+    let none = world.state.full(Bound::Nodes);
     assert_eq!(ask(&mut other, 2, "n3"), none);
 }
 
@@ -179,7 +179,7 @@ fn tokens_are_bounded_in_time_and_number() {
     for id in 2..=count {
         assert_eq!(world.one(at(id, START + 2 * HOUR)), PUT);
     }
-    let full = CommandResult::Full(Bound::JoinTokens);
+    let full = world.state.full(Bound::JoinTokens);
     assert_eq!(world.one(at(99, START + 2 * HOUR)), full);
     world.wait(HOUR);
     assert_eq!(world.one(at(99, START + 2 * HOUR)), PUT, "the first is over");

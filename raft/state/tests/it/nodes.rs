@@ -70,7 +70,7 @@ fn start_records_of_non_members_are_evicted_at_the_limit() {
     at(&mut world, 10 + strangers, 7, node_start(1));
     let full = at(&mut world, 2001, 7, node_start(1));
     let last = at(&mut world, 11, 8, node_start(2));
-    assert_eq!(full, CommandResult::Full(Bound::Nodes));
+    assert_eq!(full, world.state.full(Bound::Nodes));
     assert!(matches!(last, CommandResult::Recorded { count: 1, .. }));
 }
 

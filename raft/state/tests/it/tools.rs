@@ -241,7 +241,7 @@ fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
     }
     assert!(is_admitted(world.one(under(40, 248..255))));
     assert!(is_admitted(world.one(under(41, 255..256))));
-    assert_eq!(world.one(under(42, 256..257)), CommandResult::Full(Bound::OwnerLabels));
+    assert_eq!(world.one(under(42, 256..257)), world.state.full(Bound::OwnerLabels));
     assert!(is_admitted(world.one(under(43, 0..1))));
     assert_eq!(world.seen(), 257);
     world.wait(26 * HOUR);

@@ -165,12 +165,12 @@ fn credentials_have_bounds() {
         sealed: sealed(1, limits::SEALED_BYTES - 6),
         ..put(0, "", 1, 0)
     };
-    let most = limits::CREDENTIALS_BYTES / limits::SEALED_BYTES;
+    let most = world.state.limit(Bound::CredentialsBytes).max / limits::SEALED_BYTES;
     for ids in (1..=most).collect::<Vec<_>>().chunks(200) {
         let puts = ids.iter().map(|id| set(largest(*id))).collect();
         assert!(world.run(puts).iter().all(RECORDED));
     }
-    let full = CommandResult::Full(Bound::CredentialsBytes);
+    let full = world.state.full(Bound::CredentialsBytes);
     assert_eq!(world.one(set(largest(most + 1))), full);
 }
 

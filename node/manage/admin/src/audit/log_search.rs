@@ -61,11 +61,11 @@ fn stored_user(state: &State, name: &str) -> Result<Option<SelectedUser>, Ambigu
         Err(former) if former.is_empty() => return Ok(None),
         Err(former) => return Err(AmbiguousUser(former.into_iter().map(recorded).collect())),
     };
-    let grants = state.grant_histories().filter(|it| it.user == Some(user.id));
+    let grants = state.grants_of_user(user.id);
     let others = state.users_ever_named(name).into_iter();
     Ok(Some(SelectedUser {
         user: recorded(user),
-        grants: grants.map(|it| String::from_iter(it.grant.0.map(char::from))).collect(),
+        grants: grants.map(|id| String::from_iter(id.0.map(char::from))).collect(),
         others: others.filter(|it| it.id != user.id).map(recorded).collect(),
     }))
 }

@@ -176,5 +176,5 @@ pub(crate) async fn create_keys(
 
 /// Rejects a request that needs a newer cluster version.
 pub(crate) fn check_version(context: &AdminContext, version: u16) -> Result<(), AdminApiError> {
-    context.replica.read(|state| checks::version(state, version))
+    context.replica.whole().read(|state| checks::version(state, version))
 }

@@ -92,7 +92,7 @@ pub(crate) async fn state(
     }
     let (hash_sender, hash) = oneshot::channel();
     let (sender, mut pieces) = mpsc::channel(1);
-    let stored = context.replica.whole().stored().clone();
+    let stored = context.replica.unscoped().stored().clone();
     drop(tokio::task::spawn_blocking(move || {
         if let Err(error) = stored.with_image(|image| send_state(image, hash_sender, &sender)) {
             tracing::warn!(%error, "the state was not sent for a backup");

@@ -11,6 +11,7 @@ use tollbook_api as api;
 use tollbook_base::times;
 use tollbook_control::monitoring;
 use tollbook_export::metrics::to_prometheus_text;
+use tollbook_state::Bound;
 
 use crate::AdminContext;
 use crate::web::problem::AdminApiError;
@@ -66,9 +67,9 @@ pub(crate) async fn status(
             term: applied.map_or(0, |applied| applied.term),
             records: state.head().map_or(0, tollbook_audit::Head::size),
             now: times::time(state.now()),
-            servers: state.servers().count(),
-            policies: state.policies().count(),
-            grants: state.grants().count(),
+            servers: state.count(Bound::Servers),
+            policies: state.count(Bound::Policies),
+            grants: state.count(Bound::Grants),
             open_calls: state.open_count(),
             locks: state.locks(now).count(),
             signed: *context.audit_log.signed.borrow(),

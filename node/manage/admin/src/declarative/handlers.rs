@@ -32,18 +32,18 @@ const REQUEST_BYTES_MAX: usize = 32 << 20;
 
 type WantedConfiguration = JsonBody<PlanRequest, REQUEST_BYTES_MAX>;
 
-/// Runs `work` on a copy of the configuration, so that calls do not wait for it.
+/// Runs `work` on a thread of its own, with the present state.
 pub(crate) async fn on_copy<T: Send + 'static>(
     context: &AdminContext,
     work: impl FnOnce(&ClusterState) -> T + Send + 'static,
 ) -> Result<T, AdminApiError> {
-    // One at a time, because each copy takes memory.
+    // One at a time, because a plan of all objects takes much memory.
     let turn = Arc::clone(&context.planning).acquire_owned().await;
     respond::catch_up(context).await?;
     let replica = context.replica.clone();
     let on_copy = move || {
         let _turn = turn;
-        work(&replica.read(ClusterState::without_calls))
+        replica.read(work)
     };
     respond::blocking(on_copy).await
 }

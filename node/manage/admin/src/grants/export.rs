@@ -17,6 +17,10 @@ pub(crate) fn managed_grants<'s>(
 /// Whether a grant is in a team's files or, for `None`, in the central ones. A team has those that
 /// only cover its servers, and that it has named.
 pub(crate) fn is_in_files_of(state: &State, grant: &Grant, team: Option<&str>) -> bool {
+    // Only a name with a dot can be a team's, which saves looking up the grant's servers.
+    if grant.has_token() && !grant.label.contains('.') {
+        return team.is_none();
+    }
     let is_named = |team: &&str| !grant.has_token() || is_name_of_team(team, &grant.label);
     let of = state.team_of_grant(grant).filter(is_named);
     of == team && !state.is_shared_grant(&grant.id)

@@ -129,10 +129,7 @@ impl MyAccessCaller {
             }
             TicketHolder::Role(..) => Vec::new(),
             TicketHolder::User(_) if self.user(state).is_none() => Vec::new(),
-            TicketHolder::User(name) => state
-                .grants()
-                .filter(|grant| state.is_owned_by(grant.owner.as_deref(), name))
-                .collect(),
+            TicketHolder::User(name) => state.grants_of_owner(name).collect(),
         };
         own.retain(|grant| grant.revoked_at.is_none());
         own.sort_by_key(|grant| &grant.label);

@@ -133,7 +133,7 @@ pub(crate) fn link(grant: GrantId, now: Micros) -> (Command, String) {
 pub(crate) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Grant, AdminApiError> {
     let id = text.as_bytes().try_into().ok().map(GrantId);
     let newest = || {
-        let named = state.grants().filter(|grant| grant.label == text);
+        let named = state.grants_labelled(text);
         named.max_by_key(|grant| grant.created)
     };
     let found = id.and_then(|id| state.grant(&id));

@@ -21,8 +21,6 @@ use crate::web::problem::AdminApiError;
 impl Planner<'_> {
     pub(crate) fn grants(&mut self) {
         self.unlisted_grants();
-        let revoked = self.state.grants().filter_map(|one| Some((&*one.label, one.revoked_at?)));
-        let revoked: BTreeMap<&str, Micros> = revoked.collect();
         for (name, wanted) in &self.wanted.grants {
             let servers = self.wanted_servers(name, wanted);
             let expiry = WantedExpiry::read(wanted.expires.as_deref(), self.context.now);
@@ -30,14 +28,16 @@ impl Planner<'_> {
             let Some((servers, expiry)) = servers.zip(expiry) else {
                 continue;
             };
-            match (self.state.grant_by_label(name), revoked.get(&**name)) {
-                (Some(old), _) => self.change_grant(old, wanted, &servers, expiry),
-                (None, when) => {
+            match self.state.grant_by_label(name) {
+                Some(old) => self.change_grant(old, wanted, &servers, expiry),
+                None => {
+                    let when =
+                        self.state.grants_labelled(name).filter_map(|it| it.revoked_at).max();
                     if let Some(when) = when.filter(|_| self.context.now < expiry.at) {
                         self.warn(format!(
                             "grant `{name}` was revoked at {}; the files create it again, with a \
                              new token",
-                            time(*when)
+                            time(when)
                         ));
                     }
                     self.create_grant(name, wanted, &servers, expiry);
@@ -57,7 +57,9 @@ impl Planner<'_> {
         for (server, policy) in of_sso.iter().filter(|(server, _)| self.is_hooks(server)) {
             uses.insert(policy, (server, vec!["policies", policy]));
         }
-        for grant in state.grants_after("") {
+        let hooks_servers = state.servers().filter(|server| server.upstream.is_hooks());
+        let granted = hooks_servers.flat_map(|server| state.grants_on(server.id));
+        for grant in granted.filter(|grant| grant.revoked_at.is_none()) {
             let is_pruned = self.request.prune && export::is_active(grant, self.context.now);
             if let Some((policy, server)) =
                 grant.policy.as_ref().zip(hooks::server(state, grant.server))
@@ -236,7 +238,23 @@ impl Planner<'_> {
     /// so they are pruned only with their server or policy.
     fn unlisted_grants(&mut self) {
         let (state, wanted) = (self.state, self.wanted);
-        for grant in state.grants_after("") {
+        let is_unlisted = |grant: &&Grant| {
+            grant.revoked_at.is_none()
+                && (grant.has_token() || (self.request.prune && grant.is_of_sign_ins()))
+                && !wanted.grants.contains_key(&grant.label)
+        };
+        let mut unlisted = Vec::from_iter(state.grants().filter(is_unlisted));
+        unlisted.sort_by_cached_key(|grant| grant.label.as_str());
+        for grant in unlisted {
+            if grant.has_token()
+                && export::is_active(grant, self.context.now)
+                && export::is_in_files_of(state, grant, self.context.team.as_deref())
+            {
+                self.unlisted("grant", &grant.label, self.revocation(grant.id));
+                continue;
+            } else if !self.request.prune {
+                continue;
+            }
             let own = state.parts_of(grant).map(|(_, part)| part);
             let own: Vec<_> = own.filter(|part| part.id == grant.id || part.is_part()).collect();
             let mut servers = own.iter().filter_map(|part| state.server(&part.server));
@@ -249,17 +267,10 @@ impl Planner<'_> {
                 wanted.policies.contains_key(name)
                     || self.is_foreign(&TeamObject::Policy(name.clone()))
             });
-            let is_managed = export::is_in_files_of(state, grant, self.context.team.as_deref());
-            if wanted.grants.contains_key(&grant.label) || grant.is_part() {
+            if keeps_server && keeps_policy {
                 continue;
-            } else if is_managed
-                && !grant.is_of_sign_ins()
-                && export::is_active(grant, self.context.now)
-            {
-                self.unlisted("grant", &grant.label, self.revocation(grant.id));
-            } else if !self.request.prune || (keeps_server && keeps_policy) {
-                continue;
-            } else if grant.is_of_sign_ins() && keeps_server {
+            }
+            if grant.is_of_sign_ins() && keeps_server {
                 // Revoking would lock its user out. The SSO rules assign a policy at the next
                 // refresh.
                 self.push(operations::update(&self.context.actor, grant, |put| {

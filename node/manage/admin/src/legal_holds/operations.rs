@@ -34,7 +34,7 @@ pub(crate) fn hold(
     let is_known = |user: &&String| {
         state.knows_user(user)
             || !state.users_ever_named(user).is_empty()
-            || state.grants().any(|it| state.is_owned_by(it.owner.as_deref(), user))
+            || state.grants_of_owner(user).next().is_some()
     };
     if let Some(user) = new.users.iter().find(|user| !is_known(user)) {
         return wrong(&format!(

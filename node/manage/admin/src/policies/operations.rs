@@ -105,7 +105,7 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
     let named = named.and_then(|(old, new)| only_restricts(old.root(), new.root()));
     // SSO rules create grants without approval, for any server that they name.
     let is_of_sso = state.sso_rule_targets().any(|(_, policy)| policy == put.name);
-    let grants = state.grants_after("").filter(|grant| grant.policy.as_ref() == Some(&put.name));
+    let grants = state.grants_with_policy(&put.name);
     let mut servers = BTreeSet::from_iter(grants.map(|grant| grant.server));
     servers.extend(state.servers().map(|server| server.id).filter(|_| is_of_sso));
     let is_listed = |tool: &String| servers.iter().all(|id| state.tool(*id, tool).is_some());

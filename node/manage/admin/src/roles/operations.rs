@@ -109,7 +109,7 @@ pub(crate) fn next_token(
 ) -> Result<(TokenHash, Option<String>), AdminApiError> {
     if let Some(hex) = given {
         let hash = tollbook_audit::unhex(hex.trim()).map(TokenHash);
-        let hash = hash.filter(|hash| state.staff().all(|one| one.token != *hash));
+        let hash = hash.filter(|hash| state.roles_with_token(*hash).next().is_none());
         return Ok((hash.ok_or(AdminApiError::TokenHash)?, None));
     }
     let is_own = state.role_assignment_of(actor).is_some() && state.is_same_user(actor, user);

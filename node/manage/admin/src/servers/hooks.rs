@@ -50,7 +50,7 @@ pub(crate) fn check_assigned_policy(
 
 /// Checks a policy's new text, if a grant or an SSO rule gives it to a hooks server.
 pub(crate) fn check_revision(state: &State, policy: &str, text: &str) -> Result<(), AdminApiError> {
-    let mut grants = state.grants_after("").filter(|grant| grant.policy.as_deref() == Some(policy));
+    let mut grants = state.grants_with_policy(policy);
     let granted = grants.find_map(|grant| Some(server(state, grant.server)?.name.clone()));
     let is_hooks = |name: &str| state.server_by_name(name).is_some_and(|it| it.upstream.is_hooks());
     let of_sso = || {

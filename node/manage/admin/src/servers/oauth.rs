@@ -125,10 +125,9 @@ fn known(context: &AdminContext, server: ServerId) -> KnownClients {
     let name = server_tokens(&server);
     KnownClients {
         own: client(&server),
-        has_users: context.replica.read(|state| {
-            let mut all = state.credentials();
-            all.any(|one| one.name == name && one.owner.is_some())
-        }),
+        has_users: context
+            .replica
+            .read(|state| state.credentials_named(&name).any(|tokens| tokens.owner.is_some())),
         others: all.iter().filter_map(client).collect(),
     }
 }

@@ -34,7 +34,10 @@ pub(crate) fn effects(state: &State, objects: &[TeamObject], to: Option<&str>) -
 }
 
 fn of_server(state: &State, id: ServerId, (from, to): (Option<&str>, Option<&str>)) -> Vec<String> {
-    let grants = listed(state.grants_after("").filter(|it| it.server == id).map(|it| &*it.label));
+    let active = state.grants_on(id).filter(|grant| grant.revoked_at.is_none());
+    let mut names = Vec::from_iter(active.map(|grant| &*grant.label));
+    names.sort_unstable();
+    let grants = listed(names.into_iter());
     let mut lines =
         Vec::from_iter((!grants.is_empty()).then(|| format!("its grants move: {grants}")));
     lines.extend(

@@ -75,16 +75,20 @@ pub(crate) async fn require_admin_auth(
             request.extensions_mut().insert(admin);
             request.extensions_mut().insert(staff);
             request.extensions_mut().insert(bearer.clone());
-            let response = match replica {
-                None => next.run(request).await,
-                Some(replica) => {
-                    let scoped =
-                        Arc::new(AdminContext { replica, ..AdminContext::clone(&context) });
-                    let handler: MethodRouter = guard.handler.clone().with_state(scoped);
-                    let Ok(response) = TowerToHyperService::new(handler).call(request).await;
-                    response
+            let turns = context.turns.of(&request);
+            let handler = async {
+                match replica {
+                    None => next.run(request).await,
+                    Some(replica) => {
+                        let scoped =
+                            Arc::new(AdminContext { replica, ..AdminContext::clone(&context) });
+                        let handler: MethodRouter = guard.handler.clone().with_state(scoped);
+                        let Ok(response) = TowerToHyperService::new(handler).call(request).await;
+                        response
+                    }
                 }
             };
+            let response = super::turns::run(turns, Box::pin(handler)).await;
             as_problem(response).map(|body| while_allowed(context, bearer, session, body))
         }
         Err(refused) => {
@@ -151,8 +155,8 @@ pub(crate) fn bearer_of(
             matches!(ticket.holder, TicketHolder::Role(..)).then_some(AdminCredential::Login(hash))
         }
         None => state
-            .staff()
-            .find(|staff| staff.token == hash)
+            .roles_with_token(hash)
+            .next()
             .map(|staff| AdminCredential::User(staff.user.clone(), hash)),
     };
     context.replica.read(known).ok_or(AdminApiError::TokenUnknown)
@@ -276,8 +280,9 @@ fn holder(
             }
         }
     };
-    let is_theirs = |staff: &&RoleAssignment| (staff.token, &staff.user) == (token, &user);
-    let staff = context.replica.read(|state| state.staff().find(is_theirs).cloned());
+    let is_theirs = |staff: &&RoleAssignment| staff.user == user;
+    let staff =
+        context.replica.read(|state| state.roles_with_token(token).find(is_theirs).cloned());
     let staff = staff.ok_or(AdminApiError::RoleOver)?;
     if context.replica.read(|state| state.is_suspended(&user)) {
         return Err(AdminApiError::UserSuspended);

@@ -20,7 +20,7 @@ use tollbook_oauth::error::OAuthError;
 use tollbook_raft::{ChangeError, CommitError, NodeId};
 use tollbook_state::errors::TeamFault;
 use tollbook_state::limits::SET_COMMANDS;
-use tollbook_state::{ApprovalFailure, Bound, CommandResult, Rejection};
+use tollbook_state::{ApprovalFailure, CommandResult, Rejection, SystemLimit};
 use tollbook_upstream::routes::RouteError;
 use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::stdio::StdioFailure;
@@ -100,7 +100,7 @@ pub(crate) enum AdminApiError {
     #[error("{}", summary(.0))]
     Findings(Vec<Finding>),
     #[error("the cluster has reached its limit of {0}; remove some")]
-    Full(Bound),
+    Full(SystemLimit),
     #[error("grant `{name}` is permanently revoked; create a new grant")]
     GrantRevoked { name: String },
     #[error("an active grant is already named `{name}`; revoke it first, or choose another name")]

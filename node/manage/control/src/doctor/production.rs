@@ -253,7 +253,7 @@ pub async fn checklist(probe: &NodeStatusProbe, sso_roles: &[StaffRole]) -> Vec<
     let reports = &probe.ask_all().await;
     let voters = probe.cluster.status().members.values().filter(|member| member.voter).count();
     let config = &probe.identity.config;
-    probe.gateway.replica.read(|state| {
+    probe.cluster.read(|state| {
         let deployment = Deployment { probe, reports, config, state, voters, sso_roles };
         let item = |requirement: &Requirement| ChecklistItem {
             id: requirement.id.to_owned(),

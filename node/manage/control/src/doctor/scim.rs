@@ -1,8 +1,8 @@
 //! Reports where the gateway may not follow the identity provider.
 
 use tollbook_api::Diagnosis;
+use tollbook_state::State;
 use tollbook_state::command::StaffRole;
-use tollbook_state::{State, UserKey};
 
 /// The users that one finding names.
 const NAMES_MAX: usize = 5;
@@ -35,8 +35,7 @@ pub(super) fn check(state: &State) -> Vec<Diagnosis> {
 /// Every production cluster has these roles, and no identity provider knows their holders.
 fn is_scraper_or_backup_job(state: &State, name: &str) -> bool {
     let role = state.role_assignment_of(name).map(|assignment| assignment.role);
-    let mut owners = state.grants().filter_map(|grant| grant.owner.as_deref());
     matches!(role, Some(StaffRole::Monitor | StaffRole::Backup))
         && state.further_roles(name).is_empty()
-        && !owners.any(|owner| UserKey::matches(owner, name))
+        && state.grants_of_owner(name).next().is_none()
 }

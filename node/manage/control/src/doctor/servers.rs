@@ -23,7 +23,7 @@ const CHECKED_WITHIN: Duration = Duration::from_secs(30);
 pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     // The cluster checks have already reported these.
     let outages = gateway.outages();
-    let servers: Vec<(String, Upstream, Option<String>)> = gateway.replica.read(|state| {
+    let servers: Vec<(String, Upstream, Option<String>)> = gateway.replica.read_copy(|state| {
         let all = state
             .servers()
             .filter(|one| !one.upstream.is_hooks() && !outages.contains_key(&one.name));
@@ -50,7 +50,7 @@ pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
             None => Some(Diagnosis::warning("upstream", failure?)),
         })
         .chain(late)
-        .chain(gateway.replica.read(shared_homes))
+        .chain(gateway.replica.read_copy(shared_homes))
         .collect()
 }
 

@@ -50,7 +50,7 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     let all = calls.chain(state.change_requests().map(|one| (one.status, one.until)));
     let waiting = all.filter(|(status, until)| *status == ApprovalStatus::Waiting && now < *until);
     scrape.count(&table::APPROVALS_WAITING, &[], waiting.count() as u64);
-    scrape.count(&table::MARKS, &[], state.marks().len() as u64);
+    scrape.count(&table::MARKS, &[], state.count(tollbook_state::Bound::Marks) as u64);
     scrape.count(&table::MARKS_OF_USER, &[], state.highest_mark_count() as u64);
     scrape.time(&table::BREAK_GLASS, &[], state.last_break_glass().map(|it| it.time));
     for source in LockSource::ALL {

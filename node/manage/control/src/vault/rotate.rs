@@ -150,7 +150,7 @@ impl Vault {
         for key in &row.keys {
             self.unwrapped(&row, key.number)?;
         }
-        let old: Vec<_> = self.replica.read(|state| {
+        let old: Vec<_> = self.replica.read_copy(|state| {
             let old = state.sealed_values();
             let old = old.filter(|(.., sealed)| sealed_by(sealed) != Some(newest.number));
             let old = old.filter(|(id, version, _)| !damaged.contains(&(*id, *version)));
@@ -198,7 +198,7 @@ impl Vault {
         if !values.is_empty() {
             return Ok(Some(VaultCommand::Reseal { values }));
         }
-        let is_done = self.replica.read(|state| {
+        let is_done = self.replica.read_copy(|state| {
             let newest = state.vault().and_then(VaultRow::newest);
             state.sealed_values().all(|(.., sealed)| sealed_by(sealed) == newest)
         });

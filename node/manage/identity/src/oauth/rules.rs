@@ -314,7 +314,9 @@ impl Rules {
         is_user: impl Fn(&str) -> bool,
         groups: &[String],
     ) -> Option<(usize, &GrantRule)> {
-        self.standing_rules(server, is_user, groups).next()
+        self.grants.iter().enumerate().find(|(_, rule)| {
+            rule.server == server && rule.request.is_none() && rule.matches(&is_user, groups)
+        })
     }
 
     /// Whether the user can request access to any server.
@@ -325,13 +327,12 @@ impl Rules {
     /// The matching rules that give access without a request, in order.
     pub(crate) fn standing_rules(
         &self,
-        server: &str,
         is_user: impl Fn(&str) -> bool,
         groups: &[String],
-    ) -> impl Iterator<Item = (usize, &GrantRule)> {
-        self.grants.iter().enumerate().filter(move |(_, rule)| {
-            rule.server == server && rule.request.is_none() && rule.matches(&is_user, groups)
-        })
+    ) -> impl Iterator<Item = &GrantRule> {
+        self.grants
+            .iter()
+            .filter(move |rule| rule.request.is_none() && rule.matches(&is_user, groups))
     }
 }
 

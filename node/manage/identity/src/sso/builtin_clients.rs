@@ -135,11 +135,9 @@ impl AuthorizationServer {
         let has_rule = main.is_some() || !further.is_empty();
         let has_offer = provider.rules.offers_access(self.broker.is_user(owner), &user.groups);
         let (has_it, lacks) = self.broker.store.replica.read(|state| match own {
-            BuiltinClient::Access => (
-                has_offer
-                    || state.grants().any(|grant| state.is_owned_by(grant.owner.as_deref(), owner)),
-                "no grant yet",
-            ),
+            BuiltinClient::Access => {
+                (has_offer || state.grants_of_owner(owner).next().is_some(), "no grant yet")
+            }
             BuiltinClient::Console => (
                 has_rule || state.role_assignment_of(owner).is_some(),
                 "no role, and the console needs the role `reader`",

@@ -119,11 +119,9 @@ impl AuthorizationServer {
         let has_grant = || {
             self.broker.store.replica.read(|state| {
                 let mut live = state
-                    .grants()
+                    .grants_of_owner(owner)
                     .filter(|grant| grant.revoked_at.is_none() && !grant.is_of_sign_ins());
-                live.any(|grant| {
-                    grant.server == flow.server && state.is_owned_by(grant.owner.as_deref(), owner)
-                })
+                live.any(|grant| grant.server == flow.server)
             })
         };
         let allowed = self.broker.allowed(provider, flow.server, (owner, &sso_user.groups));

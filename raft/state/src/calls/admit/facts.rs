@@ -182,7 +182,8 @@ impl State {
             }
             for left in facts.marks.iter().flat_map(|used| &used.left) {
                 added = added.saturating_add(left.hashes.len());
-                if !left.hashes.is_empty() && stored.saturating_add(added) > limits::MARKS_PER_USER
+                if !left.hashes.is_empty()
+                    && stored.saturating_add(added) > self.limit(Bound::MarksOfUser).max
                 {
                     let cause = Cause::Rule { rule: left.rule, indeterminate: false };
                     let denial = cause_ruling(&self.stack_of(grant), element, cause, 0)?;
@@ -198,8 +199,8 @@ impl State {
             Ok(())
         } else if decisions.any(|decision| decision.answer == CheckAnswer::NotAsked) {
             Err(CommandResult::Stale)
-        } else if added > 0 && self.marks().len().saturating_add(added) > limits::MARKS {
-            Err(CommandResult::Full(Bound::Marks))
+        } else if added > 0 && !self.has_room(Bound::Marks, added) {
+            Err(self.full(Bound::Marks))
         } else {
             Ok(())
         }

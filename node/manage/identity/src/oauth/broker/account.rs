@@ -1,5 +1,6 @@
 //! Checks that a user's account is still active, and what access the SSO rules now give it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,27 +144,26 @@ impl TokenBroker {
         server: ServerId,
         (owner, groups): (&str, &[String]),
     ) -> Vec<(ServerId, String)> {
-        let replica = &self.store.replica;
-        let provisioned = replica.read(|state| state.provisioned_groups(owner));
+        let state = self.store.replica.copy();
+        let provisioned = state.provisioned_groups(owner);
         let groups = provisioned.as_deref().unwrap_or(groups);
-        let asked: Vec<(ServerId, String)> = self.store.replica.read(|state| {
-            let all = state.servers().filter(|one| {
-                one.id == server || (server == ServerId::ALL && !one.upstream.is_hooks())
-            });
-            all.map(|one| (one.id, one.name.clone())).collect()
-        });
-        let allowed = asked.into_iter().filter_map(|(id, name)| {
-            let mut rules = provider.rules.standing_rules(&name, self.is_user(owner), groups);
-            let rule = rules.find(|(_, rule)| {
-                replica
-                    .read(|state| state.is_rule_usable(rule.team.as_deref(), &name, &rule.policy))
-            });
+        let mut allowed = BTreeMap::new();
+        let is_user = |named: &str| state.is_same_user(named, owner);
+        for rule in provider.rules.standing_rules(is_user, groups) {
+            if let Some(named) = state.server_by_name(&rule.server)
+                && state.is_rule_usable(rule.team.as_deref(), &rule.server, &rule.policy)
+            {
+                allowed.entry(named.id).or_insert_with(|| rule.policy.clone());
+            }
+        }
+        let granted = state.sso_user(owner).into_iter().flat_map(|user| user.grants.keys());
+        for id in granted.filter(|id| state.requested_grant(owner, **id).is_some()) {
             // The state puts the requested policy in its place, for as long as that access lasts.
-            let is_requested = || replica.read(|state| state.requested_grant(owner, id).is_some());
-            let policy = rule.map(|(_, rule)| rule.policy.clone());
-            Some((id, policy.or_else(|| is_requested().then(String::new))?))
-        });
-        allowed.take(limits::GRANT_SERVERS).collect()
+            allowed.entry(*id).or_default();
+        }
+        let is_mcp = |id: &ServerId| state.server(id).is_some_and(|it| !it.upstream.is_hooks());
+        allowed.retain(|id, _| *id == server || (server == ServerId::ALL && is_mcp(id)));
+        allowed.into_iter().take(limits::GRANT_SERVERS).collect()
     }
 
     /// Returns a predicate for whether a name in a rule refers to this user.

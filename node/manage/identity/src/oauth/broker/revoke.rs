@@ -36,7 +36,7 @@ impl TokenBroker {
     pub fn tokens_of_server(&self, server: ServerId) -> Vec<Revocation> {
         let name = server_tokens(&server);
         let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
-            let all = state.credentials().filter(|one| one.name == name);
+            let all = state.credentials_named(&name);
             all.map(|one| TokenSlot::Server(server, one.owner.clone())).collect()
         });
         slots.iter().filter_map(|slot| self.revocation(slot)).collect()

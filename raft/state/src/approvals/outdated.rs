@@ -1,0 +1,117 @@
+//! Voids the approval requests that a change has outdated, so that reverting the change does not
+//! revive them. It reads only the requests that depend on the changed rows.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::audit::entry::Entry;
+use crate::command::{GrantId, RELEASE_1_2, TeamObject};
+use crate::rows::oauth::OAuthRow;
+use crate::rows::tools::ToolRow;
+use crate::rows::{Row, TeamRow};
+use crate::table::KeyTable;
+use crate::{ApprovalRequest, ApprovalStatus, State};
+
+impl State {
+    /// Has the requests checked when the present command is done.
+    pub(crate) fn void_outdated_requests(&mut self, entry: &mut Entry) {
+        if self.version() >= RELEASE_1_2 {
+            entry.may_outdate_requests = true;
+        } else {
+            // Members of an earlier version check all requests at once, and so also void those
+            // whose grant has expired.
+            self.void(entry, self.outdated(self.requests()));
+        }
+    }
+
+    pub(crate) fn void_outdated_requests_of(&mut self, entry: &mut Entry, grant: GrantId) {
+        self.void(entry, self.outdated(self.requests_of(grant)));
+    }
+
+    /// The row of a removed credential no longer says whose it was, so its command does.
+    pub(crate) fn void_requests_with_credential(&mut self, entry: &mut Entry, owner: Option<&str>) {
+        if self.version() < RELEASE_1_2 {
+            return;
+        }
+        let outdated = match owner {
+            Some(owner) => {
+                let grants = self.grants_of_owner(owner);
+                self.outdated(grants.flat_map(|grant| self.requests_of(grant.id)))
+            }
+            None => self.outdated(self.requests()),
+        };
+        self.void(entry, outdated);
+    }
+
+    /// Runs after a command that has called [`Self::void_outdated_requests`].
+    pub(crate) fn void_requests_of_changed_rows(&mut self, entry: &mut Entry) {
+        let outdated = match self.dependent_requests(&entry.dirty) {
+            Some(requests) => self.outdated(requests.into_iter()),
+            None => self.outdated(self.requests()),
+        };
+        self.void(entry, outdated);
+    }
+
+    /// `None` if any request may depend on these rows.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`is_current` reads only these rows")]
+    fn dependent_requests(&self, rows: &BTreeSet<Row>) -> Option<Vec<&ApprovalRequest>> {
+        // Roles, names and marks decide only whether the votes still count.
+        let voted = self.tools.voted_requests.iter();
+        let mut found = Vec::from_iter(voted.filter_map(|id| self.request(id)));
+        let mut objects = BTreeSet::new();
+        for row in rows {
+            objects.insert(match row {
+                Row::Grant(grant) => {
+                    found.extend(self.requests_of(*grant));
+                    continue;
+                }
+                Row::Policy(name) if self.is_guardrail(name) => return None,
+                Row::Policy(name) => TeamObject::Policy(name.clone()),
+                Row::Server(server)
+                | Row::OAuth(OAuthRow::Connector(server))
+                | Row::Tools(
+                    ToolRow::Inventory(server)
+                    | ToolRow::Pinned(server)
+                    | ToolRow::Tool(server, _)
+                    | ToolRow::Variants(server, _),
+                ) => TeamObject::Server(*server),
+                Row::Team(row) => match &**row {
+                    TeamRow::Guardrails(_) => return None,
+                    TeamRow::Object(object) => object.clone(),
+                    TeamRow::Team(_) | TeamRow::Roles(_) => continue,
+                },
+                _ => continue,
+            });
+        }
+        for object in objects {
+            found.extend(self.requests_among(match object {
+                TeamObject::Server(id) => self.grant_indexes.by_server.get(&id),
+                TeamObject::Policy(name) => self.grant_indexes.by_policy.get(&name),
+                TeamObject::Credential(_) | TeamObject::Lock(_) => None,
+            }));
+        }
+        Some(found)
+    }
+
+    /// The requests of these grants. It reads the grants or the requests, whichever are fewer.
+    pub(super) fn requests_among(
+        &self,
+        grants: Option<&KeyTable<GrantId>>,
+    ) -> Vec<&ApprovalRequest> {
+        match grants {
+            None => Vec::new(),
+            Some(grants) if grants.len() < self.tools.requests.len() => {
+                grants.iter().flat_map(|grant| self.requests_of(*grant)).collect()
+            }
+            Some(grants) => self.requests().filter(|it| grants.contains(&it.grant)).collect(),
+        }
+    }
+
+    fn outdated<'s>(
+        &self,
+        requests: impl Iterator<Item = &'s ApprovalRequest>,
+    ) -> Vec<ApprovalRequest> {
+        let open = requests.filter(|request| request.status != ApprovalStatus::Void);
+        open.filter(|request| !self.is_current(request)).cloned().collect()
+    }
+}
