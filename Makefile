@@ -33,7 +33,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
-	connections advisories
+	connections advisories scale idle-streams sizing
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -51,7 +51,7 @@ endef
 # Some systems have a NAME in their environment.
 name = $(if $(filter command line,$(origin NAME)),$(NAME))
 
-gateways all-benchmarks agentdojo hook stdio-start archive speed: PROFILE = release
+gateways all-benchmarks agentdojo hook stdio-start archive speed idle-streams sizing: PROFILE = release
 # These are about the binary that ships.
 build end-to-end instructions decisions: override PROFILE = release
 
@@ -199,6 +199,18 @@ slow-disk: toolchain #suite Nodes under load must respond in time while their sy
 stalls: toolchain #suite Three nodes must stay responsive while clients send the worst known inputs
 	$(call programs,tollbook)
 	python3 -B bench/worst-inputs/stalls.py $(PROGRAMS)/tollbook
+
+scale: toolchain #suite No admin request may cause an election or fail a call, on three nodes with USERS (4000)
+	$(call programs,tollbook)
+	loadtest/scale/run administration $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
+
+idle-streams: toolchain #bench The CPU time of the idle streams of USERS (10000) with SSO, compared with a call's
+	$(call programs,tollbook)
+	loadtest/scale/run streams $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
+
+sizing: toolchain #bench One node's memory, start time and disk as it grows to USERS (100000)
+	$(call programs,tollbook)
+	loadtest/scale/run population $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
 
 worst-inputs: toolchain #bench The costliest known input of each operator and filter; SEARCH=1 looks for worse
 	$(call programs,worst_inputs)
@@ -353,7 +365,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: export TOLLBOOK_THOROUGH := 1
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls desktop-test deploy-test advisories ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
