@@ -120,7 +120,7 @@ pub struct Difference<'t> {
     listing: Listing,
     caller: Option<ListCaller>,
     changed: Vec<&'t ListedTool>,
-    examiner: Examiner,
+    state: Box<State>,
 }
 
 impl<'t> Difference<'t> {
@@ -170,13 +170,16 @@ impl<'t> Difference<'t> {
             },
             caller,
             changed,
-            examiner: Examiner::new(state, server),
+            state: Box::new(state.clone()),
         })
     }
 
     /// Scans the changed tools for findings, which takes as long as compiling their schemas.
     pub fn into_command(mut self) -> ToolCommand {
-        self.listing.tools = self.examiner.examine_all(&self.changed);
+        if !self.changed.is_empty() {
+            let examiner = Examiner::new(&self.state, self.listing.server);
+            self.listing.tools = examiner.examine_all(&self.changed);
+        }
         match self.caller {
             Some(caller) => ToolCommand::ListedTo(self.listing, caller),
             None => ToolCommand::Listed(self.listing),

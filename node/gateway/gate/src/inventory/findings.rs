@@ -68,7 +68,7 @@ pub(super) struct Examiner {
 }
 
 impl Examiner {
-    /// Only copies data, because the state is locked meanwhile.
+    /// Reads the tools of all servers, so it needs a copy of the state.
     pub(super) fn new(state: &State, server: ServerId) -> Self {
         Self {
             neighbours: Neighbour::all(state, server),
@@ -88,9 +88,12 @@ impl Examiner {
         });
         self.neighbours.extend(listed);
         self.neighbours.sort_by_key(|one| one.elsewhere.is_none());
+        // The keys are costly, and many servers have the same tools.
+        let mut keys_of = HashMap::new();
         for (at, one) in self.neighbours.iter().enumerate() {
-            for key in ToolDefinition::lookalike_keys(&one.name) {
-                self.by_key.entry(key).or_default().push(at);
+            let keys = keys_of.entry(&one.name);
+            for key in keys.or_insert_with(|| ToolDefinition::lookalike_keys(&one.name)) {
+                self.by_key.entry(key.clone()).or_default().push(at);
             }
         }
         let names = changed.iter().map(|tool| tool.name.clone());
