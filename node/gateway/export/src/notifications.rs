@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use tollbook_audit::Micros;
 use tollbook_state::command::{NotificationKind, ProposedChange};
-use tollbook_state::{ApprovalRequest, ApprovalStatus, State, StoredLock};
+use tollbook_state::{ApprovalRequest, ApprovalStatus, Destination, State, StoredLock};
 
 pub use self::webhook::{Webhook, signing_key};
 use crate::iso_time;
@@ -128,28 +128,90 @@ fn printable(text: &str) -> String {
     escaped.replace("\\'", "'").replace("\\\"", "\"")
 }
 
-/// The notifications with a time after `after`, up to `now`, oldest first.
-#[must_use]
-pub fn due(
-    state: &State,
-    after: Micros,
-    now: Micros,
-    confirmation_link: impl Fn(&ApprovalRequest) -> Option<String>,
-) -> Vec<Notification> {
-    let mut all = approvals(state, after, now, confirmation_link);
-    all.extend(quarantines(state, after));
-    all.extend(expiries(state, after, now));
-    all.extend(locks(state, after, now));
-    all.extend(version_changes(state, after));
-    let broken = state.last_break_glass().filter(|broken| after < broken.time);
-    all.extend(broken.map(|broken| {
-        let key = broken.time.0.to_string();
-        Notification::new(NotificationKind::BreakGlass, broken.time, key)
-            .with("reason", &broken.reason)
-            .with("two_person", state.two_person().name())
-    }));
-    all.sort_by_key(|one| one.time);
-    all
+/// Items in the order of their times.
+#[derive(Debug)]
+struct ByTime<T>(Vec<(Micros, T)>);
+
+impl<T> ByTime<T> {
+    fn new(items: impl Iterator<Item = (Micros, T)>) -> Self {
+        let mut items = Vec::from_iter(items);
+        items.sort_by_key(|(time, _)| *time);
+        Self(items)
+    }
+
+    fn after(&self, after: Micros) -> &[(Micros, T)] {
+        self.0.split_at(self.0.partition_point(|(time, _)| *time <= after)).1
+    }
+}
+
+/// The events that one pass over the state has found, for any number of webhooks.
+#[derive(Debug)]
+pub struct NotifiableEvents {
+    /// The notifications that are the same at every position.
+    single: ByTime<Notification>,
+    /// The quarantined tools, by the name of their server.
+    quarantined: Vec<(String, ByTime<String>)>,
+    /// The names of grants and of roles, by the expiry of their tokens.
+    expiring: [ByTime<String>; 2],
+}
+
+impl NotifiableEvents {
+    /// Finds the events with a time after `after`, up to `now`.
+    #[must_use]
+    pub fn find(
+        state: &State,
+        after: Micros,
+        now: Micros,
+        confirmation_link: impl Fn(&ApprovalRequest) -> Option<String>,
+    ) -> Self {
+        let mut single = approvals(state, after, now, confirmation_link);
+        single.extend(locks(state, after, now));
+        single.extend(version_changes(state, after));
+        let broken = state.last_break_glass().filter(|broken| after < broken.time);
+        single.extend(broken.map(|broken| {
+            let key = broken.time.0.to_string();
+            Notification::new(NotificationKind::BreakGlass, broken.time, key)
+                .with("reason", &broken.reason)
+                .with("two_person", state.two_person().name())
+        }));
+        Self {
+            single: ByTime::new(single.into_iter().map(|one| (one.time, one))),
+            quarantined: quarantined_tools(state, after),
+            expiring: expiring_tokens(state, after, now).map(|tokens| {
+                ByTime::new(tokens.into_iter().map(|(name, expires)| (expires, name.to_owned())))
+            }),
+        }
+    }
+
+    /// A destination's notifications with a time after `after`, oldest first.
+    #[must_use]
+    pub fn due(&self, destination: &Destination, after: Micros) -> Vec<Notification> {
+        let settings = &destination.settings;
+        let single = self.single.after(after).iter().map(|(_, one)| one);
+        let wanted = single.filter(|one| {
+            one.kind.is_some_and(|kind| settings.sends(kind))
+                || one.named_destinations.contains(&destination.name)
+        });
+        let mut all = Vec::from_iter(wanted.cloned());
+        if settings.sends(NotificationKind::ToolQuarantined) {
+            for (server, tools) in &self.quarantined {
+                all.extend(quarantine(server, tools.after(after)));
+            }
+        }
+        if settings.sends(NotificationKind::TokenExpiring) {
+            let announced = Micros(after.0.saturating_add(EXPIRY_NOTICE_US));
+            let [grants, roles] = &self.expiring;
+            all.extend(expiries(grants.after(announced), roles.after(announced)));
+        }
+        all.sort_by_key(|one| one.time);
+        all
+    }
+}
+
+fn sorted_names(items: &[(Micros, String)]) -> Vec<&str> {
+    let mut names = Vec::from_iter(items.iter().map(|(_, name)| name.as_str()));
+    names.sort_unstable();
+    names
 }
 
 fn locks(state: &State, after: Micros, now: Micros) -> impl Iterator<Item = Notification> {
@@ -232,19 +294,23 @@ fn approvals(
     calls.chain(changes).collect()
 }
 
-/// One notification for each server, because one release can change all of its tools.
-fn quarantines(state: &State, after: Micros) -> impl Iterator<Item = Notification> {
-    state.servers().filter_map(move |server| {
+fn quarantined_tools(state: &State, after: Micros) -> Vec<(String, ByTime<String>)> {
+    let servers = state.servers().filter_map(|server| {
         let tools = state.tools_of(server.id);
         let tools = tools.map(|tool| (tool.changed.unwrap_or(tool.first_seen), tool));
         let tools = tools.filter(|(time, tool)| after < *time && state.is_quarantined(tool));
-        let (times, names): (Vec<Micros>, Vec<&str>) =
-            tools.map(|(time, tool)| (time, &*tool.name)).unzip();
-        let time = times.into_iter().max()?;
-        let key = format!("{} {}", server.name, time.0);
-        let notification = Notification::new(NotificationKind::ToolQuarantined, time, key);
-        Some(notification.with("server", &server.name).with_list("tools", &names))
-    })
+        let tools = ByTime::new(tools.map(|(time, tool)| (time, String::from(&*tool.name))));
+        (!tools.0.is_empty()).then(|| (String::from(&*server.name), tools))
+    });
+    servers.collect()
+}
+
+/// One notification for each server, because one release can change all of its tools.
+fn quarantine(server: &str, tools: &[(Micros, String)]) -> Option<Notification> {
+    let (time, _) = tools.last()?;
+    let key = format!("{server} {}", time.0);
+    let notification = Notification::new(NotificationKind::ToolQuarantined, *time, key);
+    Some(notification.with("server", server).with_list("tools", &sorted_names(tools)))
 }
 
 /// The grants and the roles whose tokens expire within a week of `now`, but not within a week of
@@ -266,12 +332,11 @@ pub fn expiring_tokens(state: &State, after: Micros, now: Micros) -> [BTreeMap<&
 }
 
 /// One notification for all tokens that are due.
-fn expiries(state: &State, after: Micros, now: Micros) -> Option<Notification> {
-    let [grants, roles] = expiring_tokens(state, after, now);
-    let ends = || grants.values().chain(roles.values()).copied();
+fn expiries(grants: &[(Micros, String)], roles: &[(Micros, String)]) -> Option<Notification> {
+    let ends = || grants.iter().chain(roles).map(|(expires, _)| *expires);
     let (first, last) = ends().min().zip(ends().max())?;
     let time = Micros(last.0.saturating_sub(EXPIRY_NOTICE_US));
-    let [grants, roles] = [grants, roles].map(|all| Vec::from_iter(all.into_keys()));
+    let [grants, roles] = [grants, roles].map(sorted_names);
     let notification = Notification::new(NotificationKind::TokenExpiring, time, time.0.to_string())
         .with_list("grants", &grants)
         .with_list("roles", &roles);

@@ -21,6 +21,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tollbook_state::Destination;
 
 pub use self::sender::Senders;
+use self::webhooks::SharedScan;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
@@ -28,6 +29,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 pub async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
     let (audit_log, deliveries) = (&senders.audit_log, &senders.audit_log.identity.deliveries);
     let mut running: BTreeMap<String, (u64, AbortOnDropHandle<()>)> = BTreeMap::new();
+    let scan = SharedScan::default();
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
         let leads = audit_log.cluster.status().leads;
         let is_ours = |one: &&Destination| {
@@ -48,17 +50,17 @@ pub async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
         for destination in new {
             let (name, revision) = (destination.name.clone(), destination.revision);
             deliveries.start(&name);
-            let task = tasks.spawn(serve(Arc::clone(&senders), destination));
+            let task = tasks.spawn(serve(Arc::clone(&senders), destination, scan.clone()));
             running.insert(name, (revision, AbortOnDropHandle::new(task)));
         }
     }
 }
 
-async fn serve(senders: Arc<Senders>, destination: Destination) {
+async fn serve(senders: Arc<Senders>, destination: Destination, scan: SharedScan) {
     if destination.settings.kind.is_export() {
         Box::pin(exports::run(&senders, &destination)).await;
     } else if destination.settings.kind.is_webhook() {
-        Box::pin(webhooks::run(&senders, &destination)).await;
+        Box::pin(webhooks::run(&senders, &destination, &scan)).await;
     } else {
         Box::pin(witnesses::run(&senders, &destination)).await;
     }

@@ -1,12 +1,15 @@
-//! Sends notifications to one webhook.
+//! Sends notifications to webhooks. Each has a task, and all share one scan of the state.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use tokio::sync::Mutex;
 
+use tollbook_base::clock::Moment;
 use tollbook_export::delivery::DeliveryError;
-use tollbook_export::notifications::{self, Notification};
+use tollbook_export::notifications::{NotifiableEvents, Notification};
 use tollbook_state::command::{DeliveryPosition, DestinationKind, NotificationKind};
 use tollbook_state::{Destination, Micros};
 
@@ -14,6 +17,8 @@ use super::sender::{RetryPauses, Senders};
 
 /// The time between two rounds of messages. Slack allows one message a second.
 const SEND_EVERY: Duration = Duration::from_secs(1);
+/// How long webhooks use a scan. A webhook never uses the same one in two successful rounds.
+const SCAN_AGE_MAX: Duration = Duration::from_millis(500);
 const WEBHOOK_ROUND_MAX: usize = 50;
 /// If more approval requests are waiting to be announced, a chat gets one summary message.
 const CHAT_REQUESTS_MAX: usize = 5;
@@ -25,13 +30,60 @@ const FAILURE_AGE_MAX_US: u64 = 600_000_000;
 /// The notifications that were sent, but are not covered by the replicated position.
 type SentKeys = BTreeSet<(Option<NotificationKind>, String)>;
 
+struct EventScan {
+    /// The oldest position that `events` covers.
+    after: Micros,
+    now: Micros,
+    /// The time of the state that was read. No position may pass it.
+    log_time: Micros,
+    events: NotifiableEvents,
+    failing_servers: Vec<Notification>,
+    usable_until: Moment,
+}
+
+impl EventScan {
+    fn new(senders: &Senders, position: Micros) -> Self {
+        let gateway = &senders.audit_log.gateway;
+        let now = gateway.replica.now();
+        let state = gateway.replica.copy();
+        let webhooks = state.destinations().filter(|one| one.settings.kind.is_webhook());
+        let after = webhooks.map(|one| Micros(one.position.next)).fold(position, Ord::min);
+        let events = NotifiableEvents::find(&state, after, now.max(state.now()), |request| {
+            gateway.confirmation_link(&state, request)
+        });
+        Self {
+            after,
+            now,
+            log_time: state.now(),
+            events,
+            failing_servers: failing_servers(senders, now),
+            usable_until: gateway.clock.moment().after(SCAN_AGE_MAX),
+        }
+    }
+}
+
+/// The newest scan. The first webhook that finds it too old replaces it.
+#[derive(Clone, Default)]
+pub(super) struct SharedScan(Arc<Mutex<Option<Arc<EventScan>>>>);
+
+impl SharedScan {
+    async fn covering(&self, senders: &Senders, position: Micros) -> Arc<EventScan> {
+        let mut newest = self.0.lock().await;
+        let now = senders.audit_log.gateway.clock.moment();
+        let usable = newest.take().filter(|scan| now < scan.usable_until && scan.after <= position);
+        let scan = usable.unwrap_or_else(|| Arc::new(EventScan::new(senders, position)));
+        *newest = Some(Arc::clone(&scan));
+        scan
+    }
+}
+
 /// Runs until it is dropped.
-pub(super) async fn run(senders: &Senders, destination: &Destination) {
+pub(super) async fn run(senders: &Senders, destination: &Destination, shared: &SharedScan) {
     let (mut pauses, mut sent) = (RetryPauses::default(), SentKeys::new());
     let name = destination.settings.credential.as_deref().unwrap_or("");
     loop {
         let version = senders.vault.version(name, None);
-        match send_due(senders, destination, &mut sent).await {
+        match send_due(senders, destination, shared, &mut sent).await {
             Ok(()) => {
                 pauses = RetryPauses::default();
                 tokio::time::sleep(SEND_EVERY).await;
@@ -57,20 +109,13 @@ pub(super) async fn run(senders: &Senders, destination: &Destination) {
 async fn send_due(
     senders: &Senders,
     destination: &Destination,
+    shared: &SharedScan,
     sent: &mut SentKeys,
 ) -> Result<(), DeliveryError> {
     let (settings, position) = (&destination.settings, senders.position(destination));
-    let now = senders.audit_log.gateway.replica.now();
-    let (mut due, log_time) = senders.audit_log.cluster.read(|state| {
-        let link = |request: &_| senders.audit_log.gateway.confirmation_link(state, request);
-        let due = notifications::due(state, Micros(position.next), now.max(state.now()), link);
-        (due, state.now())
-    });
-    let is_wanted = |one: &Notification| {
-        one.kind.is_some_and(|it| settings.sends(it))
-            || one.named_destinations.contains(&destination.name)
-    };
-    due.retain(is_wanted);
+    let scan = shared.covering(senders, Micros(position.next)).await;
+    let EventScan { now, log_time, .. } = *scan;
+    let mut due = scan.events.due(destination, Micros(position.next));
     // The replicated time does not advance in an idle cluster, and the position must not pass it.
     // Any commit advances it.
     if due.iter().any(|one| log_time < one.time) {
@@ -78,7 +123,11 @@ async fn send_due(
         return Ok(());
     }
     let moves_position = !due.is_empty();
-    due.extend(failing_servers(senders, now).into_iter().filter(is_wanted));
+    if settings.sends(NotificationKind::ServerFailing) {
+        due.extend_from_slice(&scan.failing_servers);
+    }
+    // A slow receiver must not keep an old scan in memory.
+    drop(scan);
     let key = |one: &Notification| (one.kind, one.key.clone());
     let keys: SentKeys = due.iter().map(key).collect();
     // A server that recovers and fails again within the hour is not announced again.
