@@ -7,6 +7,7 @@ use http::{HeaderMap, StatusCode};
 use tollbook_audit::execution::Execution;
 use tollbook_mcp::headers::HeaderFault;
 use tollbook_mcp::{Era, Id, Malformed, reply};
+use tollbook_state::SystemLimit;
 use tollbook_upstream::broker::NoToken;
 use tollbook_upstream::headers::EVENTS;
 
@@ -48,6 +49,8 @@ const VERSION_UNSUPPORTED: &str = "The gateway requires HTTP/1.1, including from
 /// to a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
+    /// The replicated state has no room for the call.
+    AtLimit(SystemLimit),
     /// The body did not arrive in time.
     BodyLate,
     /// The body is larger than `limits.body_bytes`.
@@ -98,7 +101,7 @@ pub(crate) enum Refusal {
     NoCredential,
     /// The call must be captured, and this node cannot encrypt payloads.
     NoPayloadKey,
-    /// No quorum responded, or the ledger is full.
+    /// No quorum responded.
     NoQuorum,
     /// A request or a receipt must be signed, and this node has no key for that.
     NoSigningKey,
@@ -212,6 +215,10 @@ impl Refusal {
         let plain = Reply::empty;
         let invalid = |status, text: &str| reply::error(status, id, -32_600, text, None).into();
         match self {
+            Self::AtLimit(limit) => {
+                let why = format!("the gateway has reached its limit of {limit}");
+                reply::unavailable(id, &why, RETRY_AFTER_S).into()
+            }
             Self::BodyLate => invalid(408, "timed out waiting for the request body"),
             Self::BodyTooLarge { limit } => invalid(413, &too_large(*limit)),
             Self::Busy => later("too many calls are in flight"),
@@ -376,7 +383,7 @@ impl Refusal {
             Self::MethodNotAllowed { .. } => "method_not_allowed",
             Self::NoCredential => "no_credential",
             Self::NoPayloadKey => "no_payload_key",
-            Self::NoQuorum => "no_quorum",
+            Self::AtLimit(_) | Self::NoQuorum => "no_quorum",
             Self::NoSigningKey => "no_signing_key",
             Self::NoToken(_) => "no_token",
             Self::NotHanded => "not_handed",

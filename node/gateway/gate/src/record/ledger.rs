@@ -26,7 +26,7 @@ use tollbook_state::command::{
     CallId, Command, EVIDENCE, GrantId, Handle, IssuerCommand, List, NotCaptured, PolicyDigest,
     RELEASE_1_1, SenderCommand, Status, UsedProof,
 };
-use tollbook_state::{AdmittedCall, CommandResult, State};
+use tollbook_state::{AdmittedCall, CommandResult, State, SystemLimit};
 use tollbook_upstream::secret::SentCredentials;
 
 pub(crate) use self::denials::DeniedCall;
@@ -341,7 +341,7 @@ impl Ledger {
             Ok(CommandResult::Unauthorised(reason)) => {
                 Refusal::Unauthenticated(Unauthenticated::of(reason, grant.id))
             }
-            Ok(CommandResult::Full(bound)) => self.at_limit(grant, &bound.to_string()),
+            Ok(CommandResult::Full(limit)) => self.at_limit(grant, limit),
             Ok(other) => {
                 tracing::error!(
                     result = %other,
@@ -395,13 +395,13 @@ impl Ledger {
     }
 
     /// Rejects a call for which the replicated state has no room.
-    fn at_limit(&self, grant: &Grant, bound: &str) -> Refusal {
-        let message = format!("there are {bound}, which is the limit");
+    fn at_limit(&self, grant: &Grant, limit: SystemLimit) -> Refusal {
+        let message = format!("there are {limit}, which is the limit");
         tracing::warn!("rejected a call: {message}");
         let outage = ServerOutage::new("system_limit", message);
         self.count_refusal(grant, outage.reason);
         self.outages.fail(grant, None, outage, self.clock.moment());
-        Refusal::NoQuorum
+        Refusal::AtLimit(limit)
     }
 
     /// Commits the record of a filtered list, which must precede the response. If the server's
@@ -465,6 +465,7 @@ impl Ledger {
                 let replayed = Unauthenticated::Sender(SenderFault::ProofReplayed, Some(grant.id));
                 Err(Refusal::Unauthenticated(replayed))
             }
+            Ok(Ok(CommandResult::Full(limit))) => Err(self.at_limit(grant, limit)),
             Ok(Ok(_) | Err(_)) | Err(_) => Err(Refusal::NoQuorum),
         }
     }

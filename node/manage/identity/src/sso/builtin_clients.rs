@@ -21,6 +21,7 @@ use super::{AuthorizationServer, SsoRouteResult, page};
 use crate::oauth::provider::{IdentifiedUser, Provider};
 use crate::tickets::TicketPurpose;
 use tollbook_oauth::client::AuthorizationAttempt;
+use tollbook_oauth::error::OAuthError;
 use tollbook_oauth::form::Parameters;
 
 pub(super) const CODE_WITHIN: Duration = Duration::from_secs(60);
@@ -179,11 +180,15 @@ impl AuthorizationServer {
     ) -> SsoRouteResult {
         let store = &self.broker.store;
         let (code, ticket) = purpose.draw(TicketHolder::User(owner), store.now(), life);
-        let Ok(CommandResult::Put { .. }) =
-            store.replica.commit(&ConsoleCommand::TicketPut(ticket).into()).await
-        else {
-            return Err(Rejected::request("the cluster did not confirm the sign-in; try again"));
-        };
+        match store.replica.commit(&ConsoleCommand::TicketPut(ticket).into()).await {
+            Ok(CommandResult::Put { .. }) => {}
+            Ok(CommandResult::Full(limit)) => return Err(OAuthError::Full(limit).into()),
+            Ok(_) | Err(_) => {
+                return Err(Rejected::request(
+                    "the cluster did not confirm the sign-in; try again",
+                ));
+            }
+        }
         self.probe.wait_until_applied().await;
         Ok(self.send_back(client, &[("code", &code)]))
     }

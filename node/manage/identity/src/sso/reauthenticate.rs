@@ -131,6 +131,7 @@ impl AuthorizationServer {
                 "this authentication was already used for another confirmation; if you did not \
                  make that one, stop your agent and tell an administrator",
             )),
+            Ok(CommandResult::Full(limit)) => Err(OAuthError::Full(limit).into()),
             Ok(_) | Err(_) => {
                 Err(Rejected::request("the cluster did not store the authentication; try again"))
             }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tollbook_state::command::split_row;
 use tollbook_state::command::{CallId, Cause, NotCaptured, OwnerProof};
-use tollbook_state::{ApprovalRequest, Denial, DeniedBy, ElementResult, State};
+use tollbook_state::limits::{GRANT_REQUESTS_BYTES, WAITING_PER_GRANT};
+use tollbook_state::{ApprovalRequest, Bound, Denial, DeniedBy, ElementResult, State};
 
 use super::{AdmissionError, Ledger};
 use crate::answer::denial::{self, UNKNOWN_VALUE_ADVICE};
@@ -96,6 +97,10 @@ impl Ledger {
         let is_cause =
             |row| matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == row);
         let objection = texts.objections.into_iter().find(|(row, _)| is_cause(*row));
+        let at_limit = self.replica.read(|state| reached_limit(state, &denial));
+        if let Some(reason) = &at_limit {
+            tracing::warn!("denied a call: {reason}");
+        }
         self.replica.read(|state| {
             let pending = denial.request.as_ref().filter(|_| denial.reason == Some("ask"));
             let request = pending.and_then(|(id, _)| state.request(id));
@@ -109,7 +114,7 @@ impl Ledger {
                     .filter(|request| request.options.owner == Some(OwnerProof::Client))
                     .map(|request| request.call),
                 hint: texts.hint.or_else(of_values),
-                objection: objection.map(|(_, text)| text),
+                objection: at_limit.or_else(|| objection.map(|(_, text)| text)),
                 position: self.position(denial.call, denial.index, denial.frame),
                 denial,
             }
@@ -128,6 +133,24 @@ impl Ledger {
         let url = self.sso_url.as_deref()?.trim_end_matches('/');
         Some(format!("{url}/me/#/confirm/{}", request.id))
     }
+}
+
+/// Names the system limit that caused a denial, if one did.
+fn reached_limit(state: &State, denial: &Denial) -> Option<String> {
+    // Large requests cannot fill the last quarter.
+    let bytes_max = state.limit(Bound::RequestsBytes).max / 4 * 3;
+    let limit = match denial.reason? {
+        "marks_full" => state.limit(Bound::MarksOfUser).to_string(),
+        "too_many" if state.is_full(Bound::Requests) => state.limit(Bound::Requests).to_string(),
+        "too_many" if state.count(Bound::RequestsBytes) >= bytes_max => {
+            state.limit(Bound::RequestsBytes).to_string()
+        }
+        "too_many" => format!(
+            "{WAITING_PER_GRANT} pending requests or {GRANT_REQUESTS_BYTES} bytes of one grant"
+        ),
+        _ => return None,
+    };
+    Some(format!("the gateway has no room within its limit of {limit}"))
 }
 
 /// If a rule denied the call outright: whether one of its conditions is `not_known`.
