@@ -17,7 +17,7 @@ use super::report::UncheckedReason;
 use crate::history::{HistoryError, RecordedChange, micros_of};
 
 /// If the records name more values than this, the sets are not rebuilt.
-const VALUES_MAX: usize = 1 << 22;
+const VALUES_MAX: usize = 1 << 24;
 /// The holder of the shared sets.
 const SHARED: &str = "shared";
 
