@@ -144,14 +144,14 @@ groups:
         annotations:
           summary: "External check {{ $labels.check }} is slow."
           runbook: docs/how-to/alerts.md#tollbookcheckslow
-      - alert: TollbookMarksFilling
-        expr: max by (job) (tollbook_marks_of_one_user) > 80000 or max by (job) (tollbook_marks) > 838860
+      - alert: TollbookLimitFilling
+        expr: max by (job, limit) (tollbook_limit_used{warns="true"} / tollbook_limit_max) >= 0.8
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "A user or the cluster is close to the limit of marks."
-          runbook: docs/how-to/alerts.md#tollbookmarksfilling
+          summary: "The system limit {{ $labels.limit }} is at least 80% used."
+          runbook: docs/how-to/alerts.md#tollbooklimitfilling
       - alert: TollbookDenialSpike
         expr: |
           sum by (job) (increase(tollbook_decisions_total{decision="deny"}[1h])) > 100

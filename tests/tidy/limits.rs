@@ -14,6 +14,7 @@ const ROWS: &[(&str, &str)] = &[
     ("User name", "commands/NAME_BYTES"),
     ("Grants", "commands/GRANTS"),
     ("Servers, policies", "commands/SERVERS=commands/POLICIES"),
+    ("Servers in metrics", "LABELLED_SERVERS_MAX"),
     ("A server's URL", "upstream/URL_BYTES_MAX commands/HEADERS"),
     ("Stored credentials", "commands/CREDENTIALS vault/VALUE_BYTES_MAX CREDENTIALS_BYTES"),
     ("Users with roles", "STAFF ROLE_SERVERS"),

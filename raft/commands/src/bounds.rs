@@ -111,4 +111,11 @@ impl Bound {
     pub const fn displaces(self) -> bool {
         matches!(self, Self::Handles | Self::HookFacts | Self::Rounds | Self::Settled)
     }
+
+    /// Whether operators are warned before the limit. A table that displaces is full in ordinary
+    /// use, and any user can fill their own queue of access requests.
+    #[must_use]
+    pub const fn warns(self) -> bool {
+        !self.displaces() && !matches!(self, Self::AccessRequestsOfUser)
+    }
 }

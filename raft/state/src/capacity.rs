@@ -17,8 +17,8 @@ pub struct LimitUse {
     pub unit: &'static str,
     pub used: u64,
     pub max: u64,
-    /// See [`Bound::displaces`].
-    pub displaces: bool,
+    /// See [`Bound::warns`].
+    pub warns: bool,
 }
 
 impl LimitUse {
@@ -44,10 +44,30 @@ impl State {
     pub fn limits_in_use(&self) -> impl Iterator<Item = LimitUse> {
         Bound::ALL.iter().map(|bound| LimitUse {
             unit: bound.unit(),
-            used: self.count(*bound) as u64,
+            used: self.count_lasting(*bound) as u64,
             max: self.limit(*bound).max as u64,
-            displaces: bound.displaces(),
+            warns: bound.warns(),
         })
+    }
+
+    /// Like [`Self::count`], without the ended rows that are deleted as soon as room is needed.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other tables retain no such rows")]
+    fn count_lasting(&self, bound: Bound) -> usize {
+        let now = self.now();
+        let ended = match bound {
+            Bound::Grants => self.ended.due(|(end, _)| *end <= now).count(),
+            Bound::JoinTokens => self.join_tokens().filter(|token| token.expires <= now).count(),
+            Bound::Nodes => self.starts.len().saturating_sub(self.cluster.members.nodes.len()),
+            Bound::Staff => {
+                let expired = self.staff().filter(|role| role.expires <= now);
+                expired.filter(|role| self.is_sso_role(&role.user)).count()
+            }
+            Bound::Tickets => {
+                self.console.tickets.values().filter(|ticket| ticket.until <= now).count()
+            }
+            _ => 0,
+        };
+        self.count(bound).saturating_sub(ended)
     }
 
     /// What counts against a limit. For a limit on each object, that of the fullest one.

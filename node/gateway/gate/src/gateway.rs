@@ -433,7 +433,7 @@ impl Gateway {
         for (server, outage) in self.outages() {
             scrape.flag(&table::SERVER_OUTAGE, &[&server, outage.reason], true);
         }
-        self.replica.read(|state| {
+        self.replica.read_copy(|state| {
             self.metrics.scrape(state, scrape);
             self.policies.checks.scrape(state, scrape);
             self.sessions.catalog.scrape(state, self.clock.moment(), scrape);

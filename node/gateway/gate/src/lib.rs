@@ -40,6 +40,7 @@ pub mod sender;
 pub mod session_routing;
 pub mod sessions;
 pub mod signing;
+pub mod system_limits;
 mod tls;
 pub mod tool_poll;
 mod trace;

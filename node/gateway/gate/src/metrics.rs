@@ -24,7 +24,7 @@ const BUCKETS: [f64; 12] =
 const SERVER_BUCKETS: [f64; 12] =
     [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0, 300.0];
 /// The most servers that have their own label.
-const LABELLED_SERVERS_MAX: usize = 200;
+pub(crate) const LABELLED_SERVERS_MAX: usize = 2048;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Reason {
@@ -53,7 +53,7 @@ pub(crate) struct Metrics {
     pub(crate) traces: Option<TraceQueue>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ServerMetrics {
     allowed: Counter,
     denied: Counter,
@@ -158,15 +158,21 @@ impl Metrics {
         scrape.count(&table::CONNECTIONS_REFUSED, &[], self.connections_refused.get());
         scrape.count(&table::RESULTS_REDACTED, &[], self.redacted.get());
         scrape.count(&table::RESULTS_WITHHELD, &[], self.withheld.get());
+        // Calls wait for this lock, so the series are written after it is released.
         let mut servers = self.servers.write();
+        let mut labelled = Vec::new();
         servers.retain(|id, _| state.server(id).is_some());
         for server in state.servers() {
             if servers.len() < LABELLED_SERVERS_MAX || servers.contains_key(&server.id) {
                 let metrics = servers.entry(server.id).or_insert_with(ServerMetrics::new);
-                metrics.scrape(&server.name, scrape);
+                labelled.push((&server.name, metrics.clone()));
             }
         }
-        if servers.len() >= LABELLED_SERVERS_MAX {
+        drop(servers);
+        for (name, metrics) in &labelled {
+            metrics.scrape(name, scrape);
+        }
+        if labelled.len() >= LABELLED_SERVERS_MAX {
             self.other_servers.scrape("(other)", scrape);
         }
     }

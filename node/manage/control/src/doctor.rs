@@ -5,6 +5,7 @@ mod cluster;
 mod disk;
 mod expiry;
 mod files;
+mod limits;
 mod policies;
 mod production;
 mod scim;
@@ -70,11 +71,13 @@ pub async fn thorough(probe: &NodeStatusProbe, reloader: &Arc<Reloader>) -> Vec<
     found.extend(expiry::check(&probe.gateway));
     let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();
     let reloader = Arc::clone(reloader);
+    let gateway = Arc::clone(&probe.gateway);
     let local = tokio::task::spawn_blocking(move || {
         let identity = &reloader.identity;
         let mut found = check_directory(&identity.dir);
         found.extend(files::check_pending(&reloader));
         found.extend(files::check_descriptors(&identity.config));
+        found.extend(limits::check(&gateway));
         found.extend(disk::check_backup(&identity.dir, last_backup, identity.clock.wall()));
         found
     });

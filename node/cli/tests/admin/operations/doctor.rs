@@ -11,7 +11,7 @@ use flate2::read::GzDecoder;
 use rustix::process::{Resource, Rlimit, prlimit};
 
 use tollbook_base::clock::Clock;
-use tollbook_kit::{assert_has, code, output_of, retry, stdout};
+use tollbook_kit::{assert_has, code, http, output_of, retry, stdout};
 
 use super::certificates::Ca;
 use super::fixture::PackagedNode;
@@ -99,6 +99,31 @@ fn faults_of_configuration_and_files() {
     let found = stdout(&node.run("doctor"));
     assert_has(&found, "error[node]: the node in");
     assert_has(&found, "error[file_modes]");
+}
+
+#[test]
+fn a_limit_is_announced_before_it_refuses() {
+    let node = PackagedNode::serving("");
+    let checker = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = checker.local_addr().unwrap();
+    let add = |number: u32| node.run(&format!("check add c{number} --url http://{address}/"));
+    for number in 1..=25 {
+        assert_eq!(code(&add(number)), 0);
+    }
+    assert_clean(&node);
+
+    assert_eq!(code(&add(26)), 0);
+    assert_finds(&node, "limits", &["26 of at most 32 external checks", "no more can be added"]);
+    let token = fs::read_to_string(node.path("data/admin.token")).unwrap();
+    let bearer = format!("Authorization: Bearer {}\r\n", token.trim());
+    let metrics = http::send("GET", &(node.url("admin") + "/metrics"), &bearer, "").body;
+    assert_has(&metrics, r#"tollbook_limit_used{limit="external_checks",warns="true"} 26"#);
+    assert_has(&metrics, r#"tollbook_limit_max{limit="external_checks",warns="true"} 32"#);
+
+    for number in 27..=32 {
+        assert_eq!(code(&add(number)), 0);
+    }
+    assert_has(&String::from_utf8_lossy(&add(33).stderr), "limit of 32 external checks");
 }
 
 #[test]

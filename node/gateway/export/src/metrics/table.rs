@@ -68,6 +68,10 @@ metrics! {
             "Questions to external checks: `allow`, `deny` or `failed`";
         CHECK_SECONDS: Histogram "tollbook_check_seconds" [check]
             "Time until an external check has answered or failed, with the wait for a slot";
+        LIMIT_USED: Gauge "tollbook_limit_used" [limit, warns]
+            "How much of a system limit is in use. `warns` is `false` if it may stay full";
+        LIMIT_MAX: Gauge "tollbook_limit_max" [limit, warns]
+            "The value of that limit";
         MARKS: Gauge "tollbook_marks" []
             "Stored marks";
         MARKS_OF_USER: Gauge "tollbook_marks_of_one_user" []
@@ -179,8 +183,8 @@ mod tests {
 Each node serves these metrics in OpenMetrics format at `/metrics` on its admin listener. See
 [Monitor a gateway](../how-to/monitoring.md#scrape-metrics-with-prometheus) for scraping and alerts.
 
-No label contains a token, an argument or any other value that a client chose. The first 200 servers
-have their own `server` label, and all further ones share `(other)`. The values of `reason` are in
+No label contains a token, an argument or any other value that a client chose. The first 2,048
+servers have their own `server` label, and the rest share `(other)`. The values of `reason` are in
 [Errors](errors.md#errors-that-mcp-clients-see) and
 [Troubleshooting](../how-to/troubleshooting.md#a-node-is-not-ready), and those of `status` in
 [Audit events](audit-events.md#outcome). Counters and histograms count the calls of one node.

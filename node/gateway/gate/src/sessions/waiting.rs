@@ -53,6 +53,10 @@ impl WaitingCalls {
         self.calls.lock().len()
     }
 
+    pub(crate) fn limit(limits: &Limits) -> usize {
+        WAITING_MAX.min(limits.calls.min(limits.connections) / 4)
+    }
+
     /// Adds a call that waits for the approval `request`. `None` if a limit is reached.
     pub(crate) fn enter(
         &self,
@@ -64,7 +68,7 @@ impl WaitingCalls {
         let mut calls = self.calls.lock();
         let of_grant = calls.iter().filter(|it| it.key.grant == key.grant).count();
         let relayed = calls.iter().filter(|it| it.is_relayed).count();
-        if calls.len() >= WAITING_MAX.min(limits.calls.min(limits.connections) / 4)
+        if calls.len() >= Self::limit(limits)
             || of_grant >= WAITING_PER_GRANT
             || (is_relayed && relayed >= WAITING_RELAYED_MAX)
         {

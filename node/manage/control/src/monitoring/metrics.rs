@@ -13,6 +13,7 @@ use tollbook_audit::{Head, Micros, layout};
 use tollbook_export::events::time_of;
 use tollbook_export::metrics::{CountedHistogram, Scrape, table};
 use tollbook_export::notifications::expiring_tokens;
+use tollbook_gate::system_limits;
 use tollbook_raft::Stats;
 use tollbook_state::command::LockSource;
 use tollbook_state::{ApprovalStatus, State};
@@ -35,6 +36,7 @@ pub fn text(senders: &Senders) -> String {
     scrape.count(&table::STDIO_CONNECTIONS_DENIED, &[], denied);
     let now = audit_log.gateway.replica.now();
     audit_log.cluster.read(|state| replicated_state(state, now, &mut scrape));
+    limits(audit_log, &mut scrape);
     cluster(audit_log, &mut scrape);
     files(audit_log, &mut scrape);
     destinations(audit_log, now, &mut scrape);
@@ -66,6 +68,15 @@ fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
     scrape.count(&table::RECORDS, &[], state.head().map_or(0, Head::size));
     scrape.time(&table::LOG_START, &[], state.genesis().map(|log| log.created));
     scrape.count(&table::LEGAL_HOLDS, &[], state.legal_holds().count() as u64);
+}
+
+fn limits(audit_log: &AuditLog, scrape: &mut Scrape) {
+    for limit in system_limits::in_use(&audit_log.gateway) {
+        let name = limit.unit.to_ascii_lowercase().replace([' ', '-'], "_");
+        let labels = [name.as_str(), if limit.warns { "true" } else { "false" }];
+        scrape.count(&table::LIMIT_USED, &labels, limit.used);
+        scrape.count(&table::LIMIT_MAX, &labels, limit.max);
+    }
 }
 
 fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {

@@ -1,0 +1,37 @@
+//! Lists how much of each system limit is in use, for the metrics and for `doctor`.
+
+use tollbook_state::{Bound, LimitUse};
+
+use crate::gateway::Gateway;
+use crate::metrics::LABELLED_SERVERS_MAX;
+use crate::sessions::waiting::WaitingCalls;
+
+/// The unit of the limit on the state's size.
+pub const SNAPSHOT_BYTES: &str = "bytes of a snapshot";
+
+/// The limits of the cluster and of this node. Reads large tables, so it blocks.
+pub fn in_use(gateway: &Gateway) -> Vec<LimitUse> {
+    let state = gateway.replica.copy();
+    let stored = gateway.replica.stored();
+    let sessions = &gateway.sessions;
+    // No call fails at these limits.
+    let harmless = |unit: &'static str, used: usize, max: usize| LimitUse {
+        unit,
+        used: used.min(max) as u64,
+        max: max as u64,
+        warns: false,
+    };
+    let mut all = vec![
+        harmless("sessions", sessions.in_use(), sessions.limit()),
+        harmless("held calls", sessions.waiting.count(), WaitingCalls::limit(&gateway.limits)),
+        harmless("servers in metrics", state.count(Bound::Servers), LABELLED_SERVERS_MAX),
+        LimitUse {
+            unit: SNAPSHOT_BYTES,
+            used: stored.snapshot_bytes(),
+            max: stored.snapshot_bytes_limit(),
+            warns: true,
+        },
+    ];
+    all.extend(state.limits_in_use());
+    all
+}
