@@ -21,6 +21,8 @@ mod names;
 #[cfg(test)]
 mod pages;
 #[cfg(test)]
+mod scans;
+#[cfg(test)]
 mod structs;
 #[cfg(test)]
 mod tokens;

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::audit::entry::Entry;
-use crate::command::{GrantId, RELEASE_1_1};
+use crate::command::{GrantId, RELEASE_1_1, RELEASE_1_2};
 use crate::effects::Bound;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
 use crate::{State, limits};
@@ -44,8 +44,10 @@ impl State {
         }
         let is_large = parts.iter().any(|part| part.len() > limits::SEALED_BYTES);
         let room = self.limit(Bound::RequestsBytes).max;
-        // Large requests cannot fill the last quarter, so that small ones always find room.
-        let most = if is_large { (room / 4).saturating_mul(3) } else { room };
+        // Large requests cannot fill the last part, so that small ones always find room. It begins
+        // above the share at which operators are warned.
+        let reserved = if self.version() >= RELEASE_1_2 { room / 8 } else { room / 4 };
+        let most = if is_large { room.saturating_sub(reserved) } else { room };
         (total < most && !self.is_full(Bound::Requests)).then_some(displaced)
     }
 

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use tollbook_api::{KnownSet, SetAddition, SetChanged, SetList, SetRemoval, SetSummary};
 use tollbook_audit::hex;
 use tollbook_state::command::{Command, KNOWN_VALUES, KnownCommand, Micros, SetHolder};
-use tollbook_state::{Bound, CommandResult, State as ClusterState, limits};
+use tollbook_state::{CommandResult, State as ClusterState, limits};
 
 use super::declared::{DeclaredSets, policy_texts};
 use super::describe::holder_name;
@@ -173,7 +173,7 @@ pub(super) async fn add(
             .then(|| (values.len(), set.add(&actor, &key, (checked.kind, checked.until), &values)))
     };
     let (changed, commands) =
-        respond::blocking(seal).await?.ok_or(AdminApiError::Full(Bound::SetValues))?;
+        respond::blocking(seal).await?.ok_or(AdminApiError::Full(super::operations::SET_LIMIT))?;
     let plural = if changed == 1 { "" } else { "s" };
     let title = format!("add {changed} value{plural} to set {name} of {subject}");
     commit(&context, &admin, title, &commands)

@@ -9,7 +9,7 @@ use tollbook_gate::known::{ValueKey, ValueKeyError};
 use tollbook_policy::{ValueKind, is_label};
 use tollbook_policy::{team_of_set, team_set};
 use tollbook_state::command::{Command, KnownCommand, Micros, SetHolder, ValueHash, ValueSource};
-use tollbook_state::{Bound, KnownValue, State, limits};
+use tollbook_state::{Bound, KnownValue, State, SystemLimit, limits};
 
 use super::declared::DeclaredSets;
 use crate::change::checks::shortened;
@@ -17,6 +17,9 @@ use crate::declarative::expiry::WantedExpiry;
 use crate::declarative::plan::{ERRORS_MAX, error_at};
 use crate::web::problem::AdminApiError;
 use crate::{grants, users};
+
+pub(super) const SET_LIMIT: SystemLimit =
+    SystemLimit { bound: Bound::SetValues, max: limits::SET_VALUES };
 
 /// A copy of a set's unexpired values, so that calls do not wait while they are decrypted.
 pub(super) struct SetSnapshot {
@@ -148,7 +151,7 @@ impl SetSnapshot {
         if asked.values.is_empty() {
             return Err(invalid("there are no values to add; give at least one"));
         } else if asked.values.len() > limits::SET_VALUES {
-            return Err(AdminApiError::Full(Bound::SetValues));
+            return Err(AdminApiError::Full(SET_LIMIT));
         }
         let kind = self.kind_to_add(declared, asked.kind.as_deref())?;
         let until = asked.expires.as_deref().map(|text| {

@@ -29,6 +29,9 @@ use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
 use crate::web::route::{AdminRoute, delete, get, post, put};
 
+/// Room for all the groups that can be mapped.
+const SETTING_BYTES_MAX: usize = 4 << 20;
+
 pub(super) fn routes() -> Vec<AdminRoute> {
     vec![
         get("scim", Read, show, "Get the SCIM setting and status").returns::<ScimStatus>(),
@@ -98,7 +101,7 @@ fn status(state: &State, url: Option<String>) -> ScimStatus {
 async fn change(
     extract::State(context): extract::State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    JsonBody(new): JsonBody<ScimConfig>,
+    JsonBody(new): JsonBody<ScimConfig, SETTING_BYTES_MAX>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let has_listener = context.broker.sso.url.is_some();

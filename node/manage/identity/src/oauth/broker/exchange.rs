@@ -19,7 +19,7 @@ use tollbook_oauth::error::OAuthError;
 
 /// The cache size. When it is reached, tokens due for renewal are evicted, and all tokens if that
 /// does not free enough.
-const KEPT_MAX: usize = 65_536;
+const KEPT_MAX: usize = 524_288;
 /// A token's assumed lifetime in seconds, if the provider states none.
 const ASSUMED_LIFE_S: u64 = 300;
 /// The pause after a failure, before the provider is asked again.
