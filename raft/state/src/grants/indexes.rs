@@ -1,15 +1,17 @@
 //! Stores grants with their indexes, and finds them by owner, server, policy and name.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 
 use crate::command::{GrantId, ServerId};
 use crate::index::{GroupIndex, NameIndex};
-use crate::table::{InlineTable, KeyTable};
-use crate::{CommandResult, Grant, State};
+use crate::table::{InlineTable, KeyTable, StateTable};
+use crate::{CommandResult, Grant, State, UserKey};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct GrantIndexes {
-    by_owner: NameIndex<GrantId>,
+    /// No set is empty.
+    by_owner: StateTable<UserKey, BTreeSet<GrantId>>,
     pub(crate) by_server: GroupIndex<ServerId, GrantId>,
     /// Only the grants that are not revoked.
     pub(crate) by_policy: GroupIndex<String, GrantId>,
@@ -27,8 +29,15 @@ pub(crate) fn in_use_by<'s>(mut grants: impl Iterator<Item = &'s Grant>) -> Opti
 impl State {
     /// A user's grants, including parts and revoked ones, ordered by ID.
     pub fn grants_of_owner(&self, name: &str) -> impl Iterator<Item = &Grant> {
-        let similar = self.grant_indexes.by_owner.candidates(name).filter_map(|id| self.grant(id));
+        let ids = self.grant_indexes.by_owner.get(&UserKey::of(name)).into_iter().flatten();
+        let similar = ids.filter_map(|id| self.grant(id));
         similar.filter(move |grant| self.is_owned_by(grant.owner.as_deref(), name))
+    }
+
+    /// The grants whose owner's key is `first` or a later one, ordered by that key.
+    pub fn grants_by_owner_from(&self, first: UserKey) -> impl Iterator<Item = &Grant> {
+        let ids = self.grant_indexes.by_owner.range(first..).flat_map(|(_, ids)| ids);
+        ids.filter_map(|id| self.grant(id))
     }
 
     /// The grants and parts for a server, including revoked ones, ordered by ID.
@@ -70,7 +79,12 @@ impl State {
         let indexes = &mut self.grant_indexes;
         indexes.by_server.set(&grant.server, id, is_present);
         if let Some(owner) = &grant.owner {
-            indexes.by_owner.set(owner, id, is_present);
+            let ids = indexes.by_owner.get_or_default(UserKey::of(owner));
+            if is_present {
+                ids.insert(id);
+            } else if ids.remove(&id) && ids.is_empty() {
+                indexes.by_owner.remove(&UserKey::of(owner));
+            }
         }
         if let Some(end) = grant.end() {
             self.ended.set((end, id), is_present);
