@@ -1,5 +1,6 @@
 //! `/api/v1/counts` and `/api/v1/audit/live`: call statistics derived from the audit log.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tollbook_api::{CallCounts, CountRow, LiveCall, LiveCalls};
 use tollbook_audit::Head;
 use tollbook_control::counts::Counts;
 use tollbook_control::counts::table::{CallSum, CountKey, MINUTE_US};
+use tollbook_state::State as ClusterState;
 use tollbook_state::command::{GrantId, UserId};
 
 use super::records;
@@ -37,6 +39,8 @@ pub(crate) struct CountsParams {
     by: String,
     since: Option<String>,
     step: Option<String>,
+    /// Only this many rows, with the most calls. There are never more than 2,000.
+    limit: Option<usize>,
     grant: Option<String>,
     server: Option<String>,
     tool: Option<String>,
@@ -66,13 +70,14 @@ pub(crate) async fn counts(
         respond::now(&context).0,
     );
     let found = respond::blocking(move || {
-        let owners = asked.by.contains("user").then(|| context.replica.read(GrantOwners::of));
-        let owners = owners.unwrap_or_default();
-        let names =
-            |view: &tollbook_state::State| Vec::from_iter(view.servers().map(|it| it.name.clone()));
-        let servers = context.replica.team().map(|_| context.replica.read(names));
         let counts = context.console.counts.lock();
-        let (rows, total) = grouped((&counts, &owners), (&asked, servers.as_deref()), since, step);
+        let rows = counts.table.rows(since);
+        let (rows, total) = context.replica.read(|state| {
+            let is_central = context.replica.team().is_none();
+            let rows = rows
+                .filter(|(_, key, _)| is_central || state.server_by_name(&key.server).is_some());
+            grouped(state, rows, &asked, step)
+        });
         CallCounts {
             since: since.max(counts.table.since),
             now,
@@ -85,57 +90,59 @@ pub(crate) async fn counts(
 }
 
 /// A user's name and ID.
-type CountedUser = (String, Option<UserId>);
+type CountedUser<'s> = (&'s str, Option<UserId>);
 
-/// The owners of all grants, including revoked and deleted ones.
-#[derive(Default)]
-struct GrantOwners {
-    by_id: BTreeMap<GrantId, CountedUser>,
-    /// For counts without a grant ID. `None` if grants of different users have had the name.
-    by_label: BTreeMap<String, Option<CountedUser>>,
+/// Finds the owners of counted grants, including revoked and deleted ones.
+struct GrantOwners<'s> {
+    state: &'s ClusterState,
+    /// Only for the counts that an earlier release has saved, which have no grant ID. `None` if
+    /// grants of different users have had the name.
+    by_label: OnceCell<BTreeMap<&'s str, Option<CountedUser<'s>>>>,
 }
 
-impl GrantOwners {
-    fn of(state: &tollbook_state::State) -> Self {
-        let identified = state.grant_histories().map(|grant| {
-            let user = grant.user.and_then(|id| state.user(&id));
-            (grant.grant, &grant.label, user.map(|user| (user.name().to_owned(), Some(user.id))))
-        });
-        let others = state.grants().filter(|it| state.grant_history(&it.id).is_none());
-        let others = others.map(|it| (it.id, &it.label, it.owner.clone().map(|name| (name, None))));
-        let mut owners = Self::default();
-        for (id, label, user) in identified.chain(others) {
-            let known = owners.by_label.entry(label.clone()).or_insert_with(|| user.clone());
-            known.take_if(|known| Some(&*known) != user.as_ref());
-            owners.by_id.extend(user.map(|user| (id, user)));
+impl<'s> GrantOwners<'s> {
+    fn get(&self, key: &CountKey) -> Option<CountedUser<'s>> {
+        match key.grant_id.as_bytes().try_into() {
+            Ok(id) => self.of_grant(GrantId(id)),
+            Err(_) if key.grant.is_empty() => None,
+            Err(_) => *self.by_label.get_or_init(|| self.of_labels()).get(&*key.grant)?,
         }
-        owners
     }
 
-    fn get(&self, key: &CountKey) -> Option<&CountedUser> {
-        match key.grant_id.as_bytes().try_into() {
-            Ok(id) => self.by_id.get(&GrantId(id)),
-            Err(_) => self.by_label.get(&*key.grant)?.as_ref(),
+    fn of_grant(&self, id: GrantId) -> Option<CountedUser<'s>> {
+        match self.state.grant_history(&id) {
+            Some(history) => self.state.user(&history.user?).map(|it| (it.name(), Some(it.id))),
+            None => Some((self.state.grant(&id)?.owner.as_deref()?, None)),
         }
+    }
+
+    fn of_labels(&self) -> BTreeMap<&'s str, Option<CountedUser<'s>>> {
+        let identified = self.state.grant_histories().map(|it| (it.grant, &*it.label));
+        let others = self.state.grants().filter(|it| self.state.grant_history(&it.id).is_none());
+        let mut owners = BTreeMap::new();
+        for (id, label) in identified.chain(others.map(|it| (it.id, &*it.label))) {
+            let user = self.of_grant(id);
+            owners.entry(label).or_insert(user).take_if(|known| Some(*known) != user);
+        }
+        owners
     }
 }
 
 /// Returns the rows, and the total number of calls, including those of truncated rows.
-fn grouped(
-    (counts, owners): (&Counts, &GrantOwners),
-    (asked, servers): (&CountsParams, Option<&[String]>),
-    since: u64,
+fn grouped<'c>(
+    state: &ClusterState,
+    counted: impl Iterator<Item = (u64, &'c CountKey, &'c CallSum)>,
+    asked: &CountsParams,
     step: Option<u64>,
 ) -> (Vec<CountRow>, u64) {
     let by = NAMES.map(|name| asked.by.split(',').any(|one| one == name));
     let wanted =
         [&asked.grant, &asked.server, &asked.tool, &asked.rule, &asked.outcome, &asked.execution];
-    let unknown = CountedUser::default();
+    let owners =
+        asked.by.contains("user").then(|| GrantOwners { state, by_label: OnceCell::new() });
     let mut groups = BTreeMap::<_, CallSum>::new();
-    let is_visible =
-        |key: &CountKey| servers.is_none_or(|names| names.iter().any(|name| key.server == *name));
-    for (start, key, sum) in counts.table.rows(since).filter(|(_, key, _)| is_visible(key)) {
-        let (user, user_id) = owners.get(key).unwrap_or(&unknown);
+    for (start, key, sum) in counted {
+        let (user, user_id) = owners.as_ref().and_then(|it| it.get(key)).unwrap_or_default();
         let execution = key.execution(sum.cause.as_deref());
         let mut names =
             [&*key.grant, &key.server, &key.tool, &key.rule, &key.outcome, execution, user]
@@ -147,7 +154,7 @@ fn grouped(
         {
             names.iter_mut().zip(by).for_each(|(name, counts)| *name = name.filter(|_| counts));
             groups
-                .entry((step.map(|step| start - start % step), names, *user_id))
+                .entry((step.map(|step| start - start % step), names, user_id))
                 .or_default()
                 .add(sum);
         }
@@ -155,7 +162,7 @@ fn grouped(
     let total = groups.values().map(|sum| sum.count).sum();
     let mut groups = Vec::from_iter(groups);
     groups.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.count));
-    groups.truncate(ROWS_MAX);
+    groups.truncate(asked.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX));
     let rows = groups.into_iter().map(|((t, names, id), sum)| {
         let [grant, server, tool, rule, outcome, execution, user] =
             names.map(|name| name.map(str::to_owned));
