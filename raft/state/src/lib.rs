@@ -28,6 +28,7 @@ mod known;
 mod load;
 mod locks;
 mod marks;
+mod pages;
 pub mod planted;
 mod policies;
 mod rows;

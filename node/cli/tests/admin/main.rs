@@ -36,6 +36,7 @@ mod oauth;
 mod object_kinds;
 mod operations;
 mod outages;
+mod pages;
 mod payload_files;
 mod payments;
 mod prune;

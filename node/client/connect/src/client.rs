@@ -21,11 +21,12 @@ use url::Url;
 
 pub use self::saved_login::SavedLogins;
 pub use self::tls::NodeTrust;
-use tollbook_api::{PENDING_HEADER, PendingChange, Problem};
+use tollbook_api::{CONFIGURATION_BYTES_MAX, PENDING_HEADER, PendingChange, Problem};
 use tollbook_tokens::token::Token;
 use tollbook_upstream::tls::{PrivateCa, TlsFileError, explain_handshake};
 
 mod lines;
+mod pages;
 mod saved_login;
 mod tls;
 
@@ -33,6 +34,8 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// Longer than the node takes to report that it has no quorum.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// A node plans one configuration at a time, and a client that gives up loses its new tokens.
+const CONFIGURATION_WITHIN: Duration = Duration::from_mins(10);
 
 /// A client for one node's admin API.
 pub struct AdminClient {
@@ -42,6 +45,8 @@ pub struct AdminClient {
     /// `None` for routes that need no token.
     token: Option<Token>,
     team: Option<String>,
+    answer_bytes: usize,
+    answer_within: Duration,
     runtime: Runtime,
 }
 
@@ -54,6 +59,12 @@ pub enum ClientError {
     /// The response is not in the admin API's format.
     #[error("the service at {url} is not a tollbook node of this version; check the address")]
     Answer { url: Url },
+    #[error(
+        "the response of {url} exceeds this client's limit of {} MiB; ask for less, or upgrade the \
+         node if it is older than this client",
+        limit >> 20
+    )]
+    AnswerTooLarge { url: Url, limit: usize },
     #[error("the connection to {url} was lost; check the node's process log, then try again")]
     Broken { url: Url, source: hyper::Error },
     /// The connection could not be opened.
@@ -107,6 +118,8 @@ impl AdminClient {
             known,
             token: None,
             team: None,
+            answer_bytes: ANSWER_BYTES_MAX,
+            answer_within: ANSWER_WITHIN,
             runtime: runtime.map_err(ClientError::Runtime)?,
         })
     }
@@ -130,6 +143,12 @@ impl AdminClient {
     #[must_use]
     pub fn or_team(self, team: Option<String>) -> Self {
         Self { team: self.team.or(team), ..self }
+    }
+
+    /// Allows the size and the time that a whole configuration needs.
+    #[must_use]
+    pub fn for_configuration(self) -> Self {
+        Self { answer_bytes: CONFIGURATION_BYTES_MAX, answer_within: CONFIGURATION_WITHIN, ..self }
     }
 
     /// The URL of the admin listener.
@@ -295,9 +314,9 @@ impl AdminClient {
     ) -> Result<Bytes, ClientError> {
         let whole = async {
             let response = self.answer(method, url, revision, body).await?;
-            read_whole(url, response).await
+            read_whole(url, response, self.answer_bytes).await
         };
-        self.runtime.block_on(within(ANSWER_WITHIN, url, whole))
+        self.runtime.block_on(within(self.answer_within, url, whole))
     }
 
     /// Sends a request and returns the response with its body unread. An error response or a
@@ -331,7 +350,7 @@ impl AdminClient {
         if status.is_success() && !waits {
             return Ok(response);
         }
-        let bytes = read_whole(url, response).await?;
+        let bytes = read_whole(url, response, self.answer_bytes).await?;
         if waits && let Ok(pending) = serde_json::from_slice(&bytes) {
             return Err(ClientError::Pending(pending));
         }
@@ -356,6 +375,7 @@ impl ClientError {
         match self {
             Self::Address { .. } => "TB-CLIENT-ADDRESS",
             Self::Answer { .. } => "TB-CLIENT-ANSWER",
+            Self::AnswerTooLarge { .. } => "TB-CLIENT-TOO-LARGE",
             Self::Broken { .. } => "TB-CLIENT-BROKEN",
             Self::Connect { .. } => "TB-CLIENT-CONNECT",
             Self::NoNode => "TB-CLIENT-NO-NODE",
@@ -395,7 +415,7 @@ pub async fn exchange(
     let asked = async {
         let response = send(url, &NodeTrust::System, request, body.into()).await?;
         let status = response.status();
-        Ok((status, read_whole(url, response).await?))
+        Ok((status, read_whole(url, response, ANSWER_BYTES_MAX).await?))
     };
     within(ANSWER_WITHIN, url, asked).await
 }
@@ -433,7 +453,7 @@ impl<'u> SingleRequest<'u> {
         body: Bytes,
     ) -> Result<Response<Bytes>, ClientError> {
         let (head, body) = send_on(self.socket, self.url, request, body).await?.into_parts();
-        let body = read_whole(self.url, Response::new(body)).await?;
+        let body = read_whole(self.url, Response::new(body), ANSWER_BYTES_MAX).await?;
         Ok(Response::from_parts(head, body))
     }
 }
@@ -511,10 +531,18 @@ async fn connect(url: &Url) -> Result<(TcpStream, String), ClientError> {
     Ok((within(CONNECT_WITHIN, url, connected).await?, host.to_owned()))
 }
 
-async fn read_whole(url: &Url, response: Response<Incoming>) -> Result<Bytes, ClientError> {
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-    body.map(http_body_util::Collected::to_bytes)
-        .map_err(|_| ClientError::Answer { url: url.clone() })
+async fn read_whole(
+    url: &Url,
+    response: Response<Incoming>,
+    limit: usize,
+) -> Result<Bytes, ClientError> {
+    let body = Limited::new(response.into_body(), limit).collect().await;
+    body.map(http_body_util::Collected::to_bytes).map_err(|error| {
+        match error.downcast::<hyper::Error>() {
+            Ok(source) => ClientError::Broken { url: url.clone(), source: *source },
+            Err(_too_long) => ClientError::AnswerTooLarge { url: url.clone(), limit },
+        }
+    })
 }
 
 fn problem(url: &Url, status: StatusCode, bytes: &[u8]) -> ClientError {

@@ -55,9 +55,10 @@ pub fn of_client(error: &ClientError) -> Exit {
         | ClientError::NoNode
         | ClientError::NoToken
         | ClientError::TlsFile(_) => Exit::Usage,
-        ClientError::Answer { .. } | ClientError::Broken { .. } | ClientError::Runtime(_) => {
-            Exit::Failed
-        }
+        ClientError::Answer { .. }
+        | ClientError::AnswerTooLarge { .. }
+        | ClientError::Broken { .. }
+        | ClientError::Runtime(_) => Exit::Failed,
         ClientError::Connect { .. }
         | ClientError::NotJoined { .. }
         | ClientError::NotRunning { .. }

@@ -5,6 +5,7 @@ pub(crate) mod dev;
 pub(crate) mod handlers;
 mod new_values;
 mod plan;
+mod queue;
 pub(crate) mod two_person;
 
 use http::StatusCode;
@@ -27,8 +28,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<api::TwoPersonSetting>()
         .responds::<api::TwoPersonSetting>(StatusCode::ACCEPTED),
-        get("approvals", Read, handlers::list, "List approval requests for calls and changes")
-            .returns::<Vec<api::AskedCall>>()
+        get("approvals", Read, queue::list, "List approval requests for calls and changes")
+            .returns::<api::ListOrPage<api::AskedCall>>()
             .for_teams(),
         get("approvals/{id}", Decide, handlers::show, "Get an approval request in full")
             .returns::<api::AskedCallInFull>()

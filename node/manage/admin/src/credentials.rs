@@ -39,7 +39,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             .returns::<api::SigningKeys>()
             .may_wait(),
         get("credentials", Read, handlers::list, "List credentials, without their values")
-            .returns::<Vec<api::Credential>>()
+            .returns::<api::ListOrPage<api::Credential>>()
             .for_teams(),
         get("credentials/{name}", Read, handlers::show, "Get a credential, without its value")
             .returns::<api::Credential>()

@@ -36,7 +36,9 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         )
         .returns::<Vec<api::ClientLines>>()
         .for_teams(),
-        get("grants", Read, handlers::list, "List grants").returns::<Vec<api::Grant>>().for_teams(),
+        get("grants", Read, handlers::list, "List grants")
+            .returns::<api::ListOrPage<api::Grant>>()
+            .for_teams(),
         post("grants", Administer, handlers::create, "Create a grant")
             .creates::<api::GrantMade>()
             .may_wait()

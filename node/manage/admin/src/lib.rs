@@ -89,6 +89,8 @@ struct AdminContext {
     broker: Arc<TokenBroker>,
     senders: Arc<Senders>,
     connecting: Arc<oauth::PendingAuthorizations>,
+    /// Held while a large configuration of a request is in memory.
+    large_configurations: Arc<Semaphore>,
     admins: Arc<NodeAdminTokens>,
     readers: Arc<Semaphore>,
     turns: Arc<web::turns::RequestTurns>,
@@ -141,6 +143,7 @@ impl AdminService {
             broker: Arc::clone(broker),
             senders: Arc::clone(senders),
             connecting: Arc::default(),
+            large_configurations: Arc::new(Semaphore::new(1)),
             admins: Arc::new(NodeAdminTokens::open(&audit_log.identity.dir)?),
             readers: Arc::new(Semaphore::new(READERS)),
             turns: Arc::new(web::turns::RequestTurns::new()),

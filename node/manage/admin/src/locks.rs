@@ -13,7 +13,7 @@ use crate::web::route::{AdminRoute, delete, get, patch, post};
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("locks", Read, handlers::list, "List active locks")
-            .returns::<Vec<api::LockInfo>>()
+            .returns::<api::ListOrPage<api::LockInfo>>()
             .for_teams(),
         post("locks", Lock, handlers::add, "Place a lock").creates::<api::LockInfo>().for_teams(),
         patch("locks/{id}", Administer, handlers::set_end, "Extend or shorten a lock")

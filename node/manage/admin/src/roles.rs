@@ -18,7 +18,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             .returns::<api::RoleHolder>()
             .may_wait(),
         get("admins", Read, handlers::list, "List role assignments")
-            .returns::<Vec<api::RoleHolder>>(),
+            .returns::<api::ListOrPage<api::RoleHolder>>(),
         post("admins", Administer, handlers::add, "Assign a role")
             .creates::<api::RoleHolder>()
             .may_wait(),

@@ -27,7 +27,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             .returns::<api::ActiveSsoRules>()
             .may_wait()
             .for_teams(),
-        get("sign-ins", Read, handlers::list, "List SSO sign-ins").returns::<Vec<api::SignIn>>(),
+        get("sign-ins", Read, handlers::list, "List SSO sign-ins")
+            .returns::<api::ListOrPage<api::SignIn>>(),
         delete("sign-ins/{id}", Administer, handlers::end, "End an SSO sign-in")
             .returns::<api::SignIn>(),
     ]

@@ -2,6 +2,7 @@
 
 pub(crate) mod handlers;
 pub(crate) mod operations;
+mod summaries;
 
 use tollbook_api as api;
 use tollbook_state::command::Permission::{Administer, Read};
@@ -19,7 +20,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .returns::<api::Owner>(),
         delete("owners/{name}", Administer, handlers::remove, "Remove a user's access")
             .returns::<api::OwnerRemoved>(),
-        get("owners", Read, handlers::list, "List users").returns::<Vec<api::UserSummary>>(),
+        get("owners", Read, summaries::list, "List users")
+            .returns::<api::ListOrPage<api::UserSummary>>(),
         post("owners/{name}/rename", Administer, handlers::rename, "Rename a user")
             .returns::<api::UserChanged>()
             .may_wait(),

@@ -3,6 +3,7 @@
 pub(crate) mod guard;
 pub(crate) mod named_change;
 pub(crate) mod openapi;
+pub(crate) mod paging;
 pub(crate) mod problem;
 pub(crate) mod respond;
 pub(crate) mod route;

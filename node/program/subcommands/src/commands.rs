@@ -285,6 +285,13 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
                 let output = cli.output.unwrap_or(OutputForm::Table);
                 policy::two_person::pending(&change, output.plain()?)
             }
+            Err(Failure::Client(ClientError::Problem(problem))) => {
+                if let Some(issued) = &problem.issued {
+                    let output = cli.output.unwrap_or(OutputForm::Table);
+                    declarative::print_unconfirmed(issued, output.plain()?)?;
+                }
+                Err(ClientError::Problem(problem).into())
+            }
             ran => ran,
         })
     };

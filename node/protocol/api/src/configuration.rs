@@ -11,6 +11,10 @@ use crate::enum_schemas::RoleWord;
 use crate::nullable::or_empty;
 use crate::{DestinationConfig, GrantBinding, ServerConfig, SetConfig, SettingsConfig, StaffRole};
 
+/// The size limit of a whole configuration: as files, in a request and in a response. 100,000
+/// grants with ten servers each take about half of it.
+pub const CONFIGURATION_BYTES_MAX: usize = 128 << 20;
+
 /// A cluster's configuration. Objects are identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -234,7 +238,7 @@ pub struct ConfigurationApplied {
 }
 
 /// A new grant's token, or the link where its owner collects it.
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IssuedGrant {
     /// The grant's name.
     pub name: String,

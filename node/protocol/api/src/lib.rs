@@ -1,5 +1,7 @@
 //! The JSON request and response types of the admin API, shared by the server and its clients.
 
+use std::fmt;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +24,7 @@ mod locks;
 mod nullable;
 mod oauth;
 mod operate;
+mod pages;
 mod policies;
 mod processes;
 mod replay;
@@ -54,6 +57,7 @@ pub use self::keys::*;
 pub use self::locks::*;
 pub use self::oauth::*;
 pub use self::operate::*;
+pub use self::pages::*;
 pub use self::policies::*;
 pub use self::processes::*;
 pub use self::replay::*;
@@ -87,4 +91,27 @@ pub struct Problem {
     /// The findings, if a policy or values were rejected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
+    /// With `TB-ADMIN-UNKNOWN`: the change's new tokens, which work if it was applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issued: Option<IssuedSecrets>,
+}
+
+/// The tokens and links of a change that was not confirmed. They are shown only once.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IssuedSecrets {
+    /// A new token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The link for collecting a new grant's token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
+    /// The new grants of an apply.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub grants: Vec<IssuedGrant>,
+}
+
+impl fmt::Debug for IssuedSecrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("IssuedSecrets").finish_non_exhaustive()
+    }
 }

@@ -37,7 +37,7 @@ fn credential_name(owner: Option<&str>, name: &str) -> CredentialName {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct CredentialTables {
     rows: StateTable<CredentialId, Credential>,
-    names: InlineTable<CredentialName, CredentialId>,
+    pub(crate) names: InlineTable<CredentialName, CredentialId>,
     by_name: NameIndex<CredentialId>,
     /// The usage of credentials that were not obtained by OAuth.
     pub(crate) set: Usage,

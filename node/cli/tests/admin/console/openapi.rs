@@ -26,7 +26,7 @@ POST policies/s/rehearsal {"version":"1"}; POST policies/s/proposals {"version":
 PUT policies/p {"version":"1"}; GET policies; GET policies/p; GET policies/p/revisions/1
 PUT policies/p/shadow {"version":"1","default":"allow"}; GET policies/p/shadow
 GET policies/p/shadow/report; DELETE policies/p/shadow; GET servers/s/recommendation
-GET servers/s/exits
+GET servers/s/exits; GET grants?limit=1; GET approvals?limit=1
 POST servers/s/test; GET grants/s/clients; GET configuration/managed; GET counts?by=user
 POST policies/s/trace {"policy":"{\"version\":\"1\"}","tool":"a","arguments":"{}"}
 POST signing-keys/rotate {}; GET signing-keys; GET inventory; GET inventory/sbom

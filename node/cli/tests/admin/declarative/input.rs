@@ -53,8 +53,8 @@ fn an_alias_bomb_and_a_file_over_the_limit_are_refused() {
         let aliases = vec![format!("*a{}", level - 1); 9].join(", ");
         writeln!(bomb, "  a{level}: &a{level} [{aliases}]").unwrap();
     }
-    let large = "# ".to_owned() + &"x".repeat(16 << 20);
-    for (text, part) in [(bomb, "fewer aliases"), (large, "16 MiB")] {
+    let large = "# ".to_owned() + &"x".repeat(128 << 20);
+    for (text, part) in [(bomb, "fewer aliases"), (large, "128 MiB")] {
         let file = fixture.file("c.yaml", &text);
         let said = fixture.run(&format!("apply {file}"), 2);
         assert_has(&said, &format!("{file}:"));

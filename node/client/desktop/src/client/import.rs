@@ -19,7 +19,7 @@ use tollbook_api::{
 use tollbook_audit::is_same_user;
 use tollbook_audit::platform::create_private_folder;
 use tollbook_clients::{Client as Kind, Import, ImportAction, Move, ReadError, files, read};
-use tollbook_connect::client::AdminClient;
+use tollbook_connect::client::{AdminClient, ClientError};
 use tollbook_terminal::failure::{CommandFailure, Exit};
 use tollbook_terminal::out::{self, Output, note, warn};
 use tollbook_tokens::files::write_atomically;
@@ -354,9 +354,13 @@ impl ImportTarget {
             .collect();
         label.truncate(60);
         if let Some(name) = &asked.grant {
-            let all: Vec<api::Grant> = self.client.get(&["grants"])?;
-            if let Some(grant) = all.iter().find(|one| one.name == *name && one.revoked.is_none()) {
-                return self.add_to(asked, grant, server);
+            match self.client.get::<api::Grant>(&["grants", name]) {
+                Ok(grant) if grant.name == *name && grant.revoked.is_none() => {
+                    return self.add_to(asked, &grant, server);
+                }
+                Ok(_) => {}
+                Err(ClientError::Problem(problem)) if problem.status == 404 => {}
+                Err(error) => return Err(error.into()),
             }
             label.clone_from(name);
             note(&format!(

@@ -35,25 +35,6 @@ use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody, OptionalBody};
 use crate::{AdminContext, users};
 
-pub(crate) async fn list(
-    State(context): State<Arc<AdminContext>>,
-) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
-    let now = respond::now(&context);
-    let team = context.replica.team();
-    // A request's rules and approvers may be central, so a team's view cannot describe it.
-    let all: Vec<_> = context.replica.whole().read(|state| {
-        let is_visible = |id: &str| team.is_none() || state.team_of_request(id) == team;
-        let calls = state.requests().filter(|it| now < it.until && !it.is_in_use());
-        let mut calls = Vec::from_iter(calls.filter(|it| is_visible(&it.id)));
-        calls.sort_by_key(|request| request.asked);
-        let changes = state.change_requests().filter(|it| now < it.until && is_visible(&it.id));
-        let calls = calls.into_iter().map(|request| shown(state, request));
-        calls.chain(changes.map(|one| two_person::shown(state, one))).collect()
-    });
-    respond::object(StatusCode::OK, &all, None)
-}
-
 pub(crate) async fn show(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,

@@ -25,6 +25,7 @@ use crate::change::checks;
 use crate::change::keys::KeysNeeded;
 use crate::change::submit::{self, check_version};
 use crate::web::guard::Actor;
+use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody, QueryParams};
 use crate::{AdminContext, servers};
@@ -52,11 +53,22 @@ impl OwnerFilter {
 
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<PageParams>,
 ) -> Result<Response, AdminApiError> {
-    let mut all: Vec<api::Credential> =
-        context.replica.read(|state| all(state).map(shown).collect());
-    all.sort_by(|one, other| (&one.name, &one.owner).cmp(&(&other.name, &other.owner)));
-    respond::object(StatusCode::OK, &all, None)
+    let (name, owner) = asked.parse_after(|key| key.split_once(':'))?;
+    let name = name.to_owned();
+    let owner = (!owner.is_empty()).then(|| owner.to_owned());
+    paging::respond(context, move |_, state| {
+        let credentials = state
+            .credentials_after(owner, name)
+            .filter(|one| !one.is_internal() && asked.finds(one.owner.iter().chain([&one.name])));
+        asked.list(
+            credentials,
+            |one| format!("{}:{}", one.name, one.owner.as_deref().unwrap_or_default()),
+            |one| Some(shown(one)),
+        )
+    })
+    .await
 }
 
 pub(crate) async fn show(

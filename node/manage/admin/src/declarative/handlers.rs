@@ -6,11 +6,13 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Extension, State};
+use axum::body::HttpBody as _;
+use axum::extract::{Extension, FromRequest, Request, State};
 use axum::response::Response;
 use http::StatusCode;
+use tokio::sync::OwnedSemaphorePermit;
 
-use tollbook_api::{ConfigurationApplied, PlanAction, PlanRequest};
+use tollbook_api::{CONFIGURATION_BYTES_MAX, ConfigurationApplied, PlanAction, PlanRequest};
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
     CHANGE_SETS, ChangeKind, ChangeSet, KNOWN_VALUES, PlanOrigin, ProposedChange, RoleAssignment,
@@ -25,12 +27,46 @@ use crate::sets::describe::ValueView;
 use crate::web::guard::{self, Actor};
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
+use crate::web::route::{DescribesInput, RouteInput};
 use crate::{AdminContext, credentials, sets, sso};
 
-/// The size limit of a request that carries a whole configuration.
-const REQUEST_BYTES_MAX: usize = 32 << 20;
+/// A larger request waits until the previous one is answered, before it is read.
+const SMALL_REQUEST_BYTES: u64 = 1 << 20;
 
-type WantedConfiguration = JsonBody<PlanRequest, REQUEST_BYTES_MAX>;
+/// The body of a request that carries a whole configuration.
+pub(crate) struct WantedConfiguration {
+    request: PlanRequest,
+    _turn: Option<OwnedSemaphorePermit>,
+}
+
+impl FromRequest<Arc<AdminContext>> for WantedConfiguration {
+    type Rejection = AdminApiError;
+
+    async fn from_request(
+        request: Request,
+        context: &Arc<AdminContext>,
+    ) -> Result<Self, AdminApiError> {
+        let size = request.body().size_hint().upper();
+        let turn = if size.is_some_and(|bytes| bytes <= SMALL_REQUEST_BYTES) {
+            None
+        } else {
+            Arc::clone(&context.large_configurations).acquire_owned().await.ok()
+        };
+        let within = context.gateway.deadlines().body;
+        let body = respond::body(request, CONFIGURATION_BYTES_MAX, within).await?;
+        respond::blocking(move || {
+            let request = serde_json::from_slice(&body).map_err(AdminApiError::Json)?;
+            Ok(Self { request, _turn: turn })
+        })
+        .await?
+    }
+}
+
+impl DescribesInput for WantedConfiguration {
+    fn describe(input: &mut RouteInput) {
+        JsonBody::<PlanRequest>::describe(input);
+    }
+}
 
 /// Runs `work` on a thread of its own, with the present state.
 pub(crate) async fn on_copy<T: Send + 'static>(
@@ -67,14 +103,14 @@ pub(crate) async fn show(
     if exported.configuration.sets.is_some() {
         sets::record_access(&context, &admin, SetHolder::Shared, "*").await?;
     }
-    respond::object(StatusCode::OK, &exported, None)
+    respond::blocking(move || respond::object(StatusCode::OK, &exported, None)).await?
 }
 
 pub(crate) async fn plan(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Extension(staff): Extension<Option<RoleAssignment>>,
-    JsonBody(request): WantedConfiguration,
+    WantedConfiguration { request, _turn }: WantedConfiguration,
 ) -> Result<Response, AdminApiError> {
     let sees_values = guard::require(&context, staff.as_ref(), sets::SEE_VALUES).is_ok();
     let planned = planned(&context, &admin, request, sees_values).await?;
@@ -84,7 +120,7 @@ pub(crate) async fn plan(
 pub(crate) async fn apply(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
-    JsonBody(request): WantedConfiguration,
+    WantedConfiguration { request, _turn }: WantedConfiguration,
 ) -> Result<Response, AdminApiError> {
     submit::check_version(&context, CHANGE_SETS)?;
     let (reviewed, source) = (request.plan.clone(), request.source.clone());
@@ -171,7 +207,7 @@ async fn commit(
     let origin = PlanOrigin { basis: planned.basis, source: source.unwrap_or_default() };
     let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
     let proposed = submit::propose(context, ProposedChange::Set(set), ChangeKind::Change).await;
-    let (result, request) = proposed.map_err(AdminApiError::of_apply)?;
+    let (result, request) = proposed.map_err(|error| error.of_apply(&planned.issued))?;
     if request.is_some() {
         return Ok(request);
     }

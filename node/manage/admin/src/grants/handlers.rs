@@ -6,6 +6,8 @@ use std::time::Duration;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use uuid::Uuid;
 
 use tollbook_api::{
@@ -27,8 +29,9 @@ use crate::change::{checks, submit};
 use crate::servers::hooks;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
+use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
+use crate::web::respond::{self, JsonBody, QueryParams};
 use crate::{AdminContext, issuers, policies, servers};
 
 /// How long the previous token stays valid after a rotation, by default.
@@ -36,14 +39,39 @@ const TOKEN_OVERLAP_DEFAULT: Duration = Duration::from_secs(3600);
 /// The maximum overlap that the state machine accepts.
 const OVERLAP_US_MAX: u64 = tollbook_state::limits::TOKEN_OVERLAP_US;
 
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct GrantListParams {
+    #[serde(flatten)]
+    page: PageParams,
+    /// Only the revoked grants, or only the others.
+    revoked: Option<bool>,
+    /// Only the grants with this policy.
+    policy: Option<String>,
+}
+
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<GrantListParams>,
 ) -> Result<Response, AdminApiError> {
-    let mut grants = context.replica.read(|state| {
-        state.grants().map(|grant| shown(&context, state, grant)).collect::<Vec<_>>()
-    });
-    grants.sort_by(|one, other| (&one.name, &one.created).cmp(&(&other.name, &other.created)));
-    respond::object(StatusCode::OK, &grants, None)
+    let after = GrantId(asked.page.parse_after(|id| id.as_bytes().try_into().ok())?);
+    paging::respond(context, move |context, state| {
+        let grants = state.grants_after_id(after).filter(|grant| {
+            asked.revoked.is_none_or(|revoked| revoked == grant.revoked_at.is_some())
+                && (asked.policy.is_none() || asked.policy == grant.policy)
+                && asked.page.finds(searched_names(grant))
+        });
+        asked.page.list(
+            grants,
+            |grant| String::from_utf8_lossy(&grant.id.0).into_owned(),
+            |grant| Some(shown(context, state, grant)),
+        )
+    })
+    .await
+}
+
+pub(super) fn searched_names(grant: &Grant) -> impl Iterator<Item = &String> {
+    [&grant.label].into_iter().chain(&grant.owner).chain(&grant.policy)
 }
 
 pub(crate) async fn show(
@@ -104,7 +132,8 @@ pub(crate) async fn create(
     let waits = submit::unless_approval_is_needed(&context, &admin, title.clone(), &commands).await;
     waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
     // If the client disconnects here, the grant exists but its token is lost.
-    commit_new(&context, &admin, (title, &commands), &new).await?;
+    let committed = commit_new(&context, &admin, (title, &commands), &new).await;
+    committed.map_err(|error| error.with_secrets(secret, link.as_deref()))?;
     context.probe.wait_until_applied().await;
     let made = context.replica.read(|state| GrantMade {
         warnings: warnings.into_iter().chain(collection).collect(),

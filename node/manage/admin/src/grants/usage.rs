@@ -1,35 +1,34 @@
 //! `/api/v1/usage`: paginated grants, with their last use and the usage of their rate limits and
 //! quotas.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use tollbook_api::{GrantUsage, LimitUsage, UsagePage};
-use tollbook_state::command::{Micros, Window};
+use tollbook_audit::namespaces::Namespace;
+use tollbook_state::command::{Account, Micros, Window};
 use tollbook_state::limits::WEEK_US;
-use tollbook_state::{Grant, State as ClusterState};
+use tollbook_state::{Grant, State as ClusterState, UserKey};
 
-use super::handlers;
+use super::handlers::{self, searched_names};
 use crate::AdminContext;
+use crate::web::paging::{self, PageParams};
 use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, QueryParams};
-
-const PAGE: usize = 100;
-/// The number of grants to scan before releasing the state's read lock.
-const TURN: usize = 64;
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "UsageWanted")]
 pub(crate) struct UsageParams {
-    /// A part of the name, the owner or the policy, in any letter case.
-    find: String,
-    after: String,
+    #[serde(flatten)]
+    page: PageParams,
+    /// Only the grant with exactly this name.
+    name: Option<String>,
     /// Only those that end within a week, or have a counter above 80 %.
     attention: bool,
 }
@@ -38,41 +37,97 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
     QueryParams(asked): QueryParams<UsageParams>,
 ) -> Result<Response, AdminApiError> {
-    respond::object(StatusCode::OK, &respond::blocking(move || page(&context, asked)).await?, None)
-}
-
-fn page(context: &AdminContext, asked: UsageParams) -> UsagePage {
-    let (now, find) = (respond::now(context), asked.find.to_lowercase());
-    let is_found = |grant: &Grant| {
-        [&grant.label]
-            .into_iter()
-            .chain(&grant.owner)
-            .chain(&grant.policy)
-            .any(|name| name.to_lowercase().contains(&find))
-    };
-    let mut page = UsagePage { grants: Vec::new(), after: Some(asked.after) };
-    while page.grants.len() < PAGE
-        && let Some(after) = page.after.take()
-    {
-        context.replica.read(|state| {
-            for grant in state.grants_after(&after).take(TURN.min(PAGE - page.grants.len())) {
-                page.after = Some(grant.label.clone());
-                if is_found(grant) && (!asked.attention || needs_attention(state, grant, now)) {
-                    page.grants.push(shown(context, state, grant, now));
-                }
-            }
+    let now = respond::now(&context);
+    paging::respond(context, move |context, state| {
+        let after = asked.page.after();
+        let grants: Box<dyn Iterator<Item = &Grant>> = match &asked.name {
+            Some(name) => Box::new(state.grant_by_label(name).into_iter()),
+            None if asked.attention => Box::new(may_need_attention(state, now).into_iter()),
+            None => Box::new(state.grants_after(after)),
+        };
+        let grants = grants.filter(|grant| {
+            grant.label.as_str() > after
+                && asked.page.finds(searched_names(grant))
+                && (!asked.attention || needs_attention(state, grant, now))
         });
-    }
-    let counts = context.console.counts.lock();
-    for one in &mut page.grants {
-        one.last_used = counts.last_used.get(&one.grant.id).copied();
-    }
-    page
+        let mut page = asked.page.page(
+            grants,
+            |grant| grant.label.clone(),
+            |grant| Some(shown(context, state, grant, now)),
+        );
+        let counts = context.console.counts.lock();
+        for one in &mut page.items {
+            one.last_used = counts.last_used.get(&one.grant.id).copied();
+        }
+        UsagePage { grants: page.items, after: page.after }
+    })
+    .await
 }
 
 fn needs_attention(state: &ClusterState, grant: &Grant, now: Micros) -> bool {
     grant.expires.is_some_and(|end| now < end && end.0 - now.0 < WEEK_US)
-        || state.usage(grant, now).any(|(limit, used)| used * 5 > limit.max * 4)
+        || state.usage(grant, now).any(|(limit, used)| is_near(used, limit.max))
+}
+
+const fn is_near(used: u64, max: u64) -> bool {
+    used * 5 > max * 4
+}
+
+/// All grants that need attention, and perhaps some others, by name. Going from the few full
+/// counters to their grants is much cheaper than looking up the counters of every grant.
+fn may_need_attention(state: &ClusterState, now: Micros) -> Vec<&Grant> {
+    let next_week = Micros(now.0.saturating_add(WEEK_US));
+    let mut grants = Vec::from_iter(state.grants_expiring(now, next_week));
+    let mut policies = BTreeSet::new();
+    for account in accounts_near_a_limit(state, now) {
+        match account {
+            Account::Grant(id) => grants.extend(state.grant(id)),
+            Account::Policy(name) => policies.extend([name]),
+            Account::Server(server) => grants.extend(state.grants_on(*server)),
+            Account::Owner(name) => {
+                let later = state.grants_by_owner_from(UserKey::of(name));
+                grants.extend(later.take_while(|grant| {
+                    grant.owner.as_ref().is_some_and(|owner| UserKey::matches(owner, name))
+                }));
+            }
+            Account::Ownerless(id) => {
+                if let Some(grant) = state.grant(id) {
+                    grants.extend(state.parts_of(grant).map(|(_, part)| part).chain([grant]));
+                }
+            }
+        }
+    }
+    if !policies.is_empty() {
+        grants.extend(
+            state
+                .grants()
+                .filter(|grant| grant.policy.as_ref().is_some_and(|name| policies.contains(name))),
+        );
+    }
+    grants.retain(|grant| grant.revoked_at.is_none());
+    grants.sort_unstable_by_key(|grant| &grant.label);
+    grants.dedup_by_key(|grant| grant.id);
+    grants
+}
+
+/// The accounts with a counter near the lowest `max` that any policy has for it.
+fn accounts_near_a_limit(state: &ClusterState, now: Micros) -> BTreeSet<&Account> {
+    let mut lowest = BTreeMap::<Window, BTreeMap<String, u64>>::new();
+    for policy in state.policies() {
+        let namespace = Namespace::of_team(state.team_of_policy(&policy.name));
+        for limit in &policy.limits {
+            let of_window = lowest.entry(limit.window).or_default();
+            let max = of_window.entry(namespace.counter(&limit.counter)).or_insert(limit.max);
+            *max = limit.max.min(*max);
+        }
+    }
+    // Comparing with the lowest of all spares most counters the lookup by name.
+    let floor = lowest.values().flat_map(BTreeMap::values).copied().min().unwrap_or_default();
+    let near = state.counters().filter(|(key, used)| {
+        let max = || lowest.get(&key.window)?.get(&key.counter);
+        is_near(*used, floor) && now < key.end && max().is_some_and(|max| is_near(*used, *max))
+    });
+    near.map(|(key, _)| &key.account).collect()
 }
 
 pub(crate) fn shown(

@@ -18,21 +18,29 @@ use crate::AdminContext;
 use crate::change::{checks, submit};
 use crate::web::guard;
 use crate::web::guard::Actor;
+use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody, OptionalBody};
+use crate::web::respond::{self, JsonBody, OptionalBody, QueryParams};
 
 /// The longest lock that a responder can place.
 const RESPONDER_MAX: Duration = Duration::from_hours(24);
 
 pub(super) async fn list(
     State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<PageParams>,
 ) -> Result<Response, AdminApiError> {
     let now = respond::now(&context);
-    let mut all: Vec<LockInfo> = context
-        .replica
-        .read(|state| state.locks(now).map(|lock| operations::shown(state, lock)).collect());
-    all.sort_by(|one, other| one.placed.cmp(&other.placed));
-    respond::object(StatusCode::OK, &all, None)
+    let after = asked.parse_after(|id| LockId::parse(id).map(Some))?;
+    paging::respond(context, move |_, state| {
+        let locks = state.locks(now).skip_while(|lock| Some(lock.terms.id) <= after);
+        let is_found = |lock: &LockInfo| asked.finds([&lock.id, &lock.target, &lock.reason]);
+        asked.list(
+            locks,
+            |lock| lock.terms.id.to_string(),
+            |lock| Some(operations::shown(state, lock)).filter(is_found),
+        )
+    })
+    .await
 }
 
 /// Once this responds, no node admits a matching call: admission is ordered by the same Raft log.

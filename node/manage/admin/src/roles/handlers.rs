@@ -18,8 +18,9 @@ use super::operations;
 use crate::change::{checks, submit};
 use crate::console::sessions::AdminCredential;
 use crate::web::guard::Actor;
+use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
+use crate::web::respond::{self, JsonBody, QueryParams};
 use crate::{AdminContext, servers};
 
 /// The role to assign, with its token if the actor may see it.
@@ -32,9 +33,14 @@ struct WantedRole {
 
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
+    QueryParams(asked): QueryParams<PageParams>,
 ) -> Result<Response, AdminApiError> {
-    let all = |state: &ClusterState| Vec::from_iter(state.staff().map(|one| shown(state, one)));
-    respond::object(StatusCode::OK, &context.replica.read(all), None)
+    paging::respond(context, move |_, state| {
+        let roles = state.roles_after(asked.after().to_owned());
+        let roles = roles.filter(|role| asked.finds([&role.user]));
+        asked.list(roles, |role| role.user.clone(), |role| Some(shown(state, role)))
+    })
+    .await
 }
 
 pub(crate) async fn add(

@@ -121,7 +121,8 @@ async fn rotate(
     let given = asked.token_hash.as_deref();
     let (hash, token) = context.replica.read(|state| next_token(state, given))?;
     let put = ScimCommand::TokenPut { actor: admin.0.clone(), token: hash };
-    commit(&context, &admin, "replace the SCIM token".to_owned(), put).await?;
+    let committed = commit(&context, &admin, "replace the SCIM token".to_owned(), put).await;
+    committed.map_err(|error| error.with_secrets(token.as_deref(), None))?;
     respond::object(StatusCode::OK, &ScimTokenIssued { token }, None)
 }
 

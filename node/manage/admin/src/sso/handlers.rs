@@ -5,6 +5,8 @@ use std::sync::Arc;
 use axum::extract::{Extension, Path, Request, State};
 use axum::response::Response;
 use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use tollbook_api as api;
 use tollbook_base::times::time;
@@ -20,8 +22,8 @@ use super::operations;
 use crate::change::checks;
 use crate::change::keys::KeysNeeded;
 use crate::change::submit::{self, check_version};
-use crate::credentials::handlers::OwnerFilter;
 use crate::web::guard::Actor;
+use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, QueryParams};
 use crate::{AdminContext, policies, servers, users};
@@ -102,22 +104,38 @@ pub(crate) async fn check_provider(
     Ok(())
 }
 
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct SignInListParams {
+    #[serde(flatten)]
+    page: PageParams,
+    /// Only this user's sign-ins.
+    owner: Option<String>,
+}
+
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
-    QueryParams(of): QueryParams<OwnerFilter>,
+    QueryParams(asked): QueryParams<SignInListParams>,
 ) -> Result<Response, AdminApiError> {
     let now = respond::now(&context);
-    let mut all: Vec<api::SignIn> = context.replica.read(|state| {
-        let is_theirs = |one: &SignIn| {
-            let both = state.grant(&one.grant).zip(of.owner.as_ref());
-            both.is_some_and(|(grant, user)| state.is_owned_by(grant.owner.as_deref(), user))
+    let after = SignInId(asked.page.parse_after(|id| id.as_bytes().try_into().ok())?);
+    paging::respond(context, move |_, state| {
+        let key = |one: &&SignIn| String::from_utf8_lossy(&one.id.0).into_owned();
+        let show = |one: &&SignIn| {
+            let owner = state.grant(&one.grant)?.owner.as_ref()?;
+            let is_wanted = now < one.ends && asked.page.finds([owner, &one.client_name]);
+            is_wanted.then(|| shown(state, one))?
         };
-        let wanted =
-            state.sign_ins().filter(|one| now < one.ends && (of.owner.is_none() || is_theirs(one)));
-        wanted.filter_map(|one| shown(state, one)).collect()
-    });
-    all.sort_by(|one, other| (&one.owner, &one.created).cmp(&(&other.owner, &other.created)));
-    respond::object(StatusCode::OK, &all, None)
+        let Some(owner) = &asked.owner else {
+            return asked.page.list(state.sign_ins_after(after), key, show);
+        };
+        let grants = state.grants_of_owner(owner);
+        let mut theirs =
+            Vec::from_iter(grants.flat_map(|grant| state.sign_ins_of_grant_after(grant.id, after)));
+        theirs.sort_unstable_by_key(|one| one.id);
+        asked.page.list(theirs.into_iter(), key, show)
+    })
+    .await
 }
 
 pub(crate) async fn end(

@@ -1,63 +1,29 @@
-//! `/api/v1/owners`: lists, shows, renames and offboards users.
+//! `/api/v1/owners`: shows, renames and offboards users.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
-use tollbook_api::{self as api, Owner, OwnerRemoved, UserChanged, UserRename, UserSummary};
+use tollbook_api::{self as api, Owner, OwnerRemoved, UserChanged, UserRename};
 use tollbook_state::command::{
-    Account, AdminCommand, CHANGE_SETS, Command, Micros, SsoUser, User, VAULT, VaultCommand,
+    Account, AdminCommand, CHANGE_SETS, Command, Micros, SetHolder, SsoUser, User, VAULT,
+    VaultCommand,
 };
-use tollbook_state::{CommandResult, State as ClusterState, UserKey, server_tokens};
+use tollbook_state::{
+    CommandResult, Credential, Grant, State as ClusterState, UserKey, server_tokens,
+};
 
 use super::operations;
 use crate::change::submit::{self, check_version};
-use crate::credentials::handlers::{all, shown};
+use crate::credentials::handlers::shown;
 use crate::servers::sandbox::has_separate_homes;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
 use crate::{AdminContext, grants, roles};
-
-pub(crate) async fn list(
-    State(context): State<Arc<AdminContext>>,
-) -> Result<Response, AdminApiError> {
-    let users = respond::blocking(move || context.replica.read(summaries)).await?;
-    respond::object(StatusCode::OK, &users, None)
-}
-
-fn summaries(state: &ClusterState) -> Vec<UserSummary> {
-    // Two SSO accounts from an early release may differ only in letter case.
-    let mut users = BTreeMap::<_, UserSummary>::new();
-    let mut count = |name: &str, add: &dyn Fn(&mut UserSummary)| {
-        let account = state.sso_user(name).map(|user| user.owner.as_str());
-        let new = || UserSummary {
-            id: state.select_user(name).ok().map(|user| user.id.to_string()),
-            name: account.unwrap_or(name).to_owned(),
-            suspended: state.is_suspended(name),
-            ..UserSummary::default()
-        };
-        add(users.entry((UserKey::of(name), account)).or_insert_with(new));
-    };
-    for sso_user in state.sso_users() {
-        count(&sso_user.owner, &|user| {
-            (user.sso, user.removed) = (sso_user.subject.is_some(), sso_user.removed);
-        });
-    }
-    for staff in state.staff() {
-        count(&staff.user, &|user| user.role = Some(staff.role));
-    }
-    for owner in state.grants_after("").filter_map(|one| one.owner.as_ref()) {
-        count(owner, &|user| user.grants += 1);
-    }
-    for owner in all(state).filter_map(|one| one.owner.as_ref()) {
-        count(owner, &|user| user.credentials += 1);
-    }
-    users.into_values().collect()
-}
 
 pub(crate) async fn rename(
     State(context): State<Arc<AdminContext>>,
@@ -103,14 +69,11 @@ pub(crate) async fn show(
     let owner = context.replica.read(|state| {
         let stored = operations::stored_name(state, &name)?;
         let (stored, user) = (stored.as_deref(), state.select_user(&name).ok());
-        let theirs = |owner: Option<&str>| stored.is_some_and(|it| state.is_owned_by(owner, it));
-        let grants =
-            state.grants().filter(|grant| match user.zip(state.grant_history(&grant.id)) {
-                Some((user, history)) => history.user == Some(user.id),
-                None => theirs(grant.owner.as_deref()),
-            });
+        let grants = grants_of(state, user, stored).into_iter();
         let grants = grants.map(|grant| grants::handlers::shown(&context, state, grant));
-        let credentials = all(state).filter(|one| theirs(one.owner.as_deref()));
+        let mut credentials =
+            Vec::from_iter(stored.into_iter().flat_map(|name| visible_credentials(state, name)));
+        credentials.sort_unstable_by_key(|credential| credential.id);
         let name = stored.or_else(|| user.map(User::name)).unwrap_or_default();
         let names = user.into_iter().flat_map(User::all_names);
         let others = names.filter(|other| !UserKey::matches(other, name));
@@ -121,7 +84,7 @@ pub(crate) async fn show(
             grants: grants.collect(),
             seen: seen(state, stored.and_then(|it| state.account_named(it)).as_ref(), now),
             role: stored.and_then(|it| Some(state.role_assignment_of(it)?.role)),
-            credentials: credentials.map(shown).collect(),
+            credentials: credentials.into_iter().map(shown).collect(),
             suspended: stored.is_some_and(|it| state.is_suspended(it)),
             scim_groups: stored.and_then(|it| state.provisioned_groups(it)),
             account: stored.and_then(|it| Some(account(state, state.sso_user(it)?))),
@@ -139,6 +102,27 @@ pub(crate) async fn show(
     respond::object(StatusCode::OK, &owner, None)
 }
 
+/// A grant belongs to the user in its history. Without a history, its owner's name decides.
+fn grants_of<'s>(
+    state: &'s ClusterState,
+    user: Option<&User>,
+    name: Option<&'s str>,
+) -> Vec<&'s Grant> {
+    let by_id = user.into_iter().flat_map(|user| state.grants_of_holder(SetHolder::User(user.id)));
+    let by_name = name.into_iter().flat_map(|name| state.grants_of_owner(name));
+    let by_name = by_name.filter(|it| user.is_none() || state.grant_history(&it.id).is_none());
+    let mut grants = Vec::from_iter(by_id.chain(by_name));
+    grants.sort_unstable_by_key(|grant| grant.id);
+    grants
+}
+
+fn visible_credentials<'s>(
+    state: &'s ClusterState,
+    name: &'s str,
+) -> impl Iterator<Item = &'s Credential> {
+    state.credentials_of(name).filter(|credential| !credential.is_internal())
+}
+
 /// Offboards a user. After the record that it responds with, no call of theirs is admitted.
 pub(crate) async fn remove(
     State(context): State<Arc<AdminContext>>,
@@ -151,11 +135,12 @@ pub(crate) async fn remove(
     let names = context.replica.read(|state| Some(state.user_named(&name)?.names.clone()));
     let names = names.unwrap_or_else(|| vec![name.clone()]);
     let count = |state: &ClusterState, names: &[String]| {
-        let theirs = |owner: Option<&str>| names.iter().any(|it| state.is_owned_by(owner, it));
-        let live = state.grants().filter(|grant| grant.revoked_at.is_none());
-        let grants = live.filter(|grant| theirs(grant.owner.as_deref())).count();
-        let credentials = all(state);
-        (grants, credentials.filter(|one| theirs(one.owner.as_deref())).count())
+        let grants = names.iter().flat_map(|name| state.grants_of_owner(name));
+        let grants = grants.filter(|grant| grant.revoked_at.is_none()).map(|grant| grant.id);
+        let credentials = names.iter().flat_map(|name| visible_credentials(state, name));
+        // Two of the names may differ only in letter case, and find the same rows.
+        let credentials = BTreeSet::from_iter(credentials.map(|credential| credential.id));
+        (BTreeSet::from_iter(grants).len(), credentials.len())
     };
     let (grants, credentials) = context.replica.read(|state| count(state, &names));
     let has_account = context.replica.read(|state| {

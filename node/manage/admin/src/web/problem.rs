@@ -1,10 +1,11 @@
 //! Admin API errors, and the conversion of command results into them.
 
 mod response;
+mod secrets;
 
 use thiserror::Error;
 
-use tollbook_api::{Finding, PendingChange};
+use tollbook_api::{Finding, IssuedSecrets, PendingChange};
 use tollbook_control::admin_token::AdminTokenError;
 use tollbook_control::cluster::ca_rotation::AuthorityError;
 use tollbook_control::dir::DirError;
@@ -363,9 +364,12 @@ pub(crate) enum AdminApiError {
     PlanTooLarge(usize),
     #[error(
         "the apply was not confirmed, so either all of it was applied or none; run `tollbook plan` \
-         to see which, and `tollbook grant rotate` for any new grant, whose token is lost"
+         to see which"
     )]
     ApplyUnknown,
+    /// A change that may have been applied, and its new tokens.
+    #[error("{0}")]
+    Unconfirmed(Box<Self>, Box<IssuedSecrets>),
     #[error("the source, such as a git commit, must have 1 to 200 bytes")]
     Source,
     #[error(
@@ -487,25 +491,12 @@ pub(crate) enum AdminApiError {
 }
 
 impl AdminApiError {
-    /// Adds the secrets of a pending change, which cannot be shown again after its approval.
-    pub(crate) fn with_secrets(mut self, token: Option<&str>, link: Option<&str>) -> Self {
-        if let Self::Pending(pending) = &mut self {
-            (pending.token, pending.link) = (token.map(str::to_owned), link.map(str::to_owned));
-        }
-        self
-    }
-
     /// Adds warnings to a pending change, whose author gets no other response.
     pub(crate) fn with_warnings(mut self, warnings: &[String]) -> Self {
         if let Self::Pending(pending) = &mut self {
             pending.detail.extend(warnings.iter().flat_map(|it| ["; note that ", it]));
         }
         self
-    }
-
-    /// The error as `tollbook apply` reports it.
-    pub(crate) fn of_apply(self) -> Self {
-        if matches!(self, Self::Commit(CommitError::Unknown)) { Self::ApplyUnknown } else { self }
     }
 }
 

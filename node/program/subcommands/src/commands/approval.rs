@@ -82,7 +82,7 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
     match command {
         ApprovalCommand::List { follow, node } => {
             let client = node.client()?;
-            let all: Vec<AskedCall> = client.get(&["approvals"])?;
+            let all: Vec<AskedCall> = client.list("approvals", &[])?;
             if follow {
                 return self::follow(&client, all, output);
             }
@@ -136,7 +136,7 @@ fn follow(client: &AdminClient, mut all: Vec<AskedCall>, output: Output) -> Resu
         }
         printed = all.iter().map(|one| one.id.clone() + &one.call).collect();
         thread::sleep(FOLLOW_EVERY);
-        match client.get(&["approvals"]).map_err(Failure::from) {
+        match client.list("approvals", &[]).map_err(Failure::from) {
             Ok(now) => (all, is_away) = (now, false),
             Err(failure) if !matches!(failure.exit(), Exit::Failed | Exit::Temporary) => {
                 return Err(failure);

@@ -133,7 +133,7 @@ pub(super) fn run(command: CredentialCommand, output: Output) -> Result<Exit, Fa
     match command {
         CredentialCommand::Set(set) => self::set(set, output)?,
         CredentialCommand::List(CredentialListArgs { node }) => {
-            let all: Vec<Credential> = node.client()?.get(&["credentials"])?;
+            let all: Vec<Credential> = node.client()?.list("credentials", &[])?;
             let heads = ["name", "owner", "version", "set", "by"];
             out::list(output, &all, &heads, |one| {
                 vec![
@@ -246,7 +246,7 @@ fn show(one: &Credential, output: Output) -> Result<(), Failure> {
 pub(super) fn owner(command: UserSubcommand, output: Output) -> Result<Exit, Failure> {
     match command {
         UserSubcommand::List(CredentialListArgs { node }) => {
-            let all: Vec<UserSummary> = node.client()?.get(&["owners"])?;
+            let all: Vec<UserSummary> = node.client()?.list("owners", &[])?;
             let heads = ["user", "role", "grants", "credentials", "sso", "id"];
             out::list(output, &all, &heads, user_cells)?;
         }

@@ -13,7 +13,9 @@ use http::Method;
 use serde::de::DeserializeOwned;
 
 pub(super) use self::export::{ExportConfigArgs, export, schema};
-use tollbook_api::{ConfigurationApplied, ConfigurationPlan, IssuedGrant, PlanAction, PlanRequest};
+use tollbook_api::{
+    ConfigurationApplied, ConfigurationPlan, IssuedGrant, IssuedSecrets, PlanAction, PlanRequest,
+};
 
 use self::files::ConfigFiles;
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
@@ -81,7 +83,8 @@ impl ConfigSourceArgs {
         let (files, configuration) = ConfigFiles::read(&self.path)?;
         let request =
             PlanRequest { configuration, prune: self.prune, allow_empty: self.allow_empty, ..rest };
-        let client = self.node.client()?.or_team(request.configuration.team.clone());
+        let client =
+            self.node.client()?.for_configuration().or_team(request.configuration.team.clone());
         match client.send(Method::POST, &["configuration", route], &request) {
             Err(ClientError::Problem(problem)) if !problem.findings.is_empty() => {
                 Err(files.locate(&problem.findings).into())
@@ -142,6 +145,18 @@ pub(super) fn apply(asked: ApplyArgs, output: Output) -> Result<Exit, Failure> {
         note("applied");
     }
     out::verdict(Exit::Done, printed)
+}
+
+/// Prints the tokens of a change that may have been applied, as its command does on success.
+pub(super) fn print_unconfirmed(issued: &IssuedSecrets, output: Output) -> Result<(), Failure> {
+    note("keep the new tokens or links: they are shown only once, and work if this was applied");
+    match (output, issued.token.as_ref().or(issued.link.as_ref())) {
+        (Output::Table, Some(secret)) => out::line(secret),
+        (Output::Table, None) => {
+            out::text(&issued.grants.iter().map(grant_line).collect::<String>())
+        }
+        (Output::Json | Output::Jsonl, _) => out::json(issued),
+    }
 }
 
 fn grant_line(grant: &IssuedGrant) -> String {

@@ -224,7 +224,7 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
 }
 
 fn list(node: NodeArgs, output: Output) -> Result<(), Failure> {
-    let grants: Vec<api::Grant> = node.client()?.get(&["grants"])?;
+    let grants: Vec<api::Grant> = node.client()?.list("grants", &[])?;
     let heads = ["name", "id", "server", "policy", "owner", "status", "expires"];
     out::list(output, &grants, &heads, |grant| {
         vec![

@@ -83,7 +83,7 @@ pub(super) struct LockAddArgs {
 pub(super) fn run(command: LockSubcommand, output: Output) -> Result<Exit, Failure> {
     match command {
         LockSubcommand::Add(args) => add(args, output)?,
-        LockSubcommand::List(node) => list(&node.client()?.get::<Vec<_>>(&["locks"])?, output)?,
+        LockSubcommand::List(node) => list(&node.client()?.list("locks", &[])?, output)?,
         LockSubcommand::Set { id, duration, node } => {
             let end = LockEnd { duration };
             let lock = node.client()?.send(Method::PATCH, &["locks", &id], &end)?;
@@ -96,7 +96,7 @@ pub(super) fn run(command: LockSubcommand, output: Output) -> Result<Exit, Failu
                 Output::Table => out::line(&format!("removed lock {} ({})", lock.id, lock.target))?,
                 Output::Json | Output::Jsonl => out::json(&lock)?,
             }
-            if client.get::<Vec<LockInfo>>(&["locks"]).is_ok_and(|left| !left.is_empty()) {
+            if client.list::<LockInfo>("locks", &[]).is_ok_and(|left| !left.is_empty()) {
                 note("other locks are still active; see `tollbook lock list`");
             }
         }

@@ -129,7 +129,7 @@ pub(super) fn run(command: RoleCommand, output: Output) -> Result<Exit, Failure>
         }
         RoleCommand::Token => own_token(output)?,
         RoleCommand::List { node } => {
-            let all: Vec<RoleHolder> = node.client()?.get(&["admins"])?;
+            let all: Vec<RoleHolder> = node.client()?.list("admins", &[])?;
             out::list(output, &all, &HEADS, cells)?;
         }
         RoleCommand::Rotate { user, expires, token_hash, node } => {

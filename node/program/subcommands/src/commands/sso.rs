@@ -5,9 +5,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use clap::Subcommand;
-use http::Method;
 use serde::Serialize;
 
 use tollbook_api::{ActiveSsoRules, SignIn};
@@ -104,12 +102,8 @@ pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> 
             return test(&read(&file)?, &owner, &groups, output);
         }
         SsoCommand::List { owner, node } => {
-            let all: Vec<SignIn> = node.client()?.send_for_owner(
-                Method::GET,
-                &["sign-ins"],
-                owner.as_deref(),
-                Bytes::new(),
-            )?;
+            let filter = owner.as_deref().map(|owner| ("owner", owner));
+            let all: Vec<SignIn> = node.client()?.list("sign-ins", filter.as_slice())?;
             if let Some(owner) = owner.filter(|_| all.is_empty()) {
                 out::note(&format!("`{owner}` has no active sign-in"));
             }

@@ -171,7 +171,9 @@ impl AdminApiError {
             }
             Self::PruneAll => ("TB-APPLY-EMPTY", S::BAD_REQUEST),
             Self::PlanOutdated => ("TB-APPLY-OUTDATED", S::CONFLICT),
-            Self::ApplyUnknown => ("TB-ADMIN-UNKNOWN", S::SERVICE_UNAVAILABLE),
+            Self::ApplyUnknown | Self::Unconfirmed(..) => {
+                ("TB-ADMIN-UNKNOWN", S::SERVICE_UNAVAILABLE)
+            }
             Self::ServerConfigShape | Self::NotReviewable { .. } => {
                 ("TB-ADMIN-SERVER", S::BAD_REQUEST)
             }
@@ -223,6 +225,11 @@ impl IntoResponse for AdminApiError {
             status: status.as_u16(),
             code: code.to_owned(),
             detail,
+            issued: if let Self::Unconfirmed(_, issued) = &self {
+                Some(*issued.clone())
+            } else {
+                None
+            },
             findings: if let Self::Findings(findings)
             | Self::Configuration(_, findings)
             | Self::SetValues(findings) = self

@@ -44,7 +44,8 @@ pub(in crate::commands) fn export(
     asked: ExportConfigArgs,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let exported: ExportedConfiguration = asked.node.client()?.get(&["configuration"])?;
+    let exported: ExportedConfiguration =
+        asked.node.client()?.for_configuration().get(&["configuration"])?;
     exported.warnings.iter().for_each(|warning| warn(warning));
     let configuration = exported.configuration;
     match (asked.into, output) {

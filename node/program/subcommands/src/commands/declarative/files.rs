@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use tollbook_api::{Configuration, Finding, Severity};
+use tollbook_api::{CONFIGURATION_BYTES_MAX, Configuration, Finding, Severity};
 use tollbook_upstream::text_files::plain;
 
 use super::lint;
@@ -15,8 +15,6 @@ use super::yaml::YamlReader;
 use crate::commands::run::failure;
 use crate::commands::{Exit, Failure};
 
-/// Bytes of all files together, policies included.
-const BYTES_MAX: usize = 16 << 20;
 /// Entries of all directories together.
 const ENTRIES_MAX: usize = 50_000;
 /// The maximum directory depth, which also ends a loop of symbolic links.
@@ -66,7 +64,7 @@ impl ConfigFiles {
         }
         let (mut this, mut whole) = (Self::default(), Configuration::default());
         let (mut unreadable, mut named) = (Vec::new(), BTreeSet::new());
-        let reader = YamlReader::default();
+        let mut reader = YamlReader::default();
         for path in paths {
             if named.contains(&real(&path)) {
                 continue;
@@ -172,12 +170,13 @@ impl ConfigFiles {
         } else {
             Box::new(File::open(path).map_err(unreadable)?)
         };
-        let (mut bytes, left) = (Vec::new(), BYTES_MAX.saturating_sub(self.bytes));
+        let mut bytes = Vec::new();
+        let left = CONFIGURATION_BYTES_MAX.saturating_sub(self.bytes);
         source.take(left as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
         if bytes.len() > left {
             return Err(format!(
                 "the files exceed the limit of {} MiB together; apply them in parts",
-                BYTES_MAX >> 20
+                CONFIGURATION_BYTES_MAX >> 20
             ));
         }
         self.bytes += bytes.len();

@@ -17,10 +17,12 @@ use tollbook_api::Configuration;
 
 use super::outline::YamlOutline;
 
-/// Values in all files together, with all aliases expanded.
+/// Values that aliases may add to all files together.
 const NODES_MAX: usize = 1_000_000;
 /// Bytes of those values.
 const EXPANDED_BYTES_MAX: usize = 64 << 20;
+/// The files themselves may have one value for this many bytes. An export needs more than five.
+const BYTES_PER_NODE: usize = 4;
 /// Documents in one file.
 const DOCUMENTS_MAX: usize = 50_000;
 /// The maximum nesting depth of mappings and lists.
@@ -34,22 +36,27 @@ type YamlError = (u64, String);
 pub(super) struct YamlReader {
     /// The values and bytes that the files have expanded to, including the files with errors.
     used: Rc<Cell<(usize, usize)>>,
+    /// The size of the files as they are written.
+    text_bytes: usize,
 }
 
 impl YamlReader {
     /// Parses the documents of a file, and an outline of each for locating errors.
     pub(super) fn read(
-        &self,
+        &mut self,
         text: &str,
     ) -> Result<(Vec<Configuration>, Vec<YamlOutline>), YamlError> {
         let placed = |error: Error| (error.location().map_or(0, |at| at.line()), explain(&error));
         let (used, (nodes, bytes)) = (Rc::clone(&self.used), self.used.get());
-        let counting = options(nodes, bytes).with_budget_report(move |report| {
+        self.text_bytes += text.len();
+        let nodes_left = self.nodes_max().saturating_sub(nodes);
+        let bytes_left = self.bytes_max().saturating_sub(bytes);
+        let counting = options(nodes_left, bytes_left).with_budget_report(move |report| {
             used.set((nodes + report.nodes, bytes + report.total_scalar_bytes));
         });
         let documents: Vec<YamlDocument> =
             from_str_multiple_with_options(text, counting).map_err(placed)?;
-        let mut untyped = options(nodes, bytes);
+        let mut untyped = options(nodes_left, bytes_left);
         // A name or a hash can look like a huge number, as `12e999` does.
         untyped.non_finite_float_policy = NonFiniteFloatPolicy::AsString;
         let outlines = from_str_multiple_with_options(text, untyped).map_err(placed)?;
@@ -58,18 +65,26 @@ impl YamlReader {
 
     pub(super) fn is_over_limit(&self) -> bool {
         let (nodes, bytes) = self.used.get();
-        nodes > NODES_MAX || bytes > EXPANDED_BYTES_MAX
+        nodes > self.nodes_max() || bytes > self.bytes_max()
+    }
+
+    const fn nodes_max(&self) -> usize {
+        NODES_MAX + self.text_bytes / BYTES_PER_NODE
+    }
+
+    const fn bytes_max(&self) -> usize {
+        EXPANDED_BYTES_MAX + self.text_bytes
     }
 }
 
-fn options(used_nodes: usize, used_bytes: usize) -> Options {
+fn options(nodes: usize, bytes: usize) -> Options {
     serde_saphyr::options! {
         budget: serde_saphyr::budget! {
-            max_nodes: NODES_MAX.saturating_sub(used_nodes),
-            max_total_scalar_bytes: EXPANDED_BYTES_MAX.saturating_sub(used_bytes),
+            max_nodes: nodes,
+            max_total_scalar_bytes: bytes,
             max_documents: DOCUMENTS_MAX,
             max_depth: DEPTH_MAX,
-            max_events: 2 * NODES_MAX,
+            max_events: 2 * (nodes + NODES_MAX),
             max_aliases: NODES_MAX,
             max_anchors: NODES_MAX,
             max_merge_keys: NODES_MAX,
@@ -98,7 +113,7 @@ fn explain(error: &Error) -> String {
         return format!("values are nested more than {DEPTH_MAX} levels deep; use fewer levels");
     } else if is_too_much || breach.is_some() {
         return format!(
-            "the files expand to more than {NODES_MAX} values or {} MiB together; use fewer \
+            "the files expand by more than {NODES_MAX} values or {} MiB together; use fewer \
              aliases, or apply the files in parts",
             EXPANDED_BYTES_MAX >> 20
         );
@@ -182,5 +197,23 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for WithoutExtensions<A> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
         self.0.next_value_seed(seed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_export_needs_none_of_the_allowance_for_aliases() {
+        let servers = r#"{"s1":{"policy":"p"},"s2":{"policy":"p"}}"#;
+        let json = format!(r#"{{"grants":{{"g":{{"owner":"ann","servers":{servers}}}}}}}"#);
+        let yaml = write(&serde_json::from_str(&json).unwrap()).unwrap();
+        for text in [json, yaml] {
+            let used = Rc::new(Cell::new((NODES_MAX, EXPANDED_BYTES_MAX)));
+            let mut reader = YamlReader { used, text_bytes: 0 };
+            assert_eq!(reader.read(&text).err(), None);
+            assert!(!reader.is_over_limit());
+        }
     }
 }
