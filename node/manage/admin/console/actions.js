@@ -75,9 +75,13 @@ export function action({ label, fields, danger, words, run }, dialog) {
     // A button that is `disabled` would lose the focus.
     submit.ariaDisabled = "true";
     fill(said, waiting("Waiting for the node"));
-    await run(valuesOf(form)).then(finish, (error) =>
-      error instanceof Pending ? finish(waitsForApproval(error)) : fill(said, problem(error)),
-    );
+    await run(valuesOf(form)).then(finish, (error) => {
+      const { token, link: collect } = error.problem?.issued ?? {};
+      if (error instanceof Pending) finish(waitsForApproval(error));
+      else if (token ?? collect)
+        finish([problem(error), token ? shownOnce(token) : copyable(collect, "link")]);
+      else fill(said, problem(error));
+    });
     submit.ariaDisabled = null;
   };
   showCommand();

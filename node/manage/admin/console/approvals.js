@@ -27,6 +27,7 @@ import {
   reasons,
   rememberedNote,
 } from "./new-values.js";
+import { paged, pageOf } from "./paging.js";
 import { approverNames } from "./rules.js";
 import { dataTable } from "./table.js";
 
@@ -55,9 +56,10 @@ const VIEWS = [
 const disclosed = new Map();
 
 /** @type {Page} */
-export async function page({ query: { id, view }, me, signal }) {
+export async function page({ query, me, signal }) {
+  const { id, view } = query;
   if (view === "history") return history(signal);
-  if (!id) return list(await api("approvals"), me);
+  if (!id) return list(query, me);
   const asked = await api(path("approvals", id));
   const { change, status, owner, approvers, grant } = asked;
   const about = facts({
@@ -199,54 +201,51 @@ function decision(asked, me) {
     : box("bar decision", !approvers.includes(me.name) && approve, reject);
 }
 
-/** @type {(all: Api["AskedCall"][], me: Viewer) => Child[]} */
-function list(all, me) {
-  const waiting = all.filter(({ status }) => status === "waiting");
+/** @type {(query: View["query"], me: Viewer) => Promise<Child[]>} */
+async function list(query, me) {
+  const found = await api(address("approvals", { ...pageOf(query), pending: true }));
   /** @type {(asked: Api["AskedCall"]) => boolean | undefined} */
   const decides = ({ change, server }) =>
     may(me, "approver") || (!change && me.onlyServers?.includes(server));
   /** @type {(asked: Api["AskedCall"]) => string} */
   const what = ({ change, tool }) => change ?? tool;
   for (const call of disclosed.keys())
-    if (!waiting.some((one) => one.call === call)) disclosed.delete(call);
+    if (!found.items.some((one) => one.call === call)) disclosed.delete(call);
+  const table = dataTable(
+    found.items,
+    [
+      [
+        "Request",
+        what,
+        (one) =>
+          decides(one) ? link(foreign(what(one)), "approvals", { id: one.id }) : foreign(what(one)),
+      ],
+      [
+        "Details",
+        ({ change, rules }) => (change ? "Change" : rules.join(" ")),
+        (one) => (one.change ? "Change" : [reasons(one), decides(one) && summaryOf(one)]),
+      ],
+      ["User", ({ owner, grant }) => owner ?? grant],
+      ["Server", ({ server }) => server],
+      [
+        "Votes",
+        ({ approvers }) => approvers.length,
+        (one) => [
+          box("", `${one.approvers.length} of ${one.people}`),
+          box("faint", foreign(one.approvers.join(", ")), namedVotes(one)),
+        ],
+      ],
+      ["Expires", ({ until }) => until, ({ until }) => time(until)],
+    ],
+    "Calls and changes that need approval appear here.",
+  );
   return [
     title(
       "Approvals",
-      `${counted(waiting.length, "request is", "requests are")} pending approval.`,
+      `${counted(found.total ?? 0, "request is", "requests are")} pending approval.`,
     ),
     tabs("Pending", VIEWS),
-    panel(
-      dataTable(
-        waiting,
-        [
-          [
-            "Request",
-            what,
-            (one) =>
-              decides(one)
-                ? link(foreign(what(one)), "approvals", { id: one.id })
-                : foreign(what(one)),
-          ],
-          [
-            "Details",
-            ({ change, rules }) => (change ? "Change" : rules.join(" ")),
-            (one) => (one.change ? "Change" : [reasons(one), decides(one) && summaryOf(one)]),
-          ],
-          ["User", ({ owner, grant }) => owner ?? grant],
-          ["Server", ({ server }) => server],
-          [
-            "Votes",
-            ({ approvers }) => approvers.length,
-            (one) => [
-              box("", `${one.approvers.length} of ${one.people}`),
-              box("faint", foreign(one.approvers.join(", ")), namedVotes(one)),
-            ],
-          ],
-          ["Expires", ({ until }) => until, ({ until }) => time(until)],
-        ],
-        "Calls and changes that need approval appear here.",
-      ),
-    ),
+    panel(paged("approvals", query, found, table)),
   ];
 }
 

@@ -18,16 +18,15 @@ let unsigned = { records: 0, since: 0 };
 /** @import { Read, Readable, Reader } from "./routes" */
 /** @typedef {[rank: number, text: Child, action?: Child]} Item */
 
-/** @type {(all: Api["AskedCall"][]) => Item[]} */
-function requests(all) {
-  const waiting = all.filter(({ status }) => status === "waiting");
-  const first = waiting.map(({ until }) => until).sort()[0];
+/** @type {(page: Api["AskedCallPage"]) => Item[]} */
+function requests({ items, total }) {
+  if (!total) return [];
   const text = [
-    `${counted(waiting.length, "request is", "requests are")} pending approval. The next expires at `,
-    time(first),
+    `${counted(total, "request is", "requests are")} pending approval. The next expires at `,
+    time(items[0].until),
     ".",
   ];
-  return waiting.length ? [[REVIEW, text, link("Review requests", "approvals")]] : [];
+  return [[REVIEW, text, link("Review requests", "approvals")]];
 }
 
 /** Denials and lost calls are listed with their cause, if the server has one.
@@ -185,7 +184,7 @@ export async function needsAttention(get) {
     ask(outages, "health"),
     ask(signatures, "status"),
     ask(destinations, "destinations"),
-    ask(requests, "approvals"),
+    ask(requests, address("approvals", { pending: true, limit: 1 })),
     ask(
       serverItems,
       "servers",

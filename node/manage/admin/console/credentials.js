@@ -4,6 +4,7 @@ import { dialogButton, flags, refresh } from "./actions.js";
 import { api, ifMissing, may, path } from "./api.js";
 import { address, box, field, line, time } from "./dom.js";
 import { panel, title } from "./layout.js";
+import { paged, pageOf } from "./paging.js";
 import { dataTable } from "./table.js";
 
 /** @type {() => Child} */
@@ -22,7 +23,8 @@ async function store(name, owner, value) {
 }
 
 /** @type {Page} */
-export async function page({ me }) {
+export async function page({ query, me }) {
+  const found = await api(address("credentials", pageOf(query)));
   const add = dialogButton("Add credential", "primary", () => ({
     label: "Store credential",
     fields: [
@@ -51,7 +53,7 @@ export async function page({ me }) {
       "Secrets that the gateway sends to servers. They are stored encrypted, and never shown again.",
       may(me, "administrator") && add,
     ),
-    panel(credentialTable(await api("credentials"), me)),
+    panel(paged("credentials", query, found, credentialTable(found.items, me))),
   ];
 }
 

@@ -147,7 +147,7 @@ export async function ruleOf({ policy, pointer = "", rule = "", server_name }, m
 
 /** @type {(rule: string) => Promise<Child>} */
 async function lockOf(rule) {
-  const all = await api("locks");
+  const all = await api(address("locks", { find: rule.split("/").at(-1) }));
   const lock = all.find(({ id }) => rule === `/lock/${id}`);
   return lock
     ? [

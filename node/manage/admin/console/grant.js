@@ -30,7 +30,7 @@ export async function page({ query, me }) {
   const grant = await api(path("grants", query.name));
   const { id, name, owner, binding } = grant;
   const [usage, signIns, user, warning] = await Promise.all([
-    api(address("usage", { find: name, after: name.slice(0, -1) })),
+    api(address("usage", { name })),
     owner ? centralApi(address("sign-ins", { owner }), []) : [],
     centralApi(path("owners", owner ?? id), undefined).catch(() => undefined),
     managed("grant", name),

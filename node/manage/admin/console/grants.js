@@ -6,6 +6,7 @@ import { meter } from "./charts.js";
 import { address, choice, field, foreign, line, link, number, span, time } from "./dom.js";
 import { grantFields, grantWords, issueGrant } from "./grant-form.js";
 import { badge, later, panel, tabs, title } from "./layout.js";
+import { paged, pageOf } from "./paging.js";
 import { dataTable } from "./table.js";
 
 /** @type {(grant: Api["Grant"] | Api["GrantServer"]) => Child} */
@@ -71,18 +72,15 @@ export async function page(view) {
       ["Current", "grants"],
       ["Revoked", "grants", { view: "revoked" }],
     ]),
-    panel(tab === "revoked" ? later(revoked()) : await current(view.query)),
+    panel(tab === "revoked" ? later(revoked(view.query)) : await current(view.query)),
   ];
 }
 
-/** @type {() => Promise<Child>} */
-async function revoked() {
-  const all = await api("grants");
-  return dataTable(
-    all.filter((grant) => grant.revoked),
-    GRANT_COLUMNS,
-    "No grant has been revoked.",
-  );
+/** @type {(query: View["query"]) => Promise<Child>} */
+async function revoked(query) {
+  const found = await api(address("grants", { ...pageOf(query), revoked: true }));
+  const table = dataTable(found.items, GRANT_COLUMNS, "No grant has been revoked.");
+  return paged("grants", query, found, table);
 }
 
 /** @type {(limit: Api["LimitUsage"]) => number} */

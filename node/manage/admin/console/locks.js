@@ -2,8 +2,9 @@
 
 import { dialogButton, flags, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
-import { box, checkbox, choice, field, foreign, line, span, time } from "./dom.js";
+import { address, box, checkbox, choice, field, foreign, line, span, time } from "./dom.js";
 import { panel, title } from "./layout.js";
+import { paged, pageOf } from "./paging.js";
 import { dataTable } from "./table.js";
 
 /** @typedef {Partial<Record<"server" | "tool" | "user" | "grant", string>>} Selectors */
@@ -14,40 +15,35 @@ import { dataTable } from "./table.js";
 const SOURCES = { policy: "Automatic lock", recovery: "Restore or recovery" };
 
 /** @type {Page} */
-export async function page({ me }) {
-  const all = await api("locks");
+export async function page({ query, me }) {
+  const found = await api(address("locks", pageOf(query)));
+  const table = dataTable(
+    found.items.toReversed(),
+    [
+      ["Stops", ({ target }) => target],
+      ["Reason", ({ reason }) => reason],
+      [
+        "Placed by",
+        ({ author_label }) => author_label,
+        ({ author_label, source }) => [
+          foreign(author_label),
+          box("faint", SOURCES[source] ?? source),
+        ],
+      ],
+      ["Placed", ({ placed }) => placed, ({ placed }) => time(placed)],
+      ["Expires", ({ expires }) => expires ?? "Never", ({ expires }) => time(expires) ?? "Never"],
+      ["ID", ({ id }) => id, ({ id }) => span("id", id)],
+      ["", () => null, (lock) => may(me, "administrator") && box("bar", changeButtons(lock))],
+    ],
+    "No lock is active.",
+  );
   return [
     title(
       "Locks",
       "A lock stops matching calls at once, on every node.",
       lockButton(me, [], "Add lock", "primary"),
     ),
-    panel(
-      dataTable(
-        all.toReversed(),
-        [
-          ["Stops", ({ target }) => target],
-          ["Reason", ({ reason }) => reason],
-          [
-            "Placed by",
-            ({ author_label }) => author_label,
-            ({ author_label, source }) => [
-              foreign(author_label),
-              box("faint", SOURCES[source] ?? source),
-            ],
-          ],
-          ["Placed", ({ placed }) => placed, ({ placed }) => time(placed)],
-          [
-            "Expires",
-            ({ expires }) => expires ?? "Never",
-            ({ expires }) => time(expires) ?? "Never",
-          ],
-          ["ID", ({ id }) => id, ({ id }) => span("id", id)],
-          ["", () => null, (lock) => may(me, "administrator") && box("bar", changeButtons(lock))],
-        ],
-        "No lock is active.",
-      ),
-    ),
+    panel(paged("locks", query, found, table)),
   ];
 }
 

@@ -2,7 +2,7 @@
 
 import { filters } from "./actions.js";
 import { api, centralApi, signIn, takeCode } from "./api.js";
-import { box, button, choice, el, fill, heading, line, problem, span } from "./dom.js";
+import { address, box, button, choice, el, fill, heading, line, problem, span } from "./dom.js";
 import { preferences } from "./preferences.js";
 import { banner, drawSidebar, markCurrent, PAGES, pollStatus } from "./sidebar.js";
 
@@ -42,7 +42,7 @@ async function greet(signedIn) {
     () => {},
   );
   if (me.role !== "approver") return;
-  const holders = await centralApi("admins", []);
+  const holders = await centralApi(address("admins", { find: me.name }), []);
   me.onlyServers = holders.find(
     ({ person: user, servers }) => user === me.name && servers?.length,
   )?.servers;

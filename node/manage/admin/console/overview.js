@@ -62,7 +62,7 @@ export async function page({ query, me, signal }) {
     redraw(latency, latencyChart(series, minutes * 6e7));
     Promise.all(
       /** @type {const} */ (["user", "server", "tool"]).map(async (by) =>
-        top(by, await count(by), since),
+        top(by, await get(address("counts", { by, since, limit: TOP })), since),
       ),
     ).then((all) => redraw(tops, all), outdated);
   };
@@ -140,18 +140,16 @@ function top(by, { rows }, since) {
   /** A removed user's name may be another user's by now.
    * @type {(row: Api["CountRow"]) => string | null | undefined} */
   const filter = (row) => row.user_id ?? row[by];
-  const items = rows
-    .slice(0, TOP)
-    .map((row) =>
-      el(
-        "li",
-        {},
-        row[by]
-          ? link(foreign(row[by]), "audit-log", { [by]: filter(row), since })
-          : span("faint", "Others"),
-        meter(row.count, rows[0].count, number(row.count)),
-      ),
-    );
+  const items = rows.map((row) =>
+    el(
+      "li",
+      {},
+      row[by]
+        ? link(foreign(row[by]), "audit-log", { [by]: filter(row), since })
+        : span("faint", "Others"),
+      meter(row.count, rows[0].count, number(row.count)),
+    ),
+  );
   return section(
     `Top ${by}s`,
     items.length ? el("ul", { className: "ranking" }, items) : empty("No calls in this period."),

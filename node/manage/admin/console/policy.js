@@ -9,6 +9,7 @@ import { editor } from "./editor.js";
 import { GRANT_COLUMNS } from "./grants.js";
 import { parseExactly } from "./json.js";
 import { badge, card, empty, later, notice, panel, tabs, title } from "./layout.js";
+import { paged, pageOf } from "./paging.js";
 import { ruleTable } from "./rules.js";
 import { dataTable } from "./table.js";
 import { tryCall } from "./trace.js";
@@ -73,23 +74,18 @@ export async function page(view) {
 }
 
 /** @type {(view: PolicyView) => Child} */
-function rules({ policy: { name, text } }) {
+function rules({ query, policy: { name, text } }) {
   const document = parseExactly(`${text}`.replace(/^\ufeff/, ""));
-  /** @type {(all: Api["Grant"][]) => Child} */
-  const users = (all) =>
-    dataTable(
-      all.filter(
-        (grant) =>
-          !grant.revoked && [grant, ...grant.servers].some(({ policy }) => policy === name),
-      ),
-      GRANT_COLUMNS.filter(([head]) => head !== "Policy"),
-      "No grant uses this policy.",
-      { pageRows: 10 },
-    );
+  const grants = async () => {
+    const found = await api(address("grants", { ...pageOf(query), policy: name, revoked: false }));
+    const columns = GRANT_COLUMNS.filter(([head]) => head !== "Policy");
+    const table = dataTable(found.items, columns, "No grant uses this policy.", { pageRows: 10 });
+    return paged("policies", query, found, table);
+  };
   return [
     panel(document.description && line(foreign(document.description)), ruleTable(document)),
     tryCall(name, () => `${text}`),
-    section("Grants that use it", later(api("grants").then(users))),
+    section("Grants that use it", later(grants())),
   ];
 }
 

@@ -2,8 +2,9 @@
 
 import { dialogButton, flags, managed, refresh, shownOnce } from "./actions.js";
 import { api, may, path } from "./api.js";
-import { box, choice, field, foreign, line, link, names, time } from "./dom.js";
+import { address, box, choice, field, foreign, line, link, names, time } from "./dom.js";
 import { panel, title } from "./layout.js";
+import { paged, pageOf } from "./paging.js";
 import { dataTable } from "./table.js";
 
 const ROLES = {
@@ -48,8 +49,11 @@ const bodyOf = ({ role, servers, further }) => ({
 });
 
 /** @type {Page} */
-export async function page({ me }) {
-  const [all, warning] = await Promise.all([api("admins"), managed("role")]);
+export async function page({ query, me }) {
+  const [found, warning] = await Promise.all([
+    api(address("admins", pageOf(query))),
+    managed("role"),
+  ]);
   const isAdministrator = may(me, "administrator");
   const add = dialogButton("Assign role", "primary", () => ({
     label: "Assign and create token",
@@ -64,41 +68,36 @@ export async function page({ me }) {
         body: { person: values.person, expires: values.expires, ...bodyOf(values) },
       }).then(({ token }) => token && shownOnce(token)),
   }));
+  const table = dataTable(
+    found.items,
+    [
+      [
+        "User",
+        ({ person: user }) => user,
+        ({ person: user }) => link(foreign(user), "users", { name: user }),
+      ],
+      [
+        "Role",
+        ({ role, servers, further_roles: further = [] }) =>
+          [servers?.length ? `${role} for ${servers.join(", ")}` : role, ...further].join(", "),
+      ],
+      [
+        "Source",
+        ({ person: user, from_sso }) =>
+          from_sso ? "SSO rules" : warning(user) ? "Configuration files" : "Assigned",
+      ],
+      ["Expires", ({ expires }) => expires, ({ expires }) => time(expires)],
+      ["", () => null, (holder) => isAdministrator && box("bar", changeButtons(holder, warning))],
+    ],
+    "No roles yet. Until then, only a node's admin.token can sign in.",
+  );
   return [
     title(
       "Roles",
       "A role gives a user access to this console and the admin API.",
       isAdministrator && add,
     ),
-    panel(
-      dataTable(
-        all,
-        [
-          [
-            "User",
-            ({ person: user }) => user,
-            ({ person: user }) => link(foreign(user), "users", { name: user }),
-          ],
-          [
-            "Role",
-            ({ role, servers, further_roles: further = [] }) =>
-              [servers?.length ? `${role} for ${servers.join(", ")}` : role, ...further].join(", "),
-          ],
-          [
-            "Source",
-            ({ person: user, from_sso }) =>
-              from_sso ? "SSO rules" : warning(user) ? "Configuration files" : "Assigned",
-          ],
-          ["Expires", ({ expires }) => expires, ({ expires }) => time(expires)],
-          [
-            "",
-            () => null,
-            (holder) => isAdministrator && box("bar", changeButtons(holder, warning)),
-          ],
-        ],
-        "No roles yet. Until then, only a node's admin.token can sign in.",
-      ),
-    ),
+    panel(paged("roles", query, found, table)),
   ];
 }
 

@@ -107,7 +107,14 @@ type Target<Routes, M = Method> = {
 }[keyof Routes & string];
 
 type RouteAt<Routes, P> = Property<Routes, P extends `${infer Path}?${string}` ? Path : P>;
-type ResultAt<Routes, P, M> = Property<Property<RouteAt<Routes, P>, M>, "result">;
+type AnyPage = { items: unknown; after: unknown };
+/** A list that has pages sends one if the request has `limit`, and otherwise an array. */
+type PageOrWhole<Result, P> = [Extract<Result, AnyPage>] extends [never]
+  ? Result
+  : [Extract<P, `${string}?limit`>] extends [never]
+    ? Exclude<Result, AnyPage>
+    : Extract<Result, AnyPage>;
+type ResultAt<Routes, P, M> = PageOrWhole<Property<Property<RouteAt<Routes, P>, M>, "result">, P>;
 type MethodOf<O> = O extends { method: infer M }
   ? M
   : O extends { body: object | string }

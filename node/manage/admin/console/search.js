@@ -11,7 +11,7 @@ export async function page({ query }) {
   const [servers, policies, users, usage] = await Promise.all([
     api("servers"),
     api("policies"),
-    centralApi("owners", []),
+    centralApi(address("owners", { find: wanted, limit: 100 }), undefined),
     api(address("usage", { find: wanted })),
   ]);
   /** @type {(kind: string, page: string, all: {name: string}[]) => {kind: string, page: string, name: string}[]} */
@@ -19,7 +19,7 @@ export async function page({ query }) {
   const found = [
     ...results("Server", "servers", servers),
     ...results("Policy", "policies", policies),
-    ...results("User", "users", users),
+    ...results("User", "users", users?.items ?? []),
   ].filter(({ name }) => name.toLowerCase().includes(wanted.toLowerCase()));
   found.push(
     ...results(
@@ -41,6 +41,7 @@ export async function page({ query }) {
         "No server, policy, user or grant matches.",
         { hasFilter: false },
       ),
+      users?.after && line(link("All matching users", "users", { find: wanted })),
       usage.after && line(link("All matching grants", "grants", { find: wanted })),
     ),
     section(

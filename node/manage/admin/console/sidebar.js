@@ -1,7 +1,7 @@
 // The sidebar: a link to each page, and the number of pending approvals. Also the banner for locks.
 
 import { api, centralApi } from "./api.js";
-import { box, counted, el, fill, isOpen, link, number, shape, span } from "./dom.js";
+import { address, box, counted, el, fill, isOpen, link, number, shape, span } from "./dom.js";
 import { notice } from "./layout.js";
 
 const AGAIN_MS = 10_000;
@@ -91,8 +91,8 @@ export async function pollStatus(signal) {
   for (; !signal.aborted; await new Promise((again) => setTimeout(again, AGAIN_MS))) {
     if (document.hidden) continue;
     centralApi("status", { locks: 0 }, { signal, inBackground: true }).then(showLocks, () => {});
-    const all = await api("approvals", { signal, inBackground: true }).catch(() => undefined);
-    const pending = all?.filter(({ status }) => status === "waiting").length;
-    if (!signal.aborted) fill(count, pending === undefined ? "?" : pending > 0 && number(pending));
+    const first = address("approvals", { pending: true, limit: 1 });
+    const page = await api(first, { signal, inBackground: true }).catch(() => undefined);
+    if (!signal.aborted) fill(count, page ? !!page.total && number(page.total) : "?");
   }
 }

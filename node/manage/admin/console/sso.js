@@ -2,8 +2,20 @@
 
 import { dialogButton, managed, refresh } from "./actions.js";
 import { api, centralApi, ifMissing, may, path } from "./api.js";
-import { details, el, facts, foreign, line, link, section, textField, time } from "./dom.js";
+import {
+  address,
+  details,
+  el,
+  facts,
+  foreign,
+  line,
+  link,
+  section,
+  textField,
+  time,
+} from "./dom.js";
 import { card, empty, title } from "./layout.js";
+import { paged, pageOf } from "./paging.js";
 import { scimCard } from "./scim.js";
 import { dataTable } from "./table.js";
 
@@ -20,10 +32,10 @@ const EXAMPLE = {
 };
 
 /** @type {Page} */
-export async function page({ me }) {
+export async function page({ query, me }) {
   const [active, signIns, warning] = await Promise.all([
     api("sign-in").catch(ifMissing),
-    centralApi("sign-ins", []),
+    centralApi(address("sign-ins", pageOf(query)), undefined),
     managed("sso"),
   ]);
   const text = JSON.stringify(active?.rules ?? EXAMPLE, null, 2);
@@ -72,7 +84,10 @@ export async function page({ me }) {
           ]
         : empty("SSO is not set up."),
     ),
-    !sessionStorage.team && [await scimCard(me), section("Sign-ins", signInTable(signIns, me))],
+    signIns && [
+      await scimCard(me),
+      section("Sign-ins", paged("sso", query, signIns, signInTable(signIns.items, me))),
+    ],
   ];
 }
 

@@ -9,6 +9,7 @@ import { GRANT_COLUMNS } from "./grants.js";
 import { badge, card, later, notice, panel, title } from "./layout.js";
 import { lockButton } from "./locks.js";
 import { missingNotice } from "./missing.js";
+import { isWhole, paged, pageOf } from "./paging.js";
 import { signInTable } from "./sso.js";
 import { dataTable } from "./table.js";
 
@@ -19,33 +20,33 @@ const statusOf = ({ removed, suspended }) =>
   removed ? "Offboarded" : suspended ? "Suspended" : "Active";
 
 /** @type {Page} */
-export async function page({ query: { name }, me, signal }) {
-  if (name) return oneUser(name, me, signal);
-  const all = await api("owners");
+export async function page({ query, me, signal }) {
+  if (query.name) return oneUser(query.name, me, signal);
+  const found = await api(address("owners", pageOf(query)));
+  const users = isWhole(query, found) ? counted(found.items.length, "user") : "Users";
+  const table = dataTable(
+    found.items,
+    [
+      [
+        "Name",
+        (user) => user.name,
+        (user) => link(foreign(user.name), "users", { name: user.name }),
+      ],
+      [
+        "Status",
+        statusOf,
+        (user) => badge(user.removed || user.suspended ? "unsure" : "neutral", statusOf(user)),
+      ],
+      ["Role", ({ role }) => role],
+      ["Grants", ({ grants }) => grants],
+      ["Credentials", ({ credentials }) => credentials],
+      ["SSO", ({ sso }) => (sso ? "Yes" : "No")],
+    ],
+    "No users yet. A user appears with their first grant, role or SSO sign-in.",
+  );
   return [
-    title("Users", `${counted(all.length, "user")} with a grant, a role or an SSO account.`),
-    panel(
-      dataTable(
-        all,
-        [
-          [
-            "Name",
-            (user) => user.name,
-            (user) => link(foreign(user.name), "users", { name: user.name }),
-          ],
-          [
-            "Status",
-            statusOf,
-            (user) => badge(user.removed || user.suspended ? "unsure" : "neutral", statusOf(user)),
-          ],
-          ["Role", ({ role }) => role],
-          ["Grants", ({ grants }) => grants],
-          ["Credentials", ({ credentials }) => credentials],
-          ["SSO", ({ sso }) => (sso ? "Yes" : "No")],
-        ],
-        "No users yet. A user appears with their first grant, role or SSO sign-in.",
-      ),
-    ),
+    title("Users", `${users} with a grant, a role or an SSO account.`),
+    panel(paged("users", query, found, table)),
   ];
 }
 
