@@ -37,7 +37,7 @@ const ROWS: &[(&str, &str)] = &[
     ("Quota counters", "limits/COUNTERS"),
     ("Task IDs", "limits/HANDLES"),
     ("Calls waiting for input", "commands/ROUNDS ROUND_KEEP_US"),
-    ("Day keys, one per grant", "SNAPSHOT_BYTES_LIMIT -"),
+    ("The state in a snapshot", "SNAPSHOT_BYTES_LIMIT"),
     ("Day keys that are not sealed", "DAY_KEYS"),
     ("Day keys in one erasure", "ERASED_KEYS SET_COMMANDS"),
     ("Former names", "commands/FORMER_NAMES"),

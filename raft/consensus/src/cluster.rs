@@ -392,7 +392,9 @@ async fn launch<E: Engine>(
     };
     let (members, clock) = (Members::new(&raft, peers), Arc::clone(&options.clock));
     let applied = (feeds.progress, feeds.changes);
-    let state = (state, StoredState::new(&shared.engine));
+    let stored = StoredState::new(&shared.engine, options.snapshot_bytes_limit);
+    tasks.spawn(stored.clone().measure_regularly(shared.away, stop.clone()));
+    let state = (state, stored);
     let cluster = Cluster {
         replica: Replica::new(queue, state, applied, members, clock),
         sealed: feeds.sealed,
@@ -584,6 +586,7 @@ async fn start_raft<E: Engine>(
             ways,
             away: shared.away.clone(),
             fatal: shared.fatal.clone(),
+            bytes_limit: options.snapshot_bytes_limit,
             kept: Arc::default(),
             installs: Arc::default(),
         },

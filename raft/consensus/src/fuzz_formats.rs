@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use tollbook_storage::{Disk, Engine, Memory, StoredRow};
+use tollbook_storage::{Disk, Engine, Memory};
 
 use crate::backfill::messages::{SegmentsAnswer, SegmentsRequest};
 use crate::codec::{self, StoredBytes, StoredBytesError};
 use crate::cosign::wire::{CosignAnswer, CosignRequest};
-use crate::image::{ImageChunker, ImageRows};
+use crate::image::{ImageChunker, ImageDecoder};
 use crate::snapshot::StagedSnapshot;
 use crate::wire::{PeerAnswer, PeerRequest};
 
@@ -74,9 +74,9 @@ impl PeerMessageFormat {
                 let engine = Memory::open(&Disk::new()).ok()?;
                 // Loading the snapshot's rows must not panic either.
                 drop(StagedSnapshot::new(&engine, vec![checked()]));
-                let (mark, mut rows) = ImageRows::open(vec![checked()]).ok()?;
-                let read: Vec<StoredRow> = rows.by_ref().collect::<Result<_, _>>().ok()?;
-                rows.close().ok()?;
+                let mut decoder = ImageDecoder::default();
+                let read = decoder.add(&checked()).ok()?;
+                let mark = decoder.finish().ok()?;
                 engine.replace_state(0, b"", &read).ok()?;
                 let mut pages = ImageChunker::new(engine.view().ok()?, &mark, usize::MAX).ok()?;
                 Some(unchecked(pages.read(0).ok()?))

@@ -1,9 +1,7 @@
 //! The serialized form of a whole state: a mark, then rows in key order, encoded as in `codec`. It
 //! may be too large to hold in memory, so it is written and read in chunks.
 
-use std::collections::VecDeque;
-
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use crc32fast::Hasher;
 
 use tollbook_storage::{StateView, StoredRow};
@@ -13,6 +11,11 @@ use crate::fatal::FatalFailure;
 
 /// Overhead of a row: the length prefixes of its key and value.
 const ROW_BYTES: u64 = 8;
+
+/// The bytes that a row takes in an image.
+pub(crate) const fn row_bytes(key: &[u8], value: &[u8]) -> u64 {
+    ROW_BYTES + (key.len() + value.len()) as u64
+}
 
 /// Serializes a point-in-time view of the state in chunks. Only the last chunk may be shorter.
 pub(crate) struct ImageChunker<'a> {
@@ -53,8 +56,7 @@ impl<'a> ImageChunker<'a> {
             let Some((last, _)) = rows.last() else { break };
             after = Some(last.clone());
             count += rows.len() as u64;
-            let lengths = rows.iter().map(|(key, value)| key.len() + value.len());
-            bytes += lengths.sum::<usize>() as u64;
+            bytes += rows.iter().map(|(key, value)| row_bytes(key, value)).sum::<u64>();
         }
         let mut begin = codec::begin(512);
         codec::put_bytes(&mut begin, &codec::encode_mark(mark));
@@ -64,7 +66,7 @@ impl<'a> ImageChunker<'a> {
             view,
             piece_bytes,
             begin,
-            bytes: frame + count * ROW_BYTES + bytes,
+            bytes: frame + bytes,
             last: (0, Bytes::new()),
             next: ChunkerPosition::default(),
         };
@@ -128,89 +130,75 @@ impl<'a> ImageChunker<'a> {
     }
 }
 
-/// Iterates over the rows of a received image, and frees each chunk once it is read.
-#[derive(Debug)]
-pub(crate) struct ImageRows {
-    pieces: VecDeque<Bytes>,
-    /// Rows that remain to be read.
-    count: u64,
-    last: Option<Vec<u8>>,
+/// Decodes an image as its chunks arrive. The checksum comes last, so nothing may rely on the rows
+/// before [`Self::finish`].
+#[derive(Default)]
+pub(crate) struct ImageDecoder {
+    /// Bytes that have arrived, and are not decoded yet.
+    pending: BytesMut,
+    check: Hasher,
+    mark: Option<AppliedMark>,
+    rows_left: u64,
+    last_key: Option<Vec<u8>>,
 }
 
-impl ImageRows {
-    /// Verifies the checksum of the whole image, then reads the header.
-    pub(crate) fn open(pieces: Vec<Bytes>) -> Result<(AppliedMark, Self), StoredBytesError> {
-        let bytes: usize = pieces.iter().map(Bytes::len).sum();
-        let mut left = bytes.checked_sub(CHECK_BYTES).ok_or(StoredBytesError::Damaged)?;
-        let (mut check, mut said) = (Hasher::new(), Vec::new());
-        for piece in &pieces {
-            let (checked, rest) = piece.split_at(left.min(piece.len()));
-            check.update(checked);
-            said.extend_from_slice(rest);
-            left -= checked.len();
+impl ImageDecoder {
+    /// Returns the rows that this chunk completes.
+    pub(crate) fn add(&mut self, chunk: &[u8]) -> Result<Vec<StoredRow>, StoredBytesError> {
+        self.pending.extend_from_slice(chunk);
+        let mut rest: &[u8] = &self.pending;
+        if self.mark.is_none()
+            && let Some((version, after)) = rest.split_first()
+            && let Some((mark, after)) = split_field(after)
+            && let Some((count, after)) = after.split_first_chunk()
+        {
+            codec::check_version(*version)?;
+            self.mark = Some(codec::decode_mark(mark)?);
+            self.rows_left = u64::from_be_bytes(*count);
+            rest = after;
         }
-        if check.finalize().to_be_bytes() != said.as_slice() {
+        let mut rows = Vec::new();
+        let mut last_key = self.last_key.as_deref();
+        while self.rows_left > 0
+            && let Some((key, after)) = split_field(rest)
+            && let Some((value, after)) = split_field(after)
+        {
+            if last_key.replace(key) >= Some(key) {
+                return Err(StoredBytesError::Malformed);
+            }
+            rows.push((key.to_vec(), value.to_vec()));
+            self.rows_left -= 1;
+            rest = after;
+        }
+        self.last_key = last_key.map(<[u8]>::to_vec);
+        let decoded = self.pending.len() - rest.len();
+        self.check.update(&self.pending.split_to(decoded));
+        Ok(rows)
+    }
+
+    /// `None` until the header has arrived.
+    pub(crate) const fn mark(&self) -> Option<&AppliedMark> {
+        self.mark.as_ref()
+    }
+
+    /// The bytes that are held for an incomplete row.
+    pub(crate) fn pending_bytes(&self) -> u64 {
+        self.pending.len() as u64
+    }
+
+    /// Checks that all rows have arrived, followed by their checksum and nothing else.
+    pub(crate) fn finish(self) -> Result<AppliedMark, StoredBytesError> {
+        if *self.pending != self.check.finalize().to_be_bytes() {
             return Err(StoredBytesError::Damaged);
         }
-        let mut rows = Self { pieces: pieces.into(), count: 0, last: None };
-        codec::check_version(rows.array::<1>()?[0])?;
-        let mark = codec::decode_mark(&rows.bytes()?)?;
-        rows.count = u64::from_be_bytes(rows.array()?);
-        Ok((mark, rows))
-    }
-
-    /// Checks that all rows were read, and that only the checksum remains.
-    pub(crate) fn close(&self) -> Result<(), StoredBytesError> {
-        let left: usize = self.pieces.iter().map(Bytes::len).sum();
-        if self.count == 0 && left == CHECK_BYTES {
-            Ok(())
-        } else {
-            Err(StoredBytesError::Malformed)
-        }
-    }
-
-    fn row(&mut self) -> Result<StoredRow, StoredBytesError> {
-        let key = self.bytes()?;
-        if self.last.as_ref().is_some_and(|last| *last >= key) {
-            return Err(StoredBytesError::Malformed);
-        }
-        self.last = Some(key.clone());
-        Ok((key, self.bytes()?))
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], StoredBytesError> {
-        let taken = self.some(N)?;
-        taken.try_into().map_err(|_| StoredBytesError::Malformed)
-    }
-
-    fn bytes(&mut self) -> Result<Vec<u8>, StoredBytesError> {
-        let length = u32::from_be_bytes(self.array()?);
-        self.some(usize::try_from(length).unwrap_or(usize::MAX))
-    }
-
-    /// Reads `length` bytes, which may span chunks.
-    fn some(&mut self, length: usize) -> Result<Vec<u8>, StoredBytesError> {
-        let mut found = Vec::new();
-        while found.len() < length {
-            let piece = self.pieces.front_mut().ok_or(StoredBytesError::Malformed)?;
-            let some = piece.len().min(length - found.len());
-            found.extend_from_slice(piece.get(..some).unwrap_or_default());
-            piece.advance(some);
-            if piece.is_empty() {
-                self.pieces.pop_front();
-            }
-        }
-        Ok(found)
+        self.mark.filter(|_| self.rows_left == 0).ok_or(StoredBytesError::Malformed)
     }
 }
 
-impl Iterator for ImageRows {
-    type Item = Result<StoredRow, StoredBytesError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.count = self.count.checked_sub(1)?;
-        Some(self.row())
-    }
+/// Splits off what `codec::put_bytes` wrote. `None` if it is incomplete.
+fn split_field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }
 
 #[cfg(test)]
@@ -247,9 +235,12 @@ mod tests {
     }
 
     fn rows(pieces: Vec<Bytes>) -> Result<Vec<StoredRow>, StoredBytesError> {
-        let (_, mut rows) = ImageRows::open(pieces)?;
-        let all = rows.by_ref().collect::<Result<_, _>>()?;
-        rows.close()?;
+        let mut decoder = ImageDecoder::default();
+        let mut all = Vec::new();
+        for piece in pieces {
+            all.extend(decoder.add(&piece)?);
+        }
+        assert_eq!(decoder.finish()?, mark());
         Ok(all)
     }
 

@@ -128,8 +128,8 @@ pub mod limits {
     pub const SNAPSHOT_PIECE_BYTES: usize = 1 << 20;
     /// Rate limit for sending a snapshot. The sending thread also serves heartbeats and calls.
     pub const SNAPSHOT_BYTES_PER_SECOND: u64 = 32 << 20;
-    /// Bytes of a whole snapshot.
-    pub const SNAPSHOT_BYTES_LIMIT: u64 = 4 << 30;
+    /// Bytes of a snapshot's rows that a node loads into memory. Day keys do not count.
+    pub const SNAPSHOT_BYTES_LIMIT: u64 = 8 << 30;
 
     /// An entry of this size is applied on a storage thread. For a smaller one, handing it over
     /// costs more than it saves.

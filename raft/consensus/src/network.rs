@@ -112,8 +112,16 @@ impl PeerNetwork {
         let SnapshotContent::Copy(copy) = snapshot.snapshot else {
             return Err(broken(self.node, "the snapshot has no content"));
         };
-        let mut transfer =
-            SnapshotTransfer { vote, meta: snapshot.meta, copy, moves: false, goes_on: true };
+        // The first read counts all rows, so no timeout may run yet.
+        let total = copy.read(0).await.ok_or_else(|| stopping(self.node))?.total;
+        let mut transfer = SnapshotTransfer {
+            vote,
+            meta: snapshot.meta,
+            copy,
+            total,
+            moves: false,
+            goes_on: true,
+        };
         let mut moved = Instant::now();
         let mut again = false;
         loop {
@@ -124,6 +132,8 @@ impl PeerNetwork {
             if transfer.moves {
                 moved = Instant::now();
             }
+            // Also after a rejection, because openraft may begin the next transfer at once.
+            sleep(PEER_RETRY_PAUSE).await;
             if !transfer.goes_on || moved.elapsed() > TRANSFER_STALLED_AFTER {
                 return Err(error);
             }
@@ -133,9 +143,8 @@ impl PeerNetwork {
                 "a snapshot transfer was interrupted; it will resume on a new connection"
             );
             // An older peer cannot resume, so every second attempt without progress starts from the
-            // beginning.
-            again = !again || transfer.moves;
-            sleep(PEER_RETRY_PAUSE).await;
+            // beginning. An attempt that did not reach the peer says nothing about that.
+            again = !again || transfer.moves || matches!(error, LinkError::Unreachable { .. });
         }
     }
 
@@ -145,8 +154,8 @@ impl PeerNetwork {
         again: bool,
     ) -> Result<Vote, LinkError> {
         transfer.moves = false;
-        let ends = || broken(self.node, "this node is stopping");
-        let SnapshotChunk { total, .. } = transfer.copy.read(0).await.ok_or_else(ends)?;
+        let ends = || stopping(self.node);
+        let total = transfer.total;
         let begin = PeerRequest::Snapshot {
             vote: transfer.vote,
             meta: transfer.meta.clone(),
@@ -175,8 +184,8 @@ impl PeerNetwork {
                 Ok(PeerAnswer::Snapshot(vote)) => return Ok(vote),
                 Ok(_) => return Err(unexpected(self.node)),
                 Err(error) => {
-                    // If the peer rejected the complete snapshot, a retry would fail too.
-                    transfer.goes_on = at < total;
+                    // If the peer rejected a chunk, a retry would fail too.
+                    transfer.goes_on = at == 0;
                     return Err(error);
                 }
             }
@@ -193,6 +202,8 @@ struct SnapshotTransfer {
     vote: Vote,
     meta: SnapshotMeta,
     copy: StateCopy,
+    /// Length of the whole copy.
+    total: u64,
     /// The peer has acknowledged a chunk on the current connection.
     moves: bool,
     /// Whether to retry on a new connection.
@@ -365,6 +376,10 @@ where
 /// Timeout for sending an append of this size and receiving its response.
 fn append_timeout(bytes: usize) -> Duration {
     APPEND_ANSWERED_WITHIN + Duration::from_secs(bytes as u64 / APPEND_BYTES_PER_SECOND_MIN)
+}
+
+fn stopping(node: NodeId) -> LinkError {
+    broken(node, "this node is stopping")
 }
 
 fn ended(node: NodeId) -> LinkError {

@@ -13,6 +13,7 @@ use tollbook_state::command::Micros;
 use crate::fatal::FailureHook;
 use crate::limits::{
     FLUSH_STATE_BYTES, FLUSH_STATE_ENTRIES, LOG_HELD_FLUSHES, LOG_KEEP_ENTRIES, LOG_ROTATE_EVERY,
+    SNAPSHOT_BYTES_LIMIT,
 };
 use crate::transport::{Channel, NoPeers, PeerTransport};
 use crate::types::{NodeId, Peer};
@@ -112,6 +113,8 @@ pub struct ClusterOptions {
     pub clock: WallClock,
     pub timing: Timing,
     pub replay: FlushPolicy,
+    /// The largest snapshot that this node installs, not counting day keys.
+    pub snapshot_bytes_limit: u64,
     /// The newest checkpoint that this node signed. The node refuses to serve with a shorter log.
     pub max_signed: Option<MaxSigned>,
     /// Called with the frames of each applied entry.
@@ -154,6 +157,7 @@ impl ClusterOptions {
             clock,
             timing: Timing::default(),
             replay: FlushPolicy::default(),
+            snapshot_bytes_limit: SNAPSHOT_BYTES_LIMIT,
             max_signed: None,
             on_frames: None,
             // Abort immediately, without a backtrace: the cause has already been logged.

@@ -1,5 +1,5 @@
-//! Receives a snapshot from a peer: collects its chunks, builds the state, takes the start of the
-//! open segment, and then replaces this node's state.
+//! Receives a snapshot from a peer: stages its chunks as they arrive, takes the start of the open
+//! segment, and then replaces this node's state.
 //!
 //! Received data survives a broken connection, so that the sender can resume the transfer.
 
@@ -15,8 +15,8 @@ use tollbook_storage::Engine;
 
 use crate::backfill::{Backfill, BackfillPeers, FetchError};
 use crate::fatal::Fatal;
-use crate::limits::{SNAPSHOT_BYTES_LIMIT, SNAPSHOT_PIECE_BYTES};
-use crate::snapshot::{Snapshot, SnapshotContent, StageError, StagedSnapshot};
+use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::snapshot::{Snapshot, SnapshotContent, SnapshotStager, StageError, StagedSnapshot};
 use crate::state_machine::ConsensusCore;
 use crate::types::{LogId, NodeId, SnapshotMeta, Vote};
 use crate::wire::{PeerAnswer, PeerRefusal};
@@ -33,9 +33,11 @@ pub(crate) struct SnapshotReceiver<E: Engine> {
     pub(crate) ways: BackfillPeers,
     pub(crate) away: Offloader,
     pub(crate) fatal: Fatal,
+    /// See [`crate::ClusterOptions::snapshot_bytes_limit`].
+    pub(crate) bytes_limit: u64,
     /// The chunks received before a transfer was interrupted.
     pub(crate) kept: Arc<Mutex<Option<SnapshotPieces>>>,
-    /// Ensures that only one snapshot is staged and installed at a time.
+    /// Ensures that only one snapshot is finished and installed at a time.
     pub(crate) installs: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -48,6 +50,7 @@ impl<E: Engine> Clone for SnapshotReceiver<E> {
             ways: self.ways.clone(),
             away: self.away.clone(),
             fatal: self.fatal.clone(),
+            bytes_limit: self.bytes_limit,
             kept: Arc::clone(&self.kept),
             installs: Arc::clone(&self.installs),
         }
@@ -62,11 +65,10 @@ struct SnapshotName {
     bytes: u64,
 }
 
-/// The chunks of a snapshot received so far.
-#[derive(Debug)]
+/// The chunks of a snapshot that are staged so far.
 pub(crate) struct SnapshotPieces {
     name: SnapshotName,
-    pieces: Vec<Bytes>,
+    stager: Box<SnapshotStager>,
     /// Total size of the chunks.
     pub(crate) bytes: u64,
 }
@@ -78,17 +80,6 @@ impl SnapshotPieces {
 
     pub(crate) const fn is_whole(&self) -> bool {
         self.bytes == self.name.bytes
-    }
-
-    pub(crate) fn add(&mut self, piece: &Bytes) -> Result<(), PeerRefusal> {
-        let left = self.name.bytes - self.bytes;
-        if piece.is_empty() || piece.len() > SNAPSHOT_PIECE_BYTES || piece.len() as u64 > left {
-            return Err(PeerRefusal::Malformed);
-        }
-        self.bytes += piece.len() as u64;
-        // Copy, because the transport's buffer counts against its budget while it is held.
-        self.pieces.push(Bytes::copy_from_slice(piece));
-        Ok(())
     }
 }
 
@@ -104,23 +95,72 @@ impl<E: Engine> SnapshotReceiver<E> {
         again: bool,
     ) -> Result<SnapshotPieces, PeerRefusal> {
         let place = place_of(vote, meta).ok_or(PeerRefusal::Malformed)?;
-        if bytes == 0 || bytes > SNAPSHOT_BYTES_LIMIT {
+        if bytes == 0 {
             return Err(PeerRefusal::Malformed);
         }
         let name = SnapshotName { from, place, bytes };
         let kept = self.kept.lock().take();
         Ok(match kept {
             Some(kept) if again && kept.name == name => kept,
-            Some(_) | None => SnapshotPieces { name, pieces: Vec::new(), bytes: 0 },
+            other => {
+                self.discard(other);
+                let stager = Box::new(SnapshotStager::new(self.bytes_limit));
+                SnapshotPieces { name, stager, bytes: 0 }
+            }
         })
+    }
+
+    /// Stages the next chunk. The sender waits for this, so chunks never queue up in memory.
+    pub(crate) async fn add(
+        &self,
+        mut gathered: SnapshotPieces,
+        piece: Bytes,
+    ) -> Result<SnapshotPieces, PeerRefusal> {
+        self.stage(move |engine| {
+            let left = gathered.name.bytes - gathered.bytes;
+            if piece.is_empty() || piece.len() > SNAPSHOT_PIECE_BYTES || piece.len() as u64 > left {
+                return Err(StageError::Unfit);
+            }
+            gathered.stager.add(engine, &piece)?;
+            gathered.bytes += piece.len() as u64;
+            Ok(gathered)
+        })
+        .await
+    }
+
+    /// Runs a step of staging off the consensus thread.
+    async fn stage<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&E) -> Result<T, StageError> + Send + 'static,
+    ) -> Result<T, PeerRefusal> {
+        let engine = Arc::clone(&self.engine);
+        match self.away.run(move || step(&engine)).await {
+            Some(Ok(done)) => Ok(done),
+            Some(Err(error @ (StageError::Unfit | StageError::TooLarge { .. }))) => {
+                tracing::error!(%error, "a snapshot from the leader was not installed");
+                Err(PeerRefusal::Malformed)
+            }
+            Some(Err(StageError::Engine(error))) => {
+                drop(self.fatal.fail(error));
+                Err(PeerRefusal::Stopping)
+            }
+            None => Err(PeerRefusal::Stopping),
+        }
+    }
+
+    /// Frees a transfer's rows and deletes its file, which is too slow for the consensus thread.
+    fn discard(&self, gathered: Option<SnapshotPieces>) {
+        if let Some(gathered) = gathered {
+            self.away.spawn(async move { drop(gathered) });
+        }
     }
 
     /// Retains the chunks of an interrupted transfer, and returns once they have expired.
     pub(crate) async fn keep(&self, gathered: SnapshotPieces) {
-        let name = gathered.name;
-        drop(self.kept.lock().replace(gathered));
+        let SnapshotPieces { name, bytes, .. } = gathered;
+        self.discard(self.kept.lock().replace(gathered));
         sleep(PIECES_KEPT_FOR).await;
-        drop(self.kept.lock().take_if(|kept| kept.name == name));
+        self.discard(self.kept.lock().take_if(|kept| kept.name == name && kept.bytes == bytes));
     }
 
     /// Waits for any running installation, then returns whether this node no longer needs the
@@ -157,24 +197,16 @@ impl<E: Engine> SnapshotReceiver<E> {
     ) -> Result<PeerAnswer, PeerRefusal> {
         let _one_at_a_time = self.installs.lock().await;
         if self.has(&meta) {
+            self.discard(Some(gathered));
             return self.skip(vote, meta).await;
         }
-        let (from, engine) = (gathered.name.from, Arc::clone(&self.engine));
-        let staged = move || StagedSnapshot::new(&*engine, gathered.pieces);
-        let staged = match self.away.run(staged).await {
-            Some(Ok(staged)) => staged,
-            Some(Err(StageError::Unfit)) => return Err(PeerRefusal::Malformed),
-            Some(Err(StageError::Engine(error))) => {
-                drop(self.fatal.fail(error));
-                return Err(PeerRefusal::Stopping);
-            }
-            None => return Err(PeerRefusal::Stopping),
-        };
+        let from = gathered.name.from;
+        let staged = self.stage(move |_| gathered.stager.finish().map(Box::new)).await?;
         self.fetch_head(from, &meta, &staged).await?;
         if let Some(head) = staged.state.head() {
             self.backfill.doubt(head);
         }
-        let snapshot = Snapshot { meta, snapshot: SnapshotContent::Staged(Box::new(staged)) };
+        let snapshot = Snapshot { meta, snapshot: SnapshotContent::Staged(staged) };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         self.backfill.wake();
         let response = installed.map_err(|_| PeerRefusal::Stopping)?;

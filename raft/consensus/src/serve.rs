@@ -242,7 +242,7 @@ impl<E: Engine> PeerService<E> {
             let PeerRequest::SnapshotPiece(piece) = self.read(from, &message)? else {
                 return Err(PeerRefusal::Malformed);
             };
-            gathered.add(&piece)?;
+            gathered = self.receiver.add(gathered, piece).await?;
             taken = PeerAnswer::Piece;
         }
         self.receiver.install(vote, meta, gathered).await

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use openraft::RaftSnapshotBuilder;
 use tokio::sync::{mpsc, oneshot};
 
-use tollbook_state::State;
-use tollbook_storage::{Engine, EngineError};
+use tollbook_state::{DISK_ROWS, LoadError, State, StateLoader};
+use tollbook_storage::{Engine, EngineError, StateWriter};
 
 use crate::codec::{self, AppliedMark, StoredBytesError};
 use crate::fatal::{Fatal, FatalFailure};
-use crate::image::{ImageChunker, ImageRows};
-use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::image::{ImageChunker, ImageDecoder, row_bytes};
+use crate::limits::{SNAPSHOT_BYTES_LIMIT, SNAPSHOT_PIECE_BYTES};
 use crate::log_retention::Retention;
 use crate::types::{SnapshotMeta, TypeConfig};
 use crate::workers::Offloader;
@@ -164,6 +164,14 @@ pub(crate) enum StageError {
     /// The bytes are not a valid state. The current state is unchanged.
     #[error("the snapshot does not contain a valid state")]
     Unfit,
+    #[error("the snapshot has more than {limit} bytes, not counting its day keys")]
+    TooLarge { limit: u64 },
+}
+
+impl From<LoadError> for StageError {
+    fn from(_: LoadError) -> Self {
+        Self::Unfit
+    }
 }
 
 impl From<StoredBytesError> for StageError {
@@ -173,30 +181,61 @@ impl From<StoredBytesError> for StageError {
 }
 
 impl StagedSnapshot {
-    /// Loads the state from an image, and writes its rows next to those of the current state. Takes
-    /// seconds for millions of rows.
+    /// Stages an image that is already in memory.
     pub(crate) fn new<E: Engine>(engine: &E, pieces: Vec<Bytes>) -> Result<Self, StageError> {
-        let (mark, mut rows) = ImageRows::open(pieces)?;
-        let (mut made, mut damaged) = (None, false);
-        let stored = codec::encode_mark(&mark);
-        let ticket = engine.stage_state(mark.applied.index, &stored, &mut |pen| {
-            let mut written = Ok(());
-            let rows = rows.by_ref().map_while(|row| {
-                let Ok((key, value)) = row else {
-                    damaged = true;
-                    return None;
-                };
-                written = pen(&key, &value);
-                written.is_ok().then_some((key, value))
-            });
-            made = State::load(rows).ok();
-            written
-        })?;
-        rows.close()?;
-        match made {
-            Some(state) if !damaged && is_at(&state, &mark) => Ok(Self { mark, state, ticket }),
-            Some(_) | None => Err(StageError::Unfit),
+        let mut stager = SnapshotStager::new(SNAPSHOT_BYTES_LIMIT);
+        pieces.into_iter().try_for_each(|piece| stager.add(engine, &piece))?;
+        stager.finish()
+    }
+}
+
+/// Loads a state from an image's chunks, and writes its rows next to those of the current state.
+/// Day keys only go to disk. Adding, finishing and dropping all block.
+pub(crate) struct SnapshotStager {
+    decoder: ImageDecoder,
+    loader: Box<StateLoader>,
+    /// `None` until the image's header has arrived.
+    writer: Option<Box<dyn StateWriter>>,
+    loaded_bytes: u64,
+    limit: u64,
+}
+
+impl SnapshotStager {
+    /// `limit` applies to the bytes that are held in memory.
+    pub(crate) fn new(limit: u64) -> Self {
+        let decoder = ImageDecoder::default();
+        Self { decoder, loader: Box::default(), writer: None, loaded_bytes: 0, limit }
+    }
+
+    pub(crate) fn add(&mut self, engine: &impl Engine, piece: &[u8]) -> Result<(), StageError> {
+        let rows = self.decoder.add(piece)?;
+        let loaded = rows.iter().filter(|(key, _)| key.first() != Some(&DISK_ROWS));
+        self.loaded_bytes += loaded.map(|(key, value)| row_bytes(key, value)).sum::<u64>();
+        if self.loaded_bytes + self.decoder.pending_bytes() > self.limit {
+            return Err(StageError::TooLarge { limit: self.limit });
         }
+        let Some(mark) = self.decoder.mark() else {
+            return Ok(());
+        };
+        let mut writer = match self.writer.take() {
+            Some(writer) => writer,
+            None => engine.stage_state(mark.applied.index, &codec::encode_mark(mark))?,
+        };
+        for (key, value) in rows {
+            self.loader.add(&key, &value)?;
+            writer.put(&key, &value)?;
+        }
+        // A crash here leaves a partial file, which the next start deletes.
+        self.writer = Some(writer);
+        Ok(())
+    }
+
+    /// Supersedes the snapshot that was staged before, so no installation may be running.
+    pub(crate) fn finish(self) -> Result<StagedSnapshot, StageError> {
+        let mark = self.decoder.finish()?;
+        let state = self.loader.finish()?;
+        let writer = self.writer.filter(|_| is_at(&state, &mark)).ok_or(StageError::Unfit)?;
+        Ok(StagedSnapshot { mark, state, ticket: writer.finish()? })
     }
 }
 

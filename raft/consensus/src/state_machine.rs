@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use tollbook_state::codec::decode_place;
 use tollbook_state::command::BatchId;
-use tollbook_state::{Effects, State};
+use tollbook_state::{Effects, LoadError, State, StateLoader};
 use tollbook_storage::Engine;
 
 use crate::apply_entry::{DecodedEntry, EntryApplier};
@@ -32,7 +32,7 @@ use crate::snapshot::{
 };
 use crate::state::{Progress, SharedState};
 use crate::stats::StatCounters;
-use crate::stored_state::memory_rows;
+use crate::stored_state::memory_pages;
 use crate::tile_roots::RecentTileRoots;
 use crate::types::{
     EntryApplied, EntryPayload, LogEntry, LogId, SnapshotMeta, StoredMembership, TypeConfig,
@@ -322,10 +322,15 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
 
 /// Loads the stored state, which must match the mark.
 pub(crate) fn load(mark: Option<&AppliedMark>, engine: &impl Engine) -> Result<State, StartError> {
-    let rows = engine.view().and_then(|view| memory_rows(&*view));
-    let rows = rows.map_err(FatalFailure::from)?;
-    let state = State::load(rows.into_iter())
-        .map_err(|source| StartError::Load { source: Box::new(source) })?;
+    let unreadable = |source: LoadError| StartError::Load { source: Box::new(source) };
+    let view = engine.view().map_err(FatalFailure::from)?;
+    let mut loader = StateLoader::default();
+    for page in memory_pages(&*view) {
+        for (key, value) in page.map_err(FatalFailure::from)? {
+            loader.add(&key, &value).map_err(unreadable)?;
+        }
+    }
+    let state = loader.finish().map_err(unreadable)?;
     let fits = match mark {
         Some(mark) => is_at(&state, mark),
         None => state.applied().is_none(),

@@ -2,19 +2,32 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
 
 use tollbook_state::codec::{encode_row_count, encode_rows};
 use tollbook_state::command::{GrantId, SealedDayKey};
 use tollbook_state::{DISK_ROWS, DiskDayKey};
 use tollbook_storage::{Engine, EngineError, StateView, StoredRow};
 
+use crate::image::row_bytes;
+use crate::workers::Offloader;
+
 /// How many bytes of rows are read at once.
 const PAGE_BYTES: usize = 256 << 10;
+/// The time between two measurements of the state's size. Each reads all rows but the day keys.
+const MEASURE_EVERY: Duration = Duration::from_mins(15);
 
-/// The state on this node's disk. All methods block, and fail once the node has stopped.
+/// The state on this node's disk. Reading rows blocks, and fails once the node has stopped.
 #[derive(Clone)]
-pub struct StoredState(Weak<dyn Engine>);
+pub struct StoredState {
+    engine: Weak<dyn Engine>,
+    snapshot_bytes: Arc<AtomicU64>,
+    snapshot_bytes_limit: u64,
+}
 
 /// A point-in-time view of the state, which can be written in the backup format.
 pub struct StateImage<'a>(&'a dyn StateView);
@@ -32,8 +45,49 @@ impl fmt::Debug for StateImage<'_> {
 }
 
 impl StoredState {
-    pub(crate) fn new<E: Engine>(engine: &Arc<E>) -> Self {
-        Self(Arc::<E>::downgrade(engine))
+    pub(crate) fn new<E: Engine>(engine: &Arc<E>, snapshot_bytes_limit: u64) -> Self {
+        let engine = Arc::<E>::downgrade(engine);
+        Self { engine, snapshot_bytes: Arc::default(), snapshot_bytes_limit }
+    }
+
+    /// How much of [`Self::snapshot_bytes_limit`] the state used when it was last measured, or 0
+    /// just after a start. This does not block.
+    #[must_use]
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.snapshot_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The size of the state, without its day keys, above which no node can join.
+    #[must_use]
+    pub const fn snapshot_bytes_limit(&self) -> u64 {
+        self.snapshot_bytes_limit
+    }
+
+    /// Keeps [`Self::snapshot_bytes`] current until the node stops.
+    pub(crate) async fn measure_regularly(self, away: Offloader, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            let stored = self.clone();
+            let stopping = stop.clone();
+            if let Some(Err(error)) = away.run(move || stored.measure(&stopping)).await {
+                tracing::warn!(%error, "cannot measure the size of the state");
+            }
+            stop.run_until_cancelled(tokio::time::sleep(MEASURE_EVERY)).await;
+        }
+    }
+
+    fn measure(&self, stop: &CancellationToken) -> io::Result<()> {
+        self.with_image(|image| {
+            let mut bytes = 0;
+            for page in memory_pages(image.0) {
+                if stop.is_cancelled() {
+                    return Ok(());
+                }
+                let page = page.map_err(io::Error::other)?;
+                bytes += page.iter().map(|(key, value)| row_bytes(key, value)).sum::<u64>();
+            }
+            self.snapshot_bytes.store(bytes, Ordering::Relaxed);
+            Ok(())
+        })
     }
 
     /// Calls `read` with the present state. Entries are applied meanwhile, and do not change it.
@@ -41,7 +95,7 @@ impl StoredState {
         &self,
         read: impl FnOnce(&StateImage<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
-        let engine = self.0.upgrade().ok_or(ErrorKind::NotConnected)?;
+        let engine = self.engine.upgrade().ok_or(ErrorKind::NotConnected)?;
         let view = engine.view().map_err(io::Error::other)?;
         read(&StateImage(&*view))
     }
@@ -70,7 +124,10 @@ impl StateImage<'_> {
     /// Passes the bytes that `State::from_bytes` reads to `piece`, in chunks. Each call yields the
     /// same bytes.
     pub fn write(&self, mut piece: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
-        let count = memory_rows(self.0).map_err(io::Error::other)?.len();
+        let mut count = 0;
+        for page in memory_pages(self.0) {
+            count += page.map_err(io::Error::other)?.len();
+        }
         piece(encode_row_count(count))?;
         let mut after = None;
         loop {
@@ -85,15 +142,17 @@ impl StateImage<'_> {
     }
 }
 
-/// The rows that a node loads. The others sort after them, and are not read.
-pub(crate) fn memory_rows(view: &dyn StateView) -> Result<Vec<StoredRow>, EngineError> {
-    let mut rows: Vec<StoredRow> = Vec::new();
-    loop {
-        let mut page = view.rows(rows.last().map(|(key, _)| &**key), PAGE_BYTES)?;
-        page.retain(|(key, _)| key.first() != Some(&DISK_ROWS));
-        if page.is_empty() {
-            return Ok(rows);
+/// The rows that a node loads, a page at a time. The others sort after them, and are not read.
+pub(crate) fn memory_pages(
+    view: &dyn StateView,
+) -> impl Iterator<Item = Result<Vec<StoredRow>, EngineError>> {
+    let mut after: Option<Vec<u8>> = None;
+    std::iter::from_fn(move || {
+        let mut page = view.rows(after.as_deref(), PAGE_BYTES);
+        if let Ok(rows) = &mut page {
+            rows.retain(|(key, _)| key.first() != Some(&DISK_ROWS));
+            after = Some(rows.last()?.0.clone());
         }
-        rows.append(&mut page);
-    }
+        Some(page)
+    })
 }

@@ -80,8 +80,8 @@ pub use effects::{
     Unauthorised, Write,
 };
 pub use load::{
-    ArchivedRows, DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, digest_of_objects,
-    join_archived_rows,
+    ArchivedRows, DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, StateLoader,
+    digest_of_objects, join_archived_rows,
 };
 pub use rows::console::{BreakGlassUse, ChangeRequest, TeamOrigin};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};

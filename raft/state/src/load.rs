@@ -52,29 +52,46 @@ pub enum LoadError {
     Value { key: Vec<u8>, source: CodecError },
 }
 
+/// Does the work of [`State::load`] one row at a time, for rows that are streamed.
+#[derive(Debug, Default)]
+pub struct StateLoader {
+    state: State,
+    has_rows: bool,
+    has_meta: bool,
+}
+
+impl StateLoader {
+    pub fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), LoadError> {
+        if DiskDayKey::decode(key, value).is_some() {
+            return Ok(());
+        }
+        let row = self.state.load_row(key, value)?;
+        if row.key() != key {
+            return Err(LoadError::Key { key: key.to_vec() });
+        }
+        self.has_rows = true;
+        self.has_meta |= row == Row::Meta;
+        Ok(())
+    }
+
+    pub fn finish(mut self) -> Result<State, LoadError> {
+        if self.has_rows && !self.has_meta {
+            return Err(LoadError::Meta);
+        }
+        self.state.build_basis();
+        Ok(self.state)
+    }
+}
+
 impl State {
     /// Restores exactly the state that wrote these rows, in any order. Without rows, this is the
     /// state before the first entry. Rows that stay on disk are skipped.
     pub fn load(rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Self, LoadError> {
-        let mut state = Self::new();
-        let mut any = false;
-        let mut meta = false;
+        let mut loader = StateLoader::default();
         for (key, value) in rows {
-            if DiskDayKey::decode(&key, &value).is_some() {
-                continue;
-            }
-            let row = state.load_row(&key, &value)?;
-            if row.key() != key {
-                return Err(LoadError::Key { key });
-            }
-            any = true;
-            meta |= row == Row::Meta;
+            loader.add(&key, &value)?;
         }
-        if any && !meta {
-            return Err(LoadError::Meta);
-        }
-        state.build_basis();
-        Ok(state)
+        loader.finish()
     }
 
     /// SHA-256 over all rows. It walks the whole state: for tests, snapshots and comparison
@@ -140,9 +157,14 @@ impl State {
             ((key, value), rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
             let row = DiskDayKey::decode(key, value);
             let row = row.ok_or_else(|| LoadError::UnknownRow { key: key.to_vec() })?;
-            state.sealed_keys.backed_up.push(row);
+            state.hold_day_key(row);
         }
         Ok(state)
+    }
+
+    /// Holds a backup's next day key in memory, where [`Self::day_key`] finds it.
+    pub fn hold_day_key(&mut self, key: DiskDayKey) {
+        self.sealed_keys.backed_up.push(key);
     }
 
     /// For each grant, policy and server: its kind (`grant`, `policy`, `server`), its ID as written

@@ -53,11 +53,16 @@ pub type StateWrite = (Vec<u8>, Option<Vec<u8>>);
 /// A row of the state: key and value.
 pub type StoredRow = (Vec<u8>, Vec<u8>);
 
-/// Receives the rows of a state, in key order.
-pub type RowSink<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), EngineError>;
+/// Writes a whole state next to the current one. Several writers may exist at once. The rows of an
+/// unfinished writer are deleted when it is dropped, which may block, or at the next start.
+pub trait StateWriter: Send {
+    /// Adds a row, whose key must be above all earlier ones.
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError>;
 
-/// A callback that is called once, and writes all rows of a state to its argument.
-pub type WriteRows<'a> = &'a mut dyn FnMut(RowSink<'_>) -> Result<(), EngineError>;
+    /// Makes these rows the staged state, and returns a ticket for [`Engine::adopt_state`]. If not
+    /// adopted, that state is discarded when another writer finishes, or at the next start.
+    fn finish(self: Box<Self>) -> Result<u64, EngineError>;
+}
 
 /// A point-in-time view of the state. It retains disk space for as long as it is held.
 pub trait StateView: Send {
@@ -216,14 +221,8 @@ pub trait Engine: Send + Sync + 'static {
     /// [`Engine::flush`]. The entry's frames must be written first, with [`Engine::append_frame`].
     fn apply(&self, index: u64, mark: &[u8], writes: &[StateWrite]) -> Result<(), EngineError>;
 
-    /// Stages a whole state next to the current one, which stays in use. Returns a ticket for
-    /// [`Engine::adopt_state`]. If not adopted, it is discarded at the next staging or restart.
-    fn stage_state(
-        &self,
-        index: u64,
-        mark: &[u8],
-        write: WriteRows<'_>,
-    ) -> Result<u64, EngineError>;
+    /// Begins to stage a whole state. The current one stays in use.
+    fn stage_state(&self, index: u64, mark: &[u8]) -> Result<Box<dyn StateWriter>, EngineError>;
 
     /// Atomically and durably replaces the state with the staged one. Nothing may be applied
     /// meanwhile.
@@ -236,10 +235,9 @@ pub trait Engine: Send + Sync + 'static {
         mark: &[u8],
         rows: &[StoredRow],
     ) -> Result<(), EngineError> {
-        let ticket = self.stage_state(index, mark, &mut |pen| {
-            rows.iter().try_for_each(|(key, value)| pen(key, value))
-        })?;
-        self.adopt_state(ticket)
+        let mut writer = self.stage_state(index, mark)?;
+        rows.iter().try_for_each(|(key, value)| writer.put(key, value))?;
+        self.adopt_state(writer.finish()?)
     }
 
     /// A view of the current state. Cheap to create, and can be read later from any thread.

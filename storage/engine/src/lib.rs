@@ -25,8 +25,8 @@ mod segments;
 mod wal;
 
 pub use self::engine::{
-    Applied, Engine, EntryParts, Extent, FORMAT, FrameWriteResult, HeadPosition, MetaKey, RowSink,
-    SegmentFrame, SegmentTail, StateView, StateWrite, StoredRow, StoredSegmentInfo, WriteRows,
+    Applied, Engine, EntryParts, Extent, FORMAT, FrameWriteResult, HeadPosition, MetaKey,
+    SegmentFrame, SegmentTail, StateView, StateWrite, StateWriter, StoredRow, StoredSegmentInfo,
 };
 pub use self::error::{EngineError, ReceiveSegmentError};
 pub use self::incoming::{ChainPosition, FrameMismatchKind, Incoming, SegmentGap, SegmentMismatch};

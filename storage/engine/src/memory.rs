@@ -19,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::blocking::DiskMutex;
 use crate::engine::{
     Applied, Engine, EntryParts, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame,
-    SegmentTail, StateView, StateWrite, StoredRow, StoredSegmentInfo, WriteRows, check_format,
+    SegmentTail, StateView, StateWrite, StateWriter, StoredRow, StoredSegmentInfo, check_format,
 };
 use crate::error::{EngineError, ReceiveSegmentError};
 use crate::incoming::{Incoming, IncomingPart, SegmentGap};
@@ -464,7 +464,7 @@ pub struct Memory {
     boot: u64,
     segments: DiskMutex<Segments<DiskFiles>>,
     parts: Mutex<PartWriters<DiskFiles>>,
-    staged: Mutex<StagedRows>,
+    staged: Arc<Mutex<StagedRows>>,
     payloads: DiskPayloads,
 }
 
@@ -473,6 +473,28 @@ pub struct Memory {
 struct StagedRows {
     tickets: u64,
     state: MemoryState,
+}
+
+struct MemoryStateWriter {
+    state: MemoryState,
+    staged: Arc<Mutex<StagedRows>>,
+}
+
+impl StateWriter for MemoryStateWriter {
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        let last = self.state.rows.last_key_value();
+        let ascends = last.is_none_or(|(last, _)| last.as_slice() < key);
+        assert!(ascends, "rows come in the order of their keys");
+        self.state.rows.insert(key.to_vec(), value.to_vec());
+        Ok(())
+    }
+
+    fn finish(self: Box<Self>) -> Result<u64, EngineError> {
+        let mut staged = self.staged.lock();
+        staged.tickets += 1;
+        staged.state = self.state;
+        Ok(staged.tickets)
+    }
 }
 
 impl Memory {
@@ -491,7 +513,7 @@ impl Memory {
             boot,
             segments: DiskMutex::new(Segments::open(files())?),
             parts: Mutex::new(PartWriters::new(files())),
-            staged: Mutex::default(),
+            staged: Arc::default(),
             payloads: DiskPayloads::new(disk, boot),
         })
     }
@@ -616,25 +638,11 @@ impl Engine for Memory {
         Ok(())
     }
 
-    fn stage_state(
-        &self,
-        index: u64,
-        mark: &[u8],
-        write: WriteRows<'_>,
-    ) -> Result<u64, EngineError> {
+    fn stage_state(&self, index: u64, mark: &[u8]) -> Result<Box<dyn StateWriter>, EngineError> {
         drop(self.step(DiskStep::Write)?);
-        let mut rows = BTreeMap::new();
-        write(&mut |key, value| {
-            let last: Option<(&Vec<u8>, _)> = rows.last_key_value();
-            let ascends = last.is_none_or(|(last, _)| last.as_slice() < key);
-            assert!(ascends, "rows come in the order of their keys");
-            rows.insert(key.to_vec(), value.to_vec());
-            Ok(())
-        })?;
-        let mut staged = self.staged.lock();
-        staged.tickets += 1;
-        staged.state = MemoryState { applied: Some(Applied { index, mark: mark.to_vec() }), rows };
-        Ok(staged.tickets)
+        let applied = Some(Applied { index, mark: mark.to_vec() });
+        let state = MemoryState { applied, rows: BTreeMap::new() };
+        Ok(Box::new(MemoryStateWriter { state, staged: Arc::clone(&self.staged) }))
     }
 
     fn adopt_state(&self, ticket: u64) -> Result<(), EngineError> {

@@ -35,7 +35,7 @@ use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory::{Directory, DirectoryParts};
 use crate::engine::{
     Applied, Engine, EntryParts, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame,
-    SegmentTail, StateView, StateWrite, StoredSegmentInfo, WriteRows, check_format,
+    SegmentTail, StateView, StateWrite, StateWriter, StoredSegmentInfo, check_format,
 };
 use crate::error::{EngineError, ReceiveSegmentError};
 use crate::incoming::{Incoming, SegmentGap};
@@ -96,7 +96,7 @@ pub struct Rocks {
     gateway: DiskMutex<FlushState>,
     /// One flush at a time.
     flushing: DiskMutex<()>,
-    staged: DiskMutex<StagedFile>,
+    staged: Arc<DiskMutex<StagedFile>>,
     segments: DiskMutex<Segments<Directory>>,
     /// Lock order: `parts` before `segments`.
     parts: DiskMutex<PartWriters<DirectoryParts>>,
@@ -153,13 +153,13 @@ impl Rocks {
             writes: DiskMutex::new(WriteCounter::new()),
             gateway: DiskMutex::default(),
             flushing: DiskMutex::new(()),
-            staged: DiskMutex::default(),
+            staged: Arc::default(),
             segments: DiskMutex::new(segments),
             parts: DiskMutex::new(PartWriters::new(DirectoryParts::new(paths.segments.clone()))),
             payloads: PayloadFolder::new(paths.segments.with_file_name(PAYLOADS)),
             _in_use: in_use,
         };
-        rocks.remove_staged()?;
+        rocks.remove_staged_files()?;
         rocks.check_format()?;
         rocks.open_log()?;
         rocks.gateway.lock().applied = rocks.applied()?.map(|applied| applied.index);
@@ -397,13 +397,8 @@ impl Engine for Rocks {
         self.count_unflushed(bytes)
     }
 
-    fn stage_state(
-        &self,
-        index: u64,
-        mark: &[u8],
-        write: WriteRows<'_>,
-    ) -> Result<u64, EngineError> {
-        self.stage(index, mark, write)
+    fn stage_state(&self, index: u64, mark: &[u8]) -> Result<Box<dyn StateWriter>, EngineError> {
+        self.stage(index, mark)
     }
 
     fn adopt_state(&self, ticket: u64) -> Result<(), EngineError> {

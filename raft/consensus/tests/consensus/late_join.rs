@@ -1,6 +1,7 @@
 //! Tests nodes that join after the Raft log has been purged. They get a snapshot, the open segment,
 //! and then the whole audit log, byte for byte.
 
+mod day_keys;
 mod log_age;
 mod payloads;
 
@@ -29,6 +30,7 @@ struct Nodes {
     starts: u64,
     /// Replaces the usual options, which purge every few entries.
     replay: Option<FlushPolicy>,
+    snapshot_bytes_limit: Option<u64>,
     /// A node's disk failed. A real node's process would end there.
     failed: Arc<Notify>,
 }
@@ -79,6 +81,9 @@ impl Nodes {
             held: 3,
             ..FlushPolicy::default()
         });
+        if let Some(limit) = self.snapshot_bytes_limit {
+            options.snapshot_bytes_limit = limit;
+        }
         options.transport = self.wires.at(node.into());
         let (mine, failed) = (disk.clone(), Arc::clone(&self.failed));
         options.on_failure = Arc::new(move |failure| {

@@ -1,19 +1,25 @@
 //! State snapshots: a consistent view to read during writes, and a staged state to install.
 
 use std::fs;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use rocksdb::{
-    BoundColumnFamily, DB, Direction, IngestExternalFileOptions, IteratorMode, ReadOptions,
-    SnapshotWithThreadMode, SstFileWriter,
+    BoundColumnFamily, DB, Direction, IngestExternalFileOptions, IteratorMode, Options,
+    ReadOptions, SnapshotWithThreadMode, SstFileWriter,
 };
 
-use crate::engine::{Applied, StateView, StoredRow, WriteRows};
+use crate::blocking::DiskMutex;
+use crate::engine::{Applied, StateView, StateWriter, StoredRow};
 use crate::error::EngineError;
 
 use super::pending::PendingRows;
 use super::{MARK, ROW, Rocks, STATE, io_error, mark_value, options, read_mark, row_key, store};
+
+/// The staged state's file. An unfinished one has a number after this name. `RocksDB` takes neither
+/// for one of its own.
+const STAGED: &str = "state.staged";
 
 /// A point-in-time view of the state.
 pub(super) struct RocksStateView<'a> {
@@ -72,47 +78,89 @@ pub(super) struct StagedFile {
     index: u64,
 }
 
-impl Rocks {
-    fn staged_file(&self) -> PathBuf {
-        // Not a name that `RocksDB` would take for one of its own.
-        self.db.path().join("state.staged")
+struct RocksStateWriter {
+    file: SstFileWriter<'static>,
+    path: PathBuf,
+    index: u64,
+    /// A buffer for each row's key.
+    key: Vec<u8>,
+    staged: Arc<DiskMutex<StagedFile>>,
+}
+
+impl StateWriter for RocksStateWriter {
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), EngineError> {
+        row_key(&mut self.key, key);
+        self.file.put(&self.key, value).map_err(staging_failed)
     }
 
-    /// Deletes the staged file, if there is one.
-    pub(super) fn remove_staged(&self) -> Result<(), EngineError> {
-        let path = self.staged_file();
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(io_error("tidy", path, error))
-            }
-            Ok(()) | Err(_) => Ok(()),
+    fn finish(mut self: Box<Self>) -> Result<u64, EngineError> {
+        self.file.finish().map_err(staging_failed)?;
+        let mut staged = self.staged.lock();
+        fs::rename(&self.path, self.path.with_file_name(STAGED))
+            .map_err(|source| io_error("rename", self.path.clone(), source))?;
+        // A crash here leaves the file under either name, and the next start deletes it.
+        staged.tickets += 1;
+        staged.index = self.index;
+        Ok(staged.tickets)
+    }
+}
+
+impl Drop for RocksStateWriter {
+    fn drop(&mut self) {
+        if let Err(error) = remove_if_present(&self.path) {
+            tracing::warn!(%error, "cannot delete a partial snapshot; the next start deletes it");
         }
+    }
+}
+
+fn staging_failed(source: rocksdb::Error) -> EngineError {
+    store("stage a new state", source)
+}
+
+fn remove_if_present(path: &Path) -> Result<(), EngineError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(io_error("tidy", path.to_owned(), error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+impl Rocks {
+    fn staged_file(&self) -> PathBuf {
+        self.db.path().join(STAGED)
+    }
+
+    /// Deletes the states that an earlier process has staged, wholly or in part.
+    pub(super) fn remove_staged_files(&self) -> Result<(), EngineError> {
+        let failed = |source| io_error("list", self.db.path().to_owned(), source);
+        for entry in fs::read_dir(self.db.path()).map_err(failed)? {
+            let entry = entry.map_err(failed)?;
+            if entry.file_name().to_string_lossy().starts_with(STAGED) {
+                remove_if_present(&entry.path())?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn stage(
         &self,
         index: u64,
         mark: &[u8],
-        write: WriteRows<'_>,
-    ) -> Result<u64, EngineError> {
-        let failed = |source| store("stage a new state", source);
-        let mut staged = self.staged.lock();
-        self.remove_staged()?;
-        let options = options::family();
-        let mut file = SstFileWriter::create(&options);
-        file.open(self.staged_file()).map_err(failed)?;
+    ) -> Result<Box<dyn StateWriter>, EngineError> {
+        // These are static because a writer may outlive its engine.
+        static OPTIONS: LazyLock<Options> = LazyLock::new(options::family);
+        static WRITERS: AtomicU64 = AtomicU64::new(0);
+
+        let number = WRITERS.fetch_add(1, Ordering::Relaxed);
+        let path = self.db.path().join(format!("{STAGED}.{number}"));
+        let mut file = SstFileWriter::create(&OPTIONS);
+        file.open(&path).map_err(staging_failed)?;
         // This deletes the previous state's rows, but none of the rows in this file.
-        file.delete_range([MARK], [ROW + 1]).map_err(failed)?;
-        file.put([MARK], mark_value(index, mark)).map_err(failed)?;
-        let mut key = Vec::new();
-        write(&mut |row, value| {
-            row_key(&mut key, row);
-            file.put(&key, value).map_err(failed)
-        })?;
-        file.finish().map_err(failed)?;
-        staged.tickets += 1;
-        staged.index = index;
-        Ok(staged.tickets)
+        file.delete_range([MARK], [ROW + 1]).map_err(staging_failed)?;
+        file.put([MARK], mark_value(index, mark)).map_err(staging_failed)?;
+        let staged = Arc::clone(&self.staged);
+        Ok(Box::new(RocksStateWriter { file, path, index, key: Vec::new(), staged }))
     }
 
     pub(super) fn adopt(&self, ticket: u64) -> Result<(), EngineError> {
@@ -132,6 +180,6 @@ impl Rocks {
         gateway.applied = Some(staged.index);
         gateway.pending = PendingRows::default();
         drop(gateway);
-        self.remove_staged()
+        remove_if_present(&self.staged_file())
     }
 }

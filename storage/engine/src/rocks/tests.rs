@@ -200,20 +200,40 @@ fn a_view_is_unaffected_by_later_writes() {
 fn a_superseded_staged_state_cannot_be_adopted() {
     let directory = tempfile::tempdir().unwrap();
     let rocks = open(&directory);
-    let first = rocks.stage_state(1, b"", &mut |_| Ok(())).unwrap();
-    let second = rocks.stage_state(2, b"", &mut |pen| pen(b"k", b"v")).unwrap();
+    let first = rocks.stage_state(1, b"").unwrap().finish().unwrap();
+    let second = rocks.stage_state(2, b"").unwrap().finish().unwrap();
     let refused = rocks.adopt_state(first).unwrap_err();
     assert!(matches!(refused, EngineError::Superseded));
     assert_eq!(rocks.applied().unwrap(), None);
     rocks.adopt_state(second).unwrap();
     assert_eq!(rocks.applied().unwrap().unwrap().index, 2);
     // A staged state that was never adopted is removed at the next start.
-    rocks.stage_state(3, b"", &mut |_| Ok(())).unwrap();
+    rocks.stage_state(3, b"").unwrap().finish().unwrap();
     let staged = rocks.db.path().join("state.staged");
     assert!(staged.exists());
     drop(rocks);
     assert_eq!(open(&directory).applied().unwrap().unwrap().index, 2);
     assert!(!staged.exists());
+}
+
+#[test]
+fn an_unfinished_state_supersedes_nothing_and_leaves_no_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let rocks = open(&directory);
+    let database = rocks.db.path().to_owned();
+    let staged_files = || {
+        let names = database.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+        names.filter(|name| name.to_string_lossy().contains("staged")).count()
+    };
+    let ticket = rocks.stage_state(1, b"").unwrap().finish().unwrap();
+    let dropped = rocks.stage_state(2, b"").unwrap();
+    let _left_by_a_crash = rocks.stage_state(3, b"").unwrap();
+    rocks.adopt_state(ticket).unwrap();
+    drop(dropped);
+    assert_eq!(staged_files(), 1);
+    drop(rocks);
+    assert_eq!(open(&directory).applied().unwrap().unwrap().index, 1);
+    assert_eq!(staged_files(), 0);
 }
 
 /// A database directory as a power loss finds it, with synced and unsynced writes in its log.
