@@ -92,24 +92,30 @@ impl KeyStore {
     /// Compares the listing with the state. It makes no request. With `renews`, the secrets count
     /// as changed.
     pub fn changes(&self, state: &dyn StateRows, renews: bool) -> io::Result<KeyChanges> {
+        // The index must come from the same view as the keys, or an erasure could fall between.
         let index = rows_of(state, DAY_KEY_INDEX_ROWS)?;
         let index = State::load(index.into_iter()).map_err(io::Error::other)?;
-        let mut by_day: BTreeMap<u32, Vec<GrantId>> = BTreeMap::new();
+        // The key of a grant's day never changes, so the grants determine a day's content.
+        let mut hashes: BTreeMap<u32, Sha256> = BTreeMap::new();
         for (grant, day) in index.sealed_days() {
-            by_day.entry(day).or_default().push(grant);
+            hashes.entry(day).or_default().update(grant.0);
         }
         let stored: BTreeSet<&str> = self.named(DAY).map(|(_, it)| it.name()).collect();
-        let (mut days, mut new_days) = (BTreeSet::new(), Vec::new());
-        for (day, grants) in by_day {
-            // The key of a grant's day never changes, so the grants determine the content.
-            let hash =
-                (grants.iter()).fold(Sha256::new(), |hash, grant| hash.chain_update(grant.0));
+        let mut days = BTreeSet::new();
+        let mut new_days = BTreeMap::new();
+        for (day, hash) in hashes {
             let name = format!("{DAY}{day:06}-{}{COMPRESSED}", hex(&hash.finalize()));
             if !stored.contains(&*name) {
-                let rows = grants.into_iter().map(|it| day_key_row(state, it, day));
-                new_days.push((name.clone(), rows.collect::<io::Result<_>>()?));
+                new_days.insert(day, (name.clone(), Vec::new()));
             }
             days.insert(name);
+        }
+        if !new_days.is_empty() {
+            for (grant, day) in index.sealed_days() {
+                if let Some((_, rows)) = new_days.get_mut(&day) {
+                    rows.push(day_key_row(state, grant, day)?);
+                }
+            }
         }
         let secrets = RowSnapshot {
             size: index.head().map_or(0, Head::size),
@@ -121,7 +127,7 @@ impl KeyStore {
         Ok(KeyChanges {
             size: secrets.size,
             days,
-            new_days,
+            new_days: new_days.into_values().collect(),
             secrets: (renews || !is_stored).then_some(secrets),
         })
     }

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use tollbook_audit::dir::{Records, segments};
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::{Head, hex};
-use tollbook_state::{ArchivedRows, DISK_ROWS, State, codec};
+use tollbook_state::{ArchivedRows, State, codec};
 
 use crate::archive::Archive;
 use crate::compression;
@@ -78,12 +78,11 @@ impl std::fmt::Debug for RowSnapshot {
 
 impl RowSnapshot {
     /// The rows that may be stored write-once, and the private rows that complete them.
-    pub fn of_state(state: &dyn StateRows) -> io::Result<[Self; 2]> {
-        let rows = rows_of(state, 1..DISK_ROWS)?;
-        let state = State::load(rows.into_iter()).map_err(io::Error::other)?;
+    #[must_use]
+    pub fn of_state(state: &State) -> [Self; 2] {
         let size = state.head().map_or(0, Head::size);
         let ArchivedRows { write_once, private } = state.archived_rows();
-        Ok([write_once, private].map(|rows| Self { size, bytes: codec::encode(&rows) }))
+        [write_once, private].map(|bytes| Self { size, bytes })
     }
 
     /// The number of records whose changes it includes.

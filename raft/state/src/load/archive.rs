@@ -25,13 +25,34 @@ pub const DAY_KEY_INDEX_ROWS: [u8; 2] = [rows::GRANT_DAYS, rows::META];
 /// Stands for a server's definition. No such host can exist, so a call to it goes nowhere.
 const WITHHELD_URL: &str = "https://definition-not-restored.invalid/";
 
-/// The rows of one archived state.
-#[derive(Debug, Default)]
+/// The rows of one archived state, as two encoded lists.
+#[derive(Debug)]
 pub struct ArchivedRows {
     /// These may be stored where nobody can delete them.
-    pub write_once: EncodedRows,
+    pub write_once: Vec<u8>,
     /// The whole rows that `write_once` lacks or has only a part of.
-    pub private: EncodedRows,
+    pub private: Vec<u8>,
+}
+
+/// Encodes a list of rows as they come, so that no row is in memory twice.
+#[derive(Default)]
+struct RowListEncoder {
+    count: usize,
+    bytes: Vec<u8>,
+}
+
+impl RowListEncoder {
+    fn add(&mut self, row: &Row, value: Option<Vec<u8>>) {
+        if let Some(value) = value {
+            self.count = self.count.saturating_add(1);
+            self.bytes.extend(codec::encode_rows(&[(row.key(), value)]));
+        }
+    }
+
+    fn finish(mut self) -> Vec<u8> {
+        self.bytes.splice(..0, codec::encode_row_count(self.count));
+        self.bytes
+    }
 }
 
 /// Where the archive stores a kind of row.
@@ -46,18 +67,21 @@ enum ArchivePlace {
 impl State {
     #[must_use]
     pub fn archived_rows(&self) -> ArchivedRows {
-        let mut split = ArchivedRows::default();
+        let mut write_once = RowListEncoder::default();
+        let mut private = RowListEncoder::default();
         for row in self.rows() {
-            let write_once = match place(kind(&row)) {
-                ArchivePlace::Elsewhere => continue,
-                ArchivePlace::Private => self.write_once_fields(&row),
-                ArchivePlace::WriteOnce => self.value(&row),
-            };
-            let whole = self.value(&row).filter(|whole| Some(whole) != write_once.as_ref());
-            split.private.extend(whole.map(|value| (row.key(), value)));
-            split.write_once.extend(write_once.map(|value| (row.key(), value)));
+            match place(kind(&row)) {
+                ArchivePlace::Elsewhere => {}
+                ArchivePlace::WriteOnce => write_once.add(&row, self.value(&row)),
+                ArchivePlace::Private => {
+                    let part = self.write_once_fields(&row);
+                    let whole = self.value(&row).filter(|whole| Some(whole) != part.as_ref());
+                    private.add(&row, whole);
+                    write_once.add(&row, part);
+                }
+            }
         }
-        split
+        ArchivedRows { write_once: write_once.finish(), private: private.finish() }
     }
 
     /// The servers of an archived state that was read without its private rows.

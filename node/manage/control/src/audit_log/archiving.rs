@@ -13,7 +13,7 @@ use tollbook_archive::{
 use tollbook_audit::payload::expired_before;
 use tollbook_base::clock::Moment;
 use tollbook_state::command::Command;
-use tollbook_state::{CommandResult, GATEWAY_ACTOR};
+use tollbook_state::{CommandResult, GATEWAY_ACTOR, State};
 use tollbook_upstream::with_causes;
 
 use crate::audit_log::AuditLog;
@@ -213,7 +213,9 @@ impl UploadRound {
     ) -> Result<(), ArchiveError> {
         let now = self.node()?.identity.clock.moment();
         if memory.state_due.is_none() {
-            let [state, private] = self.with_rows(RowSnapshot::of_state)?;
+            let copy = self.node()?.cluster.read(State::clone);
+            let [state, private] = RowSnapshot::of_state(&copy);
+            drop(copy);
             self.record(RECORD_ACTION, private.record_query())?;
             let record = self.record(RECORD_ACTION, state.record_query())?;
             (memory.state, memory.private) = (Some((state, record)), Some((private, record)));
