@@ -8,7 +8,7 @@ pub(crate) mod archive;
 pub(crate) mod log_copy;
 mod payloads;
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -24,7 +24,7 @@ use tollbook_audit::layout;
 use tollbook_audit::note::{Checkpoint, Note};
 use tollbook_control::dir::{DirError, write_atomically};
 use tollbook_daemon::offline::backup::{
-    Backup, BackupError, STATE, StateFile, check, io_error, read_state, segment_path,
+    Backup, BackupError, STATE, StateFile, check, io_error, segment_path,
 };
 use tollbook_state::State;
 
@@ -33,6 +33,8 @@ use crate::client::{AdminClient, ClientError};
 const LOG: &str = "log";
 /// The extension of a file that is still being written.
 const UNFINISHED: &str = "new";
+/// The new state, until it is verified.
+const NEW_STATE: &str = "state.new";
 /// Attempts to fetch the state, if the node prunes records during the fetch.
 const TRIES: usize = 4;
 /// The chunk size for comparing files.
@@ -69,16 +71,33 @@ pub fn create(
 ) -> Result<Backup, CreateError> {
     let found = look(root)?;
     make_folders(root)?;
+    let _lock = lock(root)?;
     let is_new = matches!(found, ExistingBackup::Nothing);
     let earlier = match found {
         ExistingBackup::Earlier(state) => Some(*state),
         ExistingBackup::Nothing | ExistingBackup::Unfinished => None,
     };
     let made = fetch(client, root, earlier.as_ref(), tell);
+    if made.is_err() {
+        drop(fs::remove_file(root.join(NEW_STATE)));
+    }
     if made.is_err() && is_new && segments(root).is_ok_and(|segments| segments.is_empty()) {
         drop(fs::remove_dir_all(root.join(LOG)));
     }
     made
+}
+
+/// Keeps a second run from overwriting the new state that this one has verified.
+fn lock(root: &Path) -> Result<File, BackupError> {
+    let folder = File::open(root).map_err(|source| io_error(root, source))?;
+    match folder.try_lock() {
+        Err(TryLockError::WouldBlock) => {
+            let why = "another `backup create` is writing there; wait until it has finished";
+            Err(io_error(root, io::Error::other(why)))
+        }
+        // Some network file systems have no locks.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(folder),
+    }
 }
 
 fn look(root: &Path) -> Result<ExistingBackup, CreateError> {
@@ -101,7 +120,7 @@ fn look(root: &Path) -> Result<ExistingBackup, CreateError> {
     }
     match (is_empty, has_state) {
         (true, _) => Ok(ExistingBackup::Nothing),
-        (false, true) => Ok(ExistingBackup::Earlier(Box::new(read_state(root)?))),
+        (false, true) => Ok(ExistingBackup::Earlier(Box::new(StateFile::open(&root.join(STATE))?))),
         (false, false) => Ok(ExistingBackup::Unfinished),
     }
 }
@@ -114,7 +133,6 @@ fn not_empty(root: &Path) -> BackupError {
 /// A consistent set: a state, its checkpoint, and the list of segments that cover both.
 struct FetchedState {
     parts: BackupParts,
-    bytes: Vec<u8>,
     file: StateFile,
 }
 
@@ -126,12 +144,7 @@ fn fetch_state(client: &AdminClient, root: &Path) -> Result<FetchedState, Create
     let mut allowed = None;
     for _ in 0..TRIES {
         let mut before: BackupParts = client.get(&["backup"])?;
-        let mut bytes = Vec::new();
-        client.bytes::<ClientError>(&["backup", "state"], |piece| {
-            bytes.extend_from_slice(piece);
-            Ok(())
-        })?;
-        let file = StateFile::decode(&root.join(STATE), &bytes)?;
+        let file = download_state(client, &root.join(NEW_STATE))?;
         if file.is_recorded() {
             before = client.get(&["backup"])?;
         }
@@ -140,11 +153,27 @@ fn fetch_state(client: &AdminClient, root: &Path) -> Result<FetchedState, Create
         if before.segments.first() == after.segments.first() || (allowed == Some(pruned)) {
             let checkpoint = before.checkpoint;
             let parts = BackupParts { checkpoint, ..after };
-            return Ok(FetchedState { parts, bytes, file });
+            return Ok(FetchedState { parts, file });
         }
         allowed = Some(pruned);
     }
     Err(BackupError::Short.into())
+}
+
+/// Writes the node's state and its checksum durably to `path`, and reads them from there.
+fn download_state(client: &AdminClient, path: &Path) -> Result<StateFile, CreateError> {
+    let failed = |source| CreateError::from(io_error(path, source));
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(path).map_err(failed)?;
+    let mut hash = Sha256::new();
+    client.bytes(&["backup", "state"], |piece| {
+        hash.update(piece);
+        file.write_all(piece).map_err(failed)
+    })?;
+    file.write_all(&hash.finalize()).and_then(|()| file.sync_all()).map_err(failed)?;
+    // A crash here leaves a file that readers ignore, and that the next backup replaces.
+    Ok(StateFile::open(path)?)
 }
 
 fn fetch(
@@ -153,7 +182,7 @@ fn fetch(
     earlier: Option<&StateFile>,
     mut tell: impl FnMut(&str),
 ) -> Result<Backup, CreateError> {
-    let FetchedState { parts, mut bytes, file } = fetch_state(client, root)?;
+    let FetchedState { parts, file } = fetch_state(client, root)?;
     let head = file.state.head().ok_or(BackupError::Short)?;
     if let Some(known) = earlier.and_then(|earlier| earlier.state.head()) {
         if known.log_id() != head.log_id() {
@@ -184,8 +213,9 @@ fn fetch(
     if backup.state.payload_file().is_some() || backup.report.payload_references > 0 {
         backup.report.payloads = Some(payloads::update(client, root, end, &mut tell)?);
     }
-    bytes.extend_from_slice(&Sha256::digest(&bytes));
-    write_atomically(&root.join(STATE), &bytes, 0o600).map_err(BackupError::from)?;
+    let path = root.join(STATE);
+    let placed = fs::rename(root.join(NEW_STATE), &path).and_then(|()| sync_parents(&path));
+    placed.map_err(|source| io_error(&path, source))?;
     // A crash here leaves records that the node has pruned; the next backup deletes them.
     prune_segments(root, first)?;
     payloads::delete_expired(root, end)?;

@@ -8,8 +8,10 @@ use serde_json::{Value, json};
 use tollbook_audit::commitment::Openings;
 use tollbook_audit::hex;
 use tollbook_control::dir::Dir;
+use tollbook_daemon::offline::backup::{BackupError, open_backup};
 use tollbook_daemon::offline::local_store::{OfflineCluster, storage};
 use tollbook_kit::{Node, assert_has, eventually};
+use tollbook_state::StoredDayKey;
 use tollbook_state::command::{
     AdminCommand, Command, DayKey, Genesis, GrantId, GrantPut, ServerId, TokenHash, USER_IDS,
 };
@@ -79,6 +81,35 @@ fn past_keys_are_sealed_read_from_disk_and_restored_only_with_a_key() {
     assert_eq!(opening(&fixture), Value::Null);
     let said = fs::read_to_string(fixture.nodes[0].dir.with_extension("said")).unwrap();
     assert_has(&said, "day keys were not restored (3)");
+}
+
+#[test]
+fn verifying_a_backup_checks_its_day_keys_and_leaves_them_on_disk() {
+    let (fixture, _, grant) = with_past_keys();
+    let backup = fixture.home.path().join("backup");
+    fixture.json(&format!("backup create {}", backup.display()));
+    let state = open_backup(&backup, None).unwrap().state;
+    assert_eq!(state.day_key(&grant, DAY), Some(StoredDayKey::OnDisk));
+
+    let whole = fs::read(backup.join("state")).unwrap();
+    let in_last_key = whole.len() - 33;
+    let mut changed = whole.clone();
+    changed[in_last_key] ^= 1;
+    for bytes in [&changed[..], &whole[..in_last_key], &whole[..5]] {
+        fs::write(backup.join("state"), bytes).unwrap();
+        assert!(matches!(open_backup(&backup, None), Err(BackupError::Damaged { .. })));
+    }
+}
+
+#[test]
+fn two_backups_cannot_write_to_one_directory_at_once() {
+    let fixture = ClusterFixture::of(1, "");
+    let backup = fixture.home.path().join("backup");
+    fs::create_dir(&backup).unwrap();
+    let first = fs::File::open(&backup).unwrap();
+    first.lock().unwrap();
+    let said = fixture.run(&format!("backup create {}", backup.display()), 4);
+    assert_has(&said, "another `backup create`");
 }
 
 /// A log from before user IDs: `ann` loses the grant `a`, and becomes `anna` with the grant `b`. A

@@ -10,7 +10,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
-use futures_util::stream;
+use futures_util::{TryFutureExt as _, stream};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use sha2::{Digest as _, Sha256};
@@ -39,6 +39,9 @@ const CHUNK_BYTES: usize = 256 << 10;
 const ARCHIVED_BYTES_MAX: u64 = 64 << 20;
 /// How long a client may leave the next piece of the state unread.
 const READ_WITHIN: Duration = Duration::from_mins(1);
+/// How long the response's headers wait for the state's digest. A client waits a minute for them,
+/// and hashing years of day keys can take longer.
+const HEADERS_WITHIN: Duration = Duration::from_secs(30);
 /// How long a request for payloads waits while the node checks or fetches its own.
 const PAYLOADS_WITHIN: Duration = Duration::from_secs(5);
 const PAYLOADS_CHECK_EVERY: Duration = Duration::from_millis(50);
@@ -99,13 +102,24 @@ pub(crate) async fn state(
             drop(sender.try_send(Err(error)));
         }
     }));
-    let hash = hash.await.map_err(|_failed| AdminApiError::Internal)?;
-    if context.replica.read(|state| state.version() >= SIGNED_BACKUPS) {
-        evidence::told(&context, &admin, STATE_ACTION, state_query(hash)).await?;
-        evidence::wait_until_signed(&context).await?;
-    }
     let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
-    Ok(octets(Body::from_stream(pieces)))
+    let mut recorded = Box::pin(async move {
+        let hash = hash.await.map_err(|_failed| AdminApiError::Internal)?;
+        if context.replica.read(|state| state.version() >= SIGNED_BACKUPS) {
+            evidence::told(&context, &admin, STATE_ACTION, state_query(hash)).await?;
+            evidence::wait_until_signed(&context).await?;
+        }
+        Ok::<_, AdminApiError>(pieces)
+    });
+    if let Ok(pieces) = tokio::time::timeout(HEADERS_WITHIN, &mut recorded).await {
+        return Ok(octets(Body::from_stream(pieces?)));
+    }
+    // After the headers, a failure can only break the connection.
+    let recorded = recorded.map_err(|error| {
+        tracing::warn!(%error, "the state was not sent for a backup");
+        io::Error::other(error.to_string())
+    });
+    Ok(octets(Body::from_stream(recorded.try_flatten_stream())))
 }
 
 /// Reads the state twice, because it can be larger than memory: for its hash, and for the client.

@@ -17,12 +17,11 @@
 //! audit log determines which kind a backup is; the state's own claim can only make the check
 //! stricter.
 
-use std::fs;
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 use tollbook_archive::Unpacked;
@@ -33,12 +32,15 @@ use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::{CheckpointCoverage, Report, Strictness, TrustOrigin};
 use tollbook_audit::tree::Tree;
 use tollbook_audit::{Head, layout};
-use tollbook_control::audit_log::{STATE_ACTION, state_query};
+use tollbook_control::audit_log::STATE_ACTION;
 use tollbook_control::dir::DirError;
 use tollbook_state::command::SIGNED_BACKUPS;
-use tollbook_state::{LoadError, State};
+use tollbook_state::{DiskDayKey, LoadError, State};
 
 mod objects;
+mod state_reader;
+
+use self::state_reader::{ReadFault, StateReader};
 
 /// The state's file in a backup.
 pub const STATE: &str = "state";
@@ -104,8 +106,9 @@ pub enum BackupError {
 pub struct Backup {
     /// The verification result of its audit log.
     pub report: Report,
-    /// The state to restore.
+    /// The state to restore, without its day keys.
     pub state: State,
+    pub(super) source: StateSource,
     /// Whether a signed checkpoint covers all of the state. If not, it is an older backup.
     pub is_state_signed: bool,
     /// Signed `admin` records that are newer than the state.
@@ -119,17 +122,55 @@ pub struct Backup {
 pub struct StateFile {
     /// The decoded state.
     pub state: State,
+    source: StateSource,
+}
+
+/// The file that a state was read from. It stays open, because an update may replace it.
+#[derive(Debug)]
+pub(super) struct StateSource {
+    file: File,
+    path: PathBuf,
     /// The `query` of the `access` record that covers it.
     recorded_as: String,
 }
 
+impl StateSource {
+    /// Reads the day keys, ordered by grant and day. The last item is an error if the file has
+    /// changed since it was verified, so a caller must read to the end.
+    pub(super) fn day_keys(
+        &self,
+    ) -> Result<impl Iterator<Item = Result<DiskDayKey, BackupError>>, BackupError> {
+        let failed = |fault| read_error(&self.path, fault);
+        let mut reader = StateReader::new(&self.file).map_err(failed)?;
+        reader.memory_rows(|_, _| Ok(())).map_err(failed)?;
+        let mut next = move || match reader.day_key()? {
+            None if reader.finish()? != self.recorded_as => Err(ReadFault::Damaged),
+            key => Ok(key),
+        };
+        Ok(std::iter::from_fn(move || next().map_err(failed).transpose()).fuse())
+    }
+}
+
+fn read_error(path: &Path, fault: ReadFault) -> BackupError {
+    let path = path.to_owned();
+    match fault {
+        ReadFault::Damaged => BackupError::Damaged { path },
+        ReadFault::Io(source) => BackupError::Io { path, source },
+        ReadFault::Load(source) => BackupError::State { path, source },
+    }
+}
+
 impl StateFile {
-    /// Reads a state as a node sends it.
-    pub fn decode(path: &Path, bytes: &[u8]) -> Result<Self, BackupError> {
-        let state = State::from_bytes(bytes)
-            .map_err(|source| BackupError::State { path: path.to_owned(), source })?;
-        let recorded_as = state_query(Sha256::new_with_prefix(bytes));
-        Ok(Self { state, recorded_as })
+    /// Reads a state's file, and verifies its checksum. The day keys are checked, and stay on disk.
+    pub fn open(path: &Path) -> Result<Self, BackupError> {
+        let failed = |fault| read_error(path, fault);
+        let file = File::open(path).map_err(|source| io_error(path, source))?;
+        let mut reader = StateReader::new(&file).map_err(failed)?;
+        let state = reader.state();
+        // Damage also makes rows unreadable, so the checksum is reported first.
+        let recorded_as = reader.finish().map_err(failed)?;
+        let source = StateSource { file, path: path.to_owned(), recorded_as };
+        Ok(Self { state: state.map_err(failed)?, source })
     }
 
     /// Whether its cluster records the digest of each backup.
@@ -141,17 +182,16 @@ impl StateFile {
 /// Reads a backup, verifies its audit log against the trust file, and its state against the audit
 /// log.
 pub fn open_backup(root: &Path, trust: Option<PathBuf>) -> Result<Backup, BackupError> {
-    check(root, read_state(root)?, trust, None)
+    check(root, StateFile::open(&root.join(STATE))?, trust, None)
 }
 
-/// Reads the state of a backup, and verifies its checksum.
+/// Reads the state of a backup with all of its day keys in memory, to decrypt its payloads.
 pub fn read_state(root: &Path) -> Result<StateFile, BackupError> {
-    let path = root.join(STATE);
-    let bytes = fs::read(&path).map_err(|source| io_error(&path, source))?;
-    let whole = bytes.split_last_chunk::<32>();
-    let whole = whole.filter(|(bytes, check)| Sha256::digest(bytes)[..] == check[..]);
-    let damaged = || BackupError::Damaged { path: path.clone() };
-    StateFile::decode(&path, whole.ok_or_else(damaged)?.0)
+    let mut file = StateFile::open(&root.join(STATE))?;
+    for key in file.source.day_keys()? {
+        file.state.hold_day_key(key?);
+    }
+    Ok(file)
 }
 
 /// Verifies the audit log, and that the state matches it. If `earlier` is the already verified
@@ -176,7 +216,8 @@ pub fn check(
         objects::check(root, &file.state, &report, earlier)?;
         0
     };
-    Ok(Backup { report, state: file.state, is_state_signed, later_changes, skipped: 0 })
+    let StateFile { state, source } = file;
+    Ok(Backup { report, state, source, is_state_signed, later_changes, skipped: 0 })
 }
 
 /// Reads an unpacked archive, and verifies it as a backup. The archive has the state in two parts,
@@ -195,8 +236,9 @@ pub fn open_archive(
     if parts.any(|part| part.recorded_at >= signed(&report)) {
         return Err(unrecorded(&report));
     }
-    let (state, skipped) = (read_state(root)?.state, from.unwrap_or(0));
-    Ok(Backup { report, state, is_state_signed: true, later_changes: 0, skipped })
+    let StateFile { state, source } = StateFile::open(&root.join(STATE))?;
+    let skipped = from.unwrap_or(0);
+    Ok(Backup { report, state, source, is_state_signed: true, later_changes: 0, skipped })
 }
 
 /// With `options.from`, a sound part of the audit log is enough.
@@ -237,7 +279,8 @@ fn find_record(root: &Path, file: &StateFile, report: &Report) -> Result<u64, Ba
         changes += u64::from(RecordKind::Admin.is_of(&record));
         is_found |= RecordKind::Access.is_of(&record)
             && serde_json::from_slice(&record).is_ok_and(|access: RecordedAccess| {
-                access.action == STATE_ACTION && access.query.as_ref() == Some(&file.recorded_as)
+                access.action == STATE_ACTION
+                    && access.query.as_ref() == Some(&file.source.recorded_as)
             });
     }
     is_found.then_some(changes).ok_or_else(|| unrecorded(report))

@@ -15,15 +15,15 @@ use tollbook_control::dir::{ClusterKeys, DataDirBuilder, DirError};
 use tollbook_control::version;
 use tollbook_state::command::TeamObject;
 use tollbook_state::command::{
-    Command, Genesis, GrantId, MAX_CLUSTER_VERSION, Micros, SealedDayKey, SenderCommand, SetHolder,
+    Command, Genesis, GrantId, MAX_CLUSTER_VERSION, Micros, SenderCommand, SetHolder,
 };
 use tollbook_state::{
-    Account, CommandResult, Counter, RowKind, State, StoredDayKey, UserKey, limits,
+    Account, CommandResult, Counter, DiskDayKey, RowKind, State, UserKey, limits,
 };
 use tollbook_upstream::vault::VaultError;
 
 use crate::node::NodeError;
-use crate::offline::backup::Backup;
+use crate::offline::backup::{Backup, BackupError};
 use crate::offline::local_store::{OfflineCluster, storage};
 
 mod credentials;
@@ -37,6 +37,9 @@ use self::objects::{
 
 /// A team's lock that ends within this time is restored as a central one.
 const LOCK_MARGIN_US: u64 = 3_600_000_000;
+
+/// How many of the backup's day keys are in memory at a time.
+const DAY_KEYS_AT_ONCE: usize = 16_384;
 
 /// The actor of the changes in the new log.
 pub(super) const ACTOR: &str = "restore";
@@ -63,6 +66,9 @@ pub struct RestoreChoices<'a> {
 /// Why nothing was restored. The directory is unchanged.
 #[derive(Debug, Error)]
 pub enum RestoreError {
+    /// The backup's day keys cannot be read.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
     /// The new directory cannot be created.
     #[error(transparent)]
     Dir(#[from] DirError),
@@ -144,7 +150,7 @@ pub async fn restore(
     // Always close the node, because its threads hold files in a directory that may be removed
     // again.
     let with = (choices, &*sealed);
-    let restored = take_over(&alone, genesis, &backup.state, with, now).await;
+    let restored = take_over(&alone, genesis, backup, with, now).await;
     alone.close().await;
     let restored = restored?;
     making.finish(config, &keys)?;
@@ -157,10 +163,11 @@ pub async fn restore(
 async fn take_over(
     alone: &OfflineCluster,
     genesis: Genesis,
-    state: &State,
+    backup: &Backup,
     (choices, credentials): (RestoreChoices<'_>, &[Command]),
     now: Micros,
 ) -> Result<Restored, RestoreError> {
+    let state = &backup.state;
     let (grants, has_key) = (choices.grants, choices.key.is_some());
     let software = version::software;
     let begin = [
@@ -189,6 +196,9 @@ async fn take_over(
     for kind in state.row_kinds() {
         let (what, commands) = source.commands(kind);
         put(alone, what, &commands).await?;
+        if kind == RowKind::DayKey && has_key {
+            put_sealed_keys(alone, backup, &source.live).await?;
+        }
     }
     if choices.is_locked {
         alone.lock_all(ACTOR, "restored from a backup or an archive").await?;
@@ -279,7 +289,7 @@ RowKind::TeamObject => ("a guardrail or a team's object", self.team_objects()),
 RowKind::User => ("a user's ID", users(state)),
             RowKind::Grant => ("a grant", self.live_grants()),
             RowKind::Issuer => ("a trusted issuer", state.issuer_commands(ACTOR)),
-            RowKind::DayKey => ("a day key", self.day_keys()),
+            RowKind::DayKey => ("a day key", self.plain_day_keys()),
             RowKind::Counter => ("a quota", quotas(&self.counters())),
             RowKind::Connector => ("a server's OAuth settings", connectors(state)),
             RowKind::SignInRules => ("the SSO rules", sign_in_rules(state)),
@@ -335,34 +345,19 @@ RowKind::User => ("a user's ID", users(state)),
     }
 
     /// The restored node encrypts the plaintext keys of an older backup when it starts.
-    fn day_keys(&self) -> Vec<Command> {
+    fn plain_day_keys(&self) -> Vec<Command> {
         let plain = self.state.plain_day_keys();
         let plain = plain.filter(|(grant, ..)| self.live.contains(grant));
-        let mut puts: Vec<_> = plain
+        plain
             .filter_map(|(grant, day, key)| key.map(|key| Command::DayKeyPut { grant, day, key }))
-            .collect();
-        for grant in self.live.iter().copied().filter(|_| self.has_key) {
-            let keys: Vec<_> = self.sealed_keys(grant).collect();
-            puts.extend(keys.chunks(limits::DAY_KEYS_PUT).map(|keys| Command::SealedKeysPut {
-                grant,
-                keys: keys.to_vec(),
-                replaces: false,
-            }));
-        }
-        puts
-    }
-
-    fn sealed_keys(&self, grant: GrantId) -> impl Iterator<Item = (u32, SealedDayKey)> {
-        let days = self.state.days_with_keys(grant);
-        days.filter_map(move |day| match self.state.day_key(&grant, day)? {
-            StoredDayKey::Sealed(sealed) => Some((day, sealed)),
-            StoredDayKey::Plain(_) | StoredDayKey::OnDisk => None,
-        })
+            .collect()
     }
 
     fn lost_day_keys(&self) -> usize {
-        let grants = self.live.iter().filter(|_| !self.has_key);
-        grants.flat_map(|grant| self.sealed_keys(*grant)).count()
+        if self.has_key {
+            return 0;
+        }
+        self.state.sealed_days().filter(|(grant, _)| self.live.contains(grant)).count()
     }
 
     /// The counters whose window has not ended. An earlier release counted each spelling of a
@@ -379,6 +374,36 @@ RowKind::User => ("a user's ID", users(state)),
         }
         let counters = totals.into_iter().map(|(key, used)| Counter { key, used });
         counters.collect()
+    }
+}
+
+/// Streams the encrypted day keys of the `live` grants from the backup's file.
+async fn put_sealed_keys(
+    alone: &OfflineCluster,
+    backup: &Backup,
+    live: &BTreeSet<GrantId>,
+) -> Result<(), RestoreError> {
+    let mut stored = backup.source.day_keys()?;
+    loop {
+        let mut keys: Vec<DiskDayKey> =
+            stored.by_ref().take(DAY_KEYS_AT_ONCE).collect::<Result<_, _>>()?;
+        if keys.is_empty() {
+            return Ok(());
+        }
+        // The file still has the keys that the replay of an archive's records has erased.
+        keys.retain(|key| {
+            live.contains(&key.grant) && backup.state.day_key(&key.grant, key.day).is_some()
+        });
+        let puts: Vec<_> = keys
+            .chunk_by(|one, next| one.grant == next.grant)
+            .flat_map(|of_grant| of_grant.chunks(limits::DAY_KEYS_PUT))
+            .filter_map(|keys| {
+                let grant = keys.first()?.grant;
+                let keys = keys.iter().map(|key| (key.day, key.sealed)).collect();
+                Some(Command::SealedKeysPut { grant, keys, replaces: false })
+            })
+            .collect();
+        put(alone, "a day key", &puts).await?;
     }
 }
 

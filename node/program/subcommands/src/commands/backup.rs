@@ -530,6 +530,7 @@ pub(super) fn of_backup(error: BackupError) -> Failure {
 
 fn of_restore(error: RestoreError) -> Failure {
     match error {
+        RestoreError::Backup(error) => of_backup(error),
         RestoreError::Dir(error) => Failure::Dir(error),
         RestoreError::Node(error) => of_node(error),
         error @ RestoreError::Credentials(_) => failure("TB-BACKUP", Exit::NotFound, error),
