@@ -48,6 +48,9 @@ enum Command {
         /// The node's directory
         #[arg(long, value_name = "D")]
         dir: PathBuf,
+        /// The largest snapshot that the node installs, not counting day keys
+        #[arg(long, value_name = "BYTES")]
+        snapshot_limit: Option<u64>,
     },
     /// The sample MCP server alone; prints its address
     Upstream,
@@ -64,7 +67,9 @@ fn main() -> ExitCode {
         Command::DayKeys(size) => speed::day_keys(&size),
         Command::Fill(asked) => fill::run(&asked).map(|()| ExitCode::SUCCESS),
         Command::Year(year) => year::run(&year).map(|()| ExitCode::SUCCESS),
-        Command::Member { dir } => speed::serve_member(&dir).map(|()| ExitCode::SUCCESS),
+        Command::Member { dir, snapshot_limit } => {
+            speed::serve_member(&dir, snapshot_limit).map(|()| ExitCode::SUCCESS)
+        }
         Command::Upstream => processes::serve_upstream().map(|()| ExitCode::SUCCESS),
     };
     match done {

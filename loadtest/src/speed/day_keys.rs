@@ -1,5 +1,7 @@
 //! Starts a node that has years of day keys, and checks that it still captures and erases.
 
+mod growth;
+
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -33,9 +35,15 @@ pub(crate) struct DayKeys {
     /// Days with a key, for each grant
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=1024))]
     days: u32,
+    /// Compare the memory of a start, a join and a backup with that for a fifth of the days
+    #[arg(long)]
+    growth: bool,
 }
 
 pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
+    if size.growth {
+        return growth::run(size);
+    }
     let gateways = Gateways::start(1)?;
     let node = gateways.nodes.first().ok_or_else(|| HarnessError::of("no node"))?;
     node.kill()?;
@@ -78,7 +86,10 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
 }
 
 fn peak_mb(node: &Node) -> Result<u64, HarnessError> {
-    let pid = node.pid().ok_or_else(|| HarnessError::of("the node has ended"))?;
+    process_peak_mb(node.pid().ok_or_else(|| HarnessError::of("the node has ended"))?)
+}
+
+fn process_peak_mb(pid: u32) -> Result<u64, HarnessError> {
     let peak = field(&format!("/proc/{pid}/status"), "VmHWM")?;
     let kib: u64 = peak.trim_end_matches(" kB").parse().map_err(HarnessError::of)?;
     Ok(kib * 1024 / 1_000_000)

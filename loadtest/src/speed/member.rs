@@ -32,14 +32,13 @@ const COUNTERS: u64 = 256;
 const FAR: u64 = 4_102_444_800_000_000;
 
 /// Runs the node in `dir` until stdin is closed.
-pub(crate) fn serve(dir: &Path) -> Result<(), HarnessError> {
+pub(crate) fn serve(dir: &Path, snapshot_bytes_limit: Option<u64>) -> Result<(), HarnessError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         let dir = Dir::open(dir).map_err(HarnessError::of)?;
         let config = dir.config().map_err(HarnessError::of)?;
-        let running = ServingNode::start(dir, config, StartOptions::default())
-            .await
-            .map_err(HarnessError::of)?;
+        let start = StartOptions { snapshot_bytes_limit, ..StartOptions::default() };
+        let running = ServingNode::start(dir, config, start).await.map_err(HarnessError::of)?;
         println!("{}", json!("ready"));
         let mut lines = BufReader::new(stdin()).lines();
         while let Some(line) = lines.next_line().await? {

@@ -95,6 +95,8 @@ pub struct StartOptions {
     pub accept_clock: bool,
     /// For `tollbook dev`: administrators may read payloads and approve calls.
     pub is_dev: bool,
+    /// For tests: replaces the limit of a snapshot.
+    pub snapshot_bytes_limit: Option<u64>,
 }
 
 /// A running node. Stop it with [`ServingNode::stop`].

@@ -87,6 +87,9 @@ pub(crate) fn options(
         .max_signed()?
         .map(|signed| tollbook_raft::MaxSigned { size: signed.size, root: signed.root });
     options.on_frames.clone_from(&start.on_frames);
+    if let Some(limit) = start.snapshot_bytes_limit {
+        options.snapshot_bytes_limit = limit;
+    }
     let marked = dir.clone();
     options.on_failure = Arc::new(move |failure| {
         if matches!(failure, FatalFailure::RolledBack { .. })
