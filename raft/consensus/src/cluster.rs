@@ -21,6 +21,7 @@ use tollbook_storage::{Engine, Memory};
 
 use crate::backfill::{self, Backfill, BackfillPeers, BackfillProgress};
 use crate::batch::{CommandQueue, Committing, Proposer};
+use crate::change_feed::ChangePublisher;
 use crate::clocks;
 use crate::error::{CommitError, StartError};
 use crate::failover;
@@ -333,7 +334,7 @@ struct NodeWatchers<E> {
     backfill: Arc<Backfill<E>>,
     payloads: Payloads,
     progress: watch::Receiver<Progress>,
-    changes: watch::Receiver<u64>,
+    changes: ChangePublisher,
     sealed: watch::Receiver<Option<TreeHead>>,
     flushed: watch::Receiver<u64>,
 }
@@ -456,14 +457,14 @@ async fn start_parts<E: Engine>(
 ) -> Result<(ConsensusCore<E>, SharedState, NodeWatchers<E>), StartError> {
     let ClusterShared { engine, fatal, counters, waiters, .. } = shared;
     let (progress_sender, progress) = watch::channel(Progress::default());
-    let (changes_sender, changes) = watch::channel(0);
+    let changes = ChangePublisher::new();
     let (wanted_sender, wanted) = watch::channel(PersistRequests::default());
     let (sealed_sender, sealed) = watch::channel(None);
     let (flushed_sender, flushed) = watch::channel(0);
     let outlets = StateMachineOutputs {
         waiters: waiters.clone(),
         progress: progress_sender,
-        changes: changes_sender,
+        changes: changes.clone(),
         wanted: wanted_sender,
         on_frames: options.on_frames.clone(),
         tile_roots: shared.tile_roots.clone(),

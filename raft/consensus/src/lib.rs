@@ -10,6 +10,7 @@ mod batch;
 mod candidacy;
 mod certs;
 mod change;
+mod change_feed;
 mod clocks;
 mod cluster;
 mod codec;
@@ -58,6 +59,7 @@ pub use self::certs::{
     AUTHORITIES_LIMIT, AUTHORITY_LIFE, Authority, CERTIFICATE_LIFE, CaCertificate, CertError,
     Fingerprint, PeerIdentity, PeerKey, ProvedKey, callback_verifier,
 };
+pub use self::change_feed::ChangeFeed;
 pub use self::cluster::{Cluster, InlineStartResult, cluster_id};
 pub use self::cosign::{
     AskPeer, CheckpointSigner, ClusterView, CosignError, CosignOptions, Cosigner, DivergedHook,

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use tollbook_state::State;
 use tollbook_state::command::{Command, Micros};
+use tollbook_state::{State, Topic};
 
 use crate::batch::{CommandQueue, Committing};
+use crate::change_feed::{ChangeFeed, ChangePublisher};
 use crate::error::CommitError;
 use crate::members::Members;
 use crate::options::WallClock;
@@ -25,7 +26,7 @@ pub struct Replica {
     state: SharedState,
     stored: StoredState,
     progress: watch::Receiver<Progress>,
-    changes: watch::Receiver<u64>,
+    changes: ChangePublisher,
     pub(crate) members: Members,
     clock: WallClock,
 }
@@ -42,7 +43,7 @@ impl Replica {
     pub(crate) fn new(
         queue: CommandQueue,
         (state, stored): (SharedState, StoredState),
-        (progress, changes): (watch::Receiver<Progress>, watch::Receiver<u64>),
+        (progress, changes): (watch::Receiver<Progress>, ChangePublisher),
         members: Members,
         clock: WallClock,
     ) -> Self {
@@ -89,10 +90,16 @@ impl Replica {
         self.progress.clone()
     }
 
-    /// Counts entries that changed a grant, policy, server or the membership.
+    /// Subscribes a background task to the later changes of some topics.
     #[must_use]
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changes.clone()
+    pub fn changes(&self, is_wanted: fn(&Topic) -> bool) -> ChangeFeed {
+        self.changes.subscribe(is_wanted)
+    }
+
+    /// Subscribes to the later changes of [`Topic::Locks`]. It is cheap enough for every call.
+    #[must_use]
+    pub fn lock_changes(&self) -> watch::Receiver<()> {
+        self.changes.locks()
     }
 
     /// The time that an entry proposed now would get.

@@ -14,11 +14,12 @@ use tokio::sync::watch;
 
 use tollbook_state::codec::decode_place;
 use tollbook_state::command::BatchId;
-use tollbook_state::{Effects, LoadError, State, StateLoader};
+use tollbook_state::{Changed, Effects, LoadError, State, StateLoader};
 use tollbook_storage::Engine;
 
 use crate::apply_entry::{DecodedEntry, EntryApplier};
 use crate::backfill::{self, head_place};
+use crate::change_feed::ChangePublisher;
 use crate::codec::{self, AppliedMark};
 use crate::error::StartError;
 use crate::fatal::{Fatal, FatalFailure};
@@ -45,7 +46,7 @@ pub(crate) struct StateMachineOutputs {
     pub(crate) waiters: Waiters,
     pub(crate) progress: watch::Sender<Progress>,
     /// Separate from `progress`, so that watchers of changes are not woken by every call.
-    pub(crate) changes: watch::Sender<u64>,
+    pub(crate) changes: ChangePublisher,
     pub(crate) wanted: watch::Sender<PersistRequests>,
     pub(crate) on_frames: Option<FrameHook>,
     pub(crate) tile_roots: RecentTileRoots,
@@ -193,7 +194,7 @@ impl<E: Engine> StateMachine<E> {
         }
         progress.send_replace(Progress { index });
         if !effects.changed.is_empty() {
-            changes.send_modify(|changes| *changes += 1);
+            changes.publish(effects.changed);
         }
         match (effects.receipts, place) {
             (Some(receipts), _) => waiters.deliver(receipts),
@@ -302,7 +303,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         self.outlets.counters.applied(mark.applied.index);
         let index = mark.applied.index;
         self.outlets.progress.send_replace(Progress { index });
-        self.outlets.changes.send_modify(|changes| *changes += 1);
+        self.outlets.changes.publish(Changed::all());
         self.mark = Some(mark);
         self.snapshot = true;
         Ok(())

@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 use tollbook_state::command::MAX_CLUSTER_VERSION;
 use tollbook_storage::{Disk, Engine, FORMAT, Memory};
 
+use crate::change_feed::ChangePublisher;
 use crate::fatal::Fatal;
 use crate::flusher;
 use crate::log_retention::RetainedEntries;
@@ -51,7 +52,7 @@ pub(crate) fn stores<E: Engine>(engine: E) -> Stores<E> {
     let outlets = StateMachineOutputs {
         waiters: Waiters::new(1, 1),
         progress: watch::channel(Progress::default()).0,
-        changes: watch::channel(0).0,
+        changes: ChangePublisher::new(),
         wanted: watch::channel(PersistRequests::default()).0,
         on_frames: None,
         tile_roots: crate::RecentTileRoots::default(),

@@ -293,7 +293,7 @@ impl State {
                 }
             }
             Command::PolicyRemove { actor, name, expected } => {
-                self.policy_remove(entry, &actor, name, expected)
+                self.policy_remove(entry, &actor, &name, expected)
             }
             Command::CountersPut { actor, counters } => self.counters_put(entry, &actor, counters),
             Command::OutcomeSent { outcome, cause, asks, credentials } => {
@@ -369,6 +369,9 @@ impl State {
             entry.dirty.iter().map(|row| (row.key(), self.value(row))).collect();
         writes.append(&mut entry.disk_writes);
         self.digest_writes(&mut writes);
+        for row in &entry.dirty {
+            self.add_topics(row, &mut entry.changed);
+        }
         Effects {
             t: entry.t,
             writes,

@@ -8,6 +8,7 @@ use core::fmt;
 use thiserror::Error;
 
 use crate::command::{BatchId, CallId, Cause, Ciphertext, GrantId, LockId, Micros, ServerId};
+use crate::topics::Changed;
 use tollbook_audit::frame::Frame;
 
 pub use crate::errors::{Bound, Rejection, SystemLimit};
@@ -359,37 +360,4 @@ pub struct TreeHead {
     pub root: [u8; 32],
     /// The three lines that are signed.
     pub body: Vec<u8>,
-}
-
-/// Objects that an entry changed, each named once.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent kinds of change")]
-pub struct Changed {
-    /// Created, updated or revoked.
-    pub grants: Vec<GrantId>,
-    /// A new revision is active, or the policy was removed.
-    pub policies: Vec<String>,
-    /// Created, updated or removed.
-    pub servers: Vec<ServerId>,
-    /// The audit log's signing key changed.
-    pub log_key: bool,
-    /// The membership changed.
-    pub members: bool,
-    /// Credentials, or the keys that encrypt them, changed.
-    pub vault: bool,
-    /// A lock was placed, changed or removed, or a suspension began or ended.
-    pub locks: bool,
-}
-
-impl Changed {
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.grants.is_empty()
-            && self.policies.is_empty()
-            && self.servers.is_empty()
-            && !self.members
-            && !self.log_key
-            && !self.vault
-            && !self.locks
-    }
 }

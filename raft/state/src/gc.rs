@@ -107,9 +107,6 @@ impl State {
         self.senders.remove(entry, SenderRow::Binding(id));
         self.forget_handles(entry, id);
         self.forget_rounds_of(entry, id);
-        if !entry.changed.grants.contains(&id) {
-            entry.changed.grants.push(id);
-        }
         self.described_change(
             entry,
             &(old, Vec::new()),

@@ -37,7 +37,9 @@ mod servers;
 mod settings;
 mod table;
 mod teams;
+mod topics;
 mod users;
+mod watch;
 pub mod windows;
 
 use alloc::collections::BTreeMap;
@@ -69,14 +71,16 @@ pub use self::table::{StateTable, ValueSlot};
 pub use self::teams::check::is_name_of_team;
 pub use self::teams::guardrails::StoredStack;
 pub use self::teams::{is_team_name, join_sso_rules, split_sso_rules};
+pub use self::topics::{Changed, Topic};
 pub use self::users::names::{NameCollision, USER_KEYS, UserKey};
 pub use self::users::token_access::AccessOffer;
+pub use self::watch::AccessBasis;
 pub use apply::Payload;
 pub use command::payload_secret;
 pub use command::{Account, Counter, CounterKey, Micros, Pruned, ToolState};
 pub use effects::{
-    AdmittedCall, ApprovalFailure, Bound, Changed, CommandResult, Denial, DenialHint, DeniedBy,
-    Effects, ElementResult, JoinRefusal, PayloadWrite, Receipts, Rejection, SystemLimit, TreeHead,
+    AdmittedCall, ApprovalFailure, Bound, CommandResult, Denial, DenialHint, DeniedBy, Effects,
+    ElementResult, JoinRefusal, PayloadWrite, Receipts, Rejection, SystemLimit, TreeHead,
     Unauthorised, Write,
 };
 pub use load::{

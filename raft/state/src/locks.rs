@@ -163,7 +163,6 @@ impl State {
             self.locks.insert(lock);
         }
         entry.touch(Row::Lock(id));
-        entry.changed.locks = true;
         let fields = (before, self.lock_fields(id));
         let event = AdminEvent { actor, action, target: &id.to_string(), name: &title };
         self.described_record(entry, event, &fields);

@@ -148,6 +148,16 @@ impl Grant {
         }
     }
 
+    /// When the presented token and the client certificate expire.
+    pub(crate) fn credential_expiries(&self) -> impl Iterator<Item = Micros> {
+        let token = match &self.presented.token {
+            PresentedToken::Access(_, until) => Some(*until),
+            PresentedToken::Issued(verified) => Some(verified.proof.until),
+            PresentedToken::Token(_) => None,
+        };
+        token.into_iter().chain(self.presented.sender.certificate_expiry())
+    }
+
     /// The claims of the caller's JWT.
     pub(crate) fn claims(&self) -> Option<&Claims> {
         match &self.presented.token {
@@ -384,6 +394,7 @@ pub(crate) fn part(
 }
 
 /// Reads the grant with this ID, if the presented credentials are valid for it and it is active.
+/// Whatever this depends on must be among `stream_access::triggers`.
 fn live<T>(
     replica: &Replica,
     id: GrantId,

@@ -40,10 +40,12 @@ pub mod sender;
 pub mod session_routing;
 pub mod sessions;
 pub mod signing;
+mod stream_access;
 pub mod system_limits;
 mod tls;
 pub mod tool_poll;
 mod trace;
+mod wakeups;
 
 pub use self::answer::receipt::{RECEIPT_TYPE, ReceiptClaims};
 

@@ -50,16 +50,15 @@ impl Grant {
     }
 }
 
-/// Notices the locks that are placed after it was created.
+/// Notices the locks that are placed after it was created. Any lock wakes it, so it is only for
+/// calls in flight.
 #[derive(Debug)]
-pub(crate) struct LockWatch(watch::Receiver<u64>);
+pub(crate) struct LockWatch(watch::Receiver<()>);
 
 impl LockWatch {
     /// Create the watch before checking [`Grant::is_locked`], so that no lock falls in between.
     pub(crate) fn new(replica: &Replica) -> Self {
-        let mut changes = replica.changes();
-        changes.mark_unchanged();
-        Self(changes)
+        Self(replica.lock_changes())
     }
 
     /// Returns once a new lock stops the grant's requests, or its calls of `tool`.

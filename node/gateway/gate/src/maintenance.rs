@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio_util::task::TaskTracker;
 
-use tollbook_state::State;
 use tollbook_state::command::Micros;
+use tollbook_state::{State, Topic};
 use tollbook_upstream::stdio::{
     self, FolderPurpose, ProcessOwner, ServerFolder, package_folder_name,
 };
@@ -24,17 +24,22 @@ pub fn begin(gateway: &Arc<Gateway>, background: &TaskTracker) {
     background.spawn(remove_stdio_folders(Arc::clone(gateway)));
     background.spawn(aggregate::end_idle_sessions(Arc::clone(gateway)));
     background.spawn(tool_poll::poll_periodically(Arc::clone(gateway)));
+    background.spawn_on(wake_streams(Arc::clone(gateway)), &gateway.places.elsewhere);
+}
+
+async fn wake_streams(gateway: Arc<Gateway>) {
+    let waking = gateway.sessions.wakeups.run(&gateway.replica, gateway.clock);
+    gateway.health.stopping.run_until_cancelled(waking).await;
 }
 
 /// Compiles each policy as it is applied, so that the next call need not wait.
 async fn compile_policies(gateway: Arc<Gateway>) {
-    let mut changes = gateway.replica.changes();
+    let mut changes = gateway.replica.changes(|topic| matches!(topic, Topic::Policy(_)));
     loop {
-        changes.mark_unchanged();
         // A policy that does not compile denies its calls, and has already been logged.
         drop(gateway.policies.compile_all().await);
         tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
+            _ = changes.next() => {}
             () = gateway.health.stopping.cancelled() => return,
         }
     }
@@ -59,11 +64,13 @@ async fn check_outages(gateway: Arc<Gateway>) {
 
 /// Stops the stdio servers that are idle or locked, or whose grant is no longer active.
 async fn end_stdio(gateway: Arc<Gateway>) {
-    let mut changes = gateway.replica.changes();
+    let mut changes = gateway
+        .replica
+        .changes(|topic| matches!(topic, Topic::Grant(_) | Topic::Locks | Topic::Server(_)));
     loop {
         tokio::select! {
             stops = gateway.health.stops_within(stdio::IDLE_CHECK_EVERY) => if stops { return },
-            changed = changes.changed() => if changed.is_err() { return },
+            _ = changes.next() => {}
         }
         let now = gateway.replica.now();
         let live = |holder: &ProcessOwner| {

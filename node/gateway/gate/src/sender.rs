@@ -90,6 +90,10 @@ impl RequestSender {
         self.keys.as_ref()?.certificate.as_ref()
     }
 
+    pub(crate) fn certificate_expiry(&self) -> Option<Micros> {
+        self.certificate().map(ClientCertificate::expiry)
+    }
+
     pub(crate) fn dpop_key(&self) -> Option<&str> {
         self.keys.as_ref()?.dpop_key.as_deref()
     }

@@ -4,6 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod eras;
 pub mod handshakes;
 pub(crate) mod hello;
+pub(crate) mod list_store;
 pub(crate) mod merged;
 pub(crate) mod pending;
 pub(crate) mod resumable;
@@ -21,14 +22,15 @@ use tollbook_state::command::GrantId;
 use crate::sessions::catalog::Catalog;
 use crate::sessions::eras::ServerEras;
 use crate::sessions::handshakes::Handshakes;
-use crate::sessions::merged::MergedSessions;
+use crate::sessions::merged::{MergedSessions, SESSIONS_MAX};
 use crate::sessions::pending::{PENDING_REQUESTS_MAX, RecentRequests, RequestKey};
 use crate::sessions::resumable::Owed;
 use crate::sessions::session::{Session, SessionKey};
 use crate::sessions::waiting::WaitingCalls;
+use crate::wakeups::Wakeups;
 
-/// The most held sessions that a node remembers.
-const HELD_SESSIONS_MAX: usize = 65_536;
+/// The most held sessions that a node remembers: those at `/mcp/`, and others.
+const HELD_SESSIONS_MAX: usize = SESSIONS_MAX + 65_536;
 
 /// A session whose state is on one node: one at `/mcp/`, or with a stdio or HTTP+SSE server.
 #[derive(Debug, Default)]
@@ -62,10 +64,13 @@ pub struct Sessions {
     pub(crate) catalog: Catalog,
     pub(crate) eras: ServerEras,
     pub handshakes: Handshakes,
+    /// The idle streams.
+    pub(crate) wakeups: Arc<Wakeups>,
 }
 
 impl Sessions {
     pub fn new(node: u32, key: SessionKey) -> Self {
+        let wakeups = Arc::<Wakeups>::default();
         Self {
             node,
             key,
@@ -76,10 +81,21 @@ impl Sessions {
             waiting: WaitingCalls::new(),
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),
             merged: MergedSessions::default(),
-            catalog: Catalog::default(),
-            eras: ServerEras::default(),
+            catalog: Catalog::new(Arc::clone(&wakeups)),
+            eras: ServerEras::new(Arc::clone(&wakeups)),
             handshakes: Handshakes::default(),
+            wakeups,
         }
+    }
+
+    /// The number of sessions at `/mcp/` on this node.
+    pub fn in_use(&self) -> usize {
+        self.merged.len()
+    }
+
+    /// The limit of [`Self::in_use`]. A further session displaces an unused one.
+    pub const fn limit(&self) -> usize {
+        SESSIONS_MAX
     }
 
     /// Makes this node the one that serves a session.

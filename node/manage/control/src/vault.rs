@@ -14,7 +14,7 @@ use tollbook_gate::gateway::Gateway;
 use tollbook_gate::token::Token;
 use tollbook_raft::Replica;
 use tollbook_state::command::{CredentialId, CredentialPut, CredentialVersion, GrantId};
-use tollbook_state::{Credential, State, VaultRow, sealed_by};
+use tollbook_state::{Changed, Credential, State, Topic, VaultRow, sealed_by};
 use tollbook_upstream::secret::{Reference, SecretError, SecretValue, StoredCredential};
 use tollbook_upstream::vault::{DataKey, SealContext, VALUE_BYTES_MAX, VaultError};
 
@@ -157,12 +157,22 @@ impl Vault {
 
     /// Drops cached values that were removed or replaced, and key-encryption keys that are no
     /// longer needed.
-    fn forget(&self) {
+    fn forget(&self, changed: &Changed) {
         let row = self.replica.read(|state| {
             let mut values = self.values.lock();
-            values.retain(|id, (version, _)| {
-                state.credential_by_id(id).is_some_and(|one| one.version == *version)
-            });
+            let is_current = |id: &CredentialId, version: u64| {
+                state.credential_by_id(id).is_some_and(|one| one.version == version)
+            };
+            if changed.is_all() {
+                values.retain(|id, (version, _)| is_current(id, *version));
+            }
+            for topic in changed.topics() {
+                if let Topic::Credential(id) = topic
+                    && values.get(id).is_some_and(|(version, _)| !is_current(id, *version))
+                {
+                    values.remove(id);
+                }
+            }
             state.vault().cloned()
         });
         if let Some(row) = row.filter(|row| row.keys.len() == 1) {
@@ -305,10 +315,13 @@ pub async fn unseal(vault: &Vault, gateway: &Gateway) -> bool {
 
 /// Tracks whether this node can decrypt all credentials. Runs until the node stops.
 pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
-    let mut changes = gateway.replica.changes();
+    let mut changes =
+        gateway.replica.changes(|topic| matches!(topic, Topic::Credential(_) | Topic::Vault));
+    let mut changed = Changed::all();
     let mut was_closed = false;
     loop {
-        vault.forget();
+        changes.add_queued(&mut changed);
+        vault.forget(&std::mem::take(&mut changed));
         let is_closed = !unseal(&vault, &gateway).await;
         if is_closed && !was_closed {
             tracing::warn!("this node cannot decrypt the credentials; see `tollbook seal status`");
@@ -317,7 +330,7 @@ pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
         // The right key may be installed at any time.
         let again = tokio::time::sleep(if is_closed { KEY_RETRY_PAUSE } else { Duration::MAX });
         tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
+            next = changes.next() => changed = next,
             () = again => {}
             () = gateway.health.stopping.cancelled() => return,
         }

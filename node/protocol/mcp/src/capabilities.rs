@@ -13,7 +13,7 @@ pub(crate) fn can_pass(extension: &str) -> bool {
 }
 
 /// A set of capabilities. There are few such sets, so clients with equal ones can share a list.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientCapabilities(u8);
 
 /// The bit of a client that takes URLs and no forms. One that names neither mode takes forms.

@@ -2,6 +2,7 @@
 //! issuer.
 
 use std::fmt;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -38,7 +39,7 @@ pub trait Broker: fmt::Debug + Send + Sync {
     /// The stored claims of an SSO user that the SSO rules let policies read. `None` if unknown.
     fn user_claims(&self, owner: &str) -> Option<serde_json::Map<String, serde_json::Value>>;
 
-    /// Whether the identity provider and the rules still admit a sign-in that is not being
-    /// refreshed.
-    fn confirm(&self, sign_in: SignInId) -> BoxFuture<'_, bool>;
+    /// Checks that the identity provider and the rules still admit a sign-in that is not being
+    /// refreshed. If they do, returns the time until the next check is due.
+    fn confirm(&self, sign_in: SignInId) -> BoxFuture<'_, Option<Duration>>;
 }

@@ -11,7 +11,7 @@ use crate::times::micros_option;
 const ID_DIGITS: usize = 8;
 
 /// Identifies a lock. It is written as 8 hex digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LockId(pub u32);
 
 impl LockId {

@@ -11,7 +11,7 @@ use super::{Micros, TokenHash};
 use crate::times::micros;
 
 /// Identifies a SCIM user or group. It is written as 32 hex digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ScimId(pub [u8; 16]);
 
 impl ScimId {

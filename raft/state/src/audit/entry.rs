@@ -10,9 +10,10 @@ use super::text;
 use crate::State;
 use crate::command::{BatchId, CallId, GARBAGE_COLLECTION, Micros, PolicyDigest};
 use crate::effects::{
-    Changed, CommandResult, ElementResult, PayloadWrite, Receipts, Rejection, TreeHead, Write,
+    CommandResult, ElementResult, PayloadWrite, Receipts, Rejection, TreeHead, Write,
 };
 use crate::rows::{Policy, Row};
+use crate::topics::Changed;
 
 /// A Raft entry's position, proposer and timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +45,7 @@ pub(crate) struct Entry {
     pub(crate) receipts: Option<Receipts>,
     pub(crate) rejected: Option<Rejection>,
     pub(crate) sealed: Option<TreeHead>,
+    /// Only the topics that depend on a former value. The others follow from `dirty`.
     pub(crate) changed: Changed,
 }
 

@@ -106,7 +106,6 @@ impl State {
         });
         entry.touch(Row::Cluster);
         entry.touch(Row::LogKeyChanges);
-        entry.changed.log_key = true;
         let mut after = self.log_key_fields();
         let reason = if change.is_planned() { "planned" } else { "leaked" };
         after.push(("reason", reason.into()));

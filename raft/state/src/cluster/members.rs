@@ -24,7 +24,6 @@ impl State {
         self.remember_removed(entry, members);
         self.cluster.members = members.clone();
         entry.touch(Row::Cluster);
-        entry.changed.members = true;
         if self.head.is_none() {
             return;
         }
@@ -145,7 +144,6 @@ impl State {
         let first = self.write(entry, None, &record);
         self.cluster.log_key = Some(log_key);
         entry.touch(Row::Cluster);
-        entry.changed.log_key = true;
         CommandResult::Recorded { first, count: 1 }
     }
 }

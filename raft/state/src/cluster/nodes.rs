@@ -14,6 +14,7 @@ use crate::audit::entry::{BatchProposer, Entry};
 use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS, RELEASE_1_2, USER_IDS};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::{NodeBoot, Row};
+use crate::topics::Topic;
 use crate::users::names::USER_KEYS;
 use crate::{State, limits};
 
@@ -150,6 +151,7 @@ impl State {
         }
         self.cluster.version = version;
         entry.touch(Row::Cluster);
+        entry.changed.insert(Topic::All);
         if current < USER_KEYS && version >= USER_KEYS {
             self.migrate_user_accounts(entry);
         }

@@ -189,9 +189,7 @@ impl State {
         }
         self.void_outdated_requests_of(entry, id);
         let after = self.row_digest(&row);
-        if entry.dirty.insert(row) {
-            entry.changed.grants.push(id);
-        }
+        entry.touch(row);
         let (target, name) = (&text::grant(&id), &name);
         self.described_change(
             entry,

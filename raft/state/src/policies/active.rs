@@ -13,6 +13,7 @@ use crate::effects::{Bound, CommandResult, Rejection};
 use crate::errors::TeamFault;
 use crate::grants::indexes::in_use_by;
 use crate::rows::{PastRevision, Policy, Row};
+use crate::topics::Topic;
 use crate::{State, limits};
 
 impl State {
@@ -52,8 +53,9 @@ impl State {
         self.void_outdated_requests(entry);
         let after = self.row_digest(&row);
         entry.touch(row);
-        if !entry.changed.policies.contains(&put.name) {
-            entry.changed.policies.push(put.name.clone());
+        if revision == 1 {
+            // A rule that already names this policy gives access from now on.
+            entry.changed.insert(Topic::SsoAccess);
         }
         self.described_change(
             entry,
@@ -83,46 +85,43 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        name: String,
+        name: &str,
         expected: Option<u64>,
     ) -> CommandResult {
-        let Some(revision) = self.policies.get(&name).map(|policy| policy.revision) else {
+        let Some(revision) = self.policies.get(name).map(|policy| policy.revision) else {
             return CommandResult::NotFound;
         };
         if expected.is_some_and(|expected| expected != revision) {
             return CommandResult::Conflict { revision };
         }
-        if let Some(in_use) = in_use_by(self.grants_with_policy(&name)) {
+        if let Some(in_use) = in_use_by(self.grants_with_policy(name)) {
             return in_use;
         }
-        if self.is_guardrail(&name) {
+        if self.is_guardrail(name) {
             return TeamFault::Attached.into();
         }
-        self.set_team(entry, actor, TeamObject::Policy(name.clone()), None);
-        self.shadow_remove(entry, actor, &name);
-        let row = Row::Policy(name.clone());
-        let (before, old) = (self.row_digest(&row), self.policy_fields(&name));
-        self.policies.remove(&name);
-        self.forget_former(entry, &name, u64::MAX);
-        self.forget_authors(entry, &name);
-        self.void_changes(entry, Some(&name));
+        self.set_team(entry, actor, TeamObject::Policy(name.into()), None);
+        self.shadow_remove(entry, actor, name);
+        let row = Row::Policy(name.into());
+        let (before, old) = (self.row_digest(&row), self.policy_fields(name));
+        self.policies.remove(name);
+        self.forget_former(entry, name, u64::MAX);
+        self.forget_authors(entry, name);
+        self.void_changes(entry, Some(name));
         entry.touch(row);
         self.described_change(
             entry,
-            &(old, self.policy_fields(&name)),
+            &(old, self.policy_fields(name)),
             &AdminChange {
                 actor,
                 action: AdminAction::PolicyRemove,
-                target: &name,
-                name: &name,
+                target: name,
+                name,
                 revision,
                 before,
                 after: None,
             },
         );
-        if !entry.changed.policies.contains(&name) {
-            entry.changed.policies.push(name);
-        }
         CommandResult::Put { revision, changed: true }
     }
 }

@@ -14,6 +14,7 @@ use crate::audit::entry::Entry;
 use crate::command::{ScimGroup, ScimGroupChange, ScimId, ScimRecord};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::ScimRow;
+use crate::topics::Topic;
 use crate::{State, limits};
 
 /// As many IDs as fit in one field of a record.
@@ -62,6 +63,10 @@ impl State {
             self.described_record(entry, event, &fields);
         } else if added.is_empty() && removed.is_empty() {
             return Ok(UNCHANGED);
+        }
+        if old.is_some_and(|old| old.display_name != group.display_name) {
+            // Groups are mapped by their names.
+            entry.changed.insert(Topic::SsoAccess);
         }
         for user in &removed {
             entry.touch(self.scim.remove_member(id, *user));

@@ -173,8 +173,6 @@ impl State {
             let name = &String::from(key.clone());
             let event = AdminEvent { actor, action: verb, target: name, name };
             self.described_record(entry, event, &fields);
-            // Streams, calls in flight and stdio processes end as they do under a lock.
-            entry.changed.locks = true;
         }
         if let Some(user) = new {
             self.scim.insert(ScimRecord::User(user));
@@ -190,6 +188,11 @@ impl State {
         let object = BaselineObject::named(ObjectKind::Suspension, name);
         self.describe(entry, object, 0, &suspension_fields());
         names.next()
+    }
+
+    /// The names that a provisioned user applies to, even after the user's deletion.
+    pub(crate) fn scim_names(&self, id: ScimId) -> &[String] {
+        self.scim.users.get(&id).map_or(&[], |user| &user.names)
     }
 
     pub(crate) fn has_suspensions(&self) -> bool {

@@ -318,7 +318,6 @@ impl State {
         for mut credential in self.credentials_of(from).cloned().collect::<Vec<_>>() {
             credential.owner = Some(to.into());
             entry.touch(Row::Credential(credential.id));
-            entry.changed.vault = true;
             self.credentials.insert(credential);
         }
     }
@@ -351,7 +350,6 @@ impl State {
         vault.recovery = put.recovery;
         vault.shown &= !put.leaked;
         entry.touch(Row::Vault);
-        entry.changed.vault = true;
         let revision = revision.saturating_add(1);
         let mut new = describe::vault(self.vault.as_ref());
         new.extend(put.leaked.then(|| ("reason", "leaked".into())));
@@ -383,7 +381,6 @@ impl State {
             };
             self.credentials.insert(Credential { sealed: value.sealed, ..old });
             entry.touch(Row::Credential(value.credential));
-            entry.changed.vault = true;
         }
         let revision = u64::from(newest.unwrap_or(0));
         CommandResult::Put { revision, changed: true }
@@ -402,7 +399,6 @@ impl State {
             keys.retain(|key| key.number == newest);
         }
         entry.touch(Row::Vault);
-        entry.changed.vault = true;
         CommandResult::Put { revision: newest.into(), changed: true }
     }
 
@@ -433,7 +429,6 @@ impl State {
     ) {
         entry.touch(Row::Credential(id));
         self.forget_lease(entry, id);
-        entry.changed.vault = true;
         if !is_oauth(name) {
             self.void_requests_with_credential(entry, owner);
         }

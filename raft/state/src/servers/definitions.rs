@@ -132,9 +132,6 @@ impl State {
         let row = Row::Server(id);
         let after = self.row_digest(&row);
         entry.touch(row);
-        if !entry.changed.servers.contains(&id) {
-            entry.changed.servers.push(id);
-        }
         let ServerAdminEvent { actor, action, name, revision } = act;
         let target = &text::server(&id);
         self.described_change(

@@ -24,6 +24,7 @@ use crate::effects::CommandResult;
 use crate::rows::Row;
 use crate::rows::tools::ToolRow;
 use crate::table::StateTable;
+use crate::topics::Topic;
 use crate::{State, limits};
 
 const TOO_LARGE: &str = "too_large: it is over 1 MiB, or its server's tools are over 16 MiB";
@@ -333,6 +334,7 @@ impl State {
 
     pub(crate) fn decided_on(&mut self, entry: &mut Entry, mut inventory: Inventory) {
         inventory.decisions = inventory.decisions.saturating_add(1);
+        entry.changed.insert(Topic::Server(inventory.server));
         entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
         self.void_outdated_requests(entry);
     }

@@ -120,7 +120,6 @@ impl State {
             self.credentials.remove(&id);
             self.forget_lease(entry, id);
             entry.touch(Row::Credential(id));
-            entry.changed.vault = true;
         }
     }
 

@@ -23,7 +23,7 @@ use crate::rows::{Grant, QuotaReservation, Row};
 pub const USER_KEYS: u16 = 13;
 
 /// A user's name without letter case.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UserKey(String);
 
 impl UserKey {

@@ -246,3 +246,21 @@ fn payloads_of_denied_calls_stop_at_the_days_budget() {
     world.wait(24 * HOUR);
     assert!(!is_dropped(&mut world, denied(6)));
 }
+
+#[test]
+fn a_lock_and_its_removal_wake_only_the_streams_that_it_stops() {
+    let mut world = World::of_version(LOCKS);
+    let user = world.state.grant_history(&GRANT).and_then(|history| history.user);
+    let all = LockTarget::default;
+    for (target, wakes) in [
+        (all(), true),
+        (LockTarget { grant: Some(GRANT), ..all() }, true),
+        (LockTarget { server: Some(SERVER), ..all() }, true),
+        (LockTarget { user, ..all() }, true),
+        (LockTarget { grant: Some(GrantId([b'z'; 12])), ..all() }, false),
+        (LockTarget { user: Some(UserId(u64::MAX)), ..all() }, false),
+    ] {
+        assert_eq!(world.wakes_stream(add(target.clone(), None)), wakes, "{target:?}");
+        assert_eq!(world.wakes_stream(remove()), wakes, "{target:?}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use crate::world::{HOUR, SECOND, World, charge, limit, members, node_start};
 use tollbook_state::command::{Command, Micros, Scope, Window};
-use tollbook_state::{Bound, CommandResult, MemberRole, Payload, Rejection, limits};
+use tollbook_state::{Bound, CommandResult, MemberRole, Payload, Rejection, Topic, limits};
 
 fn at(world: &mut World, node: u32, boot: u64, command: Command) -> CommandResult {
     (world.node, world.boot) = (node, boot);
@@ -104,9 +104,9 @@ fn a_change_of_role_or_key_is_a_change_of_membership() {
     let mut nodes = members(&[1, 2]);
     world.membership(&nodes);
     nodes.nodes[1].role = MemberRole::Learner;
-    assert!(world.membership(&nodes).changed.members);
+    assert!(world.membership(&nodes).changed.includes(&Topic::Cluster));
     nodes.nodes[1].key = "n2+11111111+AAAA".into();
-    assert!(world.membership(&nodes).changed.members);
+    assert!(world.membership(&nodes).changed.includes(&Topic::Cluster));
     assert_eq!(world.state.config_epoch(), 3);
     let config = world.of_kind("config");
     let keys: Vec<_> = config.iter().map(|record| &record["members"][1]).collect();

@@ -212,3 +212,17 @@ fn a_refusal_is_stored_until_a_write_for_the_same_user_succeeds() {
     world.run((0..150).map(|number| refusal(None, &format!("user-{number}"))).collect());
     assert_eq!(world.state.scim_refusals().count(), 100);
 }
+
+#[test]
+fn provisioning_wakes_only_the_streams_that_it_can_affect() {
+    let mut world = provisioned();
+    assert!(!world.wakes_stream(user(2, 0, "Ben", true)));
+    assert!(!world.wakes_stream(group(Some("Helpdesk"), &[(2, true)])));
+    assert!(!world.wakes_stream(user(2, 1, "Ben", false)));
+    assert!(world.wakes_stream(group(None, &[(1, true)])));
+    let change = ScimGroupChange { display_name: Some("Desk".into()), ..Default::default() };
+    assert!(world.wakes_stream(ScimCommand::GroupPut { id: GROUP, is_new: false, change }.into()));
+    assert!(world.wakes_stream(ScimCommand::GroupDelete(GROUP).into()));
+    assert!(world.wakes_stream(user(1, 1, "Ann", false)));
+    assert!(world.wakes_stream(ScimCommand::Forget { actor: "admin".into(), id: id(1) }.into()));
+}

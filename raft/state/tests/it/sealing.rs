@@ -3,7 +3,7 @@
 use crate::world::{World, allow, charge, deny, intent, members, outcome};
 use tollbook_state::codec::encode_batch;
 use tollbook_state::command::{Batch, BatchId, Cause, Command, Micros, Status};
-use tollbook_state::{CommandResult, EntryMeta, MemberRole, Payload, State};
+use tollbook_state::{CommandResult, EntryMeta, MemberRole, Payload, State, Topic};
 
 #[test]
 fn a_seal_is_alone_in_its_frame_and_names_what_to_sign() {
@@ -160,11 +160,11 @@ fn a_change_of_membership_is_recorded_under_its_new_epoch() {
     let one = members(&[1]);
     let mut two = members(&[1, 2]);
     two.nodes[1].role = MemberRole::Learner;
-    assert!(world.membership(&one).changed.members);
+    assert!(world.membership(&one).changed.includes(&Topic::Cluster));
     assert_eq!(world.state.config_epoch(), 0, "before genesis nothing is counted");
     world.one(Command::Genesis(crate::world::genesis()));
     assert!(world.of_kind("config").is_empty());
-    assert!(!world.membership(&one).changed.members);
+    assert!(!world.membership(&one).changed.includes(&Topic::Cluster));
     assert!(world.of_kind("config").is_empty(), "the same members again change nothing");
     world.membership(&two);
     let record = world.last();

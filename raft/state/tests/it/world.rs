@@ -10,12 +10,12 @@ use tollbook_state::codec::encode_batch;
 use tollbook_state::command::{
     Batch, BatchId, CallId, Cause, Charge, Command, DIGESTS, DayKey, Decision, Element, Genesis,
     GrantId, GrantPut, Intent, Join, JoinTokenId, JoinTokenPut, LimitRow, Micros, Outcome,
-    PolicyDigest, PolicyPut, RuleRow, Scope, ServerId, ServerPut, Status, TokenHash, Upstream,
-    Window,
+    PolicyDigest, PolicyPut, RuleRow, Scope, ServerId, ServerPut, SignInId, Status, TokenHash,
+    Upstream, Window,
 };
 use tollbook_state::{
-    Account, CommandResult, Counter, CounterKey, DISK_ROWS, Effects, EntryMeta, Member, MemberRole,
-    Membership, Payload, State, limits,
+    Account, Changed, CommandResult, Counter, CounterKey, DISK_ROWS, Effects, EntryMeta, Member,
+    MemberRole, Membership, Payload, State, limits,
 };
 
 /// 2026-11-24T10:00:00Z.
@@ -106,6 +106,18 @@ impl World {
 
     pub(crate) fn one(&mut self, command: Command) -> CommandResult {
         self.run(vec![command]).remove(0)
+    }
+
+    pub(crate) fn changed_by(&mut self, command: Command) -> Changed {
+        let batch = Batch { place: self.next_place(), commands: vec![command] };
+        self.batch(&encode_batch(&batch)).changed
+    }
+
+    /// Whether a command wakes a stream that uses `GRANT` through a sign-in.
+    pub(crate) fn wakes_stream(&mut self, command: Command) -> bool {
+        let basis = self.state.access_basis(GRANT, Some(SignInId([1; 12])), self.state.now());
+        let changed = self.changed_by(command);
+        basis.topics.iter().any(|topic| changed.includes(topic))
     }
 
     pub(crate) fn run(&mut self, commands: Vec<Command>) -> Vec<CommandResult> {

@@ -1,4 +1,4 @@
-//! A server's notifications reach the client even directly after the server's stream has ended.
+//! The client's stream: it loses no notification of a server, and ends with its grant.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -99,4 +99,14 @@ fn a_call_after_a_policy_change_or_a_reconnect_loses_no_notification() {
     assert!(runs(&agent, "desk_x", &json!({})));
     assert_eq!(server.streams.lock().len(), opened, "the client is not listening");
     assert_notifies(&mut listen(), "after the reconnect");
+}
+
+#[test]
+fn an_idle_stream_ends_when_its_grant_expires() {
+    let fixture = fixture(1);
+    let agent = fixture.granted("ann --policy open --server shop").to(ALL).in_session();
+    let mut stream = agent.with("Accept: text/event-stream").begin("GET", "").unwrap();
+    read_until(&mut stream, ":\n\n");
+    fixture.run("grant extend ann --expires 3s", 0);
+    read_until(&mut stream, "\r\n0\r\n\r\n");
 }

@@ -200,10 +200,10 @@ impl PartRelay {
     /// announces the change instead, at a rate that no server can raise.
     fn passes_change(&self, notice: &'static str) -> bool {
         if notice == TOOLS_CHANGED {
-            self.gateway.sessions.catalog.outdate(self.server);
             self.sessions
                 .iter()
                 .for_each(|(_, server)| server.has_own_list.store(true, Ordering::Relaxed));
+            self.gateway.sessions.catalog.outdate(self.server);
         }
         let listener = || self.sessions.as_ref()?.0.state.lock().listener.clone();
         let stream = self.merged.clone().or_else(listener);
@@ -211,6 +211,7 @@ impl PartRelay {
             Some(stream) => {
                 // For tools, that stream itself detects whether the client's list differs.
                 stream.changed.lock().extend((notice != TOOLS_CHANGED).then_some(notice));
+                stream.alarm.notify_one();
                 false
             }
             None => self.bridged.is_none() && !self.has_told_change.swap(true, Ordering::Relaxed),

@@ -403,12 +403,14 @@ pub(super) async fn listen(
     let mut relay = PartRelay::new(client, &server.part);
     relay.sessions = Some((Arc::clone(session), Arc::clone(server)));
     let (own, call) = (Arc::clone(server), get(client, server, None));
+    let session = Arc::clone(session);
     let ended = move |may_reopen| {
         own.is_in_doubt.fetch_or(may_reopen, Ordering::Relaxed);
         match may_reopen {
             true => own.stream.lock().end(clock.moment()),
             false => own.stream.lock().refuse(clock.moment()),
         }
+        session.state.lock().wake_listener();
     };
     match call.ok().zip(client.current(server)) {
         Some((call, part)) => drop(join(client, &part.grant, (call, relay), merged, ended).await),

@@ -12,7 +12,6 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 
 use tollbook_mcp::edit::JsonEdits;
 use tollbook_mcp::methods::LISTEN;
@@ -25,12 +24,14 @@ use super::{resources, servers, tool_lists};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::grants::{self, GrantPart};
-use crate::locks::LockWatch;
 use crate::sessions::merged::MergedStream;
+use crate::stream_access::{self, AccountWatch};
+use crate::wakeups::{Sleeper, Trigger};
 
-const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// One in this many checks also looks at the servers' tool lists.
-const LISTS_CHECKED_EVERY: u64 = 2;
+/// The minimum time between two checks, however often a stream is woken.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+/// How long a check waits for the servers' streams to open.
+const SERVER_STREAMS_WAIT: Duration = Duration::from_secs(1);
 /// The minimum time between two list change notifications.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
 const EVENTS_QUEUED: usize = 16;
@@ -47,18 +48,15 @@ const LISTS: [(&str, &str); 3] = [
 
 fn new_stream() -> (MergedStream, mpsc::Receiver<Bytes>) {
     let (events, received) = mpsc::channel(EVENTS_QUEUED);
-    let (changed, ended) = (Arc::default(), CancellationToken::new());
-    (MergedStream { events, changed, ended }, received)
+    (MergedStream::new(events), received)
 }
 
 /// Fails if a lock stops the whole grant. A lock on one server ends only that server's stream.
-fn unless_locked(client: &AggregateClient) -> Result<LockWatch, Refusal> {
-    let replica = &client.gateway.replica;
-    let locks = LockWatch::new(replica);
-    if client.whole.is_locked(replica, None) {
+fn check_unlocked(client: &AggregateClient) -> Result<(), Refusal> {
+    if client.whole.is_locked(&client.gateway.replica, None) {
         return Err(Refusal::Locked);
     }
-    Ok(locks)
+    Ok(())
 }
 
 fn begin(answer: &mut ResponseSender) {
@@ -84,7 +82,7 @@ pub(super) async fn get(
         answer.filter = Some(Box::new(relay));
         return Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)));
     }
-    let locks = unless_locked(client)?;
+    check_unlocked(client)?;
     client.check_active()?;
     let (stream, events) = new_stream();
     let older = session.state.lock().listener.replace(stream.clone());
@@ -92,7 +90,7 @@ pub(super) async fn get(
     begin(answer);
     // Some clients and proxies wait for a first byte.
     answer.chunk(Bytes::from_static(b":\n\n")).await;
-    follow(client, (&stream, events, &locks), &LISTS.map(|(_, notice)| notice), answer).await;
+    follow(client, &stream, events, &LISTS.map(|(_, notice)| notice), answer).await;
     Ok(Rewritten::Reply(Reply::empty(StatusCode::OK)))
 }
 
@@ -102,7 +100,7 @@ pub(super) async fn listen(
     message: &Message,
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
-    let locks = unless_locked(client)?;
+    check_unlocked(client)?;
     let (parts, (stream, events)) = (client.check_active()?, new_stream());
     let _ends = stream.ended.clone().drop_guard();
     let wanted = LISTS.into_iter().filter(|(key, _)| message.subscribes_to(key));
@@ -122,13 +120,8 @@ pub(super) async fn listen(
     let acknowledged =
         notice(client, ACKNOWLEDGED, &format!(r#""notifications":{},"#, Value::from(honoured)));
     answer.chunk(acknowledged).await;
-    follow(
-        client,
-        (&stream, events, &locks),
-        &wanted.map(|(_, notice)| notice).collect::<Vec<_>>(),
-        answer,
-    )
-    .await;
+    follow(client, &stream, events, &wanted.map(|(_, notice)| notice).collect::<Vec<_>>(), answer)
+        .await;
     Ok(Reply::empty(StatusCode::OK))
 }
 
@@ -215,7 +208,8 @@ fn notice(client: &AggregateClient, method: &str, members: &str) -> Bytes {
 /// Runs until the client, its grant, its session or the node is gone, or the grant is locked.
 async fn follow(
     client: &AggregateClient,
-    (stream, mut events, locks): (&MergedStream, mpsc::Receiver<Bytes>, &LockWatch),
+    stream: &MergedStream,
+    mut events: mpsc::Receiver<Bytes>,
     wanted: &[&str],
     answer: &ResponseSender,
 ) {
@@ -229,16 +223,25 @@ async fn follow(
         {}
     };
     let announced = async {
-        let (mut watch, mut quiet_until) = (ListWatch::default(), gateway.clock.moment());
-        while Box::pin(watch.check(client, stream)).await.is_some() {
+        let mut sleeper = Sleeper::new(&gateway.sessions.wakeups, Arc::clone(&stream.alarm));
+        let mut watch = ListWatch::default();
+        let mut quiet_until = gateway.clock.moment();
+        loop {
+            sleeper.sleep().await;
+            let Some(mut triggers) = Box::pin(watch.check(client, stream)).await else {
+                return;
+            };
             if quiet_until <= gateway.clock.moment() {
                 let changed = std::mem::take(&mut *stream.changed.lock());
                 for method in changed.into_iter().filter(|it| wanted.contains(it)) {
                     pass(notice(client, method, "")).await;
                     quiet_until = gateway.clock.moment().after(ANNOUNCE_EVERY);
                 }
+            } else if !stream.changed.lock().is_empty() {
+                triggers.push(Trigger::At(quiet_until));
             }
-            tokio::time::sleep(CHECK_EVERY).await;
+            sleeper.wake_on(triggers);
+            tokio::time::sleep(CHECK_PAUSE).await;
         }
     };
     tokio::select! {
@@ -246,7 +249,7 @@ async fn follow(
         () = announced => {}
         () = answer.gone() => {}
         () = stream.ended.cancelled() => {}
-        () = locks.locked(&gateway.replica, &client.whole, None) => {}
+        () = stream_access::locked(gateway, &client.whole) => {}
         () = gateway.health.stopping.cancelled() => {}
     }
 }
@@ -256,19 +259,21 @@ async fn follow(
 struct ListWatch {
     servers: Option<u64>,
     tools: Option<u64>,
-    checks: u64,
+    account: AccountWatch,
 }
 
 impl ListWatch {
-    /// Marks the lists that have changed. Returns `None` if the stream must end.
-    async fn check(&mut self, client: &AggregateClient, stream: &MergedStream) -> Option<()> {
+    /// Marks the lists that have changed. Returns the triggers of the next check, or `None` if the
+    /// stream must end.
+    async fn check(
+        &mut self,
+        client: &AggregateClient,
+        stream: &MergedStream,
+    ) -> Option<Vec<Trigger>> {
         let gateway = &client.gateway;
+        let mut triggers = stream_access::triggers(gateway, &client.whole);
         let parts = grants::parts(&gateway.replica, &client.whole).ok()?;
-        // A client that only listens never refreshes its token, so check its account here.
-        if let Some((under, until)) = client.whole.sign_in()
-            && until <= gateway.replica.now()
-            && !gateway.servers.broker.confirm(under.id).await
-        {
+        if !self.account.confirm(gateway, &client.whole, &mut triggers).await {
             return None;
         }
         let servers = tool_lists::digest(gateway, &parts, &[]);
@@ -281,11 +286,8 @@ impl ListWatch {
                 stream.changed.lock().extend(is_allowed.then_some(notice));
             }
         }
-        self.checks += 1;
-        if client.lists_tools() && self.checks % LISTS_CHECKED_EVERY == 1 {
-            let known =
-                tool_lists::refresh(client, &parts, gateway.deadlines().tools, Duration::ZERO)
-                    .await;
+        if client.lists_tools() {
+            let known = tool_lists::watch(client, &parts, &mut triggers);
             let tools = tool_lists::digest(gateway, &parts, &known);
             let told = match &client.session {
                 Some(session) => {
@@ -298,8 +300,13 @@ impl ListWatch {
         if let Some(session) = &client.session {
             let open = session.open_servers();
             let listening = open.iter().map(|server| servers::listen(client, session, server));
-            drop(tokio::time::timeout(CHECK_EVERY, join_all(listening.collect::<Vec<_>>())).await);
+            let listening = join_all(listening.collect::<Vec<_>>());
+            drop(tokio::time::timeout(SERVER_STREAMS_WAIT, listening).await);
+            // The end of a lock is among the triggers already.
+            let unlocked =
+                open.iter().filter(|it| !it.part.grant.is_locked(&gateway.replica, None));
+            triggers.extend(unlocked.filter_map(|it| it.stream.lock().due()).map(Trigger::At));
         }
-        Some(())
+        Some(triggers)
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::HeaderValue;
 use sha2::{Digest as _, Sha256};
 
@@ -13,7 +14,7 @@ use tollbook_mcp::names::{hash_in, name_hash, shown_name};
 use tollbook_mcp::{ClientCapabilities, Era};
 use tollbook_policy::PolicyStack;
 use tollbook_state::command::GrantId;
-use tollbook_state::{State, ToolState};
+use tollbook_state::{State, ToolState, Topic};
 
 use super::client::AggregateClient;
 use super::servers;
@@ -22,12 +23,15 @@ use crate::decide::policies::own_digest;
 use crate::gateway::Gateway;
 use crate::grants::{self, GrantPart};
 use crate::record::ledger::Listed;
-use crate::sessions::catalog::{
-    CatalogKey, CatalogTool, KnownList, ListFailure, ServerList, ToolText,
-};
+use crate::sessions::catalog::{Catalog, CatalogKey, KnownList, ListFailure, ListPlan};
+use crate::sessions::list_store::{CatalogTool, ServerList, ToolText};
 use crate::sessions::session::Session;
 use crate::tool_poll::{self, PolledToolList, ToolPollOptions};
+use crate::wakeups::Trigger;
 use crate::{forward, inventory};
+
+/// How often a stream checks whether a session with its own tools has ended, if no event says so.
+const OWN_LIST_CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// What a node knows of one server's tools.
 #[derive(Debug)]
@@ -84,32 +88,30 @@ fn own_list(
     Some((CatalogKey { caller, ..shared }, (session, opened.version.clone())))
 }
 
-/// Concurrently refreshes the lists that are older than `age_max`. Waits at most `wait_max`, and
-/// does not wait for a server that has failed before.
-pub(super) async fn refresh(
-    client: &AggregateClient,
-    parts: &[GrantPart],
-    age_max: Duration,
-    wait_max: Duration,
-) -> Vec<KnownList> {
-    let (gateway, now) = (&client.gateway, client.gateway.clock.moment());
-    let (catalog, mut keys, mut waits) = (&gateway.sessions.catalog, Vec::new(), Vec::new());
-    // A server without a policy shows no tools, so it is not queried. A locked one keeps its last
-    // list, so that the agent is told of the lock when it calls a tool.
-    let is_queried = |part: &GrantPart| {
-        part.grant.policy.is_some() && !part.grant.is_locked(&gateway.replica, None)
-    };
-    for part in parts {
+/// The list from which a client is served for one part.
+struct PartList {
+    /// That of the session's own list, if it has one, and otherwise `shared`.
+    key: CatalogKey,
+    shared: CatalogKey,
+    /// `None` if the server is not queried.
+    plan: Option<ListPlan>,
+}
+
+impl PartList {
+    /// Finds the list, and starts to fetch it if it is older than `age_max`.
+    fn refresh(client: &AggregateClient, part: &GrantPart, age_max: Duration) -> Self {
+        let gateway = &client.gateway;
+        let catalog = &gateway.sessions.catalog;
         let shared = key(client, part);
         let (own, session) = own_list(client, part, shared).unzip();
         own.inspect(|own| catalog.hurry(own));
         let key = own.unwrap_or(shared);
-        keys.push((key, shared));
-        let plan = Some(part)
-            .filter(|part| is_queried(part))
-            .map(|_| catalog.plan(key, age_max, now))
-            .unwrap_or_default();
-        waits.extend(plan.wait);
+        // A server without a policy shows no tools, so it is not queried. A locked one keeps its
+        // last list, so that the agent is told of the lock when it calls a tool.
+        if part.grant.policy.is_none() || part.grant.is_locked(&gateway.replica, None) {
+            return Self { key, shared, plan: None };
+        }
+        let plan = catalog.plan(key, age_max, gateway.clock.moment());
         if plan.fetches {
             let own = gateway.replica.read(|state| grants::own(state, key.server));
             let own = own.filter(|_| key.caller.is_none());
@@ -126,17 +128,64 @@ pub(super) async fn refresh(
                 .tasks
                 .spawn_on(fetch(Arc::clone(gateway), key, terms), &gateway.places.elsewhere);
         }
+        Self { key, shared, plan: Some(plan) }
     }
-    for (ended, until) in waits {
-        let left = until.min(now.after(wait_max)).left(gateway.clock.moment());
-        drop(tokio::time::timeout(left, ended.cancelled()).await);
-    }
-    let known = |(key, shared): &(CatalogKey, CatalogKey)| {
-        Some(catalog.known(key))
+
+    fn known(&self, catalog: &Catalog) -> KnownList {
+        Some(catalog.known(&self.key))
             .filter(|own| own.list.is_some() && own.failure.is_none())
-            .unwrap_or_else(|| catalog.known(shared))
+            .unwrap_or_else(|| catalog.known(&self.shared))
+    }
+}
+
+/// Concurrently refreshes the lists that are older than `age_max`. Waits at most `wait_max`, and
+/// does not wait for a server that has failed before.
+pub(super) async fn refresh(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    age_max: Duration,
+    wait_max: Duration,
+) -> Vec<KnownList> {
+    let gateway = &client.gateway;
+    let deadline = gateway.clock.moment().after(wait_max);
+    let lists = Vec::from_iter(parts.iter().map(|part| PartList::refresh(client, part, age_max)));
+    for list in &lists {
+        if let Some((ended, until)) = list.plan.as_ref().and_then(|plan| plan.wait.as_ref()) {
+            let left = deadline.min(*until).left(gateway.clock.moment());
+            drop(tokio::time::timeout(left, ended.cancelled()).await);
+        }
+    }
+    lists.iter().map(|list| list.known(&gateway.sessions.catalog)).collect()
+}
+
+/// Refreshes a stream's lists without waiting, and adds the triggers on which to do that again.
+pub(super) fn watch(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    triggers: &mut Vec<Trigger>,
+) -> Vec<KnownList> {
+    let catalog = &client.gateway.sessions.catalog;
+    let age_max = client.gateway.deadlines().tools;
+    let now = client.gateway.clock.moment();
+    let watch = |part: &GrantPart| {
+        // Refreshing early brings the lists into step, so the stream wakes once for all of them.
+        let list = PartList::refresh(client, part, age_max / 2);
+        triggers.push(Trigger::on(&part.grant.server));
+        triggers.extend([&list.key, &list.shared].map(Trigger::on));
+        if list.plan.is_some() {
+            triggers.push(Trigger::At(catalog.next_refresh(&list.key, age_max, now)));
+        }
+        if list.key != list.shared && (part.grant.is_served_here() || client.session.is_none()) {
+            triggers.push(Trigger::At(now.after(OWN_LIST_CHECK_EVERY)));
+        }
+        let known = list.known(catalog);
+        // The user's own credentials are among the grant's triggers.
+        if known.failure.is_some() && list.key.caller.is_none() {
+            triggers.push(Trigger::on(&Topic::SharedCredentials));
+        }
+        known
     };
-    keys.iter().map(known).collect()
+    parts.iter().map(watch).collect()
 }
 
 async fn fetch(gateway: Arc<Gateway>, key: CatalogKey, terms: ToolPollOptions) {
@@ -167,14 +216,16 @@ fn stored(surveyed: PolledToolList) -> ServerList {
     for (at, tool) in tools.iter().enumerate() {
         by_hash.entry(name_hash(&tool.name)).and_modify(|it| *it = None).or_insert(Some(at));
     }
+    let hash = array_hash(tools.iter().map(|tool| &*tool.text));
+    let pins = tools.iter().flat_map(|tool| [tool.pin.0, tool.pin.1]);
+    let pinned_hash = pins.fold(Sha256::new_with_prefix(hash), |all, pin| all.chain_update(pin));
     ServerList {
-        hash: array_hash(tools.iter().map(|tool| &*tool.text)),
-        // The search terms take about as much memory as the definitions.
-        bytes: surveyed.greeting.len()
-            + tools.iter().map(|it| 2 * it.text.json.len() + 256).sum::<usize>(),
-        tools,
-        by_hash,
-        greeting: surveyed.greeting,
+        hash,
+        pinned_hash: pinned_hash.finalize().into(),
+        tools: tools.into(),
+        by_hash: Arc::new(by_hash),
+        // A copy does not keep the connection's buffer alive.
+        greeting: Bytes::copy_from_slice(&surveyed.greeting),
         era: surveyed.era,
         has_sessions: surveyed.has_sessions,
     }

@@ -19,7 +19,8 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::forward;
 use crate::grants::GrantPart;
-use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR, ServerList};
+use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR};
+use crate::sessions::list_store::ServerList;
 
 /// A placeholder tool for a server that lists no tools until the user has connected an account.
 const CONNECT: &str = "connect_account";
@@ -71,7 +72,13 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
         gateway.sessions.catalog.count_left_out(part.grant.server, reason);
         tools.extend((*reason == "no_token" && !client.is_searching).then(|| connect_tool(part)));
     }
-    client.session.iter().for_each(|it| it.state.lock().listed = Some(digest));
+    if let Some(session) = &client.session {
+        let mut state = session.state.lock();
+        // The tools may have changed again while this list was being built.
+        if state.listed.replace(digest) != Some(digest) {
+            state.wake_listener();
+        }
+    }
     let ttl_ms = u32::try_from(LIST_FRESH_FOR.as_millis()).ok().filter(|_| is_whole);
     Ok(listed(client, tools, ttl_ms.unwrap_or(0)))
 }

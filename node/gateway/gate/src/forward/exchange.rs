@@ -260,7 +260,7 @@ impl<'a> Exchange<'a> {
         send_by: Moment,
         answer: &ResponseSender,
     ) -> Result<ReceivedResponse, ClassifiedResponse> {
-        if self.grant.is_locked(&self.gateway.replica, self.sent.tool.as_deref()) {
+        if self.is_locked() {
             return Err(ClassifiedResponse::unsent(
                 Status::NotSent,
                 OutcomeCause::Locked,

@@ -59,13 +59,6 @@ impl Subscriptions {
         let Ok(grant) = grants::refresh(&gateway.replica, exchange.grant) else {
             return Some(Vec::new());
         };
-        // A client that only listens never refreshes its token, so check its account here.
-        if let Some((under, until)) = grant.sign_in()
-            && until <= gateway.replica.now()
-            && !gateway.servers.broker.confirm(under.id).await
-        {
-            return Some(Vec::new());
-        }
         let Ok(now) = gateway.policies.active_policy(&grant).await else {
             return Some(Vec::new());
         };

@@ -2,7 +2,6 @@
 //! stays open as long as its client, its server and its grant last.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::StatusCode;
 use http_body_util::BodyExt as _;
@@ -28,9 +27,9 @@ use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::record::ledger::{CallOutcome, IssuedHandles};
 use crate::sessions::resumable::{LateAnswerUse, ResumableCall};
+use crate::stream_access::{self, AccountWatch};
+use crate::wakeups::{Sleeper, Trigger};
 
-/// How often an open stream checks whether its grant or policy has changed.
-const CHECKED_EVERY: Duration = Duration::from_secs(1);
 /// The notifications that belong to a call. On a stream that was opened only to resume a call, no
 /// others pass unless the policy lets the client listen.
 const OF_A_CALL: [&str; 2] = ["notifications/message", "notifications/progress"];
@@ -115,25 +114,35 @@ async fn follow(
 ) {
     let gateway = exchange.gateway;
     let mut splitter = Splitter::new(gateway.limits.answer_event_bytes());
-    let mut looks = tokio::time::interval(CHECKED_EVERY);
+    let mut sleeper = Sleeper::new(&gateway.sessions.wakeups, Arc::default());
+    let mut account = AccountWatch::default();
     loop {
         let next = tokio::select! {
             next = body.frame() => next,
             () = answer.gone() => return,
             () = gateway.health.stopping.cancelled() => return,
             () = exchange.moved() => return,
-            () = exchange.locked() => return,
-            _ = looks.tick() => {
+            () = sleeper.sleep() => {
+                let mut triggers = stream_access::triggers(gateway, exchange.grant);
+                if exchange.is_locked() {
+                    return exchange.cancel_at_server();
+                }
                 // A changed policy ends the stream. The client may open a new one.
                 if let Some(notices) = wanted.since(exchange).await {
                     pass(exchange, answer, notices).await;
                     return;
                 }
-                // A resumed call's response must arrive within the call's maximum duration.
-                let left = exchange.deadline_max.left(gateway.clock.moment());
-                if exchange.follows.is_some() && left.is_zero() {
+                if !account.confirm(gateway, exchange.grant, &mut triggers).await {
                     return;
                 }
+                // A resumed call's response must arrive within the call's maximum duration.
+                if exchange.follows.is_some() {
+                    if exchange.deadline_max <= gateway.clock.moment() {
+                        return;
+                    }
+                    triggers.push(Trigger::At(exchange.deadline_max));
+                }
+                sleeper.wake_on(triggers);
                 continue;
             }
         };

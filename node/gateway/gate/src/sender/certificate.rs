@@ -41,8 +41,13 @@ impl ClientCertificate {
         })
     }
 
+    /// The first time at which it is no longer valid.
+    pub(super) const fn expiry(&self) -> Micros {
+        Micros(self.not_after.saturating_add(1).saturating_mul(1_000_000))
+    }
+
     pub(super) const fn has_expired(&self, now: Micros) -> bool {
-        now.0 / 1_000_000 > self.not_after
+        now.0 >= self.expiry().0
     }
 
     /// Whether the certificate has this identity, in the form from [`canonical_identity`].

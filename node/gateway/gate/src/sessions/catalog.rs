@@ -1,22 +1,26 @@
 //! The catalog caches each server's last lists for the aggregate endpoint. It only stores them and
 //! decides when to refresh them. `aggregate` does the fetching.
+//!
+//! It announces a list's key to the streams when the list changes, and a server's ID when all of
+//! its lists are outdated.
 
-use std::collections::{BTreeMap, HashMap};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use tollbook_base::clock::Moment;
 use tollbook_export::metrics::{Scrape, table};
-use tollbook_mcp::edit::field;
-use tollbook_mcp::search::ToolWords;
-use tollbook_mcp::{ClientCapabilities, Era};
+use tollbook_mcp::ClientCapabilities;
 use tollbook_state::State;
 use tollbook_state::command::{GrantId, ServerId};
+
+use crate::sessions::list_store::{ListStore, ServerList};
+use crate::wakeups::Wakeups;
 
 /// How long a list is served from the cache without a refresh.
 pub(crate) const LIST_FRESH_FOR: Duration = Duration::from_secs(30);
@@ -26,10 +30,14 @@ pub(crate) const NEWER_LIST_WAIT: Duration = Duration::from_secs(2);
 /// The shortest and the longest pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
+/// The shortest pause of an idle stream after a failure. It grows to `PAUSE_MAX`.
+const STREAM_PAUSE_MIN: Duration = Duration::from_secs(2);
+/// An idle stream uses its lists at least this often, which keeps them in the catalog.
+const STREAM_SLEEP_MAX: Duration = Duration::from_mins(5);
 const UNUSED_FOR: Duration = Duration::from_hours(1);
 /// Above this size, the least recently used lists are dropped.
 const CATALOG_BYTES_MAX: usize = 256 << 20;
-const ENTRIES_MAX: usize = 65_536;
+const ENTRIES_MAX: usize = 524_288;
 const ENTRIES_OF_GRANT_MAX: usize = 1024;
 /// Running attempts of one grant at one server. Each value of a passed header has its own list, so
 /// without this a client could occupy all connections to the server.
@@ -38,7 +46,7 @@ const ATTEMPTS_OF_GRANT_MAX: usize = 32;
 const COUNTED_MAX: usize = 1024;
 
 /// Identifies a cached list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct CatalogKey {
     pub(crate) server: ServerId,
     pub(crate) revision: u64,
@@ -55,58 +63,6 @@ impl CatalogKey {
         let key =
             |byte, capabilities| Self { caller: Some((grant, [byte; 32])), capabilities, ..self };
         key(0, least)..=key(u8::MAX, most)
-    }
-}
-
-/// A tool definition, with its search terms.
-#[derive(Debug)]
-pub(crate) struct ToolText {
-    pub(crate) json: String,
-    words: OnceLock<ToolWords>,
-}
-
-impl ToolText {
-    pub(crate) fn new(json: String) -> Arc<Self> {
-        let words = OnceLock::new();
-        Arc::new(Self { json, words })
-    }
-
-    pub(crate) fn words(&self) -> &ToolWords {
-        self.words.get_or_init(|| ToolWords::of(&self.json))
-    }
-}
-
-/// One tool as its server listed it. Whether a client may see it is decided for each list.
-#[derive(Debug)]
-pub(crate) struct CatalogTool {
-    pub(crate) name: String,
-    /// Its hash and its shape, for pinning.
-    pub(crate) pin: ([u8; 32], [u8; 32]),
-    pub(crate) text: Arc<ToolText>,
-}
-
-/// A server's whole list of tools.
-#[derive(Debug)]
-pub(crate) struct ServerList {
-    pub(crate) tools: Vec<CatalogTool>,
-    /// The position of each tool by the hash of its name. None if two names have that hash.
-    pub(crate) by_hash: HashMap<String, Option<usize>>,
-    /// The response to `initialize` or `server/discover`.
-    pub(crate) greeting: Bytes,
-    /// `Modern` if the server speaks nothing older.
-    pub(crate) era: Era,
-    /// Whether the server keeps a session for each client.
-    pub(crate) has_sessions: bool,
-    /// SHA-256 of the definitions as an array.
-    pub(crate) hash: [u8; 32],
-    pub(crate) bytes: usize,
-}
-
-impl ServerList {
-    /// Whether the server's handshake declared this capability.
-    pub(crate) fn declares(&self, capability: &'static str) -> Option<bool> {
-        let all = field(str::from_utf8(&self.greeting).ok()?, &["result", "capabilities"])?;
-        Some(field(all, &[capability]).is_some())
     }
 }
 
@@ -140,20 +96,53 @@ struct CatalogEntry {
     /// No attempt begins before this.
     next_attempt: Moment,
     pause: Duration,
+    /// When the first of the present failures occurred.
+    failing_since: Option<Moment>,
     /// Cancelled when the running attempt ends; with the time until which clients wait for it.
     attempt: Option<(CancellationToken, Moment)>,
     used: Moment,
 }
 
-/// Drops the idlest list of the key's grant at its server if it has too many, and otherwise the
-/// idlest of all if the catalog is full.
-fn make_room(entries: &mut BTreeMap<CatalogKey, CatalogEntry>, key: CatalogKey) {
-    let own = key.caller.map(|(grant, _)| entries.range(key.of_grant(grant)));
-    let own = own.filter(|own| own.clone().count() >= ENTRIES_OF_GRANT_MAX);
-    let full = own.or_else(|| (entries.len() >= ENTRIES_MAX).then(|| entries.range(..)));
-    let idle = full.into_iter().flatten().filter(|(_, it)| it.attempt.is_none());
-    if let Some(idlest) = idle.min_by_key(|(_, it)| it.used).map(|(key, _)| *key) {
-        entries.remove(&idlest);
+#[derive(Debug, Default)]
+struct CatalogTable {
+    entries: BTreeMap<CatalogKey, CatalogEntry>,
+    /// Has the list of each entry.
+    store: ListStore,
+}
+
+impl CatalogTable {
+    fn remove(&mut self, key: &CatalogKey) {
+        if let Some((list, _)) = self.entries.remove(key).and_then(|entry| entry.known.list) {
+            self.store.release(&list);
+        }
+    }
+
+    /// Drops the idlest list of the key's grant at its server if it has too many.
+    fn make_room(&mut self, key: CatalogKey) {
+        let own = key.caller.map(|(grant, _)| self.entries.range(key.of_grant(grant)));
+        let full = own.filter(|own| own.clone().count() >= ENTRIES_OF_GRANT_MAX);
+        let idle = full.into_iter().flatten().filter(|(_, it)| it.attempt.is_none());
+        if let Some(idlest) = idle.min_by_key(|(_, it)| it.used).map(|(key, _)| *key) {
+            self.remove(&idlest);
+        }
+    }
+
+    /// If the catalog is full, drops its idlest lists. Freeing a sixteenth makes scans rare.
+    fn shrink(&mut self) {
+        let is_within = |table: &Self, sixteenths: usize| {
+            table.entries.len() <= ENTRIES_MAX / 16 * sixteenths
+                && table.store.bytes() <= CATALOG_BYTES_MAX / 16 * sixteenths
+        };
+        if is_within(self, 16) {
+            return;
+        }
+        let idle = self.entries.iter().filter(|(_, entry)| entry.attempt.is_none());
+        let mut idle = BinaryHeap::from_iter(idle.map(|(key, entry)| Reverse((entry.used, *key))));
+        while !is_within(self, 15)
+            && let Some(Reverse((_, key))) = idle.pop()
+        {
+            self.remove(&key);
+        }
     }
 }
 
@@ -179,32 +168,38 @@ type NamesByList = HashMap<(GrantId, &'static str), ListedNames>;
 /// The cache of servers' lists.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
-    entries: Mutex<BTreeMap<CatalogKey, CatalogEntry>>,
+    table: Mutex<CatalogTable>,
+    wakeups: Arc<Wakeups>,
     /// By grant and method, with the bytes that were put in since it was last emptied.
     names: Mutex<(NamesByList, usize)>,
     left_out: Mutex<BTreeMap<(ServerId, &'static str), u64>>,
 }
 
 impl Catalog {
+    pub(crate) fn new(wakeups: Arc<Wakeups>) -> Self {
+        Self { wakeups, ..Self::default() }
+    }
+
     /// Decides whether a list is fetched now, because it is missing, outdated or older than
     /// `age_max`.
     pub(crate) fn plan(&self, key: CatalogKey, age_max: Duration, now: Moment) -> ListPlan {
-        let mut entries = self.entries.lock();
+        let mut table = self.table.lock();
         let running = key.caller.map_or(0, |(grant, _)| {
-            let own = entries.range(key.of_grant(grant));
+            let own = table.entries.range(key.of_grant(grant));
             own.filter(|(_, it)| it.attempt.is_some()).count()
         });
-        if !entries.contains_key(&key) {
+        if !table.entries.contains_key(&key) {
             if running >= ATTEMPTS_OF_GRANT_MAX {
                 return ListPlan::default();
             }
-            make_room(&mut entries, key);
+            table.make_room(key);
         }
-        let entry = entries.entry(key).or_insert_with(|| CatalogEntry {
+        let entry = table.entries.entry(key).or_insert_with(|| CatalogEntry {
             known: KnownList::default(),
             is_outdated: false,
             next_attempt: now,
             pause: Duration::ZERO,
+            failing_since: None,
             attempt: None,
             used: now,
         });
@@ -230,6 +225,22 @@ impl Catalog {
         ListPlan { fetches, wait }
     }
 
+    /// When an idle stream must call [`Self::plan`] again, unless it is woken before.
+    pub(crate) fn next_refresh(&self, key: &CatalogKey, age_max: Duration, now: Moment) -> Moment {
+        let table = self.table.lock();
+        let Some(entry) = table.entries.get(key) else {
+            return now.after(STREAM_PAUSE_MIN);
+        };
+        let due = match (entry.failing_since, &entry.known.list) {
+            // A long outage, or an account that is never connected, must not keep streams busy.
+            (Some(since), _) => now.after((now.left(since) / 4).clamp(STREAM_PAUSE_MIN, PAUSE_MAX)),
+            _ if entry.attempt.is_some() => now.after(age_max),
+            (None, Some((_, fetched))) if !entry.is_outdated => fetched.after(age_max),
+            (None, _) => now,
+        };
+        due.max(entry.next_attempt).min(now.after(STREAM_SLEEP_MAX))
+    }
+
     /// Ends an attempt. After a failure the last list stays, and the pauses double.
     pub(crate) fn finish(
         &self,
@@ -237,13 +248,22 @@ impl Catalog {
         result: Result<ServerList, ListFailure>,
         now: Moment,
     ) {
-        let mut entries = self.entries.lock();
+        let mut table = self.table.lock();
+        let CatalogTable { entries, store } = &mut *table;
         let Some(entry) = entries.get_mut(&key) else {
             return;
         };
+        let shown = |known: &KnownList| {
+            (known.list.as_ref().map(|(list, _)| (list.hash, list.era)), known.failure.is_some())
+        };
+        let before = shown(&entry.known);
         match result {
             Ok(list) => {
-                (entry.known.list, entry.known.failure) = (Some((Arc::new(list), now)), None);
+                if let Some((old, _)) = entry.known.list.replace((store.add(list), now)) {
+                    store.release(&old);
+                }
+                entry.known.failure = None;
+                entry.failing_since = None;
                 entry.pause = Duration::ZERO;
             }
             Err(failure) => {
@@ -253,33 +273,28 @@ impl Catalog {
                     entry.next_attempt = now.after(entry.pause);
                 }
                 entry.known.failure = Some(failure);
+                entry.failing_since.get_or_insert(now);
             }
         }
         entry.attempt.take().inspect(|(ended, _)| ended.cancel());
-        let size =
-            |entry: &CatalogEntry| entry.known.list.as_ref().map_or(0, |(list, _)| list.bytes);
-        let mut bytes: usize = entries.values().map(size).sum();
-        while bytes > CATALOG_BYTES_MAX
-            && let Some(idlest) =
-                entries.values_mut().filter(|it| size(it) > 0).min_by_key(|it| it.used)
-        {
-            bytes -= size(idlest);
-            idlest.known.list = None;
+        if entry.is_outdated || shown(&entry.known) != before {
+            self.wakeups.announce(&key);
         }
+        table.shrink();
     }
 
     pub(crate) fn known(&self, key: &CatalogKey) -> KnownList {
-        let entries = self.entries.lock();
+        let entries = &self.table.lock().entries;
         entries.get(key).map(|entry| entry.known.clone()).unwrap_or_default()
     }
 
     /// Like `known`, for a grant, whatever headers its clients have passed on.
     pub(crate) fn known_to(&self, server: ServerId, revision: u64, grant: GrantId) -> KnownList {
-        let (caller, entries) = (None, self.entries.lock());
+        let entries = &self.table.lock().entries;
         let [least, most] = ClientCapabilities::BOUNDS.map(|capabilities| CatalogKey {
             server,
             revision,
-            caller,
+            caller: None,
             capabilities,
         });
         let all = entries.range(least.of_grant(grant)).chain(entries.range(least..=most));
@@ -290,8 +305,9 @@ impl Catalog {
     /// Lets the next request fetch a session's own list without the usual pause.
     pub(crate) fn hurry(&self, key: &CatalogKey) {
         if let Some(entry) = self
-            .entries
+            .table
             .lock()
+            .entries
             .get_mut(key)
             .filter(|it| it.is_outdated && it.known.failure.is_none())
         {
@@ -307,9 +323,14 @@ impl Catalog {
             caller: None,
             capabilities: ClientCapabilities::default(),
         };
-        let mut entries = self.entries.lock();
+        let entries = &mut self.table.lock().entries;
+        let mut was_current = false;
         for (_, entry) in entries.range_mut(first..).take_while(|(key, _)| key.server == server) {
+            was_current |= !entry.is_outdated;
             entry.is_outdated = true;
+        }
+        if was_current {
+            self.wakeups.announce(&server);
         }
     }
 
@@ -348,17 +369,32 @@ impl Catalog {
     /// Drops unused entries.
     pub(crate) fn sweep(&self, now: Moment) {
         let is_recent = |at: Moment| now < at.after(UNUSED_FOR);
-        self.entries.lock().retain(|_, it| is_recent(it.used) || it.attempt.is_some());
+        let mut table = self.table.lock();
+        let idle =
+            table.entries.iter().filter(|(_, it)| !is_recent(it.used) && it.attempt.is_none());
+        for key in Vec::from_iter(idle.map(|(key, _)| *key)) {
+            table.remove(&key);
+        }
+        drop(table);
         self.names.lock().0.retain(|_, names| is_recent(names.fetched));
     }
 
     pub(crate) fn scrape(&self, state: &State, now: Moment, scrape: &mut Scrape) {
+        // The entries of one server and revision follow each other.
+        let mut oldest: Vec<((ServerId, u64), Moment)> = Vec::new();
+        for (key, entry) in &self.table.lock().entries {
+            let Some((_, fetched)) = entry.known.list else {
+                continue;
+            };
+            match oldest.last_mut() {
+                Some((last, at)) if *last == (key.server, key.revision) => *at = fetched.min(*at),
+                _ => oldest.push(((key.server, key.revision), fetched)),
+            }
+        }
         let mut ages = BTreeMap::<&str, u64>::new();
-        for (key, entry) in &*self.entries.lock() {
-            let server = state.server(&key.server).filter(|it| it.revision == key.revision);
-            if let Some((server, (_, at))) = server.zip(entry.known.list.as_ref()) {
-                let age = ages.entry(&server.name).or_default();
-                *age = now.micros_since(*at).max(*age);
+        for ((server, revision), fetched) in oldest {
+            if let Some(server) = state.server(&server).filter(|it| it.revision == revision) {
+                ages.insert(&server.name, now.micros_since(fetched));
             }
         }
         for (server, age) in ages {

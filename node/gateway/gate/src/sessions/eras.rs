@@ -1,6 +1,7 @@
 //! Remembers the newest protocol era that each server speaks, and which probes are running.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -9,6 +10,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tollbook_base::clock::Moment;
 use tollbook_mcp::Era;
 use tollbook_state::command::{GrantId, ServerId};
+
+use crate::wakeups::Wakeups;
 
 /// After this time, an era that is not final is found again. It stays in use meanwhile.
 const ERA_FRESH_FOR: Duration = Duration::from_mins(10);
@@ -42,6 +45,7 @@ pub(crate) struct EraProbe {
 pub(crate) struct ServerEras {
     found: Mutex<HashMap<ServerId, FoundEra>>,
     probes: Mutex<HashMap<EraProbeKey, CancellationToken>>,
+    wakeups: Arc<Wakeups>,
 }
 
 impl FoundEra {
@@ -51,6 +55,10 @@ impl FoundEra {
 }
 
 impl ServerEras {
+    pub(crate) fn new(wakeups: Arc<Wakeups>) -> Self {
+        Self { wakeups, ..Self::default() }
+    }
+
     pub(crate) fn found(&self, server: ServerId, revision: u64) -> Option<FoundEra> {
         self.found.lock().get(&server).copied().filter(|found| found.revision == revision)
     }
@@ -60,7 +68,11 @@ impl ServerEras {
     }
 
     pub(crate) fn put(&self, server: ServerId, found: FoundEra) {
-        self.found.lock().insert(server, found);
+        let old = self.found.lock().insert(server, found);
+        // The era decides which of the server's lists a stream watches.
+        if old.is_none_or(|old| old.era != found.era || old.revision != found.revision) {
+            self.wakeups.announce(&server);
+        }
     }
 
     pub(crate) fn retain(&self, is_kept: impl Fn(&ServerId) -> bool) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderValue;
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, mpsc};
+use tokio::sync::{Notify, OnceCell, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use tollbook_base::clock::Moment;
@@ -21,9 +21,16 @@ use crate::grants::GrantPart;
 use crate::sessions::server_stream::ServerStream;
 use crate::sessions::session::Session;
 
-/// The most sessions on one node, in total and per grant. The longest idle session is evicted.
-const SESSIONS_MAX: usize = 16_384;
+/// The most sessions on one node. 100,000 users with three clients each need 150,000 on each of two
+/// surviving nodes.
+pub(super) const SESSIONS_MAX: usize = 262_144;
 const SESSIONS_OF_GRANT_MAX: usize = 256;
+/// The most bytes of all sessions' `initialize` parameters.
+const GREETINGS_BYTES_MAX: usize = 256 << 20;
+/// The most server sessions that wait for their DELETE.
+const ENDING_MAX: usize = 16_384;
+/// A sweep blocks every request in a session, so it stops after about this many sessions.
+const SWEPT_AT_ONCE: usize = 4096;
 const CLIENT_IDLE_MAX: Duration = Duration::from_hours(24);
 const SERVER_IDLE_MAX: Duration = Duration::from_mins(30);
 /// Begins the ID of a session that the gateway holds for clients of 2026-07-28.
@@ -58,13 +65,42 @@ pub(crate) struct ClientState {
     pub(crate) has_lost_servers: bool,
 }
 
+impl ClientState {
+    pub(crate) fn wake_listener(&self) {
+        if let Some(stream) = &self.listener {
+            stream.alarm.notify_one();
+        }
+    }
+
+    fn activity(&self) -> SessionActivity {
+        let is_listening = self.listener.as_ref().is_some_and(|it| !it.ended.is_cancelled());
+        SessionActivity { is_listening, used: self.used }
+    }
+}
+
+/// Orders sessions for eviction: first those without a stream, and among them the idlest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SessionActivity {
+    is_listening: bool,
+    used: Moment,
+}
+
 /// The stream into which the events of several servers are merged.
 #[derive(Clone, Debug)]
 pub(crate) struct MergedStream {
     pub(crate) events: mpsc::Sender<Bytes>,
     /// The notifications of changed lists that are due.
     pub(crate) changed: Arc<Mutex<BTreeSet<&'static str>>>,
+    /// Makes the stream check its lists and its servers' streams.
+    pub(crate) alarm: Arc<Notify>,
     pub(crate) ended: CancellationToken,
+}
+
+impl MergedStream {
+    pub(crate) fn new(events: mpsc::Sender<Bytes>) -> Self {
+        let ended = CancellationToken::new();
+        Self { events, changed: Arc::default(), alarm: Arc::default(), ended }
+    }
 }
 
 /// A client's session with one server.
@@ -149,6 +185,7 @@ impl ClientSession {
         let mut state = self.state.lock();
         state.servers.retain(|_, it| !Arc::ptr_eq(it, server));
         state.has_lost_servers |= server.part.grant.is_served_here();
+        state.wake_listener();
     }
 }
 
@@ -156,9 +193,23 @@ impl ClientSession {
 #[derive(Debug, Default)]
 pub(crate) struct MergedSessions(Mutex<SessionTable>);
 
+#[derive(Debug)]
+struct RankedSession {
+    session: Arc<ClientSession>,
+    /// Its key in `by_activity`.
+    rank: (SessionActivity, u64),
+}
+
 #[derive(Debug, Default)]
 struct SessionTable {
-    by_grant: BTreeMap<GrantId, BTreeMap<String, Arc<ClientSession>>>,
+    by_grant: BTreeMap<GrantId, BTreeMap<String, RankedSession>>,
+    /// By last known activity and a serial number. Requests do not pay for updating it: a rank is
+    /// corrected by the sweep, and before its session is evicted.
+    by_activity: BTreeMap<(SessionActivity, u64), Arc<ClientSession>>,
+    inserted: u64,
+    greetings_bytes: usize,
+    /// The grant at which the next sweep begins.
+    sweep_from: Option<GrantId>,
     /// Sessions with servers that wait for their DELETE.
     ending: Vec<Arc<ServerSession>>,
     /// Of shared sessions that were removed after they had a process.
@@ -166,13 +217,58 @@ struct SessionTable {
 }
 
 impl SessionTable {
-    fn len(&self) -> usize {
-        self.by_grant.values().map(BTreeMap::len).sum()
+    fn get(&self, grant: GrantId, id: &str) -> Option<Arc<ClientSession>> {
+        Some(Arc::clone(&self.by_grant.get(&grant)?.get(id)?.session))
+    }
+
+    /// Returns whether the session's rank was out of date.
+    fn update_rank(&mut self, session: &ClientSession) -> bool {
+        let activity = session.state.lock().activity();
+        let all = self.by_grant.get_mut(&session.grant);
+        let stored = all.and_then(|all| all.get_mut(&session.own.upstream_id));
+        let Some(stored) = stored.filter(|stored| stored.rank.0 != activity) else {
+            return false;
+        };
+        self.by_activity.remove(&stored.rank);
+        stored.rank.0 = activity;
+        self.by_activity.insert(stored.rank, Arc::clone(&stored.session));
+        true
+    }
+
+    /// Ends the least active sessions until at most `max` are left, and their greetings fit.
+    fn shrink_to(&mut self, max: usize) {
+        while (self.by_activity.len() > max || self.greetings_bytes > GREETINGS_BYTES_MAX)
+            && let Some(idlest) = self.by_activity.values().next().cloned()
+        {
+            if !self.update_rank(&idlest) {
+                self.remove(&idlest);
+            }
+        }
+    }
+
+    /// The sessions for one sweep.
+    fn next_to_sweep(&mut self) -> Vec<Arc<ClientSession>> {
+        let mut sessions = Vec::new();
+        let first = self.sweep_from.take().unwrap_or(GrantId([0; 12]));
+        for (grant, all) in self.by_grant.range(first..) {
+            if sessions.len() >= SWEPT_AT_ONCE {
+                self.sweep_from = Some(*grant);
+                break;
+            }
+            sessions.extend(all.values().map(|stored| Arc::clone(&stored.session)));
+        }
+        sessions
     }
 
     fn remove(&mut self, session: &ClientSession) {
-        if let Some(all) = self.by_grant.get_mut(&session.grant) {
-            all.remove(&session.own.upstream_id);
+        if let Some(all) = self.by_grant.get_mut(&session.grant)
+            && let Some(stored) = all.remove(&session.own.upstream_id)
+        {
+            self.by_activity.remove(&stored.rank);
+            self.greetings_bytes -= stored.session.greeting.len();
+            if all.is_empty() {
+                self.by_grant.remove(&session.grant);
+            }
         }
         let mut state = session.state.lock();
         state.listener.take().inspect(|stream| stream.ended.cancel());
@@ -181,18 +277,18 @@ impl SessionTable {
         if had_process && session.is_shared() {
             self.forgotten.insert(session.grant);
         }
-        let room = SESSIONS_MAX.saturating_sub(self.ending.len());
+        let room = ENDING_MAX.saturating_sub(self.ending.len());
         self.ending.extend(std::mem::take(&mut state.servers).into_values().take(room));
     }
 }
 
 impl MergedSessions {
     pub(crate) fn len(&self) -> usize {
-        self.0.lock().len()
+        self.0.lock().by_activity.len()
     }
 
     pub(crate) fn find(&self, grant: GrantId, id: &str, now: Moment) -> Option<Arc<ClientSession>> {
-        let session = Arc::clone(self.0.lock().by_grant.get(&grant)?.get(id)?);
+        let session = self.0.lock().get(grant, id)?;
         session.state.lock().used = now;
         Some(session)
     }
@@ -200,20 +296,27 @@ impl MergedSessions {
     /// Adds a session, unless one of this ID exists. Returns the one that is stored.
     pub(crate) fn insert(&self, session: Arc<ClientSession>) -> Arc<ClientSession> {
         let mut table = self.0.lock();
-        let own =
-            table.by_grant.get(&session.grant).filter(|all| all.len() >= SESSIONS_OF_GRANT_MAX);
-        // When the node is full, the grant with the most sessions gives one up.
-        let largest = || table.by_grant.values().max_by_key(|all| all.len());
-        let full = own.or_else(|| (table.len() >= SESSIONS_MAX).then(largest).flatten());
-        let idlest = full.and_then(|all| all.values().min_by_key(|it| it.state.lock().used));
-        if let Some(idlest) = idlest.cloned() {
+        if let Some(stored) = table.get(session.grant, &session.own.upstream_id) {
+            return stored;
+        }
+        let own = table.by_grant.get(&session.grant);
+        let full = own.filter(|all| all.len() >= SESSIONS_OF_GRANT_MAX);
+        let full = full.into_iter().flat_map(BTreeMap::values).map(|stored| &stored.session);
+        if let Some(idlest) = full.min_by_key(|it| it.state.lock().activity()).cloned() {
             table.remove(&idlest);
         }
+        table.greetings_bytes += session.greeting.len();
+        table.shrink_to(SESSIONS_MAX - 1);
         if session.is_shared() && table.forgotten.may_contain(session.grant) {
             session.state.lock().has_lost_servers = true;
         }
+        table.inserted += 1;
+        let rank = (session.state.lock().activity(), table.inserted);
+        table.by_activity.insert(rank, Arc::clone(&session));
+        let stored = RankedSession { session: Arc::clone(&session), rank };
         let own = table.by_grant.entry(session.grant).or_default();
-        Arc::clone(own.entry(session.own.upstream_id.clone()).or_insert(session))
+        own.insert(session.own.upstream_id.clone(), stored);
+        session
     }
 
     pub(crate) fn remove(&self, session: &ClientSession) {
@@ -229,22 +332,26 @@ impl MergedSessions {
     /// references, and stays. So does one with a process on this node, which has its own lifecycle.
     pub(crate) fn sweep(&self, now: Moment) {
         let mut table = self.0.lock();
-        let all: Vec<_> = table.by_grant.values().flat_map(BTreeMap::values).cloned().collect();
-        for session in all {
+        for session in table.next_to_sweep() {
             let mut state = session.state.lock();
             let is_idle = |_: &GrantId, it: &mut Arc<ServerSession>| {
                 Arc::strong_count(it) == 1
                     && !it.part.grant.is_served_here()
                     && it.used.lock().after(SERVER_IDLE_MAX) < now
             };
+            let servers = state.servers.len();
             table.ending.extend(state.servers.extract_if(.., is_idle).map(|(_, it)| it));
-            let is_listening = state.listener.as_ref().is_some_and(|it| !it.ended.is_cancelled());
-            if !is_listening && state.used.after(CLIENT_IDLE_MAX) < now {
-                drop(state);
+            if state.servers.len() < servers {
+                state.wake_listener();
+            }
+            let activity = state.activity();
+            drop(state);
+            if !activity.is_listening && activity.used.after(CLIENT_IDLE_MAX) < now {
                 table.remove(&session);
+            } else {
+                table.update_rank(&session);
             }
         }
-        table.by_grant.retain(|_, all| !all.is_empty());
     }
 }
 
@@ -253,6 +360,27 @@ mod tests {
     use tollbook_base::clock::Clock;
 
     use super::*;
+
+    #[test]
+    fn a_full_node_ends_the_idlest_session_without_a_stream_first() {
+        let sessions = MergedSessions::default();
+        let start = Clock::default().moment();
+        let [listening, used, unused] = [1, 2, 3].map(|number: u8| {
+            let upstream_id = "id".to_owned();
+            let own = Session { upstream_id, protocol: String::new(), owner: None, cookies: None };
+            let now = start.after(Duration::from_secs(number.into()));
+            sessions.insert(ClientSession::new(GrantId([number; 12]), own, "{}".into(), now))
+        });
+        listening.state.lock().listener = Some(MergedStream::new(mpsc::channel(1).0));
+        sessions.find(used.grant, "id", start.after(Duration::from_secs(4))).unwrap();
+        let mut table = sessions.0.lock();
+        for (left, ended) in [(2, unused), (1, used), (0, listening)] {
+            table.shrink_to(left);
+            assert!(table.get(ended.grant, "id").is_none());
+            assert_eq!(table.by_grant.len(), left);
+        }
+        assert_eq!(table.greetings_bytes, 0);
+    }
 
     #[test]
     fn a_shared_session_that_expires_passes_its_loss_on_to_the_next_of_its_grant() {

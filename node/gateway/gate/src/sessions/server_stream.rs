@@ -27,6 +27,10 @@ impl ServerStream {
         Self { due: Some(now), began: now, short_lived: 0, is_immediate: false }
     }
 
+    pub(crate) const fn due(&self) -> Option<Moment> {
+        self.due
+    }
+
     pub(crate) fn is_due(&self, now: Moment) -> bool {
         self.due.is_some_and(|due| self.is_immediate || due <= now)
     }

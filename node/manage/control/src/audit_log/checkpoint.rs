@@ -19,7 +19,7 @@ use tollbook_audit::tile::TILE_HEIGHT;
 use tollbook_audit::trust;
 use tollbook_raft::{ClusterView, CosignOptions, LinkError, NodeId, cosigner};
 use tollbook_state::command::{Command, EVIDENCE};
-use tollbook_state::{CommandResult, MemberRole, Pruned, State, TreeHead};
+use tollbook_state::{CommandResult, MemberRole, Pruned, State, Topic, TreeHead};
 
 use crate::audit_log::AuditLog;
 use crate::background;
@@ -305,12 +305,11 @@ async fn seal(audit_log: &AuditLog) -> Option<u64> {
 
 /// Keeps the node's copy of the trust file in sync with the voters and keys, until the node stops.
 pub async fn sync_trust_file(audit_log: Arc<AuditLog>) {
-    let mut changes = audit_log.cluster.replica().changes();
+    let mut changes = audit_log.cluster.replica().changes(|topic| *topic == Topic::Cluster);
     loop {
-        changes.mark_unchanged();
         write_trust_file(Arc::clone(&audit_log)).await;
         tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
+            _ = changes.next() => {}
             () = audit_log.gateway.health.stopping.cancelled() => return,
         }
     }

@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 
 use tollbook_audit::note::{LogKey, VerifierKey};
 use tollbook_raft::{Members, NodeId, PeerRequestHandler};
+use tollbook_state::Topic;
 use tollbook_upstream::with_causes;
 
 use crate::audit_log::AuditLog;
@@ -138,10 +139,9 @@ pub(super) async fn prepare_all(
 /// Keeps this node's key files in step with the state, until the node stops. A node that missed a
 /// rotation fetches the key from a member. Must start after the node has caught up.
 pub async fn keep_current(audit_log: Arc<AuditLog>) {
-    let mut changes = audit_log.cluster.replica().changes();
+    let mut changes = audit_log.cluster.replica().changes(|topic| *topic == Topic::Cluster);
     let (health, mut has_warned) = (&audit_log.gateway.health, false);
     loop {
-        changes.mark_unchanged();
         let followed = follow_state(&audit_log);
         match health.stopping.run_until_cancelled(followed).await {
             None => return,
@@ -152,8 +152,7 @@ pub async fn keep_current(audit_log: Arc<AuditLog>) {
             }
             Some(Ok(())) => {
                 has_warned = false;
-                let changed = health.stopping.run_until_cancelled(changes.changed());
-                if !matches!(changed.await, Some(Ok(()))) {
+                if health.stopping.run_until_cancelled(changes.next()).await.is_none() {
                     return;
                 }
             }

@@ -33,6 +33,15 @@ impl Exchange<'_> {
     pub(in crate::forward) async fn locked(&self) {
         let tool = self.sent.tool.as_deref();
         self.locks.locked(&self.gateway.replica, self.grant, tool).await;
+        self.cancel_at_server();
+    }
+
+    /// Whether a lock matches the request now.
+    pub(in crate::forward) fn is_locked(&self) -> bool {
+        self.grant.is_locked(&self.gateway.replica, self.sent.tool.as_deref())
+    }
+
+    pub(in crate::forward) fn cancel_at_server(&self) {
         // Without a session, the ID could be that of another client's request.
         if let Some((id, _)) = self.id().zip(self.session()) {
             let (method, id) = ("notifications/cancelled", id.token());

@@ -16,6 +16,8 @@ use tollbook_oauth::error::OAuthError;
 
 /// How long a call waits for a renewal while the current token is still usable.
 const EARLY_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How often an idle stream checks an account whose tokens could not be renewed.
+const UNCONFIRMED_CHECK_EVERY: Duration = Duration::from_mins(1);
 /// A server that rejects every token causes one renewal in this interval, not one per call.
 const REFUSED_AGAIN_WITHIN: Duration = Duration::from_secs(10);
 
@@ -204,7 +206,7 @@ impl Broker for TokenBroker {
         })
     }
 
-    fn confirm(&self, sign_in: SignInId) -> BoxFuture<'_, bool> {
+    fn confirm(&self, sign_in: SignInId) -> BoxFuture<'_, Option<Duration>> {
         Box::pin(async move {
             let found = self.store.replica.read(|state| {
                 let sign_in = state.sign_in(&sign_in)?;
@@ -212,11 +214,18 @@ impl Broker for TokenBroker {
                 let parts = parts.map(|(_, part)| Some((part.server, part.policy.clone()?)));
                 Some((sign_in.clone(), parts.collect::<Option<Vec<_>>>()?))
             });
-            let Some((sign_in, parts)) = found else {
-                return false;
-            };
-            let now = self.admit_again(&sign_in).await;
-            matches!(now, Ok(Some(now)) if parts.iter().all(|part| now.servers.contains(part)))
+            let (sign_in, parts) = found?;
+            let admission = self.admit_again(&sign_in).await.ok()??;
+            if !parts.iter().all(|part| admission.servers.contains(part)) {
+                return None;
+            }
+            let now = self.store.now();
+            let stored = self.store.tokens(&TokenSlot::Provider(admission.owner)).ok()??;
+            let interval = self.sso.account_check;
+            // Older tokens have no refresh token, or the provider is unreachable.
+            let retry = interval.min(UNCONFIRMED_CHECK_EVERY);
+            let fresh_for = interval.checked_sub(stored.tokens.age(now)).unwrap_or(retry);
+            Some(fresh_for.min(Duration::from_micros(admission.ends.0.saturating_sub(now.0))))
         })
     }
 }
