@@ -1,6 +1,5 @@
 //! Encrypted server credentials and their wrapped keys. The state can decrypt neither.
 
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -39,6 +38,8 @@ pub(crate) struct CredentialTables {
     rows: StateTable<CredentialId, Credential>,
     pub(crate) names: InlineTable<CredentialName, CredentialId>,
     by_name: NameIndex<CredentialId>,
+    /// `names` misses a row after a rename has merged two spellings of its owner.
+    by_owner: NameIndex<CredentialId>,
     /// The usage of credentials that were not obtained by OAuth.
     pub(crate) set: Usage,
     /// The usage of credentials that were obtained by OAuth.
@@ -88,6 +89,9 @@ impl CredentialTables {
         let name = credential_name(credential.owner.as_deref(), &credential.name);
         self.names.insert(name, credential.id);
         self.by_name.set(&credential.name, credential.id, true);
+        if let Some(owner) = &credential.owner {
+            self.by_owner.set(owner, credential.id, true);
+        }
         self.rows.insert(credential.id, credential);
     }
 
@@ -102,6 +106,9 @@ impl CredentialTables {
         usage.bytes = usage.bytes.saturating_sub(old.sealed.len());
         self.names.remove(&credential_name(old.owner.as_deref(), &old.name));
         self.by_name.set(&old.name, old.id, false);
+        if let Some(owner) = &old.owner {
+            self.by_owner.set(owner, old.id, false);
+        }
         Some(old)
     }
 }
@@ -116,10 +123,8 @@ pub fn sealed_by(sealed: &[u8]) -> Option<u32> {
 impl State {
     /// A user's credentials, ordered by ID.
     pub fn credentials_of(&self, owner: &str) -> impl Iterator<Item = &Credential> {
-        let key = Some(UserKey::of(owner));
-        let later = self.credentials.names.range((key.clone(), String::new(), None)..);
-        let ids = BTreeSet::from_iter(later.map_while(|(name, id)| (name.0 == key).then_some(id)));
-        let similar = ids.into_iter().filter_map(|id| self.credentials.get(id));
+        let ids = self.credentials.by_owner.candidates(owner);
+        let similar = ids.filter_map(|id| self.credentials.get(id));
         similar.filter(move |credential| self.is_owned_by(credential.owner.as_deref(), owner))
     }
 
