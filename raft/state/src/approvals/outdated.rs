@@ -28,6 +28,15 @@ impl State {
         self.void(entry, self.outdated(self.requests_of(grant)));
     }
 
+    /// Runs before a grant changes. Its expiry has changed no row, and a later one must not revive
+    /// its requests.
+    pub(crate) fn void_requests_if_expired(&mut self, entry: &mut Entry, grant: GrantId) {
+        let expires = self.grant(&grant).and_then(|grant| grant.expires);
+        if self.version() >= RELEASE_1_2 && expires.is_some_and(|end| end <= entry.t) {
+            self.void_outdated_requests_of(entry, grant);
+        }
+    }
+
     /// The row of a removed credential no longer says whose it was, so its command does.
     pub(crate) fn void_requests_with_credential(&mut self, entry: &mut Entry, owner: Option<&str>) {
         if self.version() < RELEASE_1_2 {
@@ -63,6 +72,11 @@ impl State {
             objects.insert(match row {
                 Row::Grant(grant) => {
                     found.extend(self.requests_of(*grant));
+                    continue;
+                }
+                // The accounts decide which spellings of a name share their credentials.
+                Row::OAuth(OAuthRow::SsoUser(name)) => {
+                    found.extend(self.grants_of_owner(name).flat_map(|it| self.requests_of(it.id)));
                     continue;
                 }
                 Row::Policy(name) if self.is_guardrail(name) => return None,

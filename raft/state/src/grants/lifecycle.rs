@@ -180,6 +180,7 @@ impl State {
         let row = Row::Grant(id);
         let before = self.row_digest(&row);
         let is_active = grant.revoked_at.is_none();
+        self.void_requests_if_expired(entry, id);
         let former = self.insert_grant(grant);
         if is_active {
             self.register_grant(entry, id);
