@@ -96,6 +96,7 @@ impl State {
         for row in &entry.dirty {
             if let Row::Grant(id) | Row::Parts(id) | Row::Sender(SenderRow::Binding(id)) = row {
                 changed.extend(self.ids_under(*id));
+                changed.extend(self.parent_of(id).into_iter().flat_map(|it| self.ids_under(it.id)));
             }
         }
         changed.sort_unstable();
@@ -121,11 +122,14 @@ impl State {
             return None;
         }
         // A part has its grant's binding, because a team's basis has only the parts.
-        let holder = self.token_holder(grant).id;
-        let prefix = self.parts.rows.get(&holder).and_then(|row| row.prefix_of(grant.id));
+        let holder = self.token_holder(grant);
+        // A team sees a grant without a server of its own only while it has all the parts.
+        let is_only_parts = holder.server == ServerId::ALL && holder.has_token();
+        let parts = is_only_parts.then(|| self.parts_of(holder).count());
+        let prefix = self.parts.rows.get(&holder.id).and_then(|row| row.prefix_of(grant.id));
         let expires = grant.expires.map(|time| time.0);
         let own = (grant.id, &grant.label, grant.server, &grant.owner, &grant.policy, expires);
-        let digest = Sha256::digest(encode(&(own, prefix, self.binding(&holder))));
+        let digest = Sha256::digest(encode(&(own, prefix, parts, self.binding(&holder.id))));
         Some(((grant.server, grant.id), digest.into()))
     }
 }
