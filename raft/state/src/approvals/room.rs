@@ -44,8 +44,7 @@ impl State {
         }
         let is_large = parts.iter().any(|part| part.len() > limits::SEALED_BYTES);
         let room = self.limit(Bound::RequestsBytes).max;
-        // Large requests cannot fill the last part, so that small ones always find room. It begins
-        // above the share at which operators are warned.
+        // Some room is only for small requests. An eighth lets the warning come before a refusal.
         let reserved = if self.version() >= RELEASE_1_2 { room / 8 } else { room / 4 };
         let most = if is_large { room.saturating_sub(reserved) } else { room };
         (total < most && !self.is_full(Bound::Requests)).then_some(displaced)

@@ -324,7 +324,7 @@ impl State {
         new: GrantId,
         allowed: Vec<NewPart>,
     ) -> CommandStepResult {
-        within("servers", allowed.len(), limits::GRANT_SERVERS)?;
+        within("servers", allowed.len(), self.limit(Bound::GrantServers).max)?;
         if !self.are_rules(rules) {
             return Err(CommandResult::Stale);
         }
@@ -367,7 +367,8 @@ impl State {
         // A hooks server needs a sign-in of its own.
         let is_mcp = self.server(&server).is_some_and(|it| !it.upstream.is_hooks());
         let parts = others.chain(of(server).filter(|_| is_part && is_mcp));
-        let ids = parts.take(limits::GRANT_SERVERS).map(|it| (it.id, it.server)).collect();
+        let most = self.limit(Bound::GrantServers).max;
+        let ids = parts.take(most).map(|it| (it.id, it.server)).collect();
         drop(self.set_sso_parts(entry, &all, ids));
     }
 
