@@ -136,10 +136,6 @@ impl State {
                     return CommandResult::NotDecided(ApprovalFailure::Alone);
                 }
                 let may_void = change.rules().consequences().voids_approvals;
-                if !is_brief(&command) {
-                    // It may have a plan, which the entry's earlier commands can make stale.
-                    self.update_basis(entry);
-                }
                 let result = self.command(entry, place.into(), command);
                 if may_void && self.version() >= APPROVAL_TERMS {
                     self.void_outdated_requests(entry);

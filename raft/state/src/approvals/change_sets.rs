@@ -43,7 +43,8 @@ impl State {
 
     /// The set's commands, if it is within its limits and fits the current configuration.
     pub(crate) fn checked_commands(
-        &self,
+        &mut self,
+        entry: &Entry,
         set: &ChangeSet,
         team: Option<&str>,
     ) -> Result<Vec<Command>, CommandResult> {
@@ -54,6 +55,8 @@ impl State {
         within("bytes of changes", bytes, limits::SET_BYTES)?;
         if let Some(plan) = &set.plan {
             within("source", plan.source.len(), limits::REASON_BYTES)?;
+            // The entry's earlier commands can make the plan stale.
+            self.update_basis(entry);
             if !self.has_basis(team, &plan.basis) {
                 return Err(CommandResult::Stale);
             }
@@ -72,7 +75,7 @@ impl State {
         team: Option<&str>,
         waited_us: u64,
     ) -> CommandStepResult {
-        let commands = self.checked_commands(set, team)?;
+        let commands = self.checked_commands(entry, set, team)?;
         let objects = commands.iter().filter_map(|command| self.managed_key(command)).collect();
         // A single command changes nothing unless it succeeds.
         let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));

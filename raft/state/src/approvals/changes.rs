@@ -134,7 +134,7 @@ impl State {
             ProposedChange::Access(request) => self.check_access_request(request)?,
             ProposedChange::Policy(put) => active::check(put)?,
             ProposedChange::Setting(..) => self.check_enough_approvers(&change)?,
-            ProposedChange::Set(set) => drop(self.checked_commands(set, team_name)?),
+            ProposedChange::Set(set) => drop(self.checked_commands(entry, set, team_name)?),
             ProposedChange::Action(actor, action) => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
                 within("action", action.len(), limits::TITLE_BYTES)?;
