@@ -35,6 +35,8 @@ const EPOCH_US: i64 = 1_795_514_400_000_000;
 const HEAL_US: u64 = 60_000_000;
 /// Time for a purge, beyond two rotations that each wait for a member.
 const PURGE_MARGIN_US: u64 = 10_000_000;
+/// The time between two checks of the indexes.
+const INDEX_CHECK_US: u64 = 5000 * SLICE_US;
 
 /// A machine of the cluster.
 pub(crate) struct Machine {
@@ -172,6 +174,19 @@ impl World {
             self.run_machine(node, until);
         }
         self.now_us = until;
+        if until.is_multiple_of(INDEX_CHECK_US)
+            && let Err(what) = self.check_indexes()
+        {
+            self.witness.violate("indexes", what);
+        }
+    }
+
+    /// Runs no task and draws no random number, so the run's schedule stays the same.
+    fn check_indexes(&self) -> Result<(), String> {
+        self.machines.values().filter_map(Machine::gateway).try_for_each(|gateway| {
+            let checked = gateway.cluster.read(invariants::check_indexes);
+            checked.map_err(|what| format!("node {}: {what}", gateway.node))
+        })
     }
 
     fn run_machine(&mut self, node: u64, until: u64) {
@@ -416,6 +431,7 @@ impl World {
             audit_log: &audit_log,
         };
         invariants::check(&evidence, &self.witness)?;
+        self.check_indexes().map_err(|what| violation("indexes", what))?;
         healing.check(&audit_log).map_err(|what| violation("heal", what))?;
         let key = self.key.verifier();
         for (node, machine) in self.machines.iter().filter(|(_, m)| m.counts()) {

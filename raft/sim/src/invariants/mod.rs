@@ -6,6 +6,7 @@ mod calls;
 mod cosigned;
 mod heal;
 mod identical;
+mod indexes;
 mod locks;
 mod marks;
 mod payloads;
@@ -30,6 +31,7 @@ use crate::audit_log::AuditLog;
 use crate::history;
 
 pub(crate) use self::heal::{Healing, verify};
+pub(crate) use self::indexes::check_indexes;
 pub(crate) use self::purged::check_purged;
 
 /// A violated invariant.
