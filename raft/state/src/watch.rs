@@ -116,6 +116,7 @@ impl State {
             | Row::JoinToken(_)
             | Row::Known(_)
             | Row::LegalHold(_)
+            | Row::Managed(_)
             | Row::Manifest(_)
             | Row::Mark(_)
             | Row::Meta
