@@ -33,7 +33,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
-	connections advisories scale idle-streams sizing
+	connections advisories scale idle-streams sizing age
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -324,6 +324,10 @@ custody: toolchain #suite The archive in MinIO under faults, keys in SoftHSM and
 	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
 
+age: toolchain #suite A start, a join and a backup take the same memory at one and five million day keys
+	$(call programs,tollbook loadtest)
+	$(PROGRAMS)/loadtest day-keys --grants 5000 --growth
+
 advisories: toolchain #suite Our dependencies against the RustSec database; skipped if that cannot be fetched
 	bash tests/lint/advisories
 
@@ -365,7 +369,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: export TOLLBOOK_THOROUGH := 1
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale desktop-test deploy-test advisories ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 

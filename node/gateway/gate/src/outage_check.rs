@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_state::command::GrantId;
+use tollbook_state::command::{GrantId, Micros, ServerId};
 use tollbook_state::{PROVIDER_TOKENS, Server, State, server_tokens};
 use tollbook_upstream::stdio::{ProcessLimit, ProcessOwner};
 use tollbook_upstream::tls::certificate_validity;
@@ -40,15 +40,18 @@ pub async fn check(gateway: &Arc<Gateway>) {
 fn check_all(gateway: &Gateway) {
     let now = gateway.replica.now();
     let state = gateway.replica.copy();
-    let is_active = |grant: &&tollbook_state::Grant| {
-        grant.revoked_at.is_none() && grant.expires.is_none_or(|end| now < end)
-    };
     let found = state.servers().filter_map(|server| {
-        let grant = state.grants_on(server.id).find(is_active)?;
-        Some((server.id, check_server(gateway, server, grant.id)?))
+        let grant = active_grant(&state, server.id, now)?;
+        Some((server.id, check_server(gateway, server, grant)?))
     });
     let found = found.collect();
     gateway.replica.read(|state| gateway.ledger.outages.set_checked(state, found));
+}
+
+/// One of a server's active grants.
+fn active_grant(state: &State, server: ServerId, now: Micros) -> Option<GrantId> {
+    let mut unrevoked = state.grants_on(server).filter(|grant| grant.revoked_at.is_none());
+    unrevoked.find(|grant| grant.expires.is_none_or(|end| now < end)).map(|grant| grant.id)
 }
 
 fn check_server(gateway: &Gateway, server: &Server, grant: GrantId) -> Option<ServerOutage> {
@@ -118,8 +121,7 @@ pub(crate) fn note_unsent(gateway: &Gateway, grant: &Grant, error: &NotSent, has
     };
     if grant.is_own() {
         let now = gateway.replica.now();
-        let granted = gateway.replica.read(|state| granted_servers(state, now));
-        if !granted.contains_key(&grant.server) {
+        if gateway.replica.read(|state| active_grant(state, grant.server, now)).is_none() {
             return;
         }
     } else if !has_intent {

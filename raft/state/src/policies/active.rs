@@ -1,7 +1,5 @@
 //! Stores the active revision of each policy, as plain tables.
 
-use alloc::string::String;
-
 use tollbook_audit::actions::AdminAction;
 
 use crate::audit::admin_records::AdminChange;
