@@ -92,12 +92,6 @@ impl World {
             ToolCommand::Decide { user: "bob".into(), request: request.into(), refusal: None };
         assert!(matches!(self.one(decide.into()), CommandResult::Recorded { .. }));
     }
-
-    fn upgrade_for_terms(&mut self) {
-        self.one(Command::NodeStart { software: String::new(), start: 2, speaks: APPROVAL_TERMS });
-        self.one(Command::Version { version: APPROVAL_TERMS });
-        assert_eq!(self.state.version(), APPROVAL_TERMS);
-    }
 }
 
 #[test]
@@ -118,13 +112,13 @@ fn an_approval_is_void_once_its_terms_change() {
         ("the role expires", false, |world| world.wait(25 * HOUR)),
     ];
     // The same must hold for an approval that was stored under the previous cluster version.
-    for version in [SERVER_OPTIONS, APPROVAL_TERMS] {
+    for version in [SERVER_OPTIONS, APPROVAL_TERMS, RELEASE_1_2] {
         for (what, passes, change) in changes {
             let mut world = office(version);
             let request = world.request_for(1, 48);
             world.approve(&request);
             if version < APPROVAL_TERMS {
-                world.upgrade_for_terms();
+                world.upgrade_to(APPROVAL_TERMS);
             }
             change(&mut world);
             let status = world.state.request(&request).unwrap().status;

@@ -14,7 +14,7 @@ fn revision(digest: u8) -> PolicyPut {
     policy_put(PolicyDigest([digest; 32]), Vec::new())
 }
 
-fn propose(digest: u8, kind: ChangeKind) -> Command {
+pub(crate) fn propose(digest: u8, kind: ChangeKind) -> Command {
     ConsoleCommand::Propose(digest.to_string(), ProposedChange::Policy(revision(digest)), kind)
         .into()
 }
@@ -23,7 +23,7 @@ fn force(setting: TwoPersonMode) -> Command {
     ConsoleCommand::Force { actor: "admin".into(), setting, reason: Some("lost".into()) }.into()
 }
 
-fn ticket(hash: u8, holder: TicketHolder) -> Ticket {
+pub(crate) fn ticket(hash: u8, holder: TicketHolder) -> Ticket {
     Ticket { hash: TokenHash([hash; 32]), holder, until: Micros(START + HOUR), is_used: false }
 }
 

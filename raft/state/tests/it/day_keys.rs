@@ -80,7 +80,7 @@ fn encrypting_replaces_plaintext_and_does_not_revive_an_erased_key() {
     world.day_keys(3);
     world.run(vec![put(GRANT, [0], 8, false), erase(1), put(GRANT, 0..4, 7, true)]);
     assert_eq!(on_disk(&world), [(0, 7), (2, 7)]);
-    assert_eq!(world.state.plain_day_keys().len(), 0);
+    assert_eq!(world.state.plain_day_keys().count(), 0);
     assert!(world.state.has_had_day_key(&GRANT, 1));
 }
 

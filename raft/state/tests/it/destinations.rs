@@ -12,7 +12,7 @@ use crate::world::{HOUR, World, grant_put};
 const DAY: u64 = 24 * HOUR;
 const HELD: CommandResult = CommandResult::Rejected(Rejection::Held);
 
-fn destination(name: &str, kind: DestinationKind) -> Command {
+pub(crate) fn destination(name: &str, kind: DestinationKind) -> Command {
     let settings = DestinationSettings {
         kind,
         url: Some("https://siem.example/in".into()),

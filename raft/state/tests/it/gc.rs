@@ -210,11 +210,11 @@ fn day_keys_are_deleted_when_their_records_are_pruned() {
     };
     assert_eq!(world.one(prune(records + 1)), CommandResult::NotFound);
     world.one(Command::Seal);
-    assert_eq!(world.state.plain_day_keys().len(), limits::FORGET_ROWS + 3);
+    assert_eq!(world.state.plain_day_keys().count(), limits::FORGET_ROWS + 3);
     assert!(RECORDED(&world.one(prune(records))));
     assert_eq!(world.last()["k"], "prune");
     world.one(Command::Seal);
-    assert_eq!(world.state.plain_day_keys().len(), 3);
+    assert_eq!(world.state.plain_day_keys().count(), 3);
     world.one(Command::Seal);
     let left: Vec<u32> = world.state.days_with_keys(GRANT).collect();
     // Yesterday's key stays: a call that began before midnight can have a record after midnight.

@@ -23,7 +23,7 @@ use tollbook_state::{Payload, Pruned, State, limits};
 
 const WRITE: &str = "TOLLBOOK_WRITE_GOLDEN";
 
-fn golden(name: &str, bytes: &[u8]) -> String {
+pub(crate) fn golden(name: &str, bytes: &[u8]) -> String {
     let mut hex = String::new();
     for line in bytes.chunks(32) {
         for byte in line {

@@ -10,7 +10,7 @@ use crate::world::{GRANT, World, allow, call, intent, outcome, server_put};
 
 const OTHER: SetHolder = SetHolder::User(UserId(99));
 
-fn key(kind: HookFactKind, number: usize) -> HookKey {
+pub(crate) fn key(kind: HookFactKind, number: usize) -> HookKey {
     HookKey::new(kind, SetHolder::Grant(GRANT), number.to_string().as_bytes())
 }
 
@@ -18,7 +18,7 @@ fn workspace(bytes: u32) -> Option<HookFact> {
     Some(HookFact::Workspace { bytes, hash: Handle([3; 16]) })
 }
 
-fn await_call(key: HookKey) -> Command {
+pub(crate) fn await_call(key: HookKey) -> Command {
     Command::HookPut(key, Some(HookFact::Call(call(1), [4; 32])))
 }
 

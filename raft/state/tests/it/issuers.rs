@@ -22,7 +22,7 @@ fn rule(subject: &str, claims: &[(&str, &str)]) -> IssuerRule {
     }
 }
 
-fn settings() -> IssuerSettings {
+pub(crate) fn settings() -> IssuerSettings {
     IssuerSettings {
         issuer: "https://ci.example".into(),
         usage: IssuerUse::Workload,

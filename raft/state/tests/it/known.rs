@@ -13,12 +13,12 @@ use tollbook_state::{ApprovalFailure, CommandResult};
 
 use crate::world::{DIGEST, GRANT, HOUR, START, World, allow, call, intent};
 
-const KEY: HolderKey =
+pub(crate) const KEY: HolderKey =
     HolderKey { id: [5; 16], sealed: SealedDayKey { generation: 1, bytes: [6; 32] } };
 const HASH: ValueHash = ValueHash([7; 16]);
 const FINGERPRINT: ValueFingerprint = ValueFingerprint { word: 100, bits: 0b101 };
 
-fn values(holder: SetHolder) -> SealedValues {
+pub(crate) fn values(holder: SetHolder) -> SealedValues {
     SealedValues {
         holder,
         key: KEY.id,

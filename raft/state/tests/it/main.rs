@@ -10,6 +10,10 @@ mod asserted;
 #[cfg(test)]
 mod batches;
 #[cfg(test)]
+mod capacity;
+#[cfg(test)]
+mod census;
+#[cfg(test)]
 mod change_sets;
 #[cfg(test)]
 mod clock;
@@ -49,6 +53,8 @@ mod log_keys;
 #[cfg(test)]
 mod malformed_input;
 #[cfg(test)]
+mod managed;
+#[cfg(test)]
 mod marks;
 #[cfg(test)]
 mod model;
@@ -61,9 +67,13 @@ mod objects;
 #[cfg(test)]
 mod outcomes;
 #[cfg(test)]
+mod outdated;
+#[cfg(test)]
 mod parts;
 #[cfg(test)]
 mod payloads;
+#[cfg(test)]
+mod plans;
 #[cfg(test)]
 mod quotas;
 #[cfg(test)]

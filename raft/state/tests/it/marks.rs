@@ -10,7 +10,7 @@ use tollbook_state::{CommandResult, ElementResult, limits};
 
 use crate::world::{GRANT, HOUR, World, allow, call, ended, intent, outcome};
 
-const KEY: HolderKey =
+pub(crate) const KEY: HolderKey =
     HolderKey { id: [1; 16], sealed: SealedDayKey { generation: 1, bytes: [2; 32] } };
 
 fn with_key() -> World {
@@ -20,7 +20,7 @@ fn with_key() -> World {
 }
 
 /// A call that leaves these marks for an hour, and is denied if one exists.
-fn marking(payments: &[u8]) -> RuleFacts {
+pub(crate) fn marking(payments: &[u8]) -> RuleFacts {
     let hashes = Vec::from_iter(payments.iter().map(|byte| ValueHash([*byte; 16])));
     let left = vec![LeftMarks { rule: 0, seconds: 3600, hashes: hashes.clone() }];
     let tested = vec![TestedMarks { rule: 0, is_own: false, hashes }];
@@ -48,7 +48,7 @@ fn calls_resuming(all: &[(u8, RuleFacts)], resumes: Option<Handle>) -> Command {
     Command::IntentWith(IntentFrom { resumes, ..asked }, fields)
 }
 
-fn calls(all: &[(u8, RuleFacts)]) -> Command {
+pub(crate) fn calls(all: &[(u8, RuleFacts)]) -> Command {
     calls_resuming(all, None)
 }
 
@@ -56,7 +56,7 @@ fn is_admitted(world: &mut World, id: u8, facts: RuleFacts) -> bool {
     matches!(world.one(calls(&[(id, facts)])), CommandResult::Admitted(_))
 }
 
-fn check_put(is_record_only: bool, expected: u64) -> Command {
+pub(crate) fn check_put(is_record_only: bool, expected: u64) -> Command {
     let settings = CheckSettings {
         url: "https://pdp.example/".into(),
         credential: Some("c".into()),
@@ -119,7 +119,7 @@ fn a_mark_stays_until_it_expires_unless_its_call_provably_did_not_run() {
         assert_eq!(is_admitted(&mut world, 3, marking(&[1])), !stays, "{status:?}");
         world.wait(HOUR);
         assert!(is_admitted(&mut world, 4, marking(&[1])));
-        assert_eq!(world.state.marks().len(), 1);
+        assert_eq!(world.state.marks().count(), 1);
     }
 }
 
@@ -131,7 +131,7 @@ fn a_repeat_within_a_call_or_a_batch_counts_and_a_denied_batch_leaves_nothing() 
     assert!(
         matches!(&result, CommandResult::Denied(all) if all[0] == ElementResult::NotRun(call(2)))
     );
-    assert_eq!(world.state.marks().len(), 0);
+    assert_eq!(world.state.marks().count(), 0);
 }
 
 #[test]

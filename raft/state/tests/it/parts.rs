@@ -13,11 +13,11 @@ use crate::world::{
     server_put,
 };
 
-fn server(number: u8) -> ServerId {
+pub(crate) fn server(number: u8) -> ServerId {
     if number == 0 { SERVER } else { ServerId([100 + number; 16]) }
 }
 
-fn part(id: u8, at: u8) -> NewPart {
+pub(crate) fn part(id: u8, at: u8) -> NewPart {
     NewPart { id: GrantId([b'a' + id; 12]), server: server(at), policy: Some("p".into()) }
 }
 
@@ -26,16 +26,16 @@ fn add_for(owner: Option<&str>, part: NewPart, prefix: &str) -> Command {
     PartCommand::Add { actor, grant: GRANT, owner, part, prefix }.into()
 }
 
-fn add(part: NewPart, prefix: &str) -> Command {
+pub(crate) fn add(part: NewPart, prefix: &str) -> Command {
     add_for(Some("ann"), part, prefix)
 }
 
-fn remove(at: u8) -> Command {
+pub(crate) fn remove(at: u8) -> Command {
     let (actor, server) = ("root".into(), server(at));
     PartCommand::Remove { actor, grant: GRANT, server }.into()
 }
 
-fn revoke(grant: GrantId) -> Command {
+pub(crate) fn revoke(grant: GrantId) -> Command {
     let (actor, expected) = ("root".into(), None);
     Command::GrantRevoke { actor, grant, expected }
 }
@@ -55,7 +55,7 @@ fn world() -> World {
     world_of(GRANT_PARTS)
 }
 
-fn world_of(version: u16) -> World {
+pub(crate) fn world_of(version: u16) -> World {
     let mut world = World::of_version(version);
     for number in 1..=3 {
         let (server, name) = (server(number), format!("s{number}"));

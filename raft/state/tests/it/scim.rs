@@ -24,7 +24,7 @@ pub(crate) fn configure(is_enabled: bool) -> Command {
     ScimCommand::Configure { actor, is_enabled, groups }.into()
 }
 
-fn user(number: u8, expected: u64, name: &str, is_active: bool) -> Command {
+pub(crate) fn user(number: u8, expected: u64, name: &str, is_active: bool) -> Command {
     let profile = ScimProfile {
         user_name: name.into(),
         // Users 1 and 11 are one account at the provider.
@@ -35,7 +35,7 @@ fn user(number: u8, expected: u64, name: &str, is_active: bool) -> Command {
     ScimCommand::UserPut { id: id(number), expected, profile }.into()
 }
 
-fn group(new_name: Option<&str>, members: &[(u8, bool)]) -> Command {
+pub(crate) fn group(new_name: Option<&str>, members: &[(u8, bool)]) -> Command {
     let change = ScimGroupChange {
         display_name: new_name.map(Into::into),
         members: members.iter().map(|(user, is)| (id(*user), *is)).collect(),

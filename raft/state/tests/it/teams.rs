@@ -19,21 +19,21 @@ use crate::world::{
 
 const GUARDRAIL: PolicyDigest = PolicyDigest([2; 32]);
 
-fn team(name: &str) -> Command {
+pub(crate) fn team(name: &str) -> Command {
     TeamCommand::Put { actor: "admin".into(), name: name.into(), description: "d".into() }.into()
 }
 
-fn move_to(team: &str, objects: &[TeamObject]) -> Command {
+pub(crate) fn move_to(team: &str, objects: &[TeamObject]) -> Command {
     let (objects, to) = (objects.to_vec(), Some(team.into()));
     TeamCommand::Move { actor: "admin".into(), objects, to }.into()
 }
 
-fn attach(policy: &str, scopes: &[GuardrailScope]) -> Command {
+pub(crate) fn attach(policy: &str, scopes: &[GuardrailScope]) -> Command {
     let scopes = BTreeSet::from_iter(scopes.iter().cloned());
     TeamCommand::GuardrailPut { actor: "admin".into(), policy: policy.into(), scopes }.into()
 }
 
-fn on_behalf(team: &str, command: &Command) -> Command {
+pub(crate) fn on_behalf(team: &str, command: &Command) -> Command {
     TeamCommand::OnBehalf { team: team.into(), is_central: false, command: encode(command) }.into()
 }
 

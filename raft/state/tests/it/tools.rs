@@ -17,7 +17,7 @@ use crate::world::{
     DIGEST, GRANT, HOUR, SERVER, START, World, allow, call, deny, ended, intent, server_put,
 };
 
-fn listed(name: &str, hash: u8, is_last: bool) -> Command {
+pub(crate) fn listed(name: &str, hash: u8, is_last: bool) -> Command {
     let definition = Definition {
         hash: [hash; 32],
         shape: [hash; 32],

@@ -1,12 +1,13 @@
 //! Case-insensitive user names, and the migration of names that earlier versions stored.
 
 use tollbook_state::command::{
-    Account, Command, CredentialPut, GrantId, GrantPut, Intent, Micros, OAuthCommand,
-    RoleAssignment, SERVER_OPTIONS, Scope, SsoUserPut, StaffRole, Status, Subject, TokenHash,
-    ToolCommand, VaultCommand, Window,
+    Account, Command, Counter, CounterKey, CredentialPut, GrantId, GrantPut, Intent, Micros,
+    OAuthCommand, RELEASE_1_1, RELEASE_1_2, RoleAssignment, SERVER_OPTIONS, Scope, SsoUserPut,
+    StaffRole, Status, Subject, TokenHash, ToolCommand, VaultCommand, Window,
 };
 use tollbook_state::{CommandResult, PROVIDER_TOKENS, USER_KEYS, Unauthorised, UserKey};
 
+use crate::change_sets::rename;
 use crate::tools::labelled;
 use crate::vault;
 use crate::world::{
@@ -170,4 +171,48 @@ fn two_accounts_from_before_keep_working_and_only_one_has_the_role() {
     assert!(!world.state.is_revoked(&GRANT) && world.state.is_revoked(&OTHER));
     assert!(world.state.role_assignment_of("ann").is_some());
     assert!(world.state.name_collisions().is_empty());
+}
+
+#[test]
+fn a_rename_moves_the_counters_of_every_window_and_no_others() {
+    let counters = |renamed: &str| {
+        let mut all = Vec::new();
+        for (window, hours) in [(Window::Hour, 1), (Window::Day, 14), (Window::Month, 14)] {
+            let owners = ["amy", renamed, "bob"].map(|name| Account::Owner(name.into()));
+            for account in
+                owners.into_iter().chain([Account::Grant(GRANT), Account::Ownerless(GRANT)])
+            {
+                for name in ["bytes", "calls"] {
+                    let key = CounterKey {
+                        end: Micros(START + hours * HOUR),
+                        start: Micros(START),
+                        window,
+                        account: account.clone(),
+                        counter: name.into(),
+                    };
+                    all.push(Counter { key, used: all.len() as u64 + 1 });
+                }
+            }
+        }
+        all
+    };
+    for version in [RELEASE_1_1, RELEASE_1_2] {
+        let mut world = World::of_version(version);
+        let put = Command::CountersPut { actor: "admin".into(), counters: counters("ann") };
+        world.accept(vec![put, rename("ann", "Zoe")]);
+        assert_eq!(world.state.counters().count(), 30);
+        for counter in counters("zoe") {
+            assert_eq!(world.state.used(&counter.key), counter.used, "{counter:?}");
+        }
+    }
+}
+
+#[test]
+fn a_rename_that_merges_two_spellings_loses_no_credential() {
+    let mut world = old_cluster();
+    world.store_key("ann", 1);
+    world.store_key("Ann", 2);
+    world.upgrade_to(RELEASE_1_1);
+    world.accept(vec![rename("ann", "zoe")]);
+    assert_eq!(world.state.credentials_of("zoe").count(), 2);
 }

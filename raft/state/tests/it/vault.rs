@@ -11,7 +11,7 @@ use crate::world::{RECORDED, World, call, charge, ended, grant_put};
 const ACTOR: &str = "admin";
 
 /// A fake encrypted value, with the number of its data key in the plaintext header.
-fn sealed(number: u32, bytes: usize) -> Vec<u8> {
+pub(crate) fn sealed(number: u32, bytes: usize) -> Vec<u8> {
     let mut sealed = vec![1, 1];
     sealed.extend_from_slice(&number.to_le_bytes());
     sealed.resize(sealed.len() + bytes, 7);
@@ -39,7 +39,7 @@ pub(crate) fn put(id: u8, name: &str, by: u32, expected: u64) -> CredentialPut {
     }
 }
 
-fn set(put: CredentialPut) -> Command {
+pub(crate) fn set(put: CredentialPut) -> Command {
     Command::Vault(VaultCommand::CredentialPut(put))
 }
 

@@ -14,8 +14,8 @@ use tollbook_state::command::{
     Upstream, Window,
 };
 use tollbook_state::{
-    Account, Changed, CommandResult, Counter, CounterKey, DISK_ROWS, Effects, EntryMeta, Member,
-    MemberRole, Membership, Payload, State, limits,
+    Account, Bound, Changed, CommandResult, Counter, CounterKey, DISK_ROWS, Effects, EntryMeta,
+    Member, MemberRole, Membership, Payload, State, SystemLimit, limits,
 };
 
 /// 2026-11-24T10:00:00Z.
@@ -26,9 +26,12 @@ pub(crate) const GRANT: GrantId = GrantId(*b"grant0000001");
 pub(crate) const SERVER: ServerId = ServerId([7; 16]);
 pub(crate) const DIGEST: PolicyDigest = PolicyDigest([1; 32]);
 
+#[derive(Clone)]
 pub(crate) struct World {
     pub(crate) state: State,
     twin: State,
+    /// It is in no row, so each reloaded state gets it again.
+    lowered_limit: Option<SystemLimit>,
     /// The rows that a store would hold.
     pub(crate) rows: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) frames: Vec<Frame>,
@@ -48,6 +51,7 @@ impl World {
         Self {
             state: State::new(),
             twin: State::new(),
+            lowered_limit: None,
             rows: BTreeMap::new(),
             frames: Vec::new(),
             clock: START,
@@ -102,6 +106,28 @@ impl World {
 
     pub(crate) fn wait(&mut self, us: u64) {
         self.clock += us;
+    }
+
+    pub(crate) fn lower_limit(&mut self, bound: Bound, max: usize) {
+        self.lowered_limit = Some(SystemLimit { bound, max });
+        self.state.lower_limit(bound, max);
+        self.twin.lower_limit(bound, max);
+    }
+
+    pub(crate) fn upgrade_to(&mut self, version: u16) {
+        self.one(Command::NodeStart { software: String::new(), start: 2, speaks: version });
+        self.one(Command::Version { version });
+        assert_eq!(self.state.version(), version);
+    }
+
+    /// Applies commands that must all succeed.
+    #[track_caller]
+    pub(crate) fn accept(&mut self, commands: Vec<Command>) {
+        for (result, command) in self.run(commands.clone()).iter().zip(commands) {
+            let is_done =
+                matches!(result, CommandResult::Put { .. } | CommandResult::Recorded { .. });
+            assert!(is_done, "{result:?}: {command:?}");
+        }
     }
 
     pub(crate) fn one(&mut self, command: Command) -> CommandResult {
@@ -170,10 +196,14 @@ impl World {
                 None => self.rows.remove(key),
             };
         }
-        let loaded = State::load(self.rows.clone().into_iter()).expect("what was written loads");
+        let mut loaded =
+            State::load(self.rows.clone().into_iter()).expect("what was written loads");
+        assert_eq!(State::from_bytes(&self.state.to_bytes()).as_ref(), Ok(&loaded));
+        if let Some(limit) = self.lowered_limit {
+            loaded.lower_limit(limit.bound, limit.max);
+        }
         assert_eq!(loaded, self.state);
         assert_eq!(loaded.digest(), self.state.digest());
-        assert_eq!(State::from_bytes(&self.state.to_bytes()), Ok(loaded));
         let stored: BTreeMap<_, _> = self.state.stored().collect();
         let mut rows = self.rows.clone();
         rows.retain(|key, _| key[0] != DISK_ROWS);

@@ -1,0 +1,150 @@
+//! Which changes of grants make a plan stale, also across an upgrade.
+
+use tollbook_state::command::{
+    ChangeKind, Command, GrantId, GrantPut, Micros, NewPart, OAuthCommand, PartCommand,
+    RELEASE_1_1, RELEASE_1_2, ServerPut, StaffRole, TeamObject,
+};
+use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult, limits};
+
+use crate::change_sets::{approve, assign, new_grant, propose, rename, role, set};
+use crate::parts::{add, part, remove, revoke, server, world_of};
+use crate::senders::bind;
+use crate::teams::{move_to, on_behalf, team};
+use crate::world::{GRANT, HOUR, START, World, grant_put, server_put};
+use crate::{console, oauth, vault};
+
+const CENTRAL: Option<&str> = None;
+const RED: Option<&str> = Some("red");
+const BLUE: Option<&str> = Some("blue");
+
+/// Red has the servers 0 to 2, and blue has server 3. The grant has the servers 0 and 1.
+fn company(version: u16) -> World {
+    let mut world = world_of(version);
+    world.accept(vec![
+        team("red"),
+        team("blue"),
+        move_to("red", &[0, 1, 2].map(|number| TeamObject::Server(server(number)))),
+        move_to("blue", &[TeamObject::Server(server(3))]),
+        assign(role("root", StaffRole::Administrator, &[])),
+        add(part(1, 1), "mail"),
+    ]);
+    world
+}
+
+/// A plan for the present state, which needs approval.
+fn plan(world: &World, team: Option<&str>) -> Command {
+    let Some(team) = team else {
+        let basis = Some(world.state.configuration_digest());
+        return propose(
+            "central",
+            set("tina", basis, &[console::propose(100, ChangeKind::Proposal)]),
+        );
+    };
+    let basis = Some(world.state.team_view(team).configuration_digest());
+    let put = ServerPut { server: server(9), name: format!("{team}.new"), ..server_put() };
+    on_behalf(team, &propose(team, set("tina", basis, &[Command::ServerPut(put)])))
+}
+
+/// Checks whose plans a change makes stale, from an earlier entry and from the same one.
+#[track_caller]
+fn assert_stale(before: &World, change: &Command, stale: &[Option<&str>]) {
+    let teams = [CENTRAL, RED, BLUE];
+    let plans = Vec::from(teams.map(|team| plan(before, team)));
+    let mut world = before.clone();
+    world.accept(vec![change.clone()]);
+    let together = [vec![change.clone()], plans.clone()].concat();
+    for results in [world.run(plans), before.clone().run(together).split_off(1)] {
+        for (team, result) in teams.iter().zip(results) {
+            if stale.contains(team) {
+                assert_eq!(result, CommandResult::Stale, "{team:?}: {change:?}");
+            } else {
+                assert!(matches!(result, CommandResult::Recorded { .. }), "{team:?}: {change:?}");
+            }
+        }
+    }
+}
+
+fn expire() -> Command {
+    Command::GrantPut(GrantPut { expires: Some(Micros(START + HOUR)), expected: 1, ..grant_put() })
+}
+
+#[test]
+fn a_plan_that_was_pending_during_the_upgrade_is_stale_only_after_a_change() {
+    for team in [CENTRAL, RED] {
+        let mut world = company(RELEASE_1_1);
+        world.accept(vec![plan(&world, team)]);
+        world.upgrade_to(RELEASE_1_2);
+        let approval = approve("root", team.unwrap_or("central"));
+        let results = world.clone().run(vec![expire(), approval.clone()]);
+        assert_eq!(results[1], CommandResult::NotDecided(ApprovalFailure::Outdated));
+        world.accept(vec![approval]);
+        assert_eq!(world.state.change_requests().next().unwrap().status, ApprovalStatus::Approved);
+    }
+}
+
+#[test]
+fn each_change_of_a_grant_makes_plans_stale_except_those_of_other_teams() {
+    for version in [RELEASE_1_1, RELEASE_1_2] {
+        let world = company(version);
+        for change in [
+            new_grant(5),
+            Command::GrantPut(GrantPut { policy: None, expected: 1, ..grant_put() }),
+            expire(),
+            rename("ann", "anne"),
+            add(part(2, 2), "wiki"),
+            add(NewPart { id: GRANT, ..part(0, 0) }, "talk"),
+            remove(0),
+            remove(1),
+            bind(&["10.0.0.0/8"]),
+            revoke(GRANT),
+        ] {
+            assert_stale(&world, &change, &[CENTRAL, RED]);
+        }
+        assert_stale(&world, &add(part(3, 3), "wiki"), &[CENTRAL, BLUE]);
+    }
+}
+
+#[test]
+fn a_grant_without_its_first_server_makes_a_plan_stale_when_it_leaves_or_joins_the_team() {
+    for version in [RELEASE_1_1, RELEASE_1_2] {
+        let mut world = company(version);
+        world.accept(vec![remove(0)]);
+        assert_stale(&world, &bind(&["10.0.0.0/8"]), &[CENTRAL, RED]);
+        for change in [add(part(3, 3), "wiki"), remove(3)] {
+            assert_stale(&world, &change, &[CENTRAL, RED, BLUE]);
+            world.one(change);
+        }
+    }
+}
+
+#[test]
+fn the_deletion_of_an_expired_grant_makes_a_plan_stale() {
+    let mut world = company(RELEASE_1_2);
+    world.accept(vec![expire(), remove(0), bind(&["10.0.0.0/8"])]);
+    world.wait(limits::GRANT_KEEP_US + HOUR);
+    assert_stale(&world, &Command::Census, &[CENTRAL, RED]);
+}
+
+#[test]
+fn a_sign_in_makes_no_plan_stale() {
+    let mut world = company(RELEASE_1_2);
+    world.accept(vec![vault::key(1), oauth::rules("{}").into()]);
+    let plans = vec![plan(&world, CENTRAL), plan(&world, RED)];
+    world.sign_in("ann", 1);
+    let code = oauth::code(1);
+    let redeem = OAuthCommand::Redeem {
+        id: code.id,
+        proof: code.proof,
+        grant: GrantId([b'y'; 12]),
+        terms: oauth::terms(1),
+    };
+    let servers = PartCommand::SsoServers {
+        owner: "ann".into(),
+        rules: 1,
+        grant: GrantId([b'z'; 12]),
+        parts: vec![part(7, 1)],
+    };
+    world.accept(vec![OAuthCommand::CodePut(code).into(), redeem.into(), servers.into()]);
+    assert_eq!(world.state.grants().count(), 5);
+    world.accept(plans);
+}
