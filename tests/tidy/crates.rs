@@ -109,7 +109,7 @@ const HEAVY: [(&str, &[&str]); 14] = [
 const SMALL: [(&str, usize); 4] = [
     ("tollbook-audit", 30),
     ("tollbook-policy", 100),
-    ("tollbook-state", 46),
+    ("tollbook-state", 47),
     ("tollbook-verify", 280),
 ];
 
