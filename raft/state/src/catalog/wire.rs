@@ -43,6 +43,10 @@ pub(crate) fn is_brief(command: &Command) -> bool {
         | Command::User(_)
         | Command::Vault(_)
         | Command::Team(_) => false,
+        // A list of tools can void the approval requests of all users.
+        Command::Tools(inner) => {
+            matches!(**inner, ToolCommand::TaskPut(..) | ToolCommand::Seen { .. })
+        }
         _ => matches!(StateChange::of(command), StateChange::Cluster(ClusterChange::Routine)),
     }
 }

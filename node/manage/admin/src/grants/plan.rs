@@ -7,7 +7,7 @@ use tollbook_base::times::time;
 use tollbook_gate::token::Token;
 use tollbook_state::Grant;
 use tollbook_state::command::TeamObject;
-use tollbook_state::command::{Command, GrantId, Micros, ServerId};
+use tollbook_state::command::{Command, GrantId, ServerId};
 
 use super::grant_servers::{PartPlan, PartTerms};
 use super::operations::GrantTerms;

@@ -68,7 +68,7 @@ impl ValueView {
                 lines.extend(self.added(values));
             } else if let StateChange::Set(SetChange::Remove { values, .. }) = change {
                 let stored = state.known_values(holder, set);
-                let removed = values.iter().filter_map(|hash| stored.get_key_value(hash));
+                let removed = values.iter().filter_map(|hash| Some((hash, stored.get(hash)?)));
                 lines.extend(removed.map(|(hash, it)| self.line(&it.kind, hash, &it.sealed)));
             }
         }

@@ -173,7 +173,7 @@ pub(super) async fn add(
             .then(|| (values.len(), set.add(&actor, &key, (checked.kind, checked.until), &values)))
     };
     let (changed, commands) =
-        respond::blocking(seal).await?.ok_or(AdminApiError::Full(super::operations::SET_LIMIT))?;
+        respond::blocking(seal).await?.ok_or(AdminApiError::Full(operations::SET_LIMIT))?;
     let plural = if changed == 1 { "" } else { "s" };
     let title = format!("add {changed} value{plural} to set {name} of {subject}");
     commit(&context, &admin, title, &commands)

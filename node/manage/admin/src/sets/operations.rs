@@ -111,8 +111,9 @@ pub(super) fn expiry(text: &str, now: Micros) -> Result<WantedExpiry, AdminApiEr
 
 impl SetSnapshot {
     pub(super) fn of(state: &State, holder: SetHolder, name: &str, now: Micros) -> Self {
-        let mut values = state.known_values(holder, name).clone();
-        values.retain(|_, value| value.is_active(now));
+        let active =
+            state.known_values(holder, name).iter().filter(|(_, value)| value.is_active(now));
+        let values = active.map(|(hash, value)| (*hash, value.clone())).collect();
         Self { holder, name: name.to_owned(), values }
     }
 

@@ -37,7 +37,7 @@ fn of_server(state: &State, id: ServerId, (from, to): (Option<&str>, Option<&str
     let active = state.grants_on(id).filter(|grant| grant.revoked_at.is_none());
     let mut names = Vec::from_iter(active.map(|grant| &*grant.label));
     names.sort_unstable();
-    let grants = listed(names.into_iter());
+    let grants = listed(names);
     let mut lines =
         Vec::from_iter((!grants.is_empty()).then(|| format!("its grants move: {grants}")));
     lines.extend(
