@@ -220,10 +220,16 @@ impl Broker for TokenBroker {
                 return None;
             }
             let now = self.store.now();
+            let confirmed = self
+                .store
+                .replica
+                .read(|state| Some(state.sso_user(&admission.owner)?.confirmed))?;
+            let unconfirmed_for = Duration::from_micros(now.0.saturating_sub(confirmed.0));
+            let grace_left = self.provider().ok()?.rules.grace.checked_sub(unconfirmed_for);
             let stored = self.store.tokens(&TokenSlot::Provider(admission.owner)).ok()??;
             let interval = self.sso.account_check;
             // Older tokens have no refresh token, or the provider is unreachable.
-            let retry = interval.min(UNCONFIRMED_CHECK_EVERY);
+            let retry = interval.min(UNCONFIRMED_CHECK_EVERY).min(grace_left.unwrap_or(interval));
             let fresh_for = interval.checked_sub(stored.tokens.age(now)).unwrap_or(retry);
             Some(fresh_for.min(Duration::from_micros(admission.ends.0.saturating_sub(now.0))))
         })
