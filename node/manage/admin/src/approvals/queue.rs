@@ -69,8 +69,7 @@ pub(super) async fn list(
     QueryParams(asked): QueryParams<QueueParams>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    respond::blocking(move || respond::object(StatusCode::OK, &queue(&context, &asked)?, None))
-        .await?
+    respond::object(StatusCode::OK, &queue(&context, &asked)?, None)
 }
 
 fn queue(

@@ -58,7 +58,7 @@ pub(crate) async fn list(
     let (name, owner) = asked.parse_after(|key| key.split_once(':'))?;
     let name = name.to_owned();
     let owner = (!owner.is_empty()).then(|| owner.to_owned());
-    paging::respond(context, move |_, state| {
+    paging::respond(&context, |state| {
         let credentials = state
             .credentials_after(owner, name)
             .filter(|one| !one.is_internal() && asked.finds(one.owner.iter().chain([&one.name])));
@@ -68,7 +68,6 @@ pub(crate) async fn list(
             |one| Some(shown(one)),
         )
     })
-    .await
 }
 
 pub(crate) async fn show(

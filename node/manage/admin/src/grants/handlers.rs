@@ -55,7 +55,7 @@ pub(crate) async fn list(
     QueryParams(asked): QueryParams<GrantListParams>,
 ) -> Result<Response, AdminApiError> {
     let after = GrantId(asked.page.parse_after(|id| id.as_bytes().try_into().ok())?);
-    paging::respond(context, move |context, state| {
+    paging::respond(&context, |state| {
         let grants = state.grants_after_id(after).filter(|grant| {
             asked.revoked.is_none_or(|revoked| revoked == grant.revoked_at.is_some())
                 && (asked.policy.is_none() || asked.policy == grant.policy)
@@ -64,10 +64,9 @@ pub(crate) async fn list(
         asked.page.list(
             grants,
             |grant| String::from_utf8_lossy(&grant.id.0).into_owned(),
-            |grant| Some(shown(context, state, grant)),
+            |grant| Some(shown(&context, state, grant)),
         )
     })
-    .await
 }
 
 pub(super) fn searched_names(grant: &Grant) -> impl Iterator<Item = &String> {

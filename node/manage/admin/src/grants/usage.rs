@@ -38,7 +38,7 @@ pub(crate) async fn list(
     QueryParams(asked): QueryParams<UsageParams>,
 ) -> Result<Response, AdminApiError> {
     let now = respond::now(&context);
-    paging::respond(context, move |context, state| {
+    paging::respond(&context, |state| {
         let after = asked.page.after();
         let grants: Box<dyn Iterator<Item = &Grant>> = match &asked.name {
             Some(name) => Box::new(state.grant_by_label(name).into_iter()),
@@ -53,7 +53,7 @@ pub(crate) async fn list(
         let mut page = asked.page.page(
             grants,
             |grant| grant.label.clone(),
-            |grant| Some(shown(context, state, grant, now)),
+            |grant| Some(shown(&context, state, grant, now)),
         );
         let counts = context.console.counts.lock();
         for one in &mut page.items {
@@ -61,7 +61,6 @@ pub(crate) async fn list(
         }
         UsagePage { grants: page.items, after: page.after }
     })
-    .await
 }
 
 fn needs_attention(state: &ClusterState, grant: &Grant, now: Micros) -> bool {

@@ -31,7 +31,7 @@ pub(super) async fn list(
 ) -> Result<Response, AdminApiError> {
     let now = respond::now(&context);
     let after = asked.parse_after(|id| LockId::parse(id).map(Some))?;
-    paging::respond(context, move |_, state| {
+    paging::respond(&context, |state| {
         let locks = state.locks(now).skip_while(|lock| Some(lock.terms.id) <= after);
         let is_found = |lock: &LockInfo| asked.finds([&lock.id, &lock.target, &lock.reason]);
         asked.list(
@@ -40,7 +40,6 @@ pub(super) async fn list(
             |lock| Some(operations::shown(state, lock)).filter(is_found),
         )
     })
-    .await
 }
 
 /// Once this responds, no node admits a matching call: admission is ordered by the same Raft log.

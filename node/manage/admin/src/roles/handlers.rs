@@ -35,12 +35,11 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
     QueryParams(asked): QueryParams<PageParams>,
 ) -> Result<Response, AdminApiError> {
-    paging::respond(context, move |_, state| {
+    paging::respond(&context, |state| {
         let roles = state.roles_after(asked.after().to_owned());
         let roles = roles.filter(|role| asked.finds([&role.user]));
         asked.list(roles, |role| role.user.clone(), |role| Some(shown(state, role)))
     })
-    .await
 }
 
 pub(crate) async fn add(

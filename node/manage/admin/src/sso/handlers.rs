@@ -119,7 +119,7 @@ pub(crate) async fn list(
 ) -> Result<Response, AdminApiError> {
     let now = respond::now(&context);
     let after = SignInId(asked.page.parse_after(|id| id.as_bytes().try_into().ok())?);
-    paging::respond(context, move |_, state| {
+    paging::respond(&context, |state| {
         let key = |one: &&SignIn| String::from_utf8_lossy(&one.id.0).into_owned();
         let show = |one: &&SignIn| {
             let owner = state.grant(&one.grant)?.owner.as_ref()?;
@@ -135,7 +135,6 @@ pub(crate) async fn list(
         theirs.sort_unstable_by_key(|one| one.id);
         asked.page.list(theirs.into_iter(), key, show)
     })
-    .await
 }
 
 pub(crate) async fn end(

@@ -29,13 +29,12 @@ pub(super) async fn list(
     State(context): State<Arc<AdminContext>>,
     QueryParams(asked): QueryParams<PageParams>,
 ) -> Result<Response, AdminApiError> {
-    paging::respond(context, move |_, state| {
+    paging::respond(&context, |state| {
         let names = names_from(state, asked.after())
             .skip_while(|rows| UserKey::matches(rows.name, asked.after()))
             .filter(|rows| asked.finds([rows.name]));
         asked.list(names, |rows| rows.name.to_owned(), |rows| summaries(state, rows))
     })
-    .await
 }
 
 /// Merges the four tables by their users' keys.

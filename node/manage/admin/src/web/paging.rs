@@ -3,8 +3,6 @@
 //! A page begins after the key of the previous page's last row. So the node stores nothing between
 //! requests, any node can continue a list, and new or deleted rows do not shift the others.
 
-use std::sync::Arc;
-
 use axum::response::Response;
 use http::StatusCode;
 use schemars::JsonSchema;
@@ -114,14 +112,10 @@ impl PageParams {
     }
 }
 
-/// Responds with a list. A whole list or a search is long work, so it gets a thread.
-pub(crate) async fn respond<T: Serialize>(
-    context: Arc<AdminContext>,
-    list: impl FnOnce(&AdminContext, &State) -> T + Send + 'static,
+/// Responds with a list. It is made within the request's turn, which bounds the memory of lists.
+pub(crate) fn respond<T: Serialize>(
+    context: &AdminContext,
+    list: impl FnOnce(&State) -> T,
 ) -> Result<Response, AdminApiError> {
-    respond::blocking(move || {
-        let list = context.replica.read(|state| list(&context, state));
-        respond::object(StatusCode::OK, &list, None)
-    })
-    .await?
+    respond::object(StatusCode::OK, &context.replica.read(list), None)
 }
