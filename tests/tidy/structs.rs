@@ -13,7 +13,12 @@ const FIELDS_MAX: usize = 16;
 const RECORDS: [&str; 3] = ["Args", "Deserialize", "Serialize"];
 
 /// Exceptions to the limit: file, struct name and reason.
-const LARGE: [(&str, &str, &str); 4] = [
+const LARGE: [(&str, &str, &str); 5] = [
+    (
+        "raft/state/src/dispatch/tools.rs",
+        "ToolTables",
+        "its fields are tables of the replicated state, and their indexes",
+    ),
     (
         "raft/state/src/lib.rs",
         "State",

@@ -84,7 +84,7 @@ fn every_other_response_blocks_a_call_but_fails_no_outcome() {
         (response(200, "<html>"), "not a decision"),
         (response(307, "{}"), "HTTP 307"),
         (response(503, "{}"), "HTTP 503"),
-        (response(200, "{}cut").replace("cut", ""), "no complete response"),
+        (response(200, "{}cut").replace("cut", ""), "end of file before message length"),
         (String::new(), "cannot reach"),
     ] {
         for message in [BEFORE, AFTER] {

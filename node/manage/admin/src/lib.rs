@@ -89,13 +89,9 @@ struct AdminContext {
     broker: Arc<TokenBroker>,
     senders: Arc<Senders>,
     connecting: Arc<oauth::PendingAuthorizations>,
-    /// Held while a large configuration of a request is in memory.
-    large_configurations: Arc<Semaphore>,
     admins: Arc<NodeAdminTokens>,
     readers: Arc<Semaphore>,
     turns: Arc<web::turns::RequestTurns>,
-    /// Held while a plan or an export is made.
-    planning: Arc<Semaphore>,
     console: Arc<ConsoleParts>,
     /// Under `tollbook dev`, administrators also read payloads.
     is_dev: bool,
@@ -143,11 +139,9 @@ impl AdminService {
             broker: Arc::clone(broker),
             senders: Arc::clone(senders),
             connecting: Arc::default(),
-            large_configurations: Arc::new(Semaphore::new(1)),
             admins: Arc::new(NodeAdminTokens::open(&audit_log.identity.dir)?),
             readers: Arc::new(Semaphore::new(READERS)),
             turns: Arc::new(web::turns::RequestTurns::new()),
-            planning: Arc::new(Semaphore::new(1)),
             is_dev,
             console: Arc::new(ConsoleParts {
                 sessions: Arc::clone(sessions),

@@ -3,6 +3,7 @@
 mod filling;
 
 use serde_json::json;
+
 use tollbook_state::command::{
     AuthorizationCode, Command, CredentialPut, GrantId, HookFactKind, OAuthCommand, PartCommand,
     RELEASE_1_1, RELEASE_1_2, ServerId, SignedIn,

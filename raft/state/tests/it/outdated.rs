@@ -1,6 +1,7 @@
 //! A change voids the approval requests that depend on it, and no others.
 
 use smallvec::smallvec;
+
 use tollbook_state::ApprovalStatus;
 use tollbook_state::command::{
     AdmissionControls, AppliedStack, Command, CredentialPut, DeferredRule, Element, ExactCall,

@@ -50,7 +50,7 @@ impl FromRequest<Arc<AdminContext>> for WantedConfiguration {
         let turn = if size.is_some_and(|bytes| bytes <= SMALL_REQUEST_BYTES) {
             None
         } else {
-            Arc::clone(&context.large_configurations).acquire_owned().await.ok()
+            Arc::clone(&context.turns.large_configurations).acquire_owned().await.ok()
         };
         let within = context.gateway.deadlines().body;
         let body = respond::body(request, CONFIGURATION_BYTES_MAX, within).await?;
@@ -74,7 +74,7 @@ pub(crate) async fn on_copy<T: Send + 'static>(
     work: impl FnOnce(&ClusterState) -> T + Send + 'static,
 ) -> Result<T, AdminApiError> {
     // One at a time, because a plan of all objects takes much memory.
-    let turn = Arc::clone(&context.planning).acquire_owned().await;
+    let turn = Arc::clone(&context.turns.planning).acquire_owned().await;
     respond::catch_up(context).await?;
     let replica = context.replica.clone();
     let on_copy = move || {

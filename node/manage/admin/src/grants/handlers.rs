@@ -29,7 +29,7 @@ use crate::change::{checks, submit};
 use crate::servers::hooks;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
-use crate::web::paging::{self, PageParams};
+use crate::web::paging::{LazyList, PageParams};
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody, QueryParams};
 use crate::{AdminContext, issuers, policies, servers};
@@ -55,17 +55,25 @@ pub(crate) async fn list(
     QueryParams(asked): QueryParams<GrantListParams>,
 ) -> Result<Response, AdminApiError> {
     let after = GrantId(asked.page.parse_after(|id| id.as_bytes().try_into().ok())?);
-    paging::respond(&context, |state| {
+    context.replica.read(|state| {
         let grants = state.grants_after_id(after).filter(|grant| {
             asked.revoked.is_none_or(|revoked| revoked == grant.revoked_at.is_some())
                 && (asked.policy.is_none() || asked.policy == grant.policy)
                 && asked.page.finds(searched_names(grant))
         });
-        asked.page.list(
+        if asked.page.wants_all() {
+            // All items at once would take three times the memory of the response.
+            let mut all = Vec::from_iter(grants);
+            all.sort_by_cached_key(|grant| (grant.label.as_str(), grant.created));
+            let items = LazyList(all.iter().map(|grant| shown(&context, state, grant)));
+            return respond::object(StatusCode::OK, &items, None);
+        }
+        let page = asked.page.list(
             grants,
             |grant| String::from_utf8_lossy(&grant.id.0).into_owned(),
             |grant| Some(shown(&context, state, grant)),
-        )
+        );
+        respond::object(StatusCode::OK, &page, None)
     })
 }
 

@@ -7,7 +7,7 @@ use axum::response::Response;
 use http::StatusCode;
 use schemars::JsonSchema;
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use tollbook_api::{ListItem, ListOrPage, ListPage, PAGE_ITEMS_MAX};
 use tollbook_state::State;
@@ -64,6 +64,10 @@ impl PageParams {
         })
     }
 
+    pub(crate) const fn wants_all(&self) -> bool {
+        self.limit.is_none() && self.after.is_none()
+    }
+
     /// Whether an item with these names is wanted.
     pub(crate) fn finds(&self, names: impl IntoIterator<Item: AsRef<str>>) -> bool {
         self.find.is_empty()
@@ -101,7 +105,7 @@ impl PageParams {
         key: impl Fn(&R) -> String,
         show: impl Fn(&R) -> I,
     ) -> ListOrPage<I::Item> {
-        if self.limit.is_none() && self.after.is_none() {
+        if self.wants_all() {
             let mut all = Vec::from_iter(rows.flat_map(|row| show(&row)));
             all.sort_by(ListItem::order);
             return ListOrPage::Whole(all);
@@ -118,4 +122,13 @@ pub(crate) fn respond<T: Serialize>(
     list: impl FnOnce(&State) -> T,
 ) -> Result<Response, AdminApiError> {
     respond::object(StatusCode::OK, &context.replica.read(list), None)
+}
+
+/// A list whose items are made one at a time, while it is written.
+pub(crate) struct LazyList<I>(pub(crate) I);
+
+impl<I: Iterator<Item: Serialize> + Clone> Serialize for LazyList<I> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(self.0.clone())
+    }
 }

@@ -2,6 +2,7 @@
 //! costly requests delay only each other, and few copies of the state are in use at once.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 
 use axum::extract::Request;
@@ -19,12 +20,22 @@ pub(crate) struct RequestTurns {
     reads: Semaphore,
     changes: Semaphore,
     metrics: Semaphore,
+    /// Held while a large configuration of a request is in memory.
+    pub(crate) large_configurations: Arc<Semaphore>,
+    /// Held while a plan or an export is made.
+    pub(crate) planning: Arc<Semaphore>,
 }
 
 impl RequestTurns {
     pub(crate) fn new() -> Self {
         let turns = || Semaphore::new(AT_ONCE);
-        Self { reads: turns(), changes: turns(), metrics: turns() }
+        Self {
+            reads: turns(),
+            changes: turns(),
+            metrics: turns(),
+            large_configurations: Arc::new(Semaphore::new(1)),
+            planning: Arc::new(Semaphore::new(1)),
+        }
     }
 
     pub(crate) fn of(&self, request: &Request) -> &Semaphore {

@@ -1,6 +1,7 @@
 //! The commands that fill each limit.
 
 use serde_json::json;
+
 use tollbook_state::command::{
     AccessRequest, AdmissionControls, ChangeKind, CheckCommand, Command, ConsoleCommand,
     CredentialPut, DayKey, DestinationKind, ExportCommand, GrantId, GrantPut, Handle, HookFactKind,
