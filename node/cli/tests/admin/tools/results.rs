@@ -159,3 +159,21 @@ fn an_agent_is_told_that_text_was_removed() {
     server.lock().answer = whole(&result(&content("nothing to hide")));
     assert!(!agent.call("a", &json!({})).contains("REDACTED"));
 }
+
+/// `Refusal::AtLimit`.
+#[test]
+fn a_call_at_a_system_limit_is_told_which_one() {
+    let fixture = ClusterFixture::of(1, "");
+    let names = Vec::from_iter((0..=32).map(|number| format!("tool{number}")));
+    fixture.server("s", &[names.iter().map(|name| tool(name, "")).collect()]);
+    let rules = names.iter().map(|name| {
+        let labels = Vec::from_iter((0..8).map(|number| format!("{name}-{number}")));
+        (name.clone(), json!({ "labels": labels }))
+    });
+    let agent = fixture.agent("s", &rules.collect());
+    for name in &names[..32] {
+        assert_has(&agent.call(name, &json!({})), r#""result""#);
+    }
+    assert_has(&agent.call("tool32", &json!({})), "its limit of 256 labels of one owner");
+    assert_has(&agent.call("tool0", &json!({})), r#""result""#);
+}
