@@ -42,7 +42,12 @@ fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<usize>, D::Error> 
 }
 
 fn lowercase<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    Ok(String::deserialize(from)?.to_lowercase())
+    Ok(folded(&String::deserialize(from)?))
+}
+
+/// Letter by letter, because the lower case of a whole word depends on where it ends.
+fn folded(text: &str) -> String {
+    text.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase).collect()
 }
 
 impl PageParams {
@@ -71,7 +76,7 @@ impl PageParams {
     /// Whether an item with these names is wanted.
     pub(crate) fn finds(&self, names: impl IntoIterator<Item: AsRef<str>>) -> bool {
         self.find.is_empty()
-            || names.into_iter().any(|name| name.as_ref().to_lowercase().contains(&self.find))
+            || names.into_iter().any(|name| folded(name.as_ref()).contains(&self.find))
     }
 
     /// Takes a page from `rows`, which are ordered by `key`, and begin after [`Self::after`].
@@ -130,5 +135,19 @@ pub(crate) struct LazyList<I>(pub(crate) I);
 impl<I: Iterator<Item: Serialize> + Clone> Serialize for LazyList<I> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.collect_seq(self.0.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PageParams, folded};
+
+    #[test]
+    fn a_search_finds_a_part_of_a_name_in_any_letter_case() {
+        for (part, name) in [("ΟΔΥΣ", "Οδυσσεας"), ("STRASSE", "Straße"), ("émi", "ÉMILE")]
+        {
+            let asked = PageParams { find: folded(part), ..PageParams::default() };
+            assert!(asked.finds([name]) && !asked.finds(["other"]), "{part}");
+        }
     }
 }
