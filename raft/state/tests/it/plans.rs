@@ -18,7 +18,7 @@ const RED: Option<&str> = Some("red");
 const BLUE: Option<&str> = Some("blue");
 
 /// Red has the servers 0 to 2, and blue has server 3. The grant has the servers 0 and 1.
-fn company(version: u16) -> World {
+fn organisation(version: u16) -> World {
     let mut world = world_of(version);
     world.accept(vec![
         team("red"),
@@ -71,7 +71,7 @@ fn expire() -> Command {
 #[test]
 fn a_plan_that_was_pending_during_the_upgrade_is_stale_only_after_a_change() {
     for team in [CENTRAL, RED] {
-        let mut world = company(RELEASE_1_1);
+        let mut world = organisation(RELEASE_1_1);
         world.accept(vec![plan(&world, team)]);
         world.upgrade_to(RELEASE_1_2);
         let approval = approve("root", team.unwrap_or("central"));
@@ -85,7 +85,7 @@ fn a_plan_that_was_pending_during_the_upgrade_is_stale_only_after_a_change() {
 #[test]
 fn each_change_of_a_grant_makes_plans_stale_except_those_of_other_teams() {
     for version in [RELEASE_1_1, RELEASE_1_2] {
-        let world = company(version);
+        let world = organisation(version);
         for change in [
             new_grant(5),
             Command::GrantPut(GrantPut { policy: None, expected: 1, ..grant_put() }),
@@ -107,7 +107,7 @@ fn each_change_of_a_grant_makes_plans_stale_except_those_of_other_teams() {
 #[test]
 fn a_grant_without_its_first_server_makes_a_plan_stale_when_it_leaves_or_joins_the_team() {
     for version in [RELEASE_1_1, RELEASE_1_2] {
-        let mut world = company(version);
+        let mut world = organisation(version);
         world.accept(vec![remove(0)]);
         assert_stale(&world, &bind(&["10.0.0.0/8"]), &[CENTRAL, RED]);
         for change in [add(part(3, 3), "wiki"), remove(3)] {
@@ -119,7 +119,7 @@ fn a_grant_without_its_first_server_makes_a_plan_stale_when_it_leaves_or_joins_t
 
 #[test]
 fn the_deletion_of_an_expired_grant_makes_a_plan_stale() {
-    let mut world = company(RELEASE_1_2);
+    let mut world = organisation(RELEASE_1_2);
     world.accept(vec![expire(), remove(0), bind(&["10.0.0.0/8"])]);
     world.wait(limits::GRANT_KEEP_US + HOUR);
     assert_stale(&world, &Command::Census, &[CENTRAL, RED]);
@@ -127,7 +127,7 @@ fn the_deletion_of_an_expired_grant_makes_a_plan_stale() {
 
 #[test]
 fn a_sign_in_makes_no_plan_stale() {
-    let mut world = company(RELEASE_1_2);
+    let mut world = organisation(RELEASE_1_2);
     world.accept(vec![vault::key(1), oauth::rules("{}").into()]);
     let plans = vec![plan(&world, CENTRAL), plan(&world, RED)];
     world.sign_in("ann", 1);
