@@ -22,6 +22,16 @@ impl State {
         wanted.clamp(SMALL_PART_BYTES, limits::APPROVAL_BYTES)
     }
 
+    /// The total size of all requests at which large ones are refused, so that small ones still
+    /// find room.
+    #[must_use]
+    pub fn large_requests_bytes_max(&self) -> usize {
+        let room = self.limit(Bound::RequestsBytes).max;
+        // An eighth lets the warning come before a refusal.
+        let reserved = if self.version() >= RELEASE_1_2 { room / 8 } else { room / 4 };
+        room.saturating_sub(reserved)
+    }
+
     /// The IDs of the requests that must go to make room for a new one with these encrypted parts.
     /// `None` if no room can be made.
     pub(crate) fn displaced_by(&self, grant: GrantId, parts: &[Vec<u8>]) -> Option<Vec<String>> {
@@ -44,9 +54,7 @@ impl State {
         }
         let is_large = parts.iter().any(|part| part.len() > limits::SEALED_BYTES);
         let room = self.limit(Bound::RequestsBytes).max;
-        // Some room is only for small requests. An eighth lets the warning come before a refusal.
-        let reserved = if self.version() >= RELEASE_1_2 { room / 8 } else { room / 4 };
-        let most = if is_large { room.saturating_sub(reserved) } else { room };
+        let most = if is_large { self.large_requests_bytes_max() } else { room };
         (total < most && !self.is_full(Bound::Requests)).then_some(displaced)
     }
 

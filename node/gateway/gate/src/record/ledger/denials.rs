@@ -137,12 +137,10 @@ impl Ledger {
 
 /// Names the system limit that caused a denial, if one did.
 fn reached_limit(state: &State, denial: &Denial) -> Option<String> {
-    // Large requests cannot fill the last quarter.
-    let bytes_max = state.limit(Bound::RequestsBytes).max / 4 * 3;
     let limit = match denial.reason? {
         "marks_full" => state.limit(Bound::MarksOfUser).to_string(),
         "too_many" if state.is_full(Bound::Requests) => state.limit(Bound::Requests).to_string(),
-        "too_many" if state.count(Bound::RequestsBytes) >= bytes_max => {
+        "too_many" if state.count(Bound::RequestsBytes) >= state.large_requests_bytes_max() => {
             state.limit(Bound::RequestsBytes).to_string()
         }
         "too_many" => format!(
