@@ -72,7 +72,7 @@ pub fn word(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn now_seconds() -> u64 {
+pub fn now_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 

@@ -218,6 +218,20 @@ fn only_a_verified_subject_of_a_rejected_jwt_is_recorded() {
 }
 
 #[test]
+fn a_key_whose_operations_lack_verify_verifies_nothing() {
+    let (workload, mut keys) = (Workload::start(1), jwks(&[3, 4]));
+    keys["keys"][0]["key_ops"] = json!(["verify"]);
+    keys["keys"][1]["key_ops"] = json!(["encrypt"]);
+    let file = workload.fixture.file("keys.json", &keys);
+    workload.fixture.run("grant create pod --server s --policy open --issuer other", 0);
+    let rule = "--audience tollbook --subject pod --grant pod";
+    workload.fixture.run(&format!("issuer add other --issuer other --jwks-file {file} {rule}"), 0);
+    let jwt = |key| workload.jwt_with(key, &json!({}), &json!({"iss": "other", "sub": "pod"}));
+    workload.assert_runs(&jwt(3));
+    workload.assert_rejected(&jwt(4), "key");
+}
+
+#[test]
 fn a_spiffe_token_without_an_issuer_belongs_to_the_trust_domain_of_its_subject() {
     let (workload, subject) = (Workload::start(1), "spiffe://example.org/agent");
     let (fixture, mut keys) = (&workload.fixture, jwks(&[3]));

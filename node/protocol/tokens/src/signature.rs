@@ -1,6 +1,6 @@
 //! Verifies the signatures of JWTs with ring, which is already a dependency for TLS.
 
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, KeyOperations, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
 use ring::signature::{
     self as by, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
@@ -51,7 +51,10 @@ pub(crate) fn verifying_key(key: &Jwk) -> Option<DecodingKey> {
         // JWT-SVID, section 6.2.
         Some(PublicKeyUse::Other(purpose)) => purpose == "jwt-svid",
     };
-    public_key(key).filter(|_| is_for_jwts)
+    // RFC 7517, section 4.3.
+    let operations = key.common.key_operations.as_ref();
+    let verifies = operations.is_none_or(|all| all.contains(&KeyOperations::Verify));
+    public_key(key).filter(|_| is_for_jwts && verifies)
 }
 
 /// The algorithm with this name, unless it has no signature or a shared secret.
